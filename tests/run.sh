@@ -15,7 +15,7 @@ lane() { exec env --default-signal=INT setsid "$pytest" "$@"; }
 light="tests/integration/relay tests/integration/relay_accel tests/integration/simulation tests/integration/tables"
 ignored=$(printf ' --ignore=%s' $light tests/integration/spark_jobs tests/integration/live tests/integration/benchmarks)
 # Split into words on purpose.
-(lane "$@" tests/unit tests/tidy tests/conformance $light >"$said/pure" 2>&1) &
+(lane "$@" tests/unit tests/tidy tests/released tests/conformance $light >"$said/pure" 2>&1) &
 pure=$!
 (lane "$@" tests/integration $ignored >"$said/parts" 2>&1) &
 parts=$!
