@@ -20,10 +20,10 @@ from benchmarks.report import Report
 from benchmarks.tick_log import TickLog
 from relay.eventlog import TICK_TOPIC, platform_topics
 from relay.eventlog.kafka import KafkaEventLog
-from spark_jobs.jobs.bars.decode import bar_events
-from spark_jobs.jobs.bars.engine.bar_book import BarBook
-from spark_jobs.jobs.bars.engine.values import BarRules, BarTrade, Beat
-from spark_jobs.jobs.records import RECORD_COLUMNS
+from spark_jobs.bars.decode import bar_events
+from spark_jobs.bars.engine.bar_book import BarBook
+from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat
+from spark_jobs.runtime.records import RECORD_COLUMNS
 from tests.support.kafka import RunningKafka
 from tests.support.spark import start_session
 

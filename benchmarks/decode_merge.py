@@ -16,7 +16,7 @@ import pyarrow.parquet as pq
 from benchmarks.bars import TICKER, log_records
 from benchmarks.report import Report
 from relay.tables.offsets import SourceOffsets
-from spark_jobs.jobs.history.decode import decode_records
+from spark_jobs.history.decode import decode_records
 
 __all__ = ["run"]
 
@@ -155,10 +155,10 @@ def _spark_writer(report: Report, name: str, options: str, records: list[bytes])
 def _spark_process(folder: str, options: str, *paths: str) -> dict[str, Any]:
     from relay.observability import Counters
     from relay.tables.writer import open_writable_tables
-    from spark_jobs.jobs.history.batch import MicroBatch
-    from spark_jobs.jobs.history.contradictions import ContradictionLog
-    from spark_jobs.jobs.history.writers import SparkBarsWriter
-    from spark_jobs.jobs.session import open_session
+    from spark_jobs.history.batch import MicroBatch
+    from spark_jobs.history.contradictions import ContradictionLog
+    from spark_jobs.history.writers import SparkBarsWriter
+    from spark_jobs.runtime.session import open_session
     from tests.support.spark import job_settings
 
     started = time.perf_counter()

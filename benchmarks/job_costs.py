@@ -19,13 +19,13 @@ from relay.eventlog import TICK_TOPIC, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.protocol.v1 import trigger_pb2
 from relay_client.pattern_builder import when
-from spark_jobs.jobs.bars.decode import BarEvent, bar_events
-from spark_jobs.jobs.bars.engine.bar_book import BarBook
-from spark_jobs.jobs.bars.engine.values import BarRules, BarTrade, Beat, MadeBar
-from spark_jobs.jobs.bars.messages import message_of_bar
-from spark_jobs.jobs.records import RECORD_COLUMNS
-from spark_jobs.jobs.ticks.decode import decode_ticks
-from spark_jobs.jobs.triggers.book import TriggerBook
+from spark_jobs.bars.decode import BarEvent, bar_events
+from spark_jobs.bars.engine.bar_book import BarBook
+from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat, MadeBar
+from spark_jobs.bars.messages import message_of_bar
+from spark_jobs.runtime.records import RECORD_COLUMNS
+from spark_jobs.ticks.decode import decode_ticks
+from spark_jobs.triggers.book import TriggerBook
 from tests.support.kafka import RunningKafka
 
 __all__ = ["run"]

@@ -19,7 +19,7 @@ import zmq
 from benchmarks.processes import RELAY, cpu_seconds, running, wait_for
 from relay.eventlog import EventLog, platform_topics
 from relay.eventlog.kafka import KafkaEventLog
-from spark_jobs.jobs.settings import JobSettings
+from spark_jobs.runtime.settings import JobSettings
 from tests.support.kafka import RunningKafka
 from tests.support.processes import free_port
 from tests.support.spark import job_settings

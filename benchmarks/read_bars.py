@@ -52,8 +52,8 @@ def _fill(where: TableSettings, count: int) -> None:
 
 
 def _measure(report: Report, where: TableSettings, count: int, *, rounds: int) -> None:
-    from relay_client.lake import Lake
-    from relay_client.settings import ClientSettings
+    from relay_client.common.lake import Lake
+    from relay_client.common.settings import ClientSettings
 
     lake = Lake(ClientSettings())
     reply = request_pb2.ProbeReply(catalog_uri=where.catalog_uri, warehouse=where.warehouse)

@@ -16,10 +16,10 @@ from relay.protocol.topics import parse_market_topic
 from relay.protocol.v1 import market_pb2
 from relay.transport import receive
 from relay_client import Tick
-from relay_client.buffer import BufferPolicy, ItemBuffer
+from relay_client.connection.buffer import BufferPolicy, ItemBuffer
+from relay_client.connection.dispatcher import LiveFeed, LiveFeeds
 from relay_client.engine.feed_group import FeedGroup
 from relay_client.engine.live_values import FeedRules
-from relay_client.live import LiveFeed, LiveFeeds
 
 __all__ = ["run"]
 

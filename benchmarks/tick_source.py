@@ -13,13 +13,13 @@ import time
 import zmq
 from google.protobuf.message import Message
 
-from ingestors.live.sinks import PublisherSink
 from relay.observability import Counters
 from relay.protocol.envelope import decode, encode
 from relay.protocol.registry import Channel, MessageType
 from relay.protocol.stamps import Stamper
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.transport import new_context
+from relay.transport.sinks import PublisherSink
 
 __all__ = ["TICKER", "main"]
 

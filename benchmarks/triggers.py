@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from benchmarks.report import Report
 from relay.protocol.v1 import market_pb2
 from relay_client.pattern_builder import PatternBuilder, when
-from spark_jobs.jobs.triggers.engine.matcher import Matcher
-from spark_jobs.jobs.triggers.engine.values import Tick, TimeMark, Trigger
+from spark_jobs.triggers.engine.matcher import Matcher
+from spark_jobs.triggers.engine.values import Tick, TimeMark, Trigger
 
 __all__ = ["run"]
 

@@ -18,7 +18,6 @@ from ingestors.engine.slots import SlotEngine
 from ingestors.exchanges.exchange import Exchange
 from ingestors.job_runner import BannedError, JobRunner
 from ingestors.live.desk import LiveDesk
-from relay.engine.redial import Redial
 from relay.errors import RelayError
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
@@ -27,6 +26,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import work_pb2
 from relay.transport import AsyncSocket, Context, SocketKind, SocketLimits, open_async_socket, redial
+from relay.transport.reconnect import Redial
 
 __all__ = ["Worker"]
 

@@ -45,7 +45,7 @@ def command(
     """
     from relay.config import load_settings
     from relay.observability import configure_logging, end_group, is_orphaned, watch_parent
-    from spark_jobs.jobs.settings import JobSettings
+    from spark_jobs.runtime.settings import JobSettings
 
     if "archive" in names and len(names) > 1:
         raise click.UsageError("expected archive by itself: it ends when the archive is written, the others do not")
@@ -54,18 +54,18 @@ def command(
     configure_logging(process=f"job-{'-'.join(names)}", level=log_level)
     settings = load_settings(JobSettings, overrides={"master": master}, config_file=config)
     if names == ("archive",):
-        from spark_jobs.jobs.archive import write_archive
+        from spark_jobs.runtime.class_archive import write_archive
 
         raise SystemExit(write_archive(settings))
     stopping = threading.Event()
     watch_parent(parent_pid, stopping.set)
     if set(names) == {"maintenance"}:
-        from spark_jobs.jobs.maintenance.service import keep_maintaining, maintain_once, say_outlook
+        from spark_jobs.maintenance.service import keep_maintaining, maintain_once, say_outlook
 
         if dry_run:
             raise SystemExit(say_outlook(settings, say=click.echo))
         raise SystemExit((maintain_once if once else keep_maintaining)(settings, stopping=stopping))
-    from spark_jobs.jobs.run import run_jobs
+    from spark_jobs.run import run_jobs
 
     code = run_jobs(settings, tuple(dict.fromkeys(names)), stopping=stopping)
     if is_orphaned(parent_pid):

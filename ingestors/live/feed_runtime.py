@@ -27,12 +27,12 @@ from ingestors.engine.logged_mark import Logged, LoggedMark
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.live.forwarder import LogForwarder
-from ingestors.live.sinks import TickSink
 from ingestors.live.spill import LogEntry
 from relay.observability import Counters
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.stamps import Stamper
 from relay.protocol.topics import market_topic
+from relay.transport.sinks import TickSink
 
 __all__ = ["FeedOutlets", "FeedRuntime", "TradeFiller"]
 

@@ -13,7 +13,6 @@ from ingestors.live.desk import LiveDesk
 from ingestors.live.feed_runtime import FeedOutlets
 from ingestors.live.forwarder import LogForwarder
 from ingestors.live.markets import LIVE_EXCHANGES, open_live
-from ingestors.live.sinks import PublisherSink
 from ingestors.live.spill import LogEntry, Spill
 from ingestors.settings import IngestorSettings
 from relay.eventlog import TICK_TOPIC, EventLog
@@ -21,6 +20,7 @@ from relay.observability import Counters
 from relay.observability.shared_counters import SHARED_MEMORY_OFF
 from relay.protocol.stamps import Stamper
 from relay.transport import Context
+from relay.transport.sinks import PublisherSink
 
 __all__ = ["live_slots", "open_desk"]
 

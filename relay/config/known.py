@@ -17,10 +17,10 @@ CONFIG_FILE_VARIABLE = "RELAY_CONFIG"
 APPLICATIONS = {
     "gateway": "relay.gateway.settings:GatewaySettings",
     "up": "relay.supervisor.settings:UpSettings",
-    "manager": "spark_jobs.manager.settings:ManagerSettings",
+    "manager": "relay.manager.settings:ManagerSettings",
     "ingestor": "ingestors.settings:IngestorSettings",
-    "job": "spark_jobs.jobs.settings:JobSettings",
-    "client": "relay_client.settings:ClientSettings",
+    "job": "spark_jobs.runtime.settings:JobSettings",
+    "client": "relay_client.common.settings:ClientSettings",
 }
 """By name, so that an install without an application still knows the others (and no layer is crossed)."""
 _PREFIX = "RELAY_"

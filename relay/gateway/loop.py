@@ -8,9 +8,8 @@ from contextlib import ExitStack
 
 import structlog
 
-from relay.engine.commands import Broadcast, Command, Publish, Recheck, SendToClient, SendToManager, Upstream
-from relay.engine.gateway import GatewayEngine
-from relay.engine.redial import Redial
+from relay.gateway.engine.commands import Broadcast, Command, Publish, Recheck, SendToClient, SendToManager, Upstream
+from relay.gateway.engine.router import GatewayEngine
 from relay.gateway.settings import GatewaySettings
 from relay.observability import Counters
 from relay.observability.shared_counters import SHARED_MEMORY_OFF
@@ -37,6 +36,7 @@ from relay.transport import (
     subscribe,
     unsubscribe,
 )
+from relay.transport.reconnect import Redial
 
 __all__ = ["GatewayLoop"]
 

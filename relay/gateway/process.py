@@ -8,8 +8,8 @@ import threading
 
 import structlog
 
-from relay.engine.gateway import GatewayEngine, GatewayFacts
 from relay.gateway.descriptors import OWN_DESCRIPTORS, allow_descriptors
+from relay.gateway.engine.router import GatewayEngine, GatewayFacts
 from relay.gateway.loop import GatewayLoop
 from relay.gateway.settings import GatewaySettings
 from relay.observability import StatusServer, new_counters, watch_parent

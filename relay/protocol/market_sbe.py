@@ -2,7 +2,8 @@
 
 A record is the version byte and one SBE message of ``market.xml``, whose template id is the message's type id. A ticker
 travels as a number, which a definition says before its first use; who gives numbers and who learns them is
-:mod:`relay.engine.market_symbols`. Bytes are converted by the accelerator (:mod:`relay_accel.market`) without an object
+:mod:`relay.protocol.market_symbols`.
+Bytes are converted by the accelerator (:mod:`relay_accel.market`) without an object
 between: importing this is an ImportError without it. Specification: ``proto/spec/0018-market-data-in-sbe.md``.
 """
 

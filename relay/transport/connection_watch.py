@@ -9,7 +9,7 @@ from __future__ import annotations
 import zmq
 from zmq.utils.monitor import recv_monitor_message
 
-from relay.engine.redial import Redial
+from relay.transport.reconnect import Redial
 from relay.transport.sockets import Socket, connect_socket, redial
 
 __all__ = ["ConnectionWatch"]

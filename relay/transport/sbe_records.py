@@ -5,8 +5,8 @@ Each topic says its ticker's number by itself: a reader looks at the records of 
 
 from __future__ import annotations
 
-from relay.engine.market_symbols import SbeMarketEncoder
 from relay.protocol.envelope import EnvelopeError
+from relay.protocol.market_symbols import SbeMarketEncoder
 
 __all__ = ["DEFINITION_EVERY", "SbeRecords"]
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from relay.errors import RetryableError
 from relay.protocol.topics import RING_TOPIC
 from relay.transport.broadcast import ClientBroadcast, record_of, split_record
-from relay.transport.passage import open_forwarder
+from relay.transport.forwarder import open_forwarder
 from relay.transport.segments import BEACON_PREFIX, CHANNEL_PREFIX, RING_TERM_BYTES, Places, remove_stale
 from relay.transport.sockets import SendOutcome, Socket, send
 
@@ -124,7 +124,7 @@ class RingIntake:
         relay_epoch: of the relay's start.
         target: its publisher.
         folder: of shared memory; empty for the usual one.
-        is_wanted, types_of, broadcast: as of :class:`~relay.transport.passage.Passage`.
+        is_wanted, types_of, broadcast: as of :class:`~relay.transport.forwarder.Passage`.
 
     Attributes:
         trouble: what hinders a look into the folder; empty when nothing does.

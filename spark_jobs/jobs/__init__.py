@@ -1,1 +1,1 @@
-"""Spark Structured Streaming jobs."""
+"""The entry point for spark-submit."""

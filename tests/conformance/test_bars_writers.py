@@ -16,9 +16,9 @@ from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.schema import NAMESPACE, OHLC_TABLE
 from relay.tables.writer import open_writable_tables
-from spark_jobs.jobs.history.batch import MicroBatch
-from spark_jobs.jobs.history.contradictions import ContradictionLog
-from spark_jobs.jobs.history.writers import DriverBarsWriter, SparkBarsWriter
+from spark_jobs.history.batch import MicroBatch
+from spark_jobs.history.contradictions import ContradictionLog
+from spark_jobs.history.writers import DriverBarsWriter, SparkBarsWriter
 from tests.support.batches import BTC, FETCHED_NS, batch, record, tick_bar
 
 pytestmark = pytest.mark.spark
@@ -41,7 +41,7 @@ class Table:
                 "catalog_name": catalog,
             }
         )
-        from spark_jobs.jobs.session import spark_catalog_properties
+        from spark_jobs.runtime.session import spark_catalog_properties
 
         for key, value in spark_catalog_properties(self.settings).items():
             if key.startswith("spark.sql.catalog"):

@@ -12,7 +12,7 @@ from tests.conformance.test_passage import VERSION, Beside, Way
 from tests.support.accelerator import accelerator
 
 accelerator()
-from relay.engine.market_symbols import SYMBOLS_MAX, SbeMarketDecoder, SbeOutcome  # noqa: E402
+from relay.protocol.market_symbols import SYMBOLS_MAX, SbeMarketDecoder, SbeOutcome  # noqa: E402
 from relay.transport.sbe_records import DEFINITION_EVERY, SbeRecords  # noqa: E402
 
 T = b"t"

@@ -10,9 +10,7 @@ from pathlib import Path
 import pytest
 
 from relay.errors import SettingsError, StorageError
-from relay.protocol.ranges import Range
-from relay.protocol.v1 import trigger_pb2
-from spark_jobs.manager.engine.commands import (
+from relay.manager.engine.commands import (
     AddJob,
     AddRequest,
     DropTrigger,
@@ -22,7 +20,7 @@ from spark_jobs.manager.engine.commands import (
     SaveJob,
     SaveTrigger,
 )
-from spark_jobs.manager.engine.model import (
+from relay.manager.engine.model import (
     Assignment,
     Job,
     JobKind,
@@ -32,9 +30,11 @@ from spark_jobs.manager.engine.model import (
     StoredTrigger,
     TriggerState,
 )
-from spark_jobs.manager.ports import JobStore
-from spark_jobs.manager.store_memory import MemoryJobStore
-from spark_jobs.manager.store_sqlite import SCHEMA_VERSION, SqliteJobStore
+from relay.manager.ports import JobStore
+from relay.manager.store_memory import MemoryJobStore
+from relay.manager.store_sqlite import SCHEMA_VERSION, SqliteJobStore
+from relay.protocol.ranges import Range
+from relay.protocol.v1 import trigger_pb2
 
 BIG = 2**62 + 1
 JOB = Job(

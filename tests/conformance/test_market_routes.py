@@ -169,7 +169,7 @@ def test_clients_of_both_forms_take_one_topic_side_by_side(
     world: GatewayWorld, live: LiveWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     accelerator()
-    from relay_client.sbe_reading import SbeReader
+    from relay_client.connection.sbe_decoder import SbeReader
 
     read, messages = SbeReader.read, list[object]()
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from tests.support.accelerator import accelerator
 
 accelerator()
-from relay.engine.market_symbols import SbeMarketDecoder, SbeMarketEncoder, SbeOutcome  # noqa: E402
+from relay.protocol.market_symbols import SbeMarketDecoder, SbeMarketEncoder, SbeOutcome  # noqa: E402
 from relay.protocol.registry import SBE_IDS, Channel, channel_types  # noqa: E402
 from relay.protocol.v1 import market_pb2  # noqa: E402
 from tests.support.market_messages import any_message, body_of  # noqa: E402

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.transport.broadcast import BroadcastReader, ClientBroadcast, split_record
-from relay.transport.passage import Passage
+from relay.transport.forwarder import Passage
 from tests.support.accelerator import accelerator
 
 VERSION = b"\x01"

@@ -8,6 +8,8 @@ from pathlib import Path
 import pyarrow as pa
 import pytest
 
+from relay.manager.engine.model import Job, JobKind, JobState
+from relay.manager.lookups import look_at_jobs
 from relay.protocol.ranges import Range
 from relay.tables.catalog import TableSettings
 from relay.tables.offsets import SourceOffsets
@@ -15,8 +17,6 @@ from relay.tables.port import CoverageRow, TableReader
 from relay.tables.reader import open_tables
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_COLUMNS
 from relay.tables.writer import open_writable_tables
-from spark_jobs.manager.engine.model import Job, JobKind, JobState
-from spark_jobs.manager.lookups import look_at_jobs
 from tests.support.tables import MemoryTables, coverage_row
 
 BTC = "BTC/USDT.BINANCE"

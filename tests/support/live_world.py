@@ -8,12 +8,12 @@ from collections.abc import Iterable
 
 import zmq
 
+from relay.manager.engine.replay import ReplayCollector, read_replay
 from relay.protocol.envelope import encode_record
 from relay.protocol.registry import type_id_of
 from relay.protocol.stamps import Stamper
 from relay.protocol.topics import parse_market_topic
 from relay.protocol.v1 import market_pb2, request_pb2
-from spark_jobs.manager.engine.replay import ReplayCollector, read_replay
 from tests.support.client_world import BTC, GatewayWorld
 
 __all__ = ["BTC_TICK", "FIRST_NS", "LiveWorld", "ReplayLog", "gap", "tick"]

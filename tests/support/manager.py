@@ -15,6 +15,15 @@ import zmq
 from google.protobuf.message import Message
 
 from relay.eventlog import EventLog
+from relay.manager.control_teller import ControlTeller
+from relay.manager.firings_reader import FiringsReader
+from relay.manager.lookups import TableLookups
+from relay.manager.loop import close_sockets, open_sockets, run_loop
+from relay.manager.ports import JobStore
+from relay.manager.replays import ReplayDesk
+from relay.manager.service import ManagerService
+from relay.manager.settings import ManagerSettings
+from relay.manager.statistics_reader import StatisticsReader
 from relay.observability import Counters
 from relay.protocol.envelope import decode, encode
 from relay.protocol.ranges import Range
@@ -22,15 +31,6 @@ from relay.protocol.registry import Channel
 from relay.protocol.v1 import request_pb2, work_pb2
 from relay.tables.port import TableReader
 from relay.transport import Context, SocketKind, SocketLimits, Waker, new_context, open_socket, subscribe
-from spark_jobs.manager.control_teller import ControlTeller
-from spark_jobs.manager.firings_reader import FiringsReader
-from spark_jobs.manager.lookups import TableLookups
-from spark_jobs.manager.loop import close_sockets, open_sockets, run_loop
-from spark_jobs.manager.ports import JobStore
-from spark_jobs.manager.replays import ReplayDesk
-from spark_jobs.manager.service import ManagerService
-from spark_jobs.manager.settings import ManagerSettings
-from spark_jobs.manager.statistics_reader import StatisticsReader
 
 __all__ = ["BTC", "MINUTE_NS", "START_NS", "Endpoints", "Ingestor", "ManagerThread", "Pusher", "Relay", "history"]
 

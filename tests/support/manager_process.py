@@ -12,10 +12,10 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from spark_jobs.manager.engine.commands import Change
-from spark_jobs.manager.process import run_manager
-from spark_jobs.manager.settings import ManagerSettings
-from spark_jobs.manager.store_sqlite import SqliteJobStore
+from relay.manager.engine.commands import Change
+from relay.manager.process import run_manager
+from relay.manager.settings import ManagerSettings
+from relay.manager.store_sqlite import SqliteJobStore
 from tests.support.tables import FileTables
 
 

@@ -9,8 +9,8 @@ from pyspark.sql import SparkSession
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
 from relay.supervisor.plan import class_archive
-from spark_jobs.jobs.session import open_session
-from spark_jobs.jobs.settings import JobSettings
+from spark_jobs.runtime.session import open_session
+from spark_jobs.runtime.settings import JobSettings
 
 __all__ = ["job_settings", "start_session"]
 

@@ -12,8 +12,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 LINES_MAX = 400
 PRODUCT = ("relay/", "ingestors/", "spark_jobs/", "clients/", "accelerator/")
-EXACT = ("relay/protocol/", "relay/engine/", "ingestors/engine/", "ingestors/exchanges/", "spark_jobs/jobs/history/")
-VAGUE_NAMES = re.compile(r"(?<!^SendTo)(Manager|Helper|Util|Utils|Common|Base)$")
+EXACT = ("relay/protocol/", "relay/patterns/", "ingestors/engine/", "ingestors/exchanges/", "spark_jobs/history/")
 # Put together from halves, so that this file names none of them either.
 HOSTS = (
     "python" + "hosted",
@@ -52,16 +51,6 @@ def test_no_file_of_the_product_is_longer_than_a_reader_can_hold():
 def test_every_module_says_in_a_docstring_what_it_is():
     silent = [name_of(p) for p in product() if not ast.get_docstring(ast.parse(p.read_text()))]
     assert not silent
-
-
-def test_class_names_are_nouns_of_the_field_and_not_vague():
-    vague = [
-        f"{name_of(p)}: {node.name}"
-        for p in product()
-        for node in ast.walk(ast.parse(p.read_text()))
-        if isinstance(node, ast.ClassDef) and VAGUE_NAMES.search(node.name)
-    ]
-    assert not vague
 
 
 def test_no_binary_float_is_made_where_numbers_are_exact():

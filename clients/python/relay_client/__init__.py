@@ -12,9 +12,9 @@
 """
 
 from relay_client.async_client import AsyncClient
-from relay_client.async_subscription import AsyncSubscription
-from relay_client.async_tick_player import AsyncTickPlayer
 from relay_client.client import Client
+from relay_client.common.probe import RelayInfo
+from relay_client.common.settings import ClientSettings
 from relay_client.engine.completeness import Completeness, KnownGap, MissingIds
 from relay_client.engine.items import Origin, Tick
 from relay_client.engine.live_values import (
@@ -30,8 +30,15 @@ from relay_client.engine.live_values import (
     StateChanged,
 )
 from relay_client.engine.trigger_feed import MatchedEvent, TriggerEvent, TriggerLoss
-from relay_client.history import Bar, History
-from relay_client.outcome import Outcome, Progress, Request, RequestStatus
+from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
+from relay_client.history.result import Bar, History
+from relay_client.history.stored_ticks import StoredTicks
+from relay_client.live.async_subscription import AsyncSubscription
+from relay_client.live.async_tick_player import AsyncTickPlayer
+from relay_client.live.subscription import FeedItem, Subscription
+from relay_client.live.tick_player import TickPlayer
+from relay_client.markets.statistics import ExchangeStatistics, TickerStatistics, UsdRate
+from relay_client.markets.symbols import Symbol, SymbolState
 from relay_client.pattern_builder import (
     CLOSE,
     HIGH,
@@ -44,15 +51,8 @@ from relay_client.pattern_builder import (
     n_of,
     when,
 )
-from relay_client.probe import RelayInfo
-from relay_client.settings import ClientSettings
-from relay_client.statistics import ExchangeStatistics, TickerStatistics, UsdRate
-from relay_client.stored_ticks import StoredTicks
-from relay_client.subscription import FeedItem, Subscription
-from relay_client.symbols import Symbol, SymbolState
-from relay_client.tick_player import TickPlayer
-from relay_client.trigger_flows import Trigger
-from relay_client.triggers import AsyncTriggerEvents, AsyncTriggers, TriggerEvents, Triggers
+from relay_client.triggers.api import AsyncTriggerEvents, AsyncTriggers, TriggerEvents, Triggers
+from relay_client.triggers.flows import Trigger
 
 __all__ = [
     "CLOSE",

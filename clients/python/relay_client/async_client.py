@@ -9,26 +9,26 @@ from pathlib import Path
 from types import TracebackType
 
 from relay.protocol.times import TimeUnit
-from relay_client.archive import read_completeness, read_ticks
-from relay_client.arguments import items
-from relay_client.async_subscription import AsyncSubscription
-from relay_client.async_tick_player import AsyncTickPlayer
 from relay_client.client import SYMBOLS_MAX
+from relay_client.common.arguments import items
+from relay_client.common.flow import run_async
+from relay_client.common.probe import RelayInfo
+from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
+from relay_client.common.times import TimeLike
 from relay_client.engine.completeness import Completeness
-from relay_client.exchange_reading import read_statistics, read_symbol_history
-from relay_client.flow import run_async
 from relay_client.flows import ClientFlows, OnProgress
-from relay_client.history import History
+from relay_client.history.outcome import Outcome, Request, id_of
+from relay_client.history.result import History
+from relay_client.history.stored_ticks import StoredTicks
+from relay_client.history.tick_flows import read_completeness, read_ticks
+from relay_client.live.async_subscription import AsyncSubscription
+from relay_client.live.async_tick_player import AsyncTickPlayer
+from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
+from relay_client.markets.flows import read_statistics, read_symbol_history
+from relay_client.markets.statistics import ExchangeStatistics
+from relay_client.markets.symbols import Symbol, SymbolState
 from relay_client.opening import open_flows
-from relay_client.outcome import Outcome, Request, id_of
-from relay_client.probe import RelayInfo
-from relay_client.settings import ClientSettings, Encoding, Idle, Transport
-from relay_client.statistics import ExchangeStatistics
-from relay_client.stored_ticks import StoredTicks
-from relay_client.subscribing import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
-from relay_client.symbols import Symbol, SymbolState
-from relay_client.times import TimeLike
-from relay_client.triggers import AsyncTriggers
+from relay_client.triggers.api import AsyncTriggers
 
 __all__ = ["AsyncClient"]
 

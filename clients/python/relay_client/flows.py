@@ -17,21 +17,21 @@ from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import TimeUnit
 from relay.protocol.topics import is_uuid_text
 from relay.protocol.v1 import request_pb2
-from relay_client.arguments import callback, flag, seconds, whole
-from relay_client.arguments import text as checked_text
+from relay_client.common.arguments import callback, flag, seconds, whole
+from relay_client.common.arguments import text as checked_text
+from relay_client.common.flow import Flow, call, result_of, wait, wait_for_one
+from relay_client.common.lake import Lake, load_readers
+from relay_client.common.probe import RelayInfo
+from relay_client.common.settings import ClientSettings
+from relay_client.common.times import TimeLike, parse_range
+from relay_client.connection.session import Pending, Session
 from relay_client.engine.answers import error_for
 from relay_client.engine.plan import HistoryQuery, plan_requests
-from relay_client.flow import Flow, call, result_of, wait, wait_for_one
-from relay_client.history import History
-from relay_client.lake import Lake, load_readers
-from relay_client.outcome import Outcome, Progress, Request
-from relay_client.probe import RelayInfo
-from relay_client.reading import bars_before_gap, read_history
-from relay_client.session import Pending, Session
-from relay_client.settings import ClientSettings
-from relay_client.symbols import Symbol
-from relay_client.times import TimeLike, parse_range
-from relay_client.trigger_flows import TriggerStream
+from relay_client.history.outcome import Outcome, Progress, Request
+from relay_client.history.result import History
+from relay_client.history.table_reads import bars_before_gap, read_history
+from relay_client.markets.symbols import Symbol
+from relay_client.triggers.flows import TriggerStream
 
 __all__ = ["ClientFlows", "OnProgress", "checked_period", "checked_ticker"]
 

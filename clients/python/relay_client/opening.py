@@ -7,10 +7,10 @@ from typing import get_args
 
 from relay.config import load_settings
 from relay.errors import SettingsError
-from relay_client.arguments import text, whole
+from relay_client.common.arguments import text, whole
+from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.flows import ClientFlows
-from relay_client.settings import ClientSettings, Encoding, Idle, Transport
-from relay_client.subscribing import check_choice
+from relay_client.live.options import check_choice
 
 __all__ = ["open_flows"]
 

@@ -26,8 +26,8 @@ from datetime import timedelta
 from decimal import Decimal
 from typing import Any, SupportsIndex, TypeAlias
 
-from relay.engine.patterns import PatternError, compile_pattern
 from relay.errors import PeerError
+from relay.patterns.compile import PatternError, compile_pattern
 from relay.protocol.periods import parse_period
 from relay.protocol.scaled import plain_text
 from relay.protocol.v1 import trigger_pb2

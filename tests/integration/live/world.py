@@ -28,7 +28,7 @@ from relay.tables import TableSettings
 from relay.tables.offsets import SourceOffsets
 from relay.tables.writer import open_writable_tables
 from relay_client import Client, ClientSettings, Gap, Loss, Tick
-from spark_jobs.jobs.history.decode import decode_records
+from spark_jobs.history.decode import decode_records
 from tests.support.forked import ForkedRelay
 from tests.support.kafka import RunningKafka
 from tests.support.processes import free_port, wait_until

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from spark_jobs.manager.store_sqlite import SqliteJobStore
+from relay.manager.store_sqlite import SqliteJobStore
 from tests.support.manager import Ingestor, ManagerThread, Pusher, Relay
 from tests.support.tables import MemoryTables
 

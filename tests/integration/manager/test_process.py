@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from relay.errors import StorageError
+from relay.manager.engine.commands import AddRequest, SaveRealtime
+from relay.manager.store_memory import MemoryJobStore
 from relay.protocol.v1 import request_pb2, work_pb2
-from spark_jobs.manager.engine.commands import AddRequest, SaveRealtime
-from spark_jobs.manager.store_memory import MemoryJobStore
 from tests.support.manager import BTC, Endpoints, Ingestor, ManagerThread, Relay, asked_range, history
 from tests.support.processes import Process, free_port, wait_until
 from tests.support.tables import FileTables, MemoryTables, coverage_row
@@ -162,7 +162,7 @@ def test_sigterm_ends_it_with_zero_and_the_next_start_goes_on(
 def test_the_command_says_what_is_wrong_and_exits_with_two(tmp_path: Path) -> None:
     config = tmp_path / "relay.toml"
     config.write_text('[manager]\ncatalog_uri = "sqlite:///x"\nwarehouse = "file:///x"\nlease = 3\n')
-    command = [sys.executable, "-c", "from spark_jobs.manager.cli import command; command()", "--config", str(config)]
+    command = [sys.executable, "-c", "from relay.manager.cli import command; command()", "--config", str(config)]
     started = Process(command, log=tmp_path / "log", environment={"PYTHONPATH": str(REPOSITORY)})
     wait_until(lambda: started.returncode is not None, what="its end")
     assert started.returncode == 2
@@ -170,7 +170,7 @@ def test_the_command_says_what_is_wrong_and_exits_with_two(tmp_path: Path) -> No
 
 
 def test_it_ends_when_its_parent_is_not_the_one_it_was_told(tmp_path: Path) -> None:
-    code = "import sys; from spark_jobs.manager.cli import command; command(sys.argv[1:])"
+    code = "import sys; from relay.manager.cli import command; command(sys.argv[1:])"
     command = [
         sys.executable, "-c", code, "--parent-pid", str(os.getppid()), "--store", str(tmp_path / "jobs.sqlite"),
         "--catalog-uri", f"sqlite:///{tmp_path}/catalog.db", "--warehouse", f"file://{tmp_path}/warehouse",

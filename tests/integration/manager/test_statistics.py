@@ -11,9 +11,9 @@ import pytest
 from relay.errors import RetryableError
 from relay.eventlog import TICKER_STATS_TOPIC, platform_topics
 from relay.eventlog.memory import MemoryEventLog
+from relay.manager.store_sqlite import SqliteJobStore
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, work_pb2
-from spark_jobs.manager.store_sqlite import SqliteJobStore
 from tests.support.manager import Ingestor, ManagerThread, Relay
 from tests.support.processes import wait_until
 from tests.support.tables import MemoryTables

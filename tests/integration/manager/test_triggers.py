@@ -12,11 +12,11 @@ import pytest
 from relay.errors import RetryableError, StorageError
 from relay.eventlog import CONTROL_TOPIC, TRIGGER_TOPIC, platform_topics
 from relay.eventlog.memory import MemoryEventLog
+from relay.manager.engine.commands import SaveTrigger
+from relay.manager.store_sqlite import SqliteJobStore
 from relay.protocol.envelope import decode_record, encode, encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2, work_pb2
 from relay_client import when
-from spark_jobs.manager.engine.commands import SaveTrigger
-from spark_jobs.manager.store_sqlite import SqliteJobStore
 from tests.support.manager import BTC, Ingestor, ManagerThread, Pusher, Relay
 from tests.support.processes import wait_until
 from tests.support.tables import MemoryTables

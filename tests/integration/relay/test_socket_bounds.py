@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 import zmq
 
-from relay.engine.gateway import GatewayEngine, GatewayFacts
 from relay.errors import SettingsError
+from relay.gateway.engine.router import GatewayEngine, GatewayFacts
 from relay.gateway.loop import GatewayLoop
 from relay.gateway.settings import GatewaySettings
+from relay.manager.loop import close_sockets, open_sockets
 from relay.observability import Counters
 from relay.protocol.envelope import EnvelopeLimits
 from relay.transport import Context, Socket, SocketLimits, new_context
-from spark_jobs.manager.loop import close_sockets, open_sockets
 from tests.support.manager import Endpoints, settings_for
 from tests.support.processes import free_port
 

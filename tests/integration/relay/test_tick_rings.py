@@ -16,12 +16,12 @@ from pathlib import Path
 import pytest
 import zmq
 
-from ingestors.live.sinks import PublisherSink
 from relay.observability import Counters
 from relay.protocol.envelope import encode
 from relay.protocol.stamps import Stamper
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.transport import BroadcastReader, Context, new_context, split_record
+from relay.transport.sinks import PublisherSink
 from tests.support.accelerator import accelerator
 from tests.support.gateway import Gateway
 from tests.support.processes import free_port, wait_until
@@ -177,7 +177,7 @@ def test_a_relay_that_is_killed_is_served_by_a_new_ring_when_it_is_back(gateway:
 def test_an_ingestor_that_is_killed_leaves_what_it_wrote_and_no_segment(gateway: Gateway) -> None:
     reader = subscriber(gateway)
     code = (
-        "import os, time; from ingestors.live.sinks import PublisherSink; from relay.observability import Counters\n"
+        "import os, time; from relay.transport.sinks import PublisherSink; from relay.observability import Counters\n"
         "from relay.protocol.envelope import encode; from relay.protocol.v1 import market_pb2\n"
         "from relay.transport import new_context\n"
         "counters = Counters()\n"

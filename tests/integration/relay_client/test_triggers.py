@@ -16,12 +16,12 @@ from pathlib import Path
 import pytest
 
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
+from relay.manager.engine.commands import Answer
+from relay.manager.engine.replay import ReplayCollector, read_replay
+from relay.manager.engine.triggers import TriggerBook, TriggerRules
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
 from relay_client import AsyncClient, Client, PatternError, Trigger, TriggerEvent, TriggerLoss, when
-from spark_jobs.manager.engine.commands import Answer
-from spark_jobs.manager.engine.replay import ReplayCollector, read_replay
-from spark_jobs.manager.engine.triggers import TriggerBook, TriggerRules
 from tests.support.client_world import BTC, GatewayWorld
 from tests.support.processes import wait_until
 

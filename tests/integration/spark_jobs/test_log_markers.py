@@ -12,7 +12,7 @@ from relay.eventlog import HISTORY_TOPIC, TopicSpec, kafka_follower, platform_to
 from relay.eventlog.access import read_range
 from relay.eventlog.kafka import KafkaEventLog
 from relay.observability import Counters
-from spark_jobs.jobs.source import clamped_starts
+from spark_jobs.runtime.source import clamped_starts
 from tests.support.kafka import RunningKafka
 
 pytestmark = pytest.mark.kafka

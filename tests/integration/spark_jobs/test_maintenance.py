@@ -12,9 +12,9 @@ from relay.observability import Counters
 from relay.tables.catalog import open_catalog, open_table
 from relay.tables.schema import OHLC_TABLE, TICKS_TABLE
 from relay.tables.writer import open_writable_tables
-from spark_jobs.jobs.history.batch import MicroBatch
-from spark_jobs.jobs.history.contradictions import ContradictionLog
-from spark_jobs.jobs.history.writers import SparkBarsWriter
+from spark_jobs.history.batch import MicroBatch
+from spark_jobs.history.contradictions import ContradictionLog
+from spark_jobs.history.writers import SparkBarsWriter
 from tests.support.batches import BTC, batch, record
 from tests.support.lake import add_ticks, bars, contents
 from tests.support.processes import wait_until

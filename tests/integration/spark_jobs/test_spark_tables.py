@@ -7,9 +7,9 @@ import pytest
 from relay.observability import Counters
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import OHLC_COLUMNS, OHLC_TABLE, TABLE_COLUMNS
-from spark_jobs.jobs.history.batch import MicroBatch
-from spark_jobs.jobs.history.contradictions import ContradictionLog
-from spark_jobs.jobs.history.writers import SparkBarsWriter
+from spark_jobs.history.batch import MicroBatch
+from spark_jobs.history.contradictions import ContradictionLog
+from spark_jobs.history.writers import SparkBarsWriter
 from tests.support.batches import BASE_NS, BTC, MINUTE_NS, batch, record
 from tests.support.lake import bars, contents
 from tests.support.spark_lake import SparkLake

@@ -12,8 +12,8 @@ from relay.protocol.v1 import request_pb2
 from relay.tables.catalog import TableSettings
 from relay.tables.reader import open_tables
 from relay.tables.writer import open_writable_tables
-from relay_client.lake import Lake
-from relay_client.settings import ClientSettings
+from relay_client.common.lake import Lake
+from relay_client.common.settings import ClientSettings
 from tests.integration.tables.test_iceberg_tables import BTC, MINUTE_NS, REACHED, bars
 
 EVERYTHING = Range(0, 10**18)

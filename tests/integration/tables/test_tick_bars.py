@@ -19,10 +19,10 @@ from relay.tables.offsets import HISTORY_JOB
 from relay.tables.reader import LakeTables, open_tables
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, TICK_BARS_TABLE
 from relay.tables.writer import IcebergTables, open_writable_tables
-from spark_jobs.jobs.history.batch import MicroBatch
-from spark_jobs.jobs.history.committer import HistoryCommitter
-from spark_jobs.jobs.history.contradictions import ContradictionLog
-from spark_jobs.jobs.history.writers import DriverBarsWriter
+from spark_jobs.history.batch import MicroBatch
+from spark_jobs.history.committer import HistoryCommitter
+from spark_jobs.history.contradictions import ContradictionLog
+from spark_jobs.history.writers import DriverBarsWriter
 from tests.support.batches import BASE_NS, BTC, MINUTE_NS, batch, record, tick_bar
 
 TOPIC, SYMBOLS = "market-ohlc", "symbol-metadata"

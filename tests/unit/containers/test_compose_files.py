@@ -16,10 +16,10 @@ from strictyaml.ruamel.main import safe_load
 from ingestors.settings import IngestorSettings
 from relay.config import load_settings
 from relay.gateway.settings import GatewaySettings
+from relay.manager.settings import ManagerSettings
 from relay.supervisor.jars_store import pinned_sums
-from spark_jobs.jobs.session import spark_catalog_properties
-from spark_jobs.jobs.settings import JobSettings
-from spark_jobs.manager.settings import ManagerSettings
+from spark_jobs.runtime.session import spark_catalog_properties
+from spark_jobs.runtime.settings import JobSettings
 
 ROOT = Path(__file__).resolve().parents[3]
 SECRETS = ("CATALOG_PASSWORD", "CATALOG_READER_PASSWORD", "S3_ACCESS_KEY", "S3_SECRET_KEY")

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from relay.manager.engine.broker import Broker, BrokerLimits, Lease
+from relay.manager.engine.model import Assignment
+from relay.manager.engine.slots import SlotState
 from relay.protocol.v1 import work_pb2
-from spark_jobs.manager.engine.broker import Broker, BrokerLimits, Lease
-from spark_jobs.manager.engine.model import Assignment
-from spark_jobs.manager.engine.slots import SlotState
 
 SECOND = 1_000_000_000
 HISTORICAL = work_pb2.WorkerReady.HISTORICAL

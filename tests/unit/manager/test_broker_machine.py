@@ -6,10 +6,10 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
+from relay.manager.engine.broker import Broker, BrokerLimits
+from relay.manager.engine.model import Assignment
+from relay.manager.engine.slots import SlotState
 from relay.protocol.v1 import work_pb2
-from spark_jobs.manager.engine.broker import Broker, BrokerLimits
-from spark_jobs.manager.engine.model import Assignment
-from spark_jobs.manager.engine.slots import SlotState
 
 SECOND = 1_000_000_000
 INGESTORS = st.sampled_from(["one", "two"])

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from relay.errors import SettingsError, StorageError
-from spark_jobs.manager.engine.commands import AddJob, AddRequest
-from spark_jobs.manager.job_codec import encode_job
-from spark_jobs.manager.store_sqlite import SCHEMA_VERSION, SqliteJobStore
+from relay.manager.engine.commands import AddJob, AddRequest
+from relay.manager.job_codec import encode_job
+from relay.manager.store_sqlite import SCHEMA_VERSION, SqliteJobStore
 from tests.conformance.test_job_store import JOB
 from tests.unit.manager.world import request
 

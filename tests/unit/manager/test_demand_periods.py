@@ -8,12 +8,12 @@ from relay.errors import StorageError
 from relay.eventlog import CONTROL_TOPIC, LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.eventlog.port import RECORD_BYTES_MAX
+from relay.manager.control_teller import ControlTeller
+from relay.manager.engine.demand import DemandBook
 from relay.protocol.envelope import decode_record
 from relay.protocol.periods import PERIOD_SECONDS_MAX, WANTED_PERIODS_MAX
 from relay.protocol.tickers import TICKER_BYTES_MAX
 from relay.protocol.v1 import trigger_pb2, work_pb2
-from spark_jobs.manager.control_teller import ControlTeller
-from spark_jobs.manager.engine.demand import DemandBook
 from tests.support.processes import wait_until
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"

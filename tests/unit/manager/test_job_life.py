@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from relay.manager.engine.model import JobKind
+from relay.manager.lookups import look_at_jobs
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, from_wire
 from relay.protocol.v1 import common_pb2, work_pb2
-from spark_jobs.manager.engine.model import JobKind
-from spark_jobs.manager.lookups import look_at_jobs
 from tests.support.manager import asked_range
 from tests.support.tables import coverage_row
 from tests.unit.manager.world import BTC, MINUTE, NOW, ROUTE, START, Notification, World, minutes, request

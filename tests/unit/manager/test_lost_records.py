@@ -6,13 +6,13 @@ import pytest
 
 from relay.eventlog import HISTORY_TOPIC, platform_topics
 from relay.eventlog.memory import MemoryEventLog
+from relay.manager.engine.evidence import LogEnds
+from relay.manager.engine.model import Job, JobKind
+from relay.manager.log_watch import LogWatch
+from relay.manager.lookups import JobsQuestion, TableLookups
 from relay.protocol.codes import ErrorCode
 from relay.protocol.ranges import from_wire, to_wire
 from relay.protocol.v1 import work_pb2
-from spark_jobs.manager.engine.evidence import LogEnds
-from spark_jobs.manager.engine.model import Job, JobKind
-from spark_jobs.manager.log_watch import LogWatch
-from spark_jobs.manager.lookups import JobsQuestion, TableLookups
 from tests.support.processes import wait_until
 from tests.support.tables import MemoryTables
 from tests.unit.manager.world import NOW, SECOND, Notification, World, minutes, request

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from relay.manager.engine.demand import DemandBook
+from relay.manager.engine.model import RealtimeState
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import work_pb2
-from spark_jobs.manager.engine.demand import DemandBook
-from spark_jobs.manager.engine.model import RealtimeState
 from tests.unit.manager.world import World
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"

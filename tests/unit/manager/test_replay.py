@@ -12,14 +12,14 @@ import pytest
 from relay.errors import PeerError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC, LogRecord, platform_topics
 from relay.eventlog.memory import MemoryEventLog
+from relay.manager.engine.commands import Answer
+from relay.manager.engine.replay import read_replay
+from relay.manager.replays import ReplayDesk, replay
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import VERSION_FRAME, decode_record, encode
 from relay.protocol.stamps import Stamper
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.transport import Waker
-from spark_jobs.manager.engine.commands import Answer
-from spark_jobs.manager.engine.replay import read_replay
-from spark_jobs.manager.replays import ReplayDesk, replay
 from tests.support.processes import wait_until
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
@@ -209,8 +209,8 @@ def test_gaps_by_trade_ids_are_all_found_although_there_are_more_of_them_than_id
 def test_a_replay_by_time_of_more_records_than_one_scan_reads_goes_on_where_the_scan_ended(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("spark_jobs.manager.replays._SCAN_RECORDS_MAX", 40)
-    monkeypatch.setattr("spark_jobs.manager.replays._STEP_RECORDS", 10)
+    monkeypatch.setattr("relay.manager.replays._SCAN_RECORDS_MAX", 40)
+    monkeypatch.setattr("relay.manager.replays._STEP_RECORDS", 10)
     log = Log(*range(1, 95))
     log.append(BTC, "gap", market_pb2.Gap(ticker=BTC, from_time=T0, to_time=T0 + 1))
     pages, cursor, records = 0, 0, []
@@ -233,15 +233,15 @@ def test_what_a_short_look_back_has_found_is_kept_when_a_longer_one_is_cut_off(m
         return whole(topic, from_offset=from_offset, **how)
 
     monkeypatch.setattr(log.log, "read", read)
-    monkeypatch.setattr("spark_jobs.manager.replays._SCAN_RECORDS_MAX", 10)
-    monkeypatch.setattr("spark_jobs.manager.replays._STEP_RECORDS", 10)
+    monkeypatch.setattr("relay.manager.replays._SCAN_RECORDS_MAX", 10)
+    monkeypatch.setattr("relay.manager.replays._STEP_RECORDS", 10)
     status, ids, _ = log.ask(publisher_epoch=7, from_sequence=20, to_sequence=39)
     assert status == Status.PARTIAL
     assert set(ids) >= {"136", "137", "138", "139"}
 
 
 def test_a_record_that_is_longer_than_a_page_is_a_page_of_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("spark_jobs.manager.engine.replay.REPLAY_BYTES_MAX", 10)
+    monkeypatch.setattr("relay.manager.engine.replay.REPLAY_BYTES_MAX", 10)
     log = Log(101, 102)
     status, ids, cursor = log.ask(start=T0)
     assert (status, ids) == (Status.PARTIAL, ["101"])

@@ -7,8 +7,7 @@ import uuid
 import pytest
 
 from relay.errors import PeerError
-from relay.protocol.v1 import request_pb2
-from spark_jobs.manager.engine.requests import (
+from relay.manager.engine.requests import (
     RequestRules,
     check_admission,
     fetch_range,
@@ -16,6 +15,7 @@ from spark_jobs.manager.engine.requests import (
     notification_topic,
     read_request,
 )
+from relay.protocol.v1 import request_pb2
 from tests.unit.manager.world import BTC, MINUTE, NOW, START, minutes, request
 
 

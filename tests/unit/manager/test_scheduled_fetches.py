@@ -6,14 +6,14 @@ import itertools
 
 import pytest
 
+from relay.manager.engine.commands import AddJob, Answer, Command, PublishMarket
+from relay.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
+from relay.manager.engine.model import JobKind
+from relay.manager.lookups import SymbolsFound
+from relay.manager.statistics import StatisticsDesk, StatisticsRules
+from relay.manager.statistics_reader import StatisticsFound
+from relay.manager.symbols import SymbolDesk
 from relay.protocol.v1 import market_pb2, request_pb2
-from spark_jobs.manager.engine.commands import AddJob, Answer, Command, PublishMarket
-from spark_jobs.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
-from spark_jobs.manager.engine.model import JobKind
-from spark_jobs.manager.lookups import SymbolsFound
-from spark_jobs.manager.statistics import StatisticsDesk, StatisticsRules
-from spark_jobs.manager.statistics_reader import StatisticsFound
-from spark_jobs.manager.symbols import SymbolDesk
 from tests.unit.manager.world import SECOND, World
 
 HOUR, DAY = 3_600 * SECOND, 86_400 * SECOND

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from relay.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
+from relay.manager.engine.model import Assignment
+from relay.manager.engine.slots import Slot, SlotState
+from relay.manager.statistics_reader import newest_statistics
 from relay.protocol.v1 import market_pb2, work_pb2
-from spark_jobs.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
-from spark_jobs.manager.engine.model import Assignment
-from spark_jobs.manager.engine.slots import Slot, SlotState
-from spark_jobs.manager.statistics_reader import newest_statistics
 
 SECOND = 10**9
 HOUR = 3_600 * SECOND

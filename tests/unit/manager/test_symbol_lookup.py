@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from relay.manager import lookups
+from relay.manager.lookups import SymbolsQuestion
 from relay.protocol.v1 import market_pb2, request_pb2
-from spark_jobs.manager import lookups
-from spark_jobs.manager.lookups import SymbolsQuestion
 
 BTC, PEPE = (market_pb2.Market(market_id=f"{base}/USDT.BINANCE", exchange_id="BINANCE") for base in ("BTC", "PEPE"))
 

@@ -12,15 +12,15 @@ import pytest
 from relay.errors import RetryableError
 from relay.eventlog import CONTROL_TOPIC, LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
+from relay.manager.control_teller import ControlTeller
+from relay.manager.engine.commands import Answer, Command, DropTrigger, SaveTrigger, TellTrigger
+from relay.manager.engine.model import TriggerState
+from relay.manager.engine.triggers import LIST_MAX, TriggerBook, TriggerRules
+from relay.manager.store_memory import MemoryJobStore
 from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import trigger_pb2
 from relay_client import when
-from relay_client.trigger_flows import Trigger
-from spark_jobs.manager.control_teller import ControlTeller
-from spark_jobs.manager.engine.commands import Answer, Command, DropTrigger, SaveTrigger, TellTrigger
-from spark_jobs.manager.engine.model import TriggerState
-from spark_jobs.manager.engine.triggers import LIST_MAX, TriggerBook, TriggerRules
-from spark_jobs.manager.store_memory import MemoryJobStore
+from relay_client.triggers.flows import Trigger
 from tests.support.processes import wait_until
 
 Request, Ack = trigger_pb2.CEPTriggerRequest, trigger_pb2.CEPTriggerAck

@@ -8,18 +8,18 @@ from dataclasses import dataclass, field
 
 from google.protobuf.message import Message
 
+from relay.manager.engine.broker import Broker, BrokerLimits
+from relay.manager.engine.commands import Answer, Command, EndJob, Publish, SendWork
+from relay.manager.engine.evidence import LogEnds
+from relay.manager.engine.jobs import JobBook, JobRules
+from relay.manager.engine.model import Job, Request
+from relay.manager.engine.realtime import RealtimeBook, RealtimeRules
+from relay.manager.engine.work import WorkEngine
+from relay.manager.lookups import look_at_jobs
+from relay.manager.store_memory import MemoryJobStore
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import request_pb2, work_pb2
 from relay.tables.port import CoverageRow
-from spark_jobs.manager.engine.broker import Broker, BrokerLimits
-from spark_jobs.manager.engine.commands import Answer, Command, EndJob, Publish, SendWork
-from spark_jobs.manager.engine.evidence import LogEnds
-from spark_jobs.manager.engine.jobs import JobBook, JobRules
-from spark_jobs.manager.engine.model import Job, Request
-from spark_jobs.manager.engine.realtime import RealtimeBook, RealtimeRules
-from spark_jobs.manager.engine.work import WorkEngine
-from spark_jobs.manager.lookups import look_at_jobs
-from spark_jobs.manager.store_memory import MemoryJobStore
 from tests.support.tables import MemoryTables, coverage_row
 
 SECOND = 1_000_000_000

@@ -11,11 +11,11 @@ from google.protobuf.json_format import MessageToDict, ParseDict
 from tests.support.accelerator import accelerator
 
 accelerator()
-from relay.engine.market_symbols import SbeMarketDecoder, SbeMarketEncoder, SbeOutcome  # noqa: E402
 from relay.protocol import market_sbe  # noqa: E402
 from relay.protocol.codes import RejectReason  # noqa: E402
 from relay.protocol.envelope import EnvelopeError  # noqa: E402
 from relay.protocol.market_sbe import SymbolDefinition, encode_market, read_definition  # noqa: E402
+from relay.protocol.market_symbols import SbeMarketDecoder, SbeMarketEncoder, SbeOutcome  # noqa: E402
 from relay.protocol.registry import SBE_IDS, SYMBOL_DEFINITION_ID, Channel, channel_types  # noqa: E402
 from relay.protocol.v1 import market_pb2  # noqa: E402
 from relay_accel import sbe  # noqa: E402

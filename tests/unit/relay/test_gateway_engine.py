@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.engine.commands import Broadcast, Publish, SendToClient, SendToManager, Upstream
-from relay.engine.gateway import BEAT_NS, GatewayEngine, GatewayFacts
+from relay.gateway.engine.commands import Broadcast, Publish, SendToClient, SendToManager, Upstream
+from relay.gateway.engine.router import BEAT_NS, GatewayEngine, GatewayFacts
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeLimits, decode_body, encode
 from relay.protocol.registry import Channel
@@ -308,7 +308,7 @@ def test_a_topic_that_has_passed_passes_with_its_own_version_and_type_only():
 
 
 def test_any_number_of_topics_is_judged_alike_and_few_are_remembered(monkeypatch):
-    monkeypatch.setattr("relay.engine.gateway._PASSED_MAX", 10)
+    monkeypatch.setattr("relay.gateway.engine.router._PASSED_MAX", 10)
     gateway = Gateway()
     for number in [*range(25), *range(25)]:
         tick = [b"T%d/USDT.BINANCE|tick" % number, *encode(market_pb2.Tick())]

@@ -6,8 +6,8 @@ from tests.support.accelerator import accelerator
 from tests.support.market_messages import body_of
 
 accelerator()
-from relay.engine.market_symbols import SbeMarketDecoder, SbeMarketEncoder, SbeOutcome  # noqa: E402
 from relay.protocol.market_sbe import SymbolDefinition, encode_definition, read_definition  # noqa: E402
+from relay.protocol.market_symbols import SbeMarketDecoder, SbeMarketEncoder, SbeOutcome  # noqa: E402
 from relay.protocol.v1 import market_pb2  # noqa: E402
 
 A, B = market_pb2.Tick(ticker="A/USD.X", price=1), market_pb2.Tick(ticker="B/USD.X", price=2)

@@ -7,7 +7,9 @@ from google.protobuf.message import DecodeError
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from relay.engine.pattern_values import (
+from relay.errors import PeerError
+from relay.patterns.compile import PatternError, check_registration, compile_pattern
+from relay.patterns.values import (
     CONDITIONS_MAX,
     EXACT_DECIMALS,
     MEMBERS_MAX,
@@ -24,8 +26,6 @@ from relay.engine.pattern_values import (
     Operator,
     Source,
 )
-from relay.engine.patterns import PatternError, check_registration, compile_pattern
-from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import trigger_pb2
 

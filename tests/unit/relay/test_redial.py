@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from relay.engine.redial import Redial
+from relay.transport.reconnect import Redial
 
 
 def test_only_a_failure_that_lasts_makes_it_anew_and_then_again_after_the_same_time() -> None:

@@ -15,9 +15,9 @@ from relay.cli.doctor import command as doctor
 from relay.config import load_settings
 from relay.errors import SettingsError
 from relay.gateway.settings import GatewaySettings
+from relay.manager.settings import ManagerSettings
 from relay.supervisor.settings import UpSettings
-from relay_client.settings import ClientSettings
-from spark_jobs.manager.settings import ManagerSettings
+from relay_client.common.settings import ClientSettings
 
 
 def refused(model: type, tmp_path: Path | None = None, text: str | bytes = "") -> str:

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.engine.commands import Broadcast, Recheck, Upstream
-from relay.engine.subscriptions import UpstreamTopics
+from relay.gateway.engine.commands import Broadcast, Recheck, Upstream
+from relay.gateway.engine.subscriptions import UpstreamTopics
 
 T = b"BTC/USDT.BINANCE|tick"
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client import Loss, Tick
 from relay_client.engine.live_values import FeedRules, ReplayQuestion
-from relay_client.engine.loss_book import FeedCounters
+from relay_client.engine.loss_tracker import FeedCounters
 from relay_client.engine.tick_feed import TickFeed
 from tests.support.live_world import BTC_TICK, ReplayLog, tick
 

@@ -8,7 +8,7 @@ from concurrent.futures import Future
 
 import pytest
 
-from relay_client.flow import Flow, call, result_of, run, run_async, wait
+from relay_client.common.flow import Flow, call, result_of, run, run_async, wait
 
 
 def steps(future: Future[int], cleaned: list[str]) -> Flow[int]:

@@ -12,10 +12,10 @@ from relay.errors import RetryableError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import request_pb2
+from relay_client.common.flow import run
+from relay_client.common.settings import ClientSettings
 from relay_client.engine.plan import HistoryQuery
-from relay_client.flow import run
 from relay_client.flows import ClientFlows, _Clock, _Watched
-from relay_client.settings import ClientSettings
 
 HOUR_NS = 3_600 * NANOSECONDS
 START_NS = 1_700_000_400 * NANOSECONDS // HOUR_NS * HOUR_NS

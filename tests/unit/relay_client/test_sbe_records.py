@@ -12,14 +12,14 @@ from relay.protocol.tickers import parse_ticker
 from relay.protocol.topics import MarketTopic
 from relay.protocol.v1 import market_pb2
 from relay.transport.broadcast import record_of
-from relay_client.buffer import BufferPolicy, ItemBuffer
-from relay_client.live import LiveFeed, LiveFeeds
+from relay_client.connection.buffer import BufferPolicy, ItemBuffer
+from relay_client.connection.dispatcher import LiveFeed, LiveFeeds
 from tests.support.accelerator import accelerator
 from tests.support.market_messages import body_of
 
 accelerator()
-from relay.engine.market_symbols import SbeMarketEncoder  # noqa: E402
-from relay_client.sbe_reading import SbeReader  # noqa: E402
+from relay.protocol.market_symbols import SbeMarketEncoder  # noqa: E402
+from relay_client.connection.sbe_decoder import SbeReader  # noqa: E402
 
 TICKER = "BTC/USDT.BINANCE"
 T, M = f"{TICKER}|tick".encode(), f"{TICKER}|market".encode()

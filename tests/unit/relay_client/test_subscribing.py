@@ -12,14 +12,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.errors import RetryableError, SettingsError
+from relay.protocol.intervals import SpanSet
 from relay.protocol.v1 import market_pb2
 from relay_client import ClientSettings, FeedState, Overrun, Tick
-from relay_client.batches import record_batch
-from relay_client.buffer import BufferPolicy, ItemBuffer
+from relay_client.connection.buffer import BufferPolicy, ItemBuffer
 from relay_client.engine.items import Origin, bar_of
 from relay_client.engine.liveness import Liveness
-from relay_client.engine.spans import SpanSet
-from relay_client.subscribing import new_plan
+from relay_client.live.batches import record_batch
+from relay_client.live.options import new_plan
 from tests.support.client_world import BTC
 from tests.support.live_world import tick
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from relay.errors import SettingsError
-from spark_jobs.jobs.checkpoints import lock_checkpoints, new_checkpoint
+from spark_jobs.runtime.checkpoints import lock_checkpoints, new_checkpoint
 
 
 def test_a_second_run_is_refused_with_the_pid_of_the_first(tmp_path: Path) -> None:

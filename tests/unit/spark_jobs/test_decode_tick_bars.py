@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from relay.protocol.v1 import market_pb2
 from relay.tables.schema import OHLC_COLUMNS, TICK_BARS_COLUMNS
-from spark_jobs.jobs.history.decode import decode_records
+from spark_jobs.history.decode import decode_records
 from tests.support.batches import BASE_NS, BTC, FETCHED_NS, MINUTE_NS, batch, record, tick_bar
 
 NOW_US = FETCHED_NS // 1000 + 60 * 10**6

@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import common_pb2, market_pb2
-from spark_jobs.jobs.bars.decode import bar_event
-from spark_jobs.jobs.bars.engine.values import BarTrade
-from spark_jobs.jobs.records import Record
-from spark_jobs.jobs.ticks.decode import decode_ticks
+from spark_jobs.bars.decode import bar_event
+from spark_jobs.bars.engine.values import BarTrade
+from spark_jobs.runtime.records import Record
+from spark_jobs.ticks.decode import decode_ticks
 
 BTC = "BTC/USDT.BINANCE"
 T0 = 1_700_000_000_123_456_789

@@ -9,9 +9,9 @@ from pydantic import ValidationError
 from relay.errors import SettingsError
 from relay.tables.upkeep import KEPT_TABLES, checked_names
 from spark_jobs.cli import command
-from spark_jobs.jobs.maintenance.service import WorkSchedule
-from spark_jobs.jobs.maintenance.turns import Work
-from spark_jobs.jobs.settings import JobSettings
+from spark_jobs.maintenance.service import WorkSchedule
+from spark_jobs.maintenance.turns import Work
+from spark_jobs.runtime.settings import JobSettings
 
 
 def test_the_first_turn_does_everything_and_later_ones_what_is_due() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from relay.observability import Counters
-from spark_jobs.jobs.progress import progress_of
+from spark_jobs.runtime.progress import progress_of
 
 TOLD = {
     "id": "f4c1", "runId": "a3d2", "name": "bars", "timestamp": "2026-01-05T10:00:00.250Z", "batchId": 7,

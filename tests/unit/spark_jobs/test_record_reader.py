@@ -12,10 +12,10 @@ from relay.errors import RetryableError
 from relay.eventlog import TopicSpec
 from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
-from spark_jobs.jobs import record_reader
-from spark_jobs.jobs.record_reader import RecordReader
-from spark_jobs.jobs.records import RECORD_COLUMNS
-from spark_jobs.jobs.session import projections
+from spark_jobs.runtime import record_reader
+from spark_jobs.runtime.record_reader import RecordReader
+from spark_jobs.runtime.records import RECORD_COLUMNS
+from spark_jobs.runtime.session import projections
 
 MODE = "spark.sql.codegen.factoryMode"
 

@@ -6,7 +6,7 @@ import pyspark
 import pytest
 
 from relay.errors import SettingsError
-from spark_jobs.jobs.session import check_spark
+from spark_jobs.runtime.session import check_spark
 
 
 @pytest.mark.parametrize("version", ["4.2.0", "4.0.1", "3.5.6", "5.1.0"])

@@ -12,13 +12,13 @@ from ingestors.settings import IngestorSettings
 from relay.config import load_settings
 from relay.errors import RetryableError, SettingsError
 from relay.gateway.settings import GatewaySettings
+from relay.manager.settings import ManagerSettings
 from relay.supervisor import jars_store, java
 from relay.supervisor.java import Java
 from relay.supervisor.plan import part_settings
 from relay.supervisor.restarts import RestartPolicy
 from relay.supervisor.settings import UpSettings
-from spark_jobs.jobs.settings import JobSettings
-from spark_jobs.manager.settings import ManagerSettings
+from spark_jobs.runtime.settings import JobSettings
 
 
 def test_pauses_between_restarts_grow_and_begin_anew_after_a_minute_alive():

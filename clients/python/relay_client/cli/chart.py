@@ -12,7 +12,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from relay.protocol.scaled import plain_text
-from relay_client.rolling import are_traded
+from relay_client.history.rollup import are_traded
 
 if TYPE_CHECKING:
     import pyarrow as pa

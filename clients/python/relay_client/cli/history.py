@@ -17,8 +17,8 @@ from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client, range_options
 
 if TYPE_CHECKING:
-    from relay_client.history import History
-    from relay_client.outcome import Progress
+    from relay_client.history.outcome import Progress
+    from relay_client.history.result import History
 
 __all__ = ["command"]
 

@@ -14,10 +14,10 @@ from relay.errors import SettingsError, StorageError
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import format_ns
-from relay_client.history import BAR_COLUMNS
+from relay_client.history.result import BAR_COLUMNS
 
 if TYPE_CHECKING:
-    from relay_client.history import History
+    from relay_client.history.result import History
 
 __all__ = ["check_format", "ranges_json", "write_file", "write_json"]
 

@@ -10,7 +10,7 @@ import click
 from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client, range_options
 from relay_client.cli.output import ranges_json
-from relay_client.outcome import Outcome
+from relay_client.history.outcome import Outcome
 
 __all__ = ["request_status", "submit"]
 

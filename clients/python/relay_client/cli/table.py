@@ -9,10 +9,10 @@ from rich.table import Table
 
 from relay.protocol.periods import format_period
 from relay.protocol.scaled import plain_text
-from relay_client.history import Bar
+from relay_client.history.result import Bar
 
 if TYPE_CHECKING:
-    from relay_client.history import History
+    from relay_client.history.result import History
 
 __all__ = ["bars_table"]
 

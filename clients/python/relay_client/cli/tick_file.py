@@ -8,8 +8,8 @@ from types import TracebackType
 import pyarrow.parquet as pq
 
 from relay.errors import StorageError
-from relay_client.batches import DECIMAL_COLUMNS, record_batch
 from relay_client.engine.items import Tick
+from relay_client.live.batches import DECIMAL_COLUMNS, record_batch
 
 __all__ = ["TickFile"]
 

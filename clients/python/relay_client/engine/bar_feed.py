@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.live_values import Loss, Repaired, ReplayQuestion
-from relay_client.engine.loss_book import FeedCounters
+from relay_client.engine.loss_tracker import FeedCounters
 from relay_client.engine.sequences import Arrival, SequenceLedger
 from relay_client.engine.time_replay import TimeReplay
 

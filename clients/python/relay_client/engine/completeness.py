@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from relay.engine.gap_rules import GapIds
+from relay.protocol.gaps import GapIds
 from relay.protocol.ranges import Range, intersect, subtract, union
 
 __all__ = ["Completeness", "KnownGap", "MissingIds", "fold_gaps", "measure", "past_of"]

@@ -12,11 +12,11 @@ from relay_client.engine.bar_feed import BarFeed
 from relay_client.engine.items import bar_of
 from relay_client.engine.live_values import FeedEvent, FeedRules, Gap, ReplayQuestion, StateChanged
 from relay_client.engine.liveness import Liveness
-from relay_client.engine.loss_book import FeedCounters
+from relay_client.engine.loss_tracker import FeedCounters
 from relay_client.engine.plain_feed import PlainFeed
 from relay_client.engine.tick_feed import TickFeed
-from relay_client.statistics import ExchangeStatistics, statistics_of
-from relay_client.symbols import Symbol
+from relay_client.markets.statistics import ExchangeStatistics, statistics_of
+from relay_client.markets.symbols import Symbol
 
 __all__ = ["Feed", "FeedGroup"]
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from relay_client.engine.live_values import FeedRules, ReplayQuestion
-from relay_client.engine.loss_book import FeedCounters, LossBook
+from relay_client.engine.loss_tracker import FeedCounters, LossBook
 from relay_client.engine.sequences import Arrival, SequenceLedger
 
 __all__ = ["PlainFeed"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import Enum
 
-from relay_client.engine.spans import Span, SpanSet
+from relay.protocol.intervals import Span, SpanSet
 
 __all__ = ["Arrival", "SequenceLedger", "Stream"]
 

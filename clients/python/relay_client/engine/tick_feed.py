@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from relay.protocol.v1 import market_pb2
+from relay_client.engine.history_join import Join, JoinPhase
 from relay_client.engine.items import Origin, Tick
-from relay_client.engine.joining import Join, JoinPhase
 from relay_client.engine.live_values import FeedRules, HistoryJoined, ReplayQuestion
-from relay_client.engine.loss_book import FeedCounters, LossBook
-from relay_client.engine.ordering import StrictOrder
+from relay_client.engine.loss_tracker import FeedCounters, LossBook
+from relay_client.engine.reorder_buffer import StrictOrder
 from relay_client.engine.sequences import Arrival, SequenceLedger, Stream
 from relay_client.engine.trade_ids import TradeIds, number_of
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from relay_client.engine.spans import Span, SpanSet
+from relay.protocol.intervals import Span, SpanSet
 
 __all__ = ["TradeIds", "number_of"]
 

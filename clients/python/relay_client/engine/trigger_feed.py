@@ -11,9 +11,9 @@ from typing import Any
 
 from relay.protocol.topics import TriggerTopic
 from relay.protocol.v1 import trigger_pb2
+from relay_client.common.times import from_ns
 from relay_client.engine.live_values import ReplayQuestion
 from relay_client.engine.time_replay import TimeReplay
-from relay_client.times import from_ns
 
 __all__ = ["MatchedEvent", "TriggerEvent", "TriggerFeed", "TriggerGroup", "TriggerLoss"]
 

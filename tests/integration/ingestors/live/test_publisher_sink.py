@@ -7,10 +7,10 @@ from collections.abc import Iterator
 import pytest
 import zmq
 
-from ingestors.live.sinks import PublisherSink
 from relay.errors import SettingsError
 from relay.observability import Counters
 from relay.transport import Context, new_context
+from relay.transport.sinks import PublisherSink
 from tests.support.processes import free_port, wait_until
 
 TOPIC = b"BTC/USDT.BINANCE|tick"

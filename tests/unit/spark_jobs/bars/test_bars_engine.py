@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from relay.errors import StorageError
-from spark_jobs.jobs.bars.engine.bar_book import BarBook
-from spark_jobs.jobs.bars.engine.values import BarRules, GapNotice, GapState, MadeBar
+from spark_jobs.bars.engine.bar_book import BarBook
+from spark_jobs.bars.engine.values import BarRules, GapNotice, GapState, MadeBar
 from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, TICKER, LogWorld, beat, begins, told, trade
 
 

@@ -22,12 +22,12 @@ from relay.protocol.v1 import market_pb2
 from relay.tables.merge import latest_tick_bars
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import GAPS_COLUMNS, TICK_BARS_COLUMNS
-from spark_jobs.jobs.bars import job as job_module
-from spark_jobs.jobs.bars.job import BarsJob
-from spark_jobs.jobs.history.tick_bars import tick_bars_of, tick_bars_table
-from spark_jobs.jobs.records import RECORD_COLUMNS, Record
-from spark_jobs.jobs.settings import JobSettings
-from spark_jobs.jobs.ticks.decode import decode_ticks
+from spark_jobs.bars import job as job_module
+from spark_jobs.bars.job import BarsJob
+from spark_jobs.history.tick_bars import tick_bars_of, tick_bars_table
+from spark_jobs.runtime.records import RECORD_COLUMNS, Record
+from spark_jobs.runtime.settings import JobSettings
+from spark_jobs.ticks.decode import decode_ticks
 from tests.support.processes import wait_until
 
 TICKER = "BTC/USDT.BINANCE"
@@ -234,7 +234,7 @@ def test_a_state_of_another_version_is_refused_and_the_log_read_again(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first_bar(world).job.close()
-    monkeypatch.setattr("spark_jobs.jobs.bars.engine.bar_book._MAGIC", b"MRBARS9\n")
+    monkeypatch.setattr("spark_jobs.bars.engine.bar_book._MAGIC", b"MRBARS9\n")
     world.begin()
     assert world.read_until == {0: 0}
     assert world.turn().logged() == [(0, 0, 51)]

@@ -10,9 +10,9 @@ from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
 from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import market_pb2
-from spark_jobs.jobs.bars.engine.values import MadeBar
-from spark_jobs.jobs.bars.messages import BarKey, key_of, message_of_bar
-from spark_jobs.jobs.bars.outlet import BarOutlet, Decided
+from spark_jobs.bars.engine.values import MadeBar
+from spark_jobs.bars.messages import BarKey, key_of, message_of_bar
+from spark_jobs.bars.outlet import BarOutlet, Decided
 
 TOPIC = "market-ohlc"
 TICKER = "BTC/USDT.BINANCE"

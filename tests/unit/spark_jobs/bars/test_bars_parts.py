@@ -17,16 +17,16 @@ from relay.errors import RetryableError
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2, work_pb2
 from relay.tables.schema import GAPS_COLUMNS, TICKS_COLUMNS
-from spark_jobs.jobs.bars.decode import PeriodsWanted, bar_event, bar_events
-from spark_jobs.jobs.bars.engine.accumulator import Accumulator
-from spark_jobs.jobs.bars.engine.gap_book import GapBook
-from spark_jobs.jobs.bars.engine.values import BarTrade, Beat, GapNotice, MadeBar
-from spark_jobs.jobs.bars.messages import is_same_bar, message_of_bar, message_of_row
-from spark_jobs.jobs.bars.state import BarsState
-from spark_jobs.jobs.bars.stored_bar import bar_of_ticks, gap_book_of
-from spark_jobs.jobs.bars.wanted import WantedPeriods
-from spark_jobs.jobs.records import Record
-from spark_jobs.jobs.state_store import StateStore
+from spark_jobs.bars.decode import PeriodsWanted, bar_event, bar_events
+from spark_jobs.bars.engine.accumulator import Accumulator
+from spark_jobs.bars.engine.gap_book import GapBook
+from spark_jobs.bars.engine.values import BarTrade, Beat, GapNotice, MadeBar
+from spark_jobs.bars.messages import is_same_bar, message_of_bar, message_of_row
+from spark_jobs.bars.state import BarsState
+from spark_jobs.bars.stored_bar import bar_of_ticks, gap_book_of
+from spark_jobs.bars.wanted import WantedPeriods
+from spark_jobs.runtime.records import Record
+from spark_jobs.runtime.state_store import StateStore
 
 TICKER = "BTC/USDT.BINANCE"
 START = 1_700_000_040 * 10**9

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from relay.protocol.periods import NANOSECONDS, align_down_ns
-from spark_jobs.jobs.bars.engine.values import BarRules, BarTrade, GapNotice, GapState, MadeBar
+from spark_jobs.bars.engine.values import BarRules, BarTrade, GapNotice, GapState, MadeBar
 from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, Key, LogWorld, Record, beat, begins, trade
 
 PERIODS = (7, 60, 300)

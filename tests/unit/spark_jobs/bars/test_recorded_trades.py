@@ -10,8 +10,8 @@ from pathlib import Path
 import pyarrow.parquet as pq
 import pytest
 
-from spark_jobs.jobs.bars.engine.bar_book import BarBook
-from spark_jobs.jobs.bars.engine.values import BarRules, BarTrade, Beat, MadeBar, Recompute
+from spark_jobs.bars.engine.bar_book import BarBook
+from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat, MadeBar, Recompute
 
 TICKER = "XRP/ETH.BINANCE"
 PERIODS = {60: "1m", 300: "5m"}

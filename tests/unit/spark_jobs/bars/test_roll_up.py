@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 
 from relay.protocol.ranges import Range
 from relay.tables.schema import STORED_NUMBER, TICK_BARS_COLUMNS
-from spark_jobs.jobs.bars.engine.gap_book import GapBook
-from spark_jobs.jobs.bars.engine.values import MadeBar
-from spark_jobs.jobs.bars.roll_up import children_of, pieces
-from spark_jobs.jobs.bars.stored_bar import bar_of_ticks, joined_bar
+from spark_jobs.bars.engine.gap_book import GapBook
+from spark_jobs.bars.engine.values import MadeBar
+from spark_jobs.bars.roll_up import children_of, pieces
+from spark_jobs.bars.stored_bar import bar_of_ticks, joined_bar
 
 TICKER, MINUTE = "BTC/USDT.BINANCE", 60 * 10**9
 LONG_SECONDS = 1_200

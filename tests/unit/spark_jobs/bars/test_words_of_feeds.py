@@ -10,9 +10,9 @@ import pytest
 from ingestors.engine.feed import FeedEngine
 from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, FeedRules, Fill
 from ingestors.engine.feed_values import LiveTrade, LostCause
-from spark_jobs.jobs.bars.engine.gap_book import GapBook
-from spark_jobs.jobs.bars.engine.values import GapNotice, GapState
-from spark_jobs.jobs.bars.stored_bar import gap_book_of
+from spark_jobs.bars.engine.gap_book import GapBook
+from spark_jobs.bars.engine.values import GapNotice, GapState
+from spark_jobs.bars.stored_bar import gap_book_of
 from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, TICKER, LogWorld, beat, told, trade
 
 MINUTES = range(10, 360, 10)

@@ -15,8 +15,8 @@ from relay.observability import Counters
 from relay.protocol.envelope import decode_record, encode_record
 from relay.protocol.v1 import market_pb2, trigger_pb2
 from relay_client.pattern_builder import PatternBuilder
-from spark_jobs.jobs.settings import JobSettings
-from spark_jobs.jobs.triggers.service import TriggerService
+from spark_jobs.runtime.settings import JobSettings
+from spark_jobs.triggers.service import TriggerService
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 IDS = ("11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-222222222222")

@@ -6,8 +6,8 @@ from decimal import Decimal
 
 from relay.protocol.v1 import trigger_pb2
 from relay_client.pattern_builder import PatternBuilder
-from spark_jobs.jobs.triggers.engine.matcher import Matcher
-from spark_jobs.jobs.triggers.engine.values import Bar, Firing, MatcherRules, Outcome, Tick, TimeMark, Trigger
+from spark_jobs.triggers.engine.matcher import Matcher
+from spark_jobs.triggers.engine.values import Bar, Firing, MatcherRules, Outcome, Tick, TimeMark, Trigger
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 S = 10**9

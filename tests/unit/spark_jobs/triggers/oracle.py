@@ -14,7 +14,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from relay.protocol.v1 import trigger_pb2
-from spark_jobs.jobs.triggers.engine.values import Bar, Tick
+from spark_jobs.triggers.engine.values import Bar, Tick
 
 MS = 10**6
 STEP = trigger_pb2.PatternStep

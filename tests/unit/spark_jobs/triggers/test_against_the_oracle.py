@@ -7,7 +7,7 @@ import random
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from spark_jobs.jobs.triggers.engine.values import MatcherRules
+from spark_jobs.triggers.engine.values import MatcherRules
 from tests.unit.spark_jobs.triggers import worlds
 from tests.unit.spark_jobs.triggers.oracle import World, firings
 from tests.unit.spark_jobs.triggers.worlds import BASE, HALF, IDS, LATENESS, TICKERS, S

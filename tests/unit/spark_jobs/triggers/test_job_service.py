@@ -14,11 +14,11 @@ from relay.eventlog import CONTROL_TOPIC, TICK_TOPIC, partition_of
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import trigger_pb2, work_pb2
 from relay_client.pattern_builder import CLOSE, when
-from spark_jobs.jobs.bars import decode
-from spark_jobs.jobs.source import clamped_starts
-from spark_jobs.jobs.state_store import StateStore
-from spark_jobs.jobs.triggers.definitions import definition_of
-from spark_jobs.jobs.triggers.state import TriggersState
+from spark_jobs.bars import decode
+from spark_jobs.runtime.source import clamped_starts
+from spark_jobs.runtime.state_store import StateStore
+from spark_jobs.triggers.definitions import definition_of
+from spark_jobs.triggers.state import TriggersState
 from tests.unit.spark_jobs.triggers.job_world import BTC, CLIENT, ETH, IDS, JobWorld, S, at
 
 CROSSES = when(BTC).crosses_above("50")

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from relay.engine.patterns import PatternError
+from relay.patterns.compile import PatternError
 from relay_client.pattern_builder import CLOSE, n_of, when
-from spark_jobs.jobs.triggers.engine.values import Ended, EndReason, Trigger
+from spark_jobs.triggers.engine.values import Ended, EndReason, Trigger
 from tests.unit.spark_jobs.triggers.market import BTC, ETH, ID, RULES, Market
 
 A = when(BTC).crosses_above("50")

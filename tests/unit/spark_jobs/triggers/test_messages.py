@@ -6,8 +6,8 @@ import hashlib
 
 from relay.protocol.v1 import trigger_pb2
 from relay_client.pattern_builder import CLOSE, when
-from spark_jobs.jobs.triggers.engine.messages import event_message
-from spark_jobs.jobs.triggers.engine.values import Trigger
+from spark_jobs.triggers.engine.messages import event_message
+from spark_jobs.triggers.engine.values import Trigger
 from tests.unit.spark_jobs.triggers.market import BTC, ETH, ID, Market, at
 
 SEQUENCE = when(BTC).crosses_above("50").then(when(ETH).silent_for("30s")).then(when(BTC).bar("1m", CLOSE.above("1")))

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from relay_client.pattern_builder import CLOSE, when
-from spark_jobs.jobs.triggers.engine.values import MatcherRules
+from spark_jobs.triggers.engine.values import MatcherRules
 from tests.unit.spark_jobs.triggers import worlds
 from tests.unit.spark_jobs.triggers.market import BTC, ETH, ID, RULES, Market, S
 from tests.unit.spark_jobs.triggers.oracle import World

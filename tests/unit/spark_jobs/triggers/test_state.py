@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 
 from relay.errors import StorageError
 from relay_client.pattern_builder import CLOSE, n_of, when
-from spark_jobs.jobs.triggers.engine.matcher import Matcher
-from spark_jobs.jobs.triggers.engine.state import StateError
-from spark_jobs.jobs.triggers.engine.values import TimeMark
+from spark_jobs.triggers.engine.matcher import Matcher
+from spark_jobs.triggers.engine.state import StateError
+from spark_jobs.triggers.engine.values import TimeMark
 from tests.unit.spark_jobs.triggers.market import BASE, BTC, ETH, Market, S
 
 A = when(BTC).crosses_above("50")

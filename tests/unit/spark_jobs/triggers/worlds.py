@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from hypothesis import strategies as st
 
 from relay_client.pattern_builder import CLOSE, HIGH, LOW, OPEN, TRADES, VOLUME, n_of, when
-from spark_jobs.jobs.triggers.engine.matcher import Matcher
-from spark_jobs.jobs.triggers.engine.values import (
+from spark_jobs.triggers.engine.matcher import Matcher
+from spark_jobs.triggers.engine.values import (
     Bar,
     Event,
     Firing,

@@ -1,0 +1,1 @@
+"""Settings, argument checks and values that all parts of the SDK use."""

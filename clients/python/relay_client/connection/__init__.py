@@ -1,0 +1,1 @@
+"""The connection to the gateway: its thread, sockets and shared memory."""

@@ -1,0 +1,1 @@
+"""Stored data: history requests, bars and ticks read from the tables."""

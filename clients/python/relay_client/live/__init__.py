@@ -1,0 +1,1 @@
+"""Subscriptions to live data, and replays of stored data with the same interface."""

@@ -1,0 +1,1 @@
+"""Triggers: registration, listing and their events."""

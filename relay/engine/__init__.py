@@ -1,1 +1,0 @@
-"""The gateway's engine: messages and ticks in, commands out; no socket, clock or thread."""

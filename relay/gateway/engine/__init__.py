@@ -1,0 +1,1 @@
+"""The gateway's routing logic: messages in, commands out, no I/O."""

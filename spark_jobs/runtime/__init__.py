@@ -1,0 +1,1 @@
+"""What all Spark jobs share: settings, session, log source and state snapshots."""
