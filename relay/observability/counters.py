@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
+from relay.observability.released import released_name
+
 __all__ = ["Cell", "Counters", "shown_name"]
 
 
@@ -43,6 +45,26 @@ class _OwnCell:
 
     def get(self) -> int:
         return self._value
+
+
+class _AliasedCell:
+    """Keeps a metric's released name at the same value as its current name."""
+
+    __slots__ = ("_alias", "_cell")
+
+    def __init__(self, cell: Cell, alias: Cell) -> None:
+        self._cell, self._alias = cell, alias
+
+    def add(self, amount: int = 1) -> None:
+        self._cell.add(amount)
+        self._alias.add(amount)
+
+    def set(self, value: int) -> None:
+        self._cell.set(value)
+        self._alias.set(value)
+
+    def get(self) -> int:
+        return self._cell.get()
 
 
 class Counters:
@@ -84,4 +106,7 @@ class Counters:
 
     def _begin(self, name: str) -> Cell:
         made = self._new_cell(name) if self._new_cell is not None else None
-        return self._cells.setdefault(name, made if made is not None else _OwnCell())
+        cell: Cell = made if made is not None else _OwnCell()
+        if (alias := released_name(name)) is not None:
+            cell = _AliasedCell(cell, self._begin(alias))
+        return self._cells.setdefault(name, cell)

@@ -1,30 +1,33 @@
-"""Sets of whole numbers kept as spans: compact where numbers are mostly contiguous, as sequences and trade ids are."""
+"""A set of integers stored as intervals: sequence numbers, trade ids and time ranges."""
 
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
+from collections.abc import Iterable
 
-__all__ = ["Span", "SpanSet"]
+__all__ = ["IntervalSet", "Span"]
 
 Span = tuple[int, int]
 """First and last number, inclusive."""
 
 
-class SpanSet:
-    """A set of numbers; adding above the highest costs nothing that grows.
+class IntervalSet:
+    """A set of integers. Adding the successor of the highest member takes constant time.
 
     Args:
-        spans_max: beyond it the lowest span is forgotten, and everything up to its end counts as held; None for no
-            bound.
+        spans: the initial members.
+        spans_max: above this many spans the lowest is dropped, and every number up to its end counts as a member.
     """
 
     __slots__ = ("_firsts", "_floor", "_lasts", "_spans_max")
 
-    def __init__(self, *, spans_max: int | None = None) -> None:
+    def __init__(self, spans: Iterable[Span] = (), *, spans_max: int | None = None) -> None:
         self._firsts: list[int] = []
         self._lasts: list[int] = []
         self._spans_max = spans_max
-        self._floor = -1
+        self._floor = -(2**127)
+        for first, last in sorted(spans):
+            self.add_span(first, last)
 
     def __bool__(self) -> bool:
         return bool(self._firsts)
@@ -64,14 +67,7 @@ class SpanSet:
 
     def remove(self, number: int) -> bool:
         """Take a number out; return whether it was there."""
-        index = bisect_right(self._firsts, number) - 1
-        if index < 0 or number > self._lasts[index]:
-            return False
-        first, last = self._firsts[index], self._lasts[index]
-        rest = [span for span in ((first, number - 1), (number + 1, last)) if span[0] <= span[1]]
-        self._firsts[index : index + 1] = [span[0] for span in rest]
-        self._lasts[index : index + 1] = [span[1] for span in rest]
-        return True
+        return bool(self._firsts) and self.remove_span(number, number) == 1
 
     def remove_span(self, first: int, last: int) -> int:
         """Take all numbers from first to last out; return how many were there."""

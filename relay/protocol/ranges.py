@@ -1,10 +1,11 @@
-"""Algebra of half-open time ranges: the one place that says what is covered and what is missing."""
+"""Half-open time ranges: union, difference and intersection."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from relay.protocol.intervals import IntervalSet
 from relay.protocol.v1 import common_pb2
 
 __all__ = ["Range", "from_wire", "intersect", "subtract", "to_wire", "union"]
@@ -23,30 +24,13 @@ class Range:
 
 def union(ranges: Iterable[Range]) -> list[Range]:
     """Return ascending, disjoint, non-touching ranges that cover the same times."""
-    merged: list[Range] = []
-    for item in sorted(r for r in ranges if r):
-        if merged and item.start_ns <= merged[-1].end_ns:
-            merged[-1] = Range(merged[-1].start_ns, max(merged[-1].end_ns, item.end_ns))
-        else:
-            merged.append(item)
-    return merged
+    return [Range(first, last + 1) for first, last in _as_set(ranges).spans]
 
 
 def subtract(whole: Range, covered: Iterable[Range]) -> list[Range]:
     """Return what of the whole is not covered, ascending."""
-    missing: list[Range] = []
-    cursor = whole.start_ns
-    for item in union(covered):
-        if item.end_ns <= cursor:
-            continue
-        if item.start_ns >= whole.end_ns:
-            break
-        if item.start_ns > cursor:
-            missing.append(Range(cursor, item.start_ns))
-        cursor = item.end_ns
-    if cursor < whole.end_ns:
-        missing.append(Range(cursor, whole.end_ns))
-    return missing
+    absent = _as_set(covered).absent(whole.start_ns, whole.end_ns - 1)
+    return [Range(first, last + 1) for first, last in absent]
 
 
 def intersect(whole: Range, ranges: Iterable[Range]) -> list[Range]:
@@ -63,3 +47,7 @@ def from_wire(ranges: Iterable[common_pb2.TimeRange]) -> list[Range]:
 def to_wire(ranges: Iterable[Range]) -> list[common_pb2.TimeRange]:
     """Return wire messages of ranges."""
     return [common_pb2.TimeRange(start=r.start_ns, end=r.end_ns) for r in ranges]
+
+
+def _as_set(ranges: Iterable[Range]) -> IntervalSet:
+    return IntervalSet((r.start_ns, r.end_ns - 1) for r in ranges)

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.errors import RetryableError, SettingsError
-from relay.protocol.intervals import SpanSet
+from relay.protocol.intervals import IntervalSet
 from relay.protocol.v1 import market_pb2
 from relay_client import ClientSettings, FeedState, Overrun, Tick
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
@@ -174,7 +174,7 @@ def test_beats_of_a_replaced_attempt_do_not_count_until_the_other_has_gone():
 
 @given(st.lists(st.tuples(st.booleans(), st.integers(0, 30), st.integers(0, 5))))
 def test_a_span_set_is_a_set(steps):
-    spans, plain = SpanSet(), set()
+    spans, plain = IntervalSet(), set()
     for is_added, first, length in steps:
         numbers = set(range(first, first + length))
         if is_added and length == 1:
@@ -192,7 +192,7 @@ def test_a_span_set_is_a_set(steps):
 
 
 def test_a_bounded_span_set_takes_what_it_forgot_for_held():
-    spans = SpanSet(spans_max=2)
+    spans = IntervalSet(spans_max=2)
     for number in (1, 3, 5):
         spans.add(number)
     assert not spans.add(0)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from relay.protocol.intervals import Span, SpanSet
+from relay.protocol.intervals import IntervalSet, Span
 from relay_client.engine.items import Tick
 from relay_client.engine.live_values import FeedRules, Skipped
 from relay_client.engine.loss_tracker import FeedCounters
@@ -26,7 +26,7 @@ class StrictOrder:
         self._topic, self._rules, self._counters, self._out = topic, rules, counters, out
         self._next: int | None = None
         self._held: dict[int, Tick] = {}
-        self._never = SpanSet(spans_max=rules.spans_max)
+        self._never = IntervalSet(spans_max=rules.spans_max)
         self._blocked_ns = 0
 
     def __bool__(self) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import Enum
 
-from relay.protocol.intervals import Span, SpanSet
+from relay.protocol.intervals import IntervalSet, Span
 
 __all__ = ["Arrival", "SequenceLedger", "Stream"]
 
@@ -40,8 +40,8 @@ class Stream:
 
     epoch: int
     next: int
-    missing: SpanSet = field(default_factory=SpanSet)
-    lost: SpanSet = field(default_factory=lambda: SpanSet(spans_max=_LOST_SPANS_MAX))
+    missing: IntervalSet = field(default_factory=IntervalSet)
+    lost: IntervalSet = field(default_factory=lambda: IntervalSet(spans_max=_LOST_SPANS_MAX))
 
 
 class SequenceLedger:

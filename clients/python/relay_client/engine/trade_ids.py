@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from relay.protocol.intervals import Span, SpanSet
+from relay.protocol.intervals import IntervalSet, Span
 
 __all__ = ["TradeIds", "number_of"]
 
@@ -30,11 +30,11 @@ class TradeIds:
 
     def __init__(self, *, spans_max: int) -> None:
         self.newest: int | None = None
-        self.declared = SpanSet(spans_max=spans_max)
-        self.lost = SpanSet(spans_max=spans_max)
-        self.backfilled = SpanSet(spans_max=spans_max)
-        self._seen = SpanSet(spans_max=spans_max)
-        self._forgotten = SpanSet(spans_max=spans_max)
+        self.declared = IntervalSet(spans_max=spans_max)
+        self.lost = IntervalSet(spans_max=spans_max)
+        self.backfilled = IntervalSet(spans_max=spans_max)
+        self._seen = IntervalSet(spans_max=spans_max)
+        self._forgotten = IntervalSet(spans_max=spans_max)
         self._texts: dict[str, None] = {}
 
     def take(self, trade_id: str, number: int | None) -> bool:
