@@ -10,12 +10,12 @@ from decimal import Decimal
 from benchmarks.report import Report
 from ingestors.engine.feed_values import Trades
 from ingestors.engine.values import Listing
-from ingestors.exchanges.live.binance import BinanceProtocol
-from ingestors.exchanges.live.coinbase import CoinbaseProtocol
-from ingestors.exchanges.live.coinbase_advanced import CoinbaseAdvancedProtocol
-from ingestors.exchanges.live.kraken import KrakenProtocol
+from ingestors.exchanges.binance.socket import BinanceProtocol
+from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
+from ingestors.exchanges.coinbase_advanced.socket import CoinbaseAdvancedProtocol
+from ingestors.exchanges.kraken.socket import KrakenProtocol
 from ingestors.exchanges.live.port import LiveProtocol
-from ingestors.simulation.binance_sbe_socket import trades_event
+from ingestors.simulation.binance.sbe import trades_event
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.records import Listing as SimulatedListing
 from ingestors.simulation.records import Trade
@@ -68,7 +68,7 @@ def _add_sbe(report: Report, messages: int, each: int) -> None:
     Nothing where the accelerator is not installed.
     """
     try:
-        from ingestors.exchanges.live.binance_sbe import BinanceSbeProtocol
+        from ingestors.exchanges.binance.sbe import BinanceSbeProtocol
     except ImportError:
         return
 

@@ -17,7 +17,7 @@ from ingestors.engine.job_state import ExchangeSlots
 from ingestors.engine.slots import SlotEngine
 from ingestors.exchanges.exchange import open_exchange
 from ingestors.job_runner import JobRunner
-from ingestors.live.opening import live_slots, open_desk
+from ingestors.live.factory import live_slots, open_desk
 from ingestors.settings import IngestorSettings
 from ingestors.worker import Worker
 from relay.config import load_settings

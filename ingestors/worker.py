@@ -13,11 +13,11 @@ from google.protobuf.message import Message
 
 from ingestors.clock import Clock
 from ingestors.engine.job_state import CancelJob, Exit, JobKey, JobResult, Send, SetRateLimit, SlotCommand, StartJob
-from ingestors.engine.logged_mark import Logged
+from ingestors.engine.log_watermark import Logged
 from ingestors.engine.slots import SlotEngine
 from ingestors.exchanges.exchange import Exchange
 from ingestors.job_runner import BannedError, JobRunner
-from ingestors.live.desk import LiveDesk
+from ingestors.live.service import LiveDesk
 from relay.errors import RelayError
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode

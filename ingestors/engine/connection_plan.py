@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 
 from ingestors.engine.budget import Jitter
 from ingestors.engine.connection_commands import Close, LineProtocol, Look, Open, PlanCommand, PlanRules, Tell
-from ingestors.engine.connection_line import Line, LinePhase
+from ingestors.engine.connection_state import Line, LinePhase
 from ingestors.engine.feed_values import (
     Connected,
     Disconnected,

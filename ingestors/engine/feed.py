@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, FeedRules, FeedState, Fill, GapState
-from ingestors.engine.feed_holes import Hole, HoleBook
+from ingestors.engine.feed_gaps import Hole, HoleBook
 from ingestors.engine.feed_values import LiveTrade, LostCause, Proof
 
 __all__ = ["FeedEngine"]

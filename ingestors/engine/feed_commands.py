@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 
-from ingestors.engine.feed_holes import Hole
+from ingestors.engine.feed_gaps import Hole
 from ingestors.engine.feed_values import LiveTrade, LostCause
 
 __all__ = ["Emit", "EmitGap", "FeedCommand", "FeedRules", "FeedState", "Fill", "GapState"]

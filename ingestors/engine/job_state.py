@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from google.protobuf.message import Message
 
-from ingestors.engine.logged_mark import NOT_LOGGED, Logged
+from ingestors.engine.log_watermark import NOT_LOGGED, Logged
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import work_pb2
 

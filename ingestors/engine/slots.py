@@ -26,7 +26,7 @@ from ingestors.engine.job_state import (
     SlotCommand,
     StartJob,
 )
-from ingestors.engine.logged_mark import NOT_LOGGED, Logged
+from ingestors.engine.log_watermark import NOT_LOGGED, Logged
 from ingestors.engine.slot_table import SlotTable
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS

@@ -9,7 +9,7 @@ import httpx
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
 from ingestors.exchanges import binance, coinbase, coinbase_advanced, kraken
-from ingestors.exchanges.ccxt_generic import open_ccxt
+from ingestors.exchanges.ccxt.rest import open_ccxt
 from ingestors.exchanges.http import Dialect, HostClient
 from ingestors.exchanges.market_list import MarketList
 from ingestors.exchanges.port import ExchangeAdapter

@@ -23,7 +23,7 @@ from ingestors.engine.feed_values import (
     SocketEvent,
     Trades,
 )
-from ingestors.engine.logged_mark import Logged, LoggedMark
+from ingestors.engine.log_watermark import Logged, LoggedMark
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.live.forwarder import LogForwarder

@@ -9,20 +9,20 @@ from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.connection_commands import PlanRules
 from ingestors.engine.feed_values import SocketEvent
+from ingestors.exchanges.binance.fills import BinanceFiller, CoinbaseFiller
+from ingestors.exchanges.binance.socket import BinanceProtocol
+from ingestors.exchanges.binance.transport import api_key_headers, sbe_protocol
+from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
+from ingestors.exchanges.coinbase_advanced.socket import CoinbaseAdvancedProtocol
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.http import HostClient
-from ingestors.exchanges.live.binance import BinanceProtocol
-from ingestors.exchanges.live.coinbase import CoinbaseProtocol
-from ingestors.exchanges.live.coinbase_advanced import CoinbaseAdvancedProtocol
-from ingestors.exchanges.live.fill_by_id import BinanceFiller, CoinbaseFiller
-from ingestors.exchanges.live.fill_by_time import CoinbaseAdvancedFiller, KrakenFiller
-from ingestors.exchanges.live.kraken import KrakenProtocol
+from ingestors.exchanges.kraken.fills import CoinbaseAdvancedFiller, KrakenFiller
+from ingestors.exchanges.kraken.socket import KrakenProtocol
 from ingestors.exchanges.live.port import LiveProtocol
-from ingestors.exchanges.live.rest_trades import LiveFiller
-from ingestors.live.binance_transport import api_key_headers, sbe_protocol
+from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.live.connections import LiveConnections
-from ingestors.live.desk import LiveMarket
 from ingestors.live.live_socket import SocketBounds
+from ingestors.live.service import LiveMarket
 from ingestors.settings import IngestorSettings
 from relay.errors import SettingsError
 from relay.observability import Counters

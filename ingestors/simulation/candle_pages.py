@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ingestors.simulation.candle_making import flat_candle
+from ingestors.simulation.candle_builder import flat_candle
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.records import Candle, MarketSource, Visible
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingestors.simulation.candle_making import telling
+from ingestors.simulation.candle_builder import telling
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.number_text import fixed_text, ratio_units, shortest_text
 from ingestors.simulation.records import Listing, MarketSource, Visible

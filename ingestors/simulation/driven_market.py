@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ingestors.simulation.candle_making import candles_of_trades, rolled_up
+from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.grids import FixedGrid, Grid
 from ingestors.simulation.records import Candle, Listing, MarketSource, Trade, Visible
 from ingestors.simulation.week_pattern import MINUTE_NS, Integers, draw, purpose_key

@@ -10,7 +10,7 @@ from functools import cached_property
 
 import numpy as np
 
-from ingestors.simulation.candle_making import candles_of_trades
+from ingestors.simulation.candle_builder import candles_of_trades
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.listings import MODEL_MARKETS, ModelMarket
 from ingestors.simulation.minute_columns import MinuteColumns, grouped

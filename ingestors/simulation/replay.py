@@ -11,7 +11,7 @@ from decimal import Context, Decimal, Inexact, InvalidOperation
 from itertools import pairwise
 from pathlib import Path
 
-from ingestors.simulation.candle_making import candles_of_trades, rolled_up
+from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.recorded_files import read_table
 from ingestors.simulation.recorded_rows import CandleRow, TradeRow, candle_rows, is_candles, trade_rows

@@ -30,14 +30,14 @@ from typing import Self
 from aiohttp import web
 
 from ingestors.simulation.answers import RestShape
-from ingestors.simulation.binance import BinanceRest
-from ingestors.simulation.coinbase import CoinbaseRest
-from ingestors.simulation.coinbase_advanced import CoinbaseAdvancedRest
+from ingestors.simulation.binance.rest import BinanceRest
+from ingestors.simulation.coinbase.rest import CoinbaseRest
+from ingestors.simulation.coinbase_advanced.rest import CoinbaseAdvancedRest
 from ingestors.simulation.control import control_application
 from ingestors.simulation.driven_market import DrivenMarket
 from ingestors.simulation.faults import Fault, FaultBook
-from ingestors.simulation.http_side import Clock, ShapeApplication
-from ingestors.simulation.kraken import KrakenRest
+from ingestors.simulation.http_server import Clock, ShapeApplication
+from ingestors.simulation.kraken.rest import KrakenRest
 from ingestors.simulation.limits import Limits
 from ingestors.simulation.listings import BINANCE, COINBASE, COINBASE_ADVANCED, EXCHANGES, KRAKEN
 from ingestors.simulation.market import modelled_markets
@@ -48,8 +48,8 @@ from ingestors.simulation.request_log import RequestLog
 from ingestors.simulation.socket_control import add_socket_control
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultBook
 from ingestors.simulation.socket_pump import SocketPump
-from ingestors.simulation.socket_side import SocketSide
-from ingestors.simulation.socket_sides import SOCKET_PATHS, socket_side
+from ingestors.simulation.socket_routes import SOCKET_PATHS, socket_side
+from ingestors.simulation.socket_server import SocketSide
 from ingestors.simulation.socket_values import SocketLimits
 from relay.errors import SettingsError
 from relay.protocol.times import format_ns

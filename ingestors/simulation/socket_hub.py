@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Protocol
 
-from ingestors.simulation.bent_trades import Batch, TradeBender
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.socket_faults import SocketFaultBook, SocketFaultKind
 from ingestors.simulation.socket_values import ABRUPT, Binary, Close, Moment, SocketLimits, SocketSession, ToSend
+from ingestors.simulation.trade_faults import Batch, TradeBender
 
 __all__ = ["Line", "SocketHub"]
 

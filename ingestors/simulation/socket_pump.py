@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from ingestors.simulation.http_side import Clock
+from ingestors.simulation.http_server import Clock
 from ingestors.simulation.replay_clock import ReplayClock
 from ingestors.simulation.socket_hub import SocketHub
 from ingestors.simulation.socket_values import Moment

@@ -14,8 +14,8 @@ from tests.support.binance_sbe import SentMessage, binary_values, drawn_messages
 from tests.support.live import listing
 
 accelerator()
-from ingestors.exchanges.live.binance import BinanceProtocol  # noqa: E402
-from ingestors.exchanges.live.binance_sbe import BinanceSbeProtocol  # noqa: E402
+from ingestors.exchanges.binance.sbe import BinanceSbeProtocol  # noqa: E402
+from ingestors.exchanges.binance.socket import BinanceProtocol  # noqa: E402
 from relay_accel import sbe  # noqa: E402
 from tests.support.sbe_reference import SbeReference  # noqa: E402
 

@@ -15,10 +15,10 @@ from ingestors.engine.connection_commands import PlanRules
 from ingestors.engine.feed_values import Connected, Disconnected, LiveTrade, SocketEvent, Trades
 from ingestors.engine.values import Listing
 from ingestors.exchanges.exchange import Exchange, open_exchange
-from ingestors.live.desk import LiveMarket
 from ingestors.live.markets import open_live
+from ingestors.live.service import LiveMarket
 from ingestors.settings import IngestorSettings
-from ingestors.simulation.binance_sbe_socket import SIMULATED_KEY
+from ingestors.simulation.binance.sbe import SIMULATED_KEY
 from relay.observability import Counters
 from relay.protocol.tickers import parse_ticker
 from tests.support.ingestors import no_jitter

@@ -12,7 +12,7 @@ from aiohttp import web
 from ingestors.engine.feed_values import Disconnected, LiveTrade, LostCause
 from ingestors.engine.outcomes import OutcomeKind
 from ingestors.live.live_socket import LiveSocket, SocketBounds, open_socket
-from ingestors.simulation.binance_sbe_socket import SIMULATED_KEY
+from ingestors.simulation.binance.sbe import SIMULATED_KEY
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind
 from relay.errors import SettingsError

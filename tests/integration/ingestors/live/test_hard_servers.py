@@ -13,7 +13,7 @@ from aiohttp import WSMsgType, web
 from ingestors.clock import system_clock
 from ingestors.engine.connection_commands import PlanRules
 from ingestors.engine.feed_values import Connected, Disconnected, LiveLimits, LostCause, SocketEvent, Trades
-from ingestors.exchanges.live.binance import LIMITS, BinanceProtocol
+from ingestors.exchanges.binance.socket import LIMITS, BinanceProtocol
 from ingestors.live.connections import LiveConnections
 from ingestors.live.live_socket import SocketBounds
 from relay.observability import Counters
