@@ -8,13 +8,13 @@ from collections.abc import Callable, Sequence
 from decimal import Decimal
 
 from benchmarks.report import Report
+from ingestors.engine.connection_commands import LiveProtocol
 from ingestors.engine.feed_values import Trades
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
 from ingestors.exchanges.coinbase_advanced.socket import CoinbaseAdvancedProtocol
 from ingestors.exchanges.kraken.socket import KrakenProtocol
-from ingestors.exchanges.live.port import LiveProtocol
 from ingestors.simulation.binance.sbe import trades_event
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.records import Listing as SimulatedListing

@@ -11,8 +11,9 @@ from pydantic_settings import SettingsConfigDict
 from relay.config import ApplicationSettings
 from relay.config.forms import BootstrapServers, Endpoint, TopicPrefix
 from relay.protocol.envelope import LOG_RECORD_BYTES_MAX, LOG_RECORD_ROWS_MAX
+from relay.protocol.tickers import BUILT_IN_EXCHANGES
 
-__all__ = ["IngestorSettings"]
+__all__ = ["ExchangeName", "IngestorSettings", "SlotCount"]
 
 ExchangeName = Annotated[str, Field(pattern=r"^[A-Z0-9_]{1,32}$")]
 SlotCount = Annotated[int, Field(ge=0, le=10_000)]
@@ -24,7 +25,7 @@ class IngestorSettings(ApplicationSettings):
     application: ClassVar[str] = "ingestor"
     model_config = SettingsConfigDict(env_prefix="RELAY_INGESTOR_")
 
-    exchanges: tuple[ExchangeName, ...] = Field(default=("BINANCE", "KRAKEN", "COINBASE"), min_length=1)
+    exchanges: tuple[ExchangeName, ...] = Field(default=BUILT_IN_EXCHANGES, min_length=1)
     """BINANCE, KRAKEN and COINBASE have adapters of their own; any other name goes through the extra ``ccxt``."""
     ingestor_id: str = Field(default="", max_length=128)
     """Stable name; empty for the host's name with the exchanges."""

@@ -9,13 +9,17 @@ from typing import Protocol
 from ingestors.engine.feed_values import FeedEvent, LiveLimits, SocketEvent
 from ingestors.engine.values import Listing
 
-__all__ = ["Close", "LineProtocol", "Look", "Open", "PlanCommand", "PlanRules", "SendPing", "SendText", "Tell"]
+__all__ = ["Close", "LiveProtocol", "Look", "Open", "PlanCommand", "PlanRules", "SendPing", "SendText", "Tell"]
 
 _SECOND_NS = 1_000_000_000
 
 
-class LineProtocol(Protocol):
-    """What the plan needs of an exchange's protocol; one object a connection."""
+class LiveProtocol(Protocol):
+    """One connection's side of an exchange's protocol: messages and time in, events and messages out; no socket.
+
+    Whatever the bytes, nothing is raised: a trade that makes no sense is a ``BadTrade`` of its ticker, a message that
+    cannot be read a ``BadTrade`` of the ticker "", and kinds of messages that were not asked for are ignored.
+    """
 
     @property
     def limits(self) -> LiveLimits:
@@ -31,10 +35,10 @@ class LineProtocol(Protocol):
         """Return the messages that end subscriptions."""
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
-        """Read a message."""
+        """Read a message; ``received_ns`` is the wall clock when it came."""
 
     def on_tick(self, now_ns: int) -> list[bytes]:
-        """Return the messages that are due."""
+        """Return the messages that are due; ``now_ns`` is monotonic."""
 
 
 @dataclass(frozen=True, slots=True)

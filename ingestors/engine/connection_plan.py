@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from ingestors.engine.budget import Jitter
-from ingestors.engine.connection_commands import Close, LineProtocol, Look, Open, PlanCommand, PlanRules, Tell
+from ingestors.engine.connection_commands import Close, LiveProtocol, Look, Open, PlanCommand, PlanRules, Tell
 from ingestors.engine.connection_state import Line, LinePhase
 from ingestors.engine.feed_values import (
     Connected,
@@ -49,7 +49,7 @@ class ConnectionPlan:
         jitter: returns a whole number of [0, n).
     """
 
-    def __init__(self, make_protocol: Callable[[], LineProtocol], *, rules: PlanRules, jitter: Jitter) -> None:
+    def __init__(self, make_protocol: Callable[[], LiveProtocol], *, rules: PlanRules, jitter: Jitter) -> None:
         self._make_protocol, self._rules, self._jitter = make_protocol, rules, jitter
         self._limits = make_protocol().limits
         self._gate = ConnectGate(self._limits, rules, jitter=jitter)

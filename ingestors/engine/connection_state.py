@@ -6,7 +6,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from enum import Enum
 
-from ingestors.engine.connection_commands import LineProtocol, PlanCommand, SendPing, SendText
+from ingestors.engine.connection_commands import LiveProtocol, PlanCommand, SendPing, SendText
 from ingestors.engine.values import Listing
 
 __all__ = ["Line", "LinePhase"]
@@ -44,7 +44,7 @@ class Line:
     """
 
     number: int
-    protocol: LineProtocol
+    protocol: LiveProtocol
     listings: dict[str, Listing]
     failures: int = 0
     due_ns: int = 0

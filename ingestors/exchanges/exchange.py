@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import httpx
 
 from ingestors.clock import Clock
-from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
-from ingestors.exchanges import binance, coinbase, coinbase_advanced, kraken
-from ingestors.exchanges.ccxt.rest import open_ccxt
-from ingestors.exchanges.http import Dialect, HostClient
+from ingestors.engine.budget import BudgetLimits, Jitter
+from ingestors.exchanges.definition import AdapterContext
+from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import MarketList
 from ingestors.exchanges.port import ExchangeAdapter
+from ingestors.exchanges.registry import definition_of
 from ingestors.settings import IngestorSettings
 from relay.observability import Counters
 
@@ -66,30 +64,6 @@ def open_exchange(
     Raises:
         SettingsError: no adapter serves the name.
     """
-
-    def host(base_url: str, dialect: Dialect, limits: BudgetLimits) -> HostClient:
-        return HostClient(
-            base_url=base_url,
-            name=name,
-            dialect=dialect,
-            budget=HostBudget(limits, jitter=jitter),
-            clock=clock,
-            counters=counters,
-            timeout_seconds=settings.request_timeout_seconds,
-            transport=transport,
-        )
-
-    def made(client: HostClient, adapter: Callable[[HostClient], ExchangeAdapter]) -> Exchange:
-        return Exchange(adapter(client), host=client, clock=clock)
-
-    if name == "BINANCE":
-        return made(host(settings.binance_base_url, binance.DIALECT, binance.DEFAULT_LIMITS), binance.BinanceAdapter)
-    if name == "KRAKEN":
-        return made(host(settings.kraken_base_url, kraken.DIALECT, kraken.DEFAULT_LIMITS), kraken.KrakenAdapter)
-    if name == "COINBASE" and settings.coinbase_api == "exchange":
-        client = host(settings.coinbase_base_url, coinbase.DIALECT, coinbase.DEFAULT_LIMITS)
-        return made(client, coinbase.CoinbaseAdapter)
-    if name == "COINBASE":
-        url, limits = settings.coinbase_advanced_base_url, coinbase_advanced.DEFAULT_LIMITS
-        return made(host(url, coinbase_advanced.DIALECT, limits), coinbase_advanced.CoinbaseAdvancedAdapter)
-    return Exchange(open_ccxt(name), host=None, clock=clock)
+    context = AdapterContext(name, settings, clock, jitter, counters, transport)
+    adapter, host = definition_of(name, settings).open_rest(context)
+    return Exchange(adapter, host=host, clock=clock)

@@ -10,10 +10,13 @@ from ingestors.engine.feed_values import LiveTrade
 from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_parsing import BAD, Scale
+from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["PAGES_MAX", "IdPage", "LiveFiller", "not_shown", "page_by_id", "read_rows"]
+__all__ = ["PAGES_MAX", "STEPS_BACK_NS", "IdPage", "LiveFiller", "ReadRow", "not_shown", "page_by_id", "read_rows"]
 
 PAGES_MAX = 2_000
+STEPS_BACK_NS: tuple[int, ...] = tuple(60 * 4**n * NANOSECONDS for n in range(12))
+"""How far before the newest trade the first one is looked for: a minute, four, sixteen, … up to thirty years."""
 
 ReadRow = Callable[[Any, Scale, int], LiveTrade]
 """Reads a row, given the scale and the wall time of the answer."""

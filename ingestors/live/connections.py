@@ -12,7 +12,7 @@ from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.connection_commands import (
     Close,
-    LineProtocol,
+    LiveProtocol,
     Look,
     Open,
     PlanCommand,
@@ -56,7 +56,7 @@ class LiveConnections:
     def __init__(
         self,
         exchange: str,
-        make_protocol: Callable[[], LineProtocol],
+        make_protocol: Callable[[], LiveProtocol],
         *,
         base_url: str,
         clock: Clock,
@@ -109,13 +109,12 @@ class LiveConnections:
         self._turning = self._looking = None
 
     def socket_opened(self, number: int, socket: LiveSocket) -> None:
-        """See :class:`~ingestors.live.live_socket.SocketOwner`."""
+        """Implements :class:`~ingestors.live.live_socket.SocketOwner`."""
         self._sockets[number] = socket
         self._counters.add(f"{self._prefix}.connects")
         self._execute(self._plan.on_opened(number, self._clock.wall_ns(), self._clock.monotonic_ns()))
 
     def socket_message(self, number: int, data: bytes, received_ns: int) -> None:
-        """See the port."""
         self._counters.add(self._messages_name)
         try:
             self._execute(self._plan.on_message(number, data, received_ns, self._clock.monotonic_ns()))
@@ -124,11 +123,9 @@ class LiveConnections:
             _LOG.exception("live_message_failed", exchange=self._exchange)
 
     def socket_alive(self, number: int, received_ns: int) -> None:
-        """See the port."""
         self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
 
     def socket_ended(self, number: int, text: str) -> None:
-        """See the port."""
         if self._sockets.pop(number, None) is None:
             return
         self._counters.add(f"{self._prefix}.disconnects")

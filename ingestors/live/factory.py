@@ -9,9 +9,10 @@ from ingestors.engine.budget import Jitter
 from ingestors.engine.feed_commands import FeedRules
 from ingestors.engine.feed_values import SocketEvent
 from ingestors.exchanges.exchange import Exchange
+from ingestors.exchanges.registry import definition_of
 from ingestors.live.feed_runtime import FeedOutlets
 from ingestors.live.forwarder import LogForwarder
-from ingestors.live.markets import LIVE_EXCHANGES, open_live
+from ingestors.live.markets import open_live
 from ingestors.live.service import LiveDesk
 from ingestors.live.spill import LogEntry, Spill
 from ingestors.settings import IngestorSettings
@@ -27,7 +28,7 @@ __all__ = ["live_slots", "open_desk"]
 
 def live_slots(settings: IngestorSettings, exchange: str) -> int:
     """Return how many tickers of an exchange this process takes; none where there is no live feed."""
-    return settings.realtime_slots_of(exchange) if exchange in LIVE_EXCHANGES else 0
+    return settings.realtime_slots_of(exchange) if definition_of(exchange, settings).open_live else 0
 
 
 def open_desk(

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Protocol
 
 import structlog
 
@@ -26,6 +25,7 @@ from ingestors.engine.feed_values import (
 from ingestors.engine.log_watermark import Logged, LoggedMark
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
+from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.live.forwarder import LogForwarder
 from ingestors.live.spill import LogEntry
 from relay.observability import Counters
@@ -34,23 +34,10 @@ from relay.protocol.stamps import Stamper
 from relay.protocol.topics import market_topic
 from relay.transport.sinks import TickSink
 
-__all__ = ["FeedOutlets", "FeedRuntime", "TradeFiller"]
+__all__ = ["FeedOutlets", "FeedRuntime"]
 
 _LOG = structlog.get_logger(__name__)
 _FINAL = (OutcomeKind.BAD_SYMBOL, OutcomeKind.BAD_INTERVAL)
-
-
-class TradeFiller(Protocol):
-    """Fetches trades by their ids."""
-
-    def fill(
-        self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
-    ) -> AsyncIterator[Sequence[LiveTrade]]:
-        """Yield pages of the trades first to last (None: up to now), ascending; what the exchange lost is left out.
-
-        Raises:
-            ExchangeError: with a classified outcome.
-        """
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +81,7 @@ class FeedRuntime:
         engine: FeedEngine,
         records: FeedRecords,
         outlets: FeedOutlets,
-        filler: TradeFiller,
+        filler: LiveFiller,
         mark: LoggedMark,
     ) -> None:
         self._listing, self._engine, self._records = listing, engine, records

@@ -70,13 +70,11 @@ class LiveSocket(WSListener):
         self._end: asyncio.Task[None] | None = None
 
     def on_ws_connected(self, transport: WSTransport) -> None:
-        """See the library."""
         self._transport = transport
         self._end = asyncio.get_running_loop().create_task(_ended(transport))
         self._owner.socket_opened(self._number, self)
 
     def on_ws_frame(self, transport: WSTransport, frame: WSFrame) -> None:
-        """See the library."""
         received_ns = self._wall_ns()
         kind = frame.msg_type
         is_whole = frame.fin and not self._parts and not frame.rsv1
@@ -94,7 +92,6 @@ class LiveSocket(WSListener):
             self._owner.socket_alive(self._number, received_ns)
 
     def on_ws_disconnected(self, transport: WSTransport) -> None:  # noqa: ARG002 - the library's signature
-        """See the library."""
         self._owner.socket_ended(self._number, self._ending[:200] or "ended without a close frame (1006)")
 
     def send_text(self, data: bytes) -> None:

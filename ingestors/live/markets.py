@@ -2,24 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import NamedTuple
+from collections.abc import Callable
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.connection_commands import PlanRules
 from ingestors.engine.feed_values import SocketEvent
-from ingestors.exchanges.binance.fills import BinanceFiller, CoinbaseFiller
-from ingestors.exchanges.binance.socket import BinanceProtocol
-from ingestors.exchanges.binance.transport import api_key_headers, sbe_protocol
-from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
-from ingestors.exchanges.coinbase_advanced.socket import CoinbaseAdvancedProtocol
 from ingestors.exchanges.exchange import Exchange
-from ingestors.exchanges.http import HostClient
-from ingestors.exchanges.kraken.fills import CoinbaseAdvancedFiller, KrakenFiller
-from ingestors.exchanges.kraken.socket import KrakenProtocol
-from ingestors.exchanges.live.port import LiveProtocol
-from ingestors.exchanges.trade_paging import LiveFiller
+from ingestors.exchanges.registry import definition_of
 from ingestors.live.connections import LiveConnections
 from ingestors.live.live_socket import SocketBounds
 from ingestors.live.service import LiveMarket
@@ -27,20 +17,9 @@ from ingestors.settings import IngestorSettings
 from relay.errors import SettingsError
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
+from relay.protocol.tickers import BUILT_IN_EXCHANGES
 
-__all__ = ["LIVE_EXCHANGES", "open_live"]
-
-LIVE_EXCHANGES = ("BINANCE", "KRAKEN", "COINBASE")
-
-
-class _Parts(NamedTuple):
-    """What an exchange's live side is made of."""
-
-    base_url: str
-    make_protocol: Callable[[], LiveProtocol]
-    filler: LiveFiller
-    feed: str = "json trade"
-    headers: Mapping[str, str] | None = None
+__all__ = ["open_live"]
 
 
 def open_live(
@@ -69,12 +48,13 @@ def open_live(
     Raises:
         SettingsError: UNKNOWN_EXCHANGE, the exchange has no live feed here; or its settings do not fit together.
     """
-    if exchange.host is None or name not in LIVE_EXCHANGES:
+    open_side = definition_of(name, settings).open_live
+    if exchange.host is None or open_side is None:
         raise SettingsError(
-            f"expected an exchange with a live feed ({', '.join(LIVE_EXCHANGES)}), got {name}",
+            f"expected an exchange with a live feed ({', '.join(BUILT_IN_EXCHANGES)}), got {name}",
             code=ErrorCode.UNKNOWN_EXCHANGE,
         )
-    parts = _parts(name, settings, exchange.host, clock)
+    parts = open_side(settings, exchange.host, clock)
     connections = LiveConnections(
         name,
         parts.make_protocol,
@@ -89,23 +69,3 @@ def open_live(
         headers=parts.headers,
     )
     return LiveMarket(connections, parts.filler, exchange.markets.find, parts.feed)
-
-
-def _parts(name: str, settings: IngestorSettings, host: HostClient, clock: Clock) -> _Parts:
-    if name == "BINANCE":
-        return _binance(settings, host, clock)
-    if name == "KRAKEN":
-        return _Parts(settings.kraken_socket_url, KrakenProtocol, KrakenFiller(host, clock=clock))
-    if settings.coinbase_api == "exchange":
-        return _Parts(settings.coinbase_socket_url, CoinbaseProtocol, CoinbaseFiller(host, clock=clock))
-    filler = CoinbaseAdvancedFiller(host, clock=clock)
-    return _Parts(settings.coinbase_advanced_socket_url, CoinbaseAdvancedProtocol, filler)
-
-
-def _binance(settings: IngestorSettings, host: HostClient, clock: Clock) -> _Parts:
-    stream = settings.binance_stream
-    filler = BinanceFiller(host, clock=clock, stream=stream)
-    if settings.binance_transport == "json":
-        return _Parts(settings.binance_socket_url, lambda: BinanceProtocol(stream=stream), filler, f"json {stream}")
-    make, headers = sbe_protocol(stream), api_key_headers(settings)
-    return _Parts(settings.binance_sbe_socket_url, make, filler, f"sbe {stream}", headers)

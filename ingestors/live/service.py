@@ -18,7 +18,8 @@ from ingestors.engine.feed_values import Refused, SocketEvent
 from ingestors.engine.job_state import JobResult
 from ingestors.engine.log_watermark import Logged, LoggedMark
 from ingestors.engine.values import Listing
-from ingestors.live.feed_runtime import FeedOutlets, FeedRuntime, TradeFiller
+from ingestors.exchanges.trade_paging import LiveFiller
+from ingestors.live.feed_runtime import FeedOutlets, FeedRuntime
 from ingestors.live.spill import LogEntry
 from relay.errors import RelayError, RetryableError
 from relay.eventlog import EventLog
@@ -64,7 +65,7 @@ class LiveMarket:
     """
 
     connections: LiveConnectionsPort
-    filler: TradeFiller
+    filler: LiveFiller
     find: Callable[[str], Awaitable[Listing]]
     feed: str = "json trade"
 

@@ -18,6 +18,7 @@ from relay.manager.engine.requests import REQUEST_ROWS_MAX, RequestRules
 from relay.manager.engine.triggers import TRIGGERS_MAX, TriggerRules
 from relay.manager.statistics import StatisticsRules
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.tickers import BUILT_IN_EXCHANGES
 from relay.tables.settings import check_address
 
 __all__ = ["ManagerSettings"]
@@ -51,7 +52,7 @@ class ManagerSettings(ApplicationSettings):
     """Event log that replays are read from; empty for a manager that serves none."""
     topic_prefix: TopicPrefix = ""
 
-    exchanges: frozenset[str] = frozenset({"BINANCE", "KRAKEN", "COINBASE"})
+    exchanges: frozenset[str] = frozenset(BUILT_IN_EXCHANGES)
     """Known before any ingestor has offered a slot of them."""
     lease_seconds: Seconds = 15
     """Three missed heartbeats of 5 s."""

@@ -12,8 +12,10 @@ from dataclasses import dataclass
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["TICKER_BYTES_MAX", "Ticker", "check_exchange", "parse_ticker"]
+__all__ = ["BUILT_IN_EXCHANGES", "TICKER_BYTES_MAX", "Ticker", "check_exchange", "parse_ticker"]
 
+BUILT_IN_EXCHANGES = ("BINANCE", "KRAKEN", "COINBASE")
+"""Exchanges with adapters of their own, and the default wherever a setting lists exchanges."""
 TICKER_BYTES_MAX = 128
 
 _ASSET = r"[A-Z0-9][A-Z0-9_\-$]*"

@@ -10,10 +10,11 @@ from pydantic_settings import SettingsConfigDict
 
 from relay.config import ApplicationSettings
 from relay.config.known import nearest
+from relay.protocol.tickers import BUILT_IN_EXCHANGES
 
 __all__ = ["Ports", "UpSettings"]
 
-SIMULATED_EXCHANGES = ("BINANCE", "KRAKEN", "COINBASE")
+SIMULATED_EXCHANGES = BUILT_IN_EXCHANGES
 ExchangeName = Annotated[str, Field(pattern=r"^[A-Z0-9_]{1,32}$")]
 JobName = Literal["history", "ticks", "bars", "triggers"]
 

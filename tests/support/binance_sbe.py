@@ -9,8 +9,8 @@ from typing import Any
 
 from hypothesis import strategies as st
 
+from ingestors.engine.connection_commands import LiveProtocol
 from ingestors.engine.feed_values import LiveTrade, Trades
-from ingestors.exchanges.live.port import LiveProtocol
 
 __all__ = ["SentTrade", "binary_values", "drawn_messages", "json_texts", "trades_of"]
 

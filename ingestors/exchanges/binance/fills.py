@@ -1,4 +1,4 @@
-"""Fillers of exchanges that serve trades by id: Binance and Coinbase Exchange."""
+"""Gap fills from Binance, which serves trades by id."""
 
 from __future__ import annotations
 
@@ -9,14 +9,12 @@ from ingestors.clock import Clock
 from ingestors.engine.feed_values import LiveTrade
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.socket import BinanceStream
-from ingestors.exchanges.coinbase.socket import is_bought
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.numbers import as_list, whole
 from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade, ticks_ns
-from relay.protocol.times import parse_iso_ns
 
-__all__ = ["BinanceFiller", "CoinbaseFiller"]
+__all__ = ["BinanceFiller"]
 
 _PAGE_ROWS_MAX = 1_000
 _MICROSECONDS = {"X-MBX-TIME-UNIT": "MICROSECOND"}
@@ -24,7 +22,7 @@ _MICROSECONDS = {"X-MBX-TIME-UNIT": "MICROSECOND"}
 
 
 class BinanceFiller:
-    """See :class:`~ingestors.exchanges.trade_paging.LiveFiller`.
+    """Implements :class:`~ingestors.exchanges.trade_paging.LiveFiller`.
 
     Args:
         host: with the shared budget.
@@ -40,7 +38,6 @@ class BinanceFiller:
     async def fill(
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
     ) -> AsyncIterator[Sequence[LiveTrade]]:
-        """See the port."""
         del after_time_ns
 
         async def fetch(wanted: int) -> IdPage:
@@ -55,48 +52,11 @@ class BinanceFiller:
             yield page
 
     async def newest(self, listing: Listing) -> int | None:
-        """See the port; an aggregate names the last trade in it, and costs a sixth of asking for trades."""
+        """An aggregate names the last trade in it, and costs a sixth of asking for trades."""
         params = {"symbol": listing.native_symbol, "limit": "1"}
         answer = await self._host.get("/api/v3/aggTrades", params, weight=4)
         numbers = [whole(row["l" if self._is_single else "a"]) for row in as_list(answer.json, "aggTrades")]
         return max(numbers, default=None)
-
-
-class CoinbaseFiller:
-    """See :class:`~ingestors.exchanges.trade_paging.LiveFiller`.
-
-    Args:
-        host: with the shared budget.
-        clock: time.
-    """
-
-    def __init__(self, host: HostClient, *, clock: Clock) -> None:
-        self._host, self._clock = host, clock
-
-    async def fill(
-        self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
-    ) -> AsyncIterator[Sequence[LiveTrade]]:
-        """See the port."""
-        del after_time_ns
-
-        async def fetch(wanted: int) -> IdPage:
-            # Trades come newest first below ``after``; ids have no holes, so this is the thousand from the wanted on.
-            after = wanted + _PAGE_ROWS_MAX
-            trades = await self._trades(listing, {"after": after, "limit": _PAGE_ROWS_MAX})
-            return IdPage(trades, is_end=not trades or trades[-1].number < after - 1)
-
-        async for page in page_by_id(fetch, first=first, last=last):
-            yield page
-
-    async def newest(self, listing: Listing) -> int | None:
-        """See the port."""
-        trades = await self._trades(listing, {"limit": 1})
-        return trades[-1].number if trades else None
-
-    async def _trades(self, listing: Listing, params: Mapping[str, int]) -> Sequence[LiveTrade]:
-        answer = await self._host.get(f"/products/{listing.native_symbol}/trades", params, endpoint="trades")
-        rows = as_list(answer.json, "trades")
-        return read_rows(rows, _coinbase_trade, listing=listing, received_ns=self._clock.wall_ns())[0]
 
 
 def _binance_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
@@ -119,17 +79,5 @@ def _binance_aggregate(row: Mapping[str, Any], scale: Scale, received_ns: int) -
         price=str(row["p"]),
         amount=str(row["q"]),
         taker_buy=row["m"] is False,
-        received_ns=received_ns,
-    )
-
-
-def _coinbase_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
-    return make_trade(
-        scale,
-        whole(row["trade_id"]),
-        parse_iso_ns(str(row["time"])),
-        price=str(row["price"]),
-        amount=str(row["size"]),
-        taker_buy=is_bought(str(row["side"])),
         received_ns=received_ns,
     )

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from ingestors.engine.bars_reader import BarsWanted
 from ingestors.engine.budget import BudgetLimits
-from ingestors.engine.day_statistics import StatisticsPage
-from ingestors.engine.outcomes import HttpAnswer, OutcomeKind
+from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.trades_reader import TradesWanted
 from ingestors.engine.values import EXACT, Bar, BarsPage, Capabilities, Listing, ListingStatus, Trade, TradesPage
-from ingestors.exchanges.http import Dialect, HostClient
+from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import make_ticker
 from ingestors.exchanges.numbers import (
     as_list,
@@ -25,10 +23,10 @@ from ingestors.exchanges.numbers import (
     whole,
 )
 from ingestors.exchanges.port import StatisticsCall
-from ingestors.exchanges.statistics_rows import by_native_symbol, read_binance_row, read_statistics
-from relay.protocol.times import magnitude_unit
+from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics, trade_count
+from relay.protocol.times import from_unit, magnitude_unit
 
-__all__ = ["DEFAULT_LIMITS", "DIALECT", "BinanceAdapter"]
+__all__ = ["BinanceAdapter", "read_binance_row"]
 
 _INTERVALS = {
     1: "1s",
@@ -50,40 +48,11 @@ _INTERVALS = {
 _PAGE_ROWS_MAX = 1_000
 _MILLISECOND_NS = 1_000_000
 _UNIT_NS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
-_CODES = {
-    -1003: OutcomeKind.THROTTLED,
-    -1015: OutcomeKind.THROTTLED,
-    -1007: OutcomeKind.TRANSIENT,
-    -1008: OutcomeKind.TRANSIENT,
-    -1001: OutcomeKind.TRANSIENT,
-    -1000: OutcomeKind.TRANSIENT,
-    -1016: OutcomeKind.MAINTENANCE,
-    -1120: OutcomeKind.BAD_INTERVAL,
-    -1121: OutcomeKind.BAD_SYMBOL,
-    -1122: OutcomeKind.BAD_SYMBOL,
-}
 _STATUSES = {"TRADING": ListingStatus.ACTIVE, "PRE_TRADING": ListingStatus.PRE, "DELISTED": ListingStatus.DELISTED}
-_BANNED_UNTIL = re.compile(r"banned until (\d{13})")
-
-DEFAULT_LIMITS = BudgetLimits(weight_per_minute=1_200, burst_weight=1_200)
-"""The smallest limit that was ever published; exchangeInfo tells the one in force."""
-
-
-def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
-    code = answer.json.get("code") if isinstance(answer.json, dict) else None
-    return _CODES.get(code) if isinstance(code, int) else None
-
-
-def _ban_until_ns(answer: HttpAnswer) -> int | None:
-    match = _BANNED_UNTIL.search(answer.text)
-    return int(match[1]) * _MILLISECOND_NS if match else None
-
-
-DIALECT = Dialect(_body_kind, _ban_until_ns, used_weight_header="x-mbx-used-weight-1m")
 
 
 class BinanceAdapter:
-    """See :class:`~ingestors.exchanges.port.ExchangeAdapter`."""
+    """Implements :class:`~ingestors.exchanges.port.ExchangeAdapter`."""
 
     def __init__(self, host: HostClient, *, exchange: str = "BINANCE") -> None:
         self._host = host
@@ -98,16 +67,13 @@ class BinanceAdapter:
 
     @property
     def capabilities(self) -> Capabilities:
-        """See the port."""
         return self._capabilities
 
     async def server_time_ns(self) -> int:
-        """See the port."""
         answer = await self._host.get("/api/v3/time")
         return _time_ns(as_object(answer.json, "the server time").get("serverTime"))
 
     async def markets(self) -> Mapping[str, Listing]:
-        """See the port."""
         answer = await self._host.get("/api/v3/exchangeInfo", weight=20)
         info = as_object(answer.json, "exchangeInfo")
         self._learn_limits(info.get("rateLimits") or [])
@@ -115,7 +81,7 @@ class BinanceAdapter:
         return {str(listing.ticker): listing for listing in listings if listing is not None}
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """See the port; both bounds of the endpoint are inclusive."""
+        """Both bounds of the endpoint are inclusive."""
         rows = await self._klines(
             listing.native_symbol,
             _INTERVALS[wanted.period_seconds],
@@ -128,7 +94,7 @@ class BinanceAdapter:
         return read_bars(rows, _bar, start_ns=lambda row: _time_ns(row[0]))
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
-        """See the port; the cursor is the first id of the next page."""
+        """The cursor is the first id of the next page."""
         start = {"startTime": str(-(-wanted.start_ns // _MILLISECOND_NS))}
         params = start if wanted.cursor is None else {"fromId": wanted.cursor}
         answer = await self._host.get(
@@ -143,7 +109,7 @@ class BinanceAdapter:
         return TradesPage(trades, cursor, is_end=len(rows) < _PAGE_ROWS_MAX, bad=bad)
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int) -> int | None:
-        """See the port; the first kline ever."""
+        """The first kline ever."""
         del before_ns
         symbol = listing.native_symbol
         if symbol not in self._listed_ns:
@@ -157,7 +123,7 @@ class BinanceAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """See the port; one call of weight 80."""
+        """One call of weight 80."""
         del now_ns
         known = by_native_symbol(listings)
 
@@ -169,7 +135,6 @@ class BinanceAdapter:
         return [fetch]
 
     async def close(self) -> None:
-        """See the port."""
         await self._host.close()
 
     async def _klines(self, symbol: str, interval: str, params: Mapping[str, int]) -> list[Any]:
@@ -233,4 +198,23 @@ def _trade(row: Mapping[str, Any]) -> Trade:
         amount=number(row["q"]),
         # m says that the buyer was the maker, so the taker sold.
         taker_buy=not row["m"],
+    )
+
+
+def read_binance_row(row: Mapping[str, Any], listing: Listing) -> DayStatistics:
+    """Read a row of ``/api/v3/ticker/24hr``."""
+    closed = whole(row["closeTime"])
+    return DayStatistics(
+        ticker=listing.ticker,
+        time_ns=from_unit(closed, magnitude_unit(closed)),
+        last=optional_number(row.get("lastPrice")),
+        change_percent=optional_number(row.get("priceChangePercent")),
+        quote_volume=optional_number(row.get("quoteVolume")),
+        bid=optional_number(row.get("bidPrice")),
+        ask=optional_number(row.get("askPrice")),
+        open=optional_number(row.get("openPrice")),
+        high=optional_number(row.get("highPrice")),
+        low=optional_number(row.get("lowPrice")),
+        volume=optional_number(row.get("volume")),
+        trades=trade_count(row.get("count")),
     )

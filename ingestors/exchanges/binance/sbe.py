@@ -37,7 +37,7 @@ _Row = tuple[int, int, int, int | None]
 
 
 class BinanceSbeProtocol(BinanceProtocol):
-    """See :class:`~ingestors.exchanges.live.port.LiveProtocol`; single trades only, because there are no aggregates.
+    """Implements :class:`~ingestors.engine.connection_commands.LiveProtocol`; single trades only, because there are no aggregates.
 
     Cost: about that of JSON for a message with one trade, and a third as much for each further one in it.
     """
@@ -46,11 +46,10 @@ class BinanceSbeProtocol(BinanceProtocol):
         super().__init__(stream="trade")
 
     def endpoint(self, listings: Sequence[Listing]) -> str:  # noqa: ARG002 - the port's signature
-        """See the port; times are microseconds without asking."""
+        """Times are microseconds without asking."""
         return "/ws"
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
-        """See the port."""
         # JSON has no zero byte where a header of this schema has one.
         if data.startswith(b"{") and data[5:6] != b"\0":
             return super().on_message(data, received_ns)

@@ -71,7 +71,7 @@ _HEADS = msgspec.json.Decoder(_Head)
 
 
 class BinanceProtocol:
-    """See :class:`~ingestors.exchanges.live.port.LiveProtocol`.
+    """Implements :class:`~ingestors.engine.connection_commands.LiveProtocol`.
 
     Args:
         stream: ``trade``, or ``aggTrade`` where single trades are not to be had.
@@ -87,27 +87,23 @@ class BinanceProtocol:
 
     @property
     def limits(self) -> LiveLimits:
-        """See the port."""
         return LIMITS
 
     def endpoint(self, listings: Sequence[Listing]) -> str:  # noqa: ARG002 - the port's signature
-        """See the port; streams are subscribed by messages, because only those are confirmed."""
+        """Streams are subscribed by messages, because only those are confirmed."""
         return "/stream?timeUnit=MICROSECOND"
 
     def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        """See the port."""
         for listing in listings:
             self._scales[listing.native_symbol] = Scale.of(listing)
         return self._requests("SUBSCRIBE", listings)
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        """See the port."""
         for listing in listings:
             self._scales.pop(listing.native_symbol, None)
         return self._requests("UNSUBSCRIBE", listings)
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
-        """See the port."""
         try:
             message = _MESSAGES.decode(data)
         except UNREADABLE as error:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from ingestors.engine.connection_commands import LiveProtocol
 from ingestors.exchanges.binance.socket import BinanceStream
-from ingestors.exchanges.live.port import LiveProtocol
 from ingestors.settings import IngestorSettings
 from relay.errors import SettingsError
 from relay.protocol.codes import ErrorCode

@@ -1,0 +1,15 @@
+"""Any other exchange through ccxt: history, symbols and statistics, but no live feed."""
+
+from __future__ import annotations
+
+from ingestors.exchanges.ccxt.rest import open_ccxt
+from ingestors.exchanges.definition import AdapterContext, ExchangeDefinition, RestSide
+
+__all__ = ["DEFINITION"]
+
+
+def _open_rest(context: AdapterContext) -> RestSide:
+    return RestSide(open_ccxt(context.name), None)
+
+
+DEFINITION = ExchangeDefinition(_open_rest)

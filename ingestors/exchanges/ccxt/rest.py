@@ -10,20 +10,20 @@ from pathlib import Path
 from typing import Any
 
 from ingestors.engine.bars_reader import BarsWanted
-from ingestors.engine.day_statistics import StatisticsPage
+from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
 from ingestors.engine.trades_reader import TradesWanted
 from ingestors.engine.values import Bar, BarsPage, Capabilities, Fidelity, Listing, ListingStatus, TradesPage
 from ingestors.exchanges.market_list import make_ticker
-from ingestors.exchanges.numbers import decode_json, increment, number, read_bars, whole
+from ingestors.exchanges.numbers import decode_json, increment, number, optional_number, read_bars, whole
 from ingestors.exchanges.port import StatisticsCall
-from ingestors.exchanges.statistics_rows import by_native_symbol, read_ccxt_row, read_statistics
+from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import WEEK_SECONDS, parse_period
 from relay.protocol.times import from_unit
 
-__all__ = ["CcxtAdapter", "keep_numbers_as_text", "open_ccxt"]
+__all__ = ["CcxtAdapter", "keep_numbers_as_text", "open_ccxt", "read_ccxt_row"]
 
 _PAGE_ROWS_MAX = 100
 _MILLISECOND_NS = 1_000_000
@@ -82,7 +82,7 @@ def keep_numbers_as_text(client: Any) -> None:
 
 
 class CcxtAdapter:
-    """See :class:`~ingestors.exchanges.port.ExchangeAdapter`.
+    """Implements :class:`~ingestors.exchanges.port.ExchangeAdapter`.
 
     Args:
         client: a ccxt client whose numbers are text.
@@ -105,23 +105,22 @@ class CcxtAdapter:
 
     @property
     def capabilities(self) -> Capabilities:
-        """See the port; probably right for most exchanges, proven for none."""
+        """Probably right for most exchanges, proven for none."""
         return self._capabilities
 
     async def server_time_ns(self) -> int:
-        """See the port; the local clock where the exchange tells none."""
+        """The local clock where the exchange tells none."""
         if self._client.has.get("fetchTime"):
             return whole(await self._call("fetch_time")) * _MILLISECOND_NS
         return whole(self._client.milliseconds()) * _MILLISECOND_NS
 
     async def markets(self) -> Mapping[str, Listing]:
-        """See the port; spot markets only."""
+        """Spot markets only."""
         entries = (await self._call("load_markets", True)).values()
         listings = (self._listing(entry) for entry in entries if entry.get("spot"))
         return {str(listing.ticker): listing for listing in listings if listing is not None}
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """See the port."""
         since_ms = wanted.window.start_ns // _MILLISECOND_NS
         timeframe = self._timeframes[wanted.period_seconds]
         await self._call("load_markets")
@@ -134,14 +133,14 @@ class CcxtAdapter:
         raise ExchangeError(Outcome(OutcomeKind.UNKNOWN, f"{listing.ticker}: trades cannot be paged through ccxt"))
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int) -> int | None:
-        """See the port; unknown."""
+        """Unknown."""
         del listing, before_ns
         return None
 
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """See the port; only where the exchange tells of all markets at once."""
+        """Only where the exchange tells of all markets at once."""
         known = by_native_symbol(listings)
 
         async def fetch() -> StatisticsPage:
@@ -154,7 +153,6 @@ class CcxtAdapter:
         return [fetch]
 
     async def close(self) -> None:
-        """See the port."""
         await self._client.close()
 
     async def _call(self, method: str, *arguments: object) -> Any:
@@ -210,4 +208,22 @@ def _bar(row: list[Any]) -> Bar:
         low=number(row[3]),
         close=number(row[4]),
         volume=number(row[5]),
+    )
+
+
+def read_ccxt_row(row: Mapping[str, Any], listing: Listing, *, time_ns: int) -> DayStatistics:
+    """Read a ticker of ccxt, whose numbers are text."""
+    told_ms = row.get("timestamp")
+    return DayStatistics(
+        ticker=listing.ticker,
+        time_ns=time_ns if told_ms is None else from_unit(whole(told_ms), "ms"),
+        last=optional_number(row.get("last")),
+        change_percent=optional_number(row.get("percentage")),
+        quote_volume=optional_number(row.get("quoteVolume")),
+        bid=optional_number(row.get("bid")),
+        ask=optional_number(row.get("ask")),
+        open=optional_number(row.get("open")),
+        high=optional_number(row.get("high")),
+        low=optional_number(row.get("low")),
+        volume=optional_number(row.get("baseVolume")),
     )

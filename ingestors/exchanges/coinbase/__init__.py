@@ -1,0 +1,26 @@
+"""Coinbase Exchange: builds its adapters from the settings."""
+
+from __future__ import annotations
+
+from ingestors.clock import Clock
+from ingestors.exchanges.coinbase.errors import DEFAULT_LIMITS, DIALECT
+from ingestors.exchanges.coinbase.fills import CoinbaseFiller
+from ingestors.exchanges.coinbase.rest import CoinbaseAdapter
+from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
+from ingestors.exchanges.definition import AdapterContext, ExchangeDefinition, LiveSide, RestSide
+from ingestors.exchanges.http import HostClient
+from ingestors.settings import IngestorSettings
+
+__all__ = ["DEFINITION"]
+
+
+def _open_rest(context: AdapterContext) -> RestSide:
+    host = context.host(context.settings.coinbase_base_url, DIALECT, DEFAULT_LIMITS)
+    return RestSide(CoinbaseAdapter(host), host)
+
+
+def _open_live(settings: IngestorSettings, host: HostClient, clock: Clock) -> LiveSide:
+    return LiveSide(settings.coinbase_socket_url, CoinbaseProtocol, CoinbaseFiller(host, clock=clock))
+
+
+DEFINITION = ExchangeDefinition(_open_rest, _open_live)

@@ -7,9 +7,8 @@ from functools import partial
 from typing import Any
 
 from ingestors.engine.bars_reader import BarsWanted
-from ingestors.engine.budget import BudgetLimits
-from ingestors.engine.day_statistics import StatisticsPage
-from ingestors.engine.outcomes import ExchangeError, HttpAnswer, Outcome, OutcomeKind
+from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
+from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
 from ingestors.engine.trades_reader import TradesWanted
 from ingestors.engine.values import (
     Bar,
@@ -21,36 +20,33 @@ from ingestors.engine.values import (
     Trade,
     TradesPage,
 )
-from ingestors.exchanges.http import Dialect, HostClient
+from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.listing_search import ListingSearch
 from ingestors.exchanges.market_list import make_ticker
-from ingestors.exchanges.numbers import as_list, as_object, increment, number, read_bars, read_trades, whole
+from ingestors.exchanges.numbers import (
+    as_list,
+    as_object,
+    increment,
+    number,
+    optional_number,
+    read_bars,
+    read_trades,
+    whole,
+)
 from ingestors.exchanges.port import StatisticsCall
-from ingestors.exchanges.statistics_rows import by_native_symbol, read_coinbase_stats, read_statistics
+from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import format_ns, parse_iso_ns
 
-__all__ = ["DEFAULT_LIMITS", "DIALECT", "CoinbaseAdapter", "product_status"]
+__all__ = ["CoinbaseAdapter", "product_status", "read_coinbase_stats"]
 
 _PERIODS = (60, 300, 900, 3_600, 21_600, 86_400)
 _WINDOW_ROWS_MAX = 300
 _TRADES_MAX = 1_000
 
-DEFAULT_LIMITS = BudgetLimits(weight_per_minute=600, burst_weight=15)
-
-
-def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
-    message = str(answer.json.get("message", "")) if isinstance(answer.json, dict) else ""
-    if answer.status == 400 and "granularity" in message.lower():
-        return OutcomeKind.BAD_INTERVAL
-    return None
-
-
-DIALECT = Dialect(_body_kind)
-
 
 class CoinbaseAdapter:
-    """See :class:`~ingestors.exchanges.port.ExchangeAdapter`."""
+    """Implements :class:`~ingestors.exchanges.port.ExchangeAdapter`."""
 
     def __init__(self, host: HostClient, *, exchange: str = "COINBASE") -> None:
         self._host = host
@@ -66,22 +62,19 @@ class CoinbaseAdapter:
 
     @property
     def capabilities(self) -> Capabilities:
-        """See the port."""
         return self._capabilities
 
     async def server_time_ns(self) -> int:
-        """See the port."""
         answer = await self._host.get("/time")
         return parse_iso_ns(str(as_object(answer.json, "the server time").get("iso")))
 
     async def markets(self) -> Mapping[str, Listing]:
-        """See the port."""
         answer = await self._host.get("/products")
         listings = (self._listing(entry) for entry in as_list(answer.json, "products"))
         return {str(listing.ticker): listing for listing in listings if listing is not None}
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """See the port; both bounds of the endpoint are inclusive, and without either both would be ignored."""
+        """Both bounds of the endpoint are inclusive, and without either both would be ignored."""
         last_ns = wanted.window.end_ns - wanted.period_seconds * NANOSECONDS
         answer = await self._host.get(
             f"/products/{listing.native_symbol}/candles",
@@ -95,7 +88,7 @@ class CoinbaseAdapter:
         return read_bars(as_list(answer.json, "candles"), _bar, start_ns=lambda row: whole(row[0]) * NANOSECONDS)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
-        """See the port; pages by trade id only: the cursor is the newest id that is known."""
+        """Pages by trade id only: the cursor is the newest id that is known."""
         if wanted.cursor is None:
             raise ExchangeError(Outcome(OutcomeKind.UNKNOWN, "trades are served by trade id, not from a time on"))
         # Trades come newest first below ``after``; ids have no holes, so this asks for the thousand after the cursor.
@@ -109,7 +102,7 @@ class CoinbaseAdapter:
         return TradesPage(trades, str(newest), is_end=newest < after - 1, bad=bad)
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int) -> int | None:
-        """See the port; searched for by days, hours, minutes."""
+        """Searched for by days, hours, minutes."""
         return await self._search.find(
             listing.native_symbol,
             lambda wanted: self.fetch_bars_page(listing, wanted),
@@ -120,7 +113,7 @@ class CoinbaseAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """See the port; no documented endpoint tells of all products, so each one that trades is asked for."""
+        """No documented endpoint tells of all products, so each one that trades is asked for."""
         known = by_native_symbol(listings)
 
         async def fetch(symbol: str) -> StatisticsPage:
@@ -132,7 +125,6 @@ class CoinbaseAdapter:
         return [partial(fetch, listing.native_symbol) for listing in trading]
 
     async def close(self) -> None:
-        """See the port."""
         await self._host.close()
 
     def _listing(self, entry: Mapping[str, Any]) -> Listing | None:
@@ -181,4 +173,17 @@ def _trade(row: Mapping[str, Any]) -> Trade:
         amount=number(row["size"]),
         # ``side`` is the maker's.
         taker_buy=row["side"] == "sell",
+    )
+
+
+def read_coinbase_stats(entry: Mapping[str, Any], listing: Listing, *, time_ns: int) -> DayStatistics:
+    """Read ``/products/{id}/stats`` of Coinbase Exchange, which knows no quote volume."""
+    return DayStatistics(
+        ticker=listing.ticker,
+        time_ns=time_ns,
+        last=optional_number(entry.get("last")),
+        open=optional_number(entry.get("open")),
+        high=optional_number(entry.get("high")),
+        low=optional_number(entry.get("low")),
+        volume=optional_number(entry.get("volume")),
     )

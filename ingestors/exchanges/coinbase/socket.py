@@ -69,7 +69,7 @@ _HEADS = msgspec.json.Decoder(_Head)
 
 
 class CoinbaseProtocol:
-    """See :class:`~ingestors.exchanges.live.port.LiveProtocol`."""
+    """Implements :class:`~ingestors.engine.connection_commands.LiveProtocol`."""
 
     def __init__(self) -> None:
         self._scales: dict[str, Scale] = {}
@@ -79,29 +79,24 @@ class CoinbaseProtocol:
 
     @property
     def limits(self) -> LiveLimits:
-        """See the port."""
         return LIMITS
 
     def endpoint(self, listings: Sequence[Listing]) -> str:  # noqa: ARG002 - the port's signature
-        """See the port."""
         return ""
 
     def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        """See the port."""
         for listing in listings:
             self._scales[listing.native_symbol] = Scale.of(listing)
             self._pending[listing.native_symbol] = listing
         return [_request("subscribe", listings)]
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        """See the port."""
         for listing in listings:
             self._scales.pop(listing.native_symbol, None)
             self._pending.pop(listing.native_symbol, None)
         return [_request("unsubscribe", listings)]
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
-        """See the port."""
         try:
             message = _MESSAGES.decode(data)
         except UNREADABLE as error:

@@ -7,22 +7,21 @@ from functools import partial
 from typing import Any
 
 from ingestors.engine.bars_reader import BarsWanted
-from ingestors.engine.budget import BudgetLimits
-from ingestors.engine.day_statistics import StatisticsPage
-from ingestors.engine.outcomes import ExchangeError, HttpAnswer, Outcome, OutcomeKind
+from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
+from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
 from ingestors.engine.trades_reader import TradesWanted
 from ingestors.engine.values import Bar, BarsPage, Capabilities, Listing, RowOrder, TradesPage
 from ingestors.exchanges.coinbase.rest import product_status
-from ingestors.exchanges.http import Dialect, HostClient
+from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.listing_search import ListingSearch
 from ingestors.exchanges.market_list import make_ticker
-from ingestors.exchanges.numbers import as_list, as_object, increment, number, read_bars, whole
+from ingestors.exchanges.numbers import as_list, as_object, increment, number, optional_number, read_bars, whole
 from ingestors.exchanges.port import StatisticsCall
-from ingestors.exchanges.statistics_rows import by_native_symbol, read_advanced_product, read_statistics
+from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import parse_iso_ns
 
-__all__ = ["DEFAULT_LIMITS", "DIALECT", "CoinbaseAdvancedAdapter"]
+__all__ = ["CoinbaseAdvancedAdapter", "read_advanced_product"]
 
 _BASE = "/api/v3/brokerage"
 _GRANULARITIES = {
@@ -38,24 +37,9 @@ _GRANULARITIES = {
 _WINDOW_ROWS_MAX = 300
 """The documented most is 350; whether both bounds count is not said, so a window stays well below."""
 
-DEFAULT_LIMITS = BudgetLimits(weight_per_minute=600, burst_weight=10)
-
-
-def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
-    body = answer.json if isinstance(answer.json, dict) else {}
-    text = f"{body.get('error_details', '')} {body.get('message', '')}".lower()
-    if answer.status == 400 and "granularity" in text:
-        return OutcomeKind.BAD_INTERVAL
-    if answer.status == 400 and "product" in text:
-        return OutcomeKind.BAD_SYMBOL
-    return None
-
-
-DIALECT = Dialect(_body_kind)
-
 
 class CoinbaseAdvancedAdapter:
-    """See :class:`~ingestors.exchanges.port.ExchangeAdapter`."""
+    """Implements :class:`~ingestors.exchanges.port.ExchangeAdapter`."""
 
     def __init__(self, host: HostClient, *, exchange: str = "COINBASE") -> None:
         self._host = host
@@ -70,21 +54,19 @@ class CoinbaseAdvancedAdapter:
 
     @property
     def capabilities(self) -> Capabilities:
-        """See the port."""
         return self._capabilities
 
     async def server_time_ns(self) -> int:
-        """See the port."""
         answer = await self._host.get(f"{_BASE}/time")
         return parse_iso_ns(str(as_object(answer.json, "the server time").get("iso")))
 
     async def markets(self) -> Mapping[str, Listing]:
-        """See the port; spot products only."""
+        """Spot products only."""
         listings = (self._listing(entry) for entry in await self._products())
         return {str(listing.ticker): listing for listing in listings if listing is not None}
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """See the port; both bounds of the endpoint are inclusive."""
+        """Both bounds of the endpoint are inclusive."""
         last_ns = wanted.window.end_ns - wanted.period_seconds * NANOSECONDS
         answer = await self._host.get(
             f"{_BASE}/market/products/{listing.native_symbol}/candles",
@@ -107,7 +89,7 @@ class CoinbaseAdvancedAdapter:
         )
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int) -> int | None:
-        """See the port; searched for by days, hours, minutes."""
+        """Searched for by days, hours, minutes."""
         return await self._search.find(
             listing.native_symbol,
             lambda wanted: self.fetch_bars_page(listing, wanted),
@@ -118,7 +100,7 @@ class CoinbaseAdvancedAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """See the port; the list of products holds the numbers."""
+        """The list of products holds the numbers."""
         known = by_native_symbol(listings)
 
         async def fetch() -> StatisticsPage:
@@ -130,7 +112,6 @@ class CoinbaseAdvancedAdapter:
         return [fetch]
 
     async def close(self) -> None:
-        """See the port."""
         await self._host.close()
 
     async def _products(self) -> list[Any]:
@@ -172,4 +153,19 @@ def _bar(row: Mapping[str, Any]) -> Bar:
         low=number(row["low"]),
         close=number(row["close"]),
         volume=number(row["volume"]),
+    )
+
+
+def read_advanced_product(entry: Mapping[str, Any], listing: Listing, *, time_ns: int) -> DayStatistics:
+    """Read a product of Coinbase Advanced; its quote volume is the exchange's own approximation, as sent."""
+    change = entry.get("price_percentage_change_24h")
+    return DayStatistics(
+        ticker=listing.ticker,
+        time_ns=time_ns,
+        last=optional_number(entry.get("price")),
+        change_percent=optional_number(change.removesuffix("%") if isinstance(change, str) else change),
+        quote_volume=optional_number(entry.get("approximate_quote_24h_volume")),
+        bid=optional_number(entry.get("best_bid_price")),
+        ask=optional_number(entry.get("best_ask_price")),
+        volume=optional_number(entry.get("volume_24h")),
     )

@@ -77,7 +77,7 @@ _ROWS = msgspec.json.Decoder(_Row)
 
 
 class CoinbaseAdvancedProtocol:
-    """See :class:`~ingestors.exchanges.live.port.LiveProtocol`.
+    """Implements :class:`~ingestors.engine.connection_commands.LiveProtocol`.
 
     Products that share one book (``BTC-USDC`` and ``BTC-USD``) may be answered under the other's name.
     """
@@ -92,15 +92,13 @@ class CoinbaseAdvancedProtocol:
 
     @property
     def limits(self) -> LiveLimits:
-        """See the port."""
         return LIMITS
 
     def endpoint(self, listings: Sequence[Listing]) -> str:  # noqa: ARG002 - the port's signature
-        """See the port."""
         return ""
 
     def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        """See the port; with the heartbeats, without which a quiet connection is closed."""
+        """With the heartbeats, without which a quiet connection is closed."""
         for listing in listings:
             self._pending[listing.native_symbol] = listing
             for name in _names(listing):
@@ -112,13 +110,12 @@ class CoinbaseAdvancedProtocol:
         return texts
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        """See the port."""
         for listing in listings:
             self._forget(listing)
         return [_request("unsubscribe", _TRADES, listings)]
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
-        """See the port; what comes out of turn backwards is ignored, a jump forwards ends the connection."""
+        """What comes out of turn backwards is ignored, a jump forwards ends the connection."""
         bad: list[BadTrade] = []
         try:
             message = _MESSAGES.decode(data)

@@ -1,0 +1,26 @@
+"""Kraken: builds its adapters from the settings."""
+
+from __future__ import annotations
+
+from ingestors.clock import Clock
+from ingestors.exchanges.definition import AdapterContext, ExchangeDefinition, LiveSide, RestSide
+from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.kraken.errors import DEFAULT_LIMITS, DIALECT
+from ingestors.exchanges.kraken.fills import KrakenFiller
+from ingestors.exchanges.kraken.rest import KrakenAdapter
+from ingestors.exchanges.kraken.socket import KrakenProtocol
+from ingestors.settings import IngestorSettings
+
+__all__ = ["DEFINITION"]
+
+
+def _open_rest(context: AdapterContext) -> RestSide:
+    host = context.host(context.settings.kraken_base_url, DIALECT, DEFAULT_LIMITS)
+    return RestSide(KrakenAdapter(host), host)
+
+
+def _open_live(settings: IngestorSettings, host: HostClient, clock: Clock) -> LiveSide:
+    return LiveSide(settings.kraken_socket_url, KrakenProtocol, KrakenFiller(host, clock=clock))
+
+
+DEFINITION = ExchangeDefinition(_open_rest, _open_live)

@@ -3,50 +3,42 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from decimal import Decimal
 from functools import partial
 from typing import Any
 
 from ingestors.engine.bars_reader import BarsWanted
-from ingestors.engine.budget import BudgetLimits
-from ingestors.engine.day_statistics import StatisticsPage
-from ingestors.engine.outcomes import ExchangeError, HttpAnswer, Outcome, OutcomeKind
+from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
+from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
 from ingestors.engine.trades_reader import TradesWanted
-from ingestors.engine.values import Bar, BarsPage, Capabilities, Listing, ListingStatus, Trade, TradesPage
-from ingestors.exchanges.http import Dialect, HostClient
+from ingestors.engine.values import EXACT, Bar, BarsPage, Capabilities, Listing, ListingStatus, Trade, TradesPage
+from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import make_ticker
 from ingestors.exchanges.numbers import (
     as_list,
     as_object,
     increment,
     number,
+    optional_number,
     read_bars,
     read_trades,
     seconds_ns,
     whole,
 )
 from ingestors.exchanges.port import StatisticsCall
-from ingestors.exchanges.statistics_rows import by_native_symbol, read_kraken_entry, read_statistics
+from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics, trade_count
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.tickers import Ticker
 
-__all__ = ["DEFAULT_LIMITS", "DIALECT", "KrakenAdapter"]
+__all__ = ["KrakenAdapter", "read_kraken_entry"]
 
 _PERIODS = (60, 300, 900, 1_800, 3_600, 14_400, 86_400, 1_296_000)
 """Without the week: the exchange's weeks begin on Thursday, ours on Monday, so weeks are rolled up from days."""
 _HISTORY_ROWS = 720
 _TRADES_MAX = 1_000
+_LAST_24_H = 1
+"""Kraken's pairs of numbers are of today and of the last 24 hours."""
 _ASSETS = {"XBT": "BTC", "XDG": "DOGE"}
-_ERRORS = {
-    "EAPI:Rate limit exceeded": OutcomeKind.THROTTLED,
-    "EGeneral:Too many requests": OutcomeKind.THROTTLED,
-    "EGeneral:Temporary lockout": OutcomeKind.THROTTLED,
-    "EService:Unavailable": OutcomeKind.MAINTENANCE,
-    "EService:Market in cancel_only mode": OutcomeKind.MAINTENANCE,
-    "EService:Busy": OutcomeKind.TRANSIENT,
-    "EGeneral:Internal error": OutcomeKind.TRANSIENT,
-    "EQuery:Unknown asset pair": OutcomeKind.BAD_SYMBOL,
-    "EGeneral:Invalid arguments": OutcomeKind.BAD_INTERVAL,
-}
 _STATUSES = {
     "online": ListingStatus.ACTIVE,
     "limit_only": ListingStatus.ACTIVE,
@@ -54,27 +46,9 @@ _STATUSES = {
     "delisted": ListingStatus.DELISTED,
 }
 
-DEFAULT_LIMITS = BudgetLimits(weight_per_minute=60, burst_weight=3)
-
-
-def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
-    """Classify by the error list, which comes with HTTP 200 too."""
-    errors = answer.json.get("error") if isinstance(answer.json, dict) else None
-    if not isinstance(errors, list) or not errors:
-        return None
-    for text in map(str, errors):
-        for prefix, kind in _ERRORS.items():
-            if text.startswith(prefix):
-                return kind
-    # Warnings begin with W and come beside a result.
-    return None if all(str(text).startswith("W") for text in errors) else OutcomeKind.UNKNOWN
-
-
-DIALECT = Dialect(_body_kind)
-
 
 class KrakenAdapter:
-    """See :class:`~ingestors.exchanges.port.ExchangeAdapter`."""
+    """Implements :class:`~ingestors.exchanges.port.ExchangeAdapter`."""
 
     def __init__(self, host: HostClient, *, exchange: str = "KRAKEN") -> None:
         self._host = host
@@ -95,23 +69,20 @@ class KrakenAdapter:
 
     @property
     def capabilities(self) -> Capabilities:
-        """See the port."""
         return self._capabilities
 
     async def server_time_ns(self) -> int:
-        """See the port."""
         result = as_object(await self._result("Time", {}), "the server time")
         return seconds_ns(result.get("unixtime"))
 
     async def markets(self) -> Mapping[str, Listing]:
-        """See the port."""
         pairs = as_object(await self._result("AssetPairs", {}), "AssetPairs")
         self._altnames = {name: str(entry.get("altname") or name) for name, entry in pairs.items()}
         listings = (self._listing(name, entry) for name, entry in pairs.items())
         return {str(listing.ticker): listing for listing in listings if listing is not None}
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """See the port; ``since`` is exclusive, and there is no end."""
+        """``since`` is exclusive, and there is no end."""
         since = wanted.window.start_ns // NANOSECONDS - wanted.period_seconds
         result = await self._result(
             "OHLC", {"pair": listing.native_symbol, "interval": wanted.period_seconds // 60, "since": since}
@@ -120,12 +91,12 @@ class KrakenAdapter:
         return read_bars(rows, _bar, start_ns=lambda row: whole(row[0]) * NANOSECONDS)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
-        """See the port; the cursor goes back to the exchange as it came."""
+        """The cursor goes back to the exchange as it came."""
         since = wanted.cursor if wanted.cursor is not None else str(wanted.start_ns - 1)
         return await self._trades(listing, since=since, count=_TRADES_MAX)
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int) -> int | None:
-        """See the port; the first trade ever."""
+        """The first trade ever."""
         del before_ns
         symbol = listing.native_symbol
         if symbol not in self._listed_ns:
@@ -143,7 +114,7 @@ class KrakenAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """See the port; one call, whose keys are the pairs' canonical names."""
+        """One call, whose keys are the pairs' canonical names."""
 
         async def fetch() -> StatisticsPage:
             entries = as_object(await self._result("Ticker", {}), "Ticker")
@@ -155,7 +126,6 @@ class KrakenAdapter:
         return [fetch]
 
     async def close(self) -> None:
-        """See the port."""
         await self._host.close()
 
     async def _trades(self, listing: Listing, *, since: str, count: int) -> TradesPage:
@@ -235,3 +205,35 @@ class _TradeRows:
         alike = f"{row[2]}:{row[0]}:{row[1]}:{row[3]}"
         ordinal = self._alike[alike] = self._alike.get(alike, 0) + 1
         return f"{alike}:{ordinal}"
+
+
+def read_kraken_entry(entry: Mapping[str, Any], listing: Listing, *, time_ns: int) -> DayStatistics:
+    """Read an entry of ``/0/public/Ticker``.
+
+    Its opening price is that of the UTC day, not of the 24 hours, so there is neither an open nor a change. The quote
+    volume is volume x vwap, which is how vwap is defined; it is as exact as the exchange's rounded vwap.
+    """
+    volume, vwap = _second(entry, "v"), _second(entry, "p")
+    trades = entry.get("t")
+    return DayStatistics(
+        ticker=listing.ticker,
+        time_ns=time_ns,
+        last=_first(entry, "c"),
+        quote_volume=None if volume is None or vwap is None else EXACT.multiply(volume, vwap),
+        bid=_first(entry, "b"),
+        ask=_first(entry, "a"),
+        high=_second(entry, "h"),
+        low=_second(entry, "l"),
+        volume=volume,
+        trades=trade_count(trades[_LAST_24_H]) if trades else None,
+    )
+
+
+def _first(entry: Mapping[str, Any], name: str) -> Decimal | None:
+    values = entry.get(name)
+    return optional_number(values[0]) if values else None
+
+
+def _second(entry: Mapping[str, Any], name: str) -> Decimal | None:
+    values = entry.get(name)
+    return optional_number(values[_LAST_24_H]) if values else None

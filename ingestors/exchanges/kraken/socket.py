@@ -84,7 +84,7 @@ _SYSTEMS = msgspec.json.Decoder(list[_System])
 
 
 class KrakenProtocol:
-    """See :class:`~ingestors.exchanges.live.port.LiveProtocol`.
+    """Implements :class:`~ingestors.engine.connection_commands.LiveProtocol`.
 
     Args:
         maintenance_wait_ns: how long to stay away after the exchange said that it is in maintenance.
@@ -99,26 +99,21 @@ class KrakenProtocol:
 
     @property
     def limits(self) -> LiveLimits:
-        """See the port."""
         return LIMITS
 
     def endpoint(self, listings: Sequence[Listing]) -> str:  # noqa: ARG002 - the port's signature
-        """See the port."""
         return ""
 
     def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        """See the port."""
         self._scales.update((listing.ticker.symbol, Scale.of(listing)) for listing in listings)
         return self._requests("subscribe", listings, {"snapshot": True})
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        """See the port."""
         for listing in listings:
             self._scales.pop(listing.ticker.symbol, None)
         return self._requests("unsubscribe", listings, {})
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
-        """See the port."""
         if data.startswith(_TRADES_HEAD):
             return self._trades(data, received_ns)
         try:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from ingestors.simulation.number_text import fixed_text
+from ingestors.simulation.day_window import DayWindow
+from ingestors.simulation.number_text import fixed_text, ratio_units
 from ingestors.simulation.records import Candle, Listing, Trade
 
-__all__ = ["PLACES", "agg_trade_row", "kline_row", "symbol_entry", "trade_row"]
+__all__ = ["PLACES", "agg_trade_row", "binance_day", "kline_row", "symbol_entry", "trade_row"]
 
 PLACES = 8
 
@@ -119,4 +120,35 @@ def symbol_entry(listing: Listing, *, now_ns: int) -> dict[str, object]:
         "permissionSets": [["SPOT"]],
         "defaultSelfTradePreventionMode": "EXPIRE_MAKER",
         "allowedSelfTradePreventionModes": ["EXPIRE_TAKER", "EXPIRE_MAKER", "EXPIRE_BOTH"],
+    }
+
+
+def binance_day(day: DayWindow) -> dict[str, object]:
+    """Return a row of ``ticker/24hr``."""
+    listing = day.listing
+    price, size = listing.price_decimals, listing.size_decimals
+    change = day.last_units - day.open_units
+    percent = ratio_units(change * 10 ** (_PERCENT_PLACES + 2), day.open_units)
+    return {
+        "symbol": listing.symbol.replace("/", ""),
+        "priceChange": fixed_text(change, price, _PLACES),
+        "priceChangePercent": fixed_text(percent, _PERCENT_PLACES),
+        "weightedAvgPrice": fixed_text(ratio_units(day.quote_units, day.volume_units), price, _PLACES),
+        "prevClosePrice": fixed_text(day.open_units, price, _PLACES),
+        "lastPrice": fixed_text(day.last_units, price, _PLACES),
+        "lastQty": fixed_text(1, size, _PLACES),
+        "bidPrice": fixed_text(day.last_units, price, _PLACES),
+        "bidQty": fixed_text(1, size, _PLACES),
+        "askPrice": fixed_text(day.last_units + 1, price, _PLACES),
+        "askQty": fixed_text(1, size, _PLACES),
+        "openPrice": fixed_text(day.open_units, price, _PLACES),
+        "highPrice": fixed_text(day.high_units, price, _PLACES),
+        "lowPrice": fixed_text(day.low_units, price, _PLACES),
+        "volume": fixed_text(day.volume_units, size, _PLACES),
+        "quoteVolume": fixed_text(day.quote_units, listing.quote_decimals, _PLACES),
+        "openTime": (day.end_ns - _DAY_NS) // 10**6,
+        "closeTime": day.end_ns // 10**6,
+        "firstId": day.first_id,
+        "lastId": day.last_id,
+        "count": day.trades,
     }

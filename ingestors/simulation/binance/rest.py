@@ -18,9 +18,9 @@ from ingestors.simulation.binance.parameters import (
     symbol_of,
     unit_ns_of,
 )
-from ingestors.simulation.binance.payloads import agg_trade_row, kline_row, symbol_entry, trade_row
+from ingestors.simulation.binance.payloads import agg_trade_row, binance_day, kline_row, symbol_entry, trade_row
 from ingestors.simulation.candle_pages import newest_candles, oldest_candles
-from ingestors.simulation.day_window import binance_day, day_window
+from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.limits import Limits, WeightWindow
 from ingestors.simulation.listings import BINANCE

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 
 from ingestors.simulation.answers import Answer, Call, Handler, RefusedCall, bent, json_answer
 from ingestors.simulation.candle_pages import newest_candles
-from ingestors.simulation.day_window import coinbase_day, day_window
+from ingestors.simulation.coinbase.payloads import coinbase_day
+from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.limits import Limits, TokenBucket
 from ingestors.simulation.listings import COINBASE

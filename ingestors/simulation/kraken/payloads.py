@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import msgspec
 
+from ingestors.simulation.day_window import DayWindow
 from ingestors.simulation.kraken.names import PairNames
 from ingestors.simulation.number_text import fixed_text, ratio_units, seconds_number
 from ingestors.simulation.records import Candle, Listing, Trade
 from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["asset_pair", "ohlc_row", "trade_row"]
+__all__ = ["asset_pair", "kraken_day", "ohlc_row", "trade_row"]
 
 _LOT_PLACES = 8
 _TRADE_PRICE_PLACES = 5
@@ -80,4 +81,23 @@ def asset_pair(names: PairNames, listing: Listing, *, now_ns: int) -> dict[str, 
         "status": "cancel_only" if halted else "online",
         "long_position_limit": 80,
         "short_position_limit": 80,
+    }
+
+
+def kraken_day(day: DayWindow) -> dict[str, object]:
+    """Return an entry of ``Ticker``; today's numbers, which come before those of 24 hours, are the same here."""
+    price, size = day.listing.price_decimals, day.listing.size_decimals
+    vwap = fixed_text(ratio_units(day.quote_units, day.volume_units), price)
+    volume = fixed_text(day.volume_units, size, _PLACES)
+    last = fixed_text(day.last_units, price)
+    return {
+        "a": [fixed_text(day.last_units + 1, price), "1", "1.000"],
+        "b": [last, "1", "1.000"],
+        "c": [last, fixed_text(1, size, _PLACES)],
+        "v": [volume, volume],
+        "p": [vwap, vwap],
+        "t": [day.trades, day.trades],
+        "l": [fixed_text(day.low_units, price)] * 2,
+        "h": [fixed_text(day.high_units, price)] * 2,
+        "o": fixed_text(day.today_open_units, price),
     }

@@ -7,10 +7,10 @@ from email.utils import formatdate
 
 from ingestors.simulation.answers import Answer, Call, Handler, RefusedCall, bent, json_answer
 from ingestors.simulation.candle_pages import newest_candles
-from ingestors.simulation.day_window import day_window, kraken_day
+from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.kraken.names import PairNames, pair_names
-from ingestors.simulation.kraken.payloads import asset_pair, ohlc_row, trade_row
+from ingestors.simulation.kraken.payloads import asset_pair, kraken_day, ohlc_row, trade_row
 from ingestors.simulation.limits import Limits, TokenBucket
 from ingestors.simulation.listings import KRAKEN
 from ingestors.simulation.records import MarketSource, Trade

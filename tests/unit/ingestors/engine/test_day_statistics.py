@@ -9,13 +9,11 @@ import pytest
 from ingestors.engine.batches import BatchLimits
 from ingestors.engine.day_statistics import DayStatistics, statistics_records
 from ingestors.engine.values import Listing
+from ingestors.exchanges.binance.rest import read_binance_row
+from ingestors.exchanges.coinbase.rest import read_coinbase_stats
+from ingestors.exchanges.kraken.rest import read_kraken_entry
 from ingestors.exchanges.numbers import decode_json
-from ingestors.exchanges.statistics_rows import (
-    read_binance_row,
-    read_coinbase_stats,
-    read_kraken_entry,
-    read_statistics,
-)
+from ingestors.exchanges.statistics_rows import read_statistics
 from relay.protocol.envelope import encode_record
 from relay.protocol.tickers import parse_ticker
 

@@ -4,8 +4,11 @@ import pytest
 
 from ingestors.engine.outcomes import HttpAnswer, Outcome, OutcomeKind, classify, parse_retry_after
 from ingestors.engine.retry import GiveUp, Park, RetryPolicy, TryAgain
-from ingestors.exchanges import binance, coinbase, coinbase_advanced, kraken
+from ingestors.exchanges.binance import errors as binance
+from ingestors.exchanges.coinbase import errors as coinbase
+from ingestors.exchanges.coinbase_advanced import errors as coinbase_advanced
 from ingestors.exchanges.http import Dialect
+from ingestors.exchanges.kraken import errors as kraken
 from ingestors.exchanges.numbers import decode_json
 from relay.protocol.periods import NANOSECONDS
 from tests.support.ingestors import no_jitter

@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 
+from ingestors.engine.connection_commands import LiveProtocol
 from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
 from ingestors.exchanges.coinbase_advanced.socket import CoinbaseAdvancedProtocol
 from ingestors.exchanges.kraken.socket import KrakenProtocol
-from ingestors.exchanges.live.port import LiveProtocol
 from tests.support.live import listing
 
 BTC_USDT = listing("BTC/USDT.BINANCE", "BTCUSDT")

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ingestors.engine.connection_commands import LiveProtocol
 from ingestors.engine.feed_values import BadTrade, Leave, Proof, Refused, Subscribed, Trades
-from ingestors.exchanges.live.port import LiveProtocol
 from relay.protocol.scaled import INT64_MAX
 from tests.unit.ingestors.exchanges.messages import PROTOCOLS
 

@@ -1,0 +1,101 @@
+"""Gap fills from Coinbase Advanced Trade, which serves trades by time window."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Any
+
+from ingestors.clock import Clock
+from ingestors.engine.feed_values import LiveTrade
+from ingestors.engine.values import Listing
+from ingestors.exchanges.coinbase.socket import is_bought
+from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.numbers import as_list, as_object, whole
+from ingestors.exchanges.trade_paging import PAGES_MAX, STEPS_BACK_NS, not_shown, read_rows
+from ingestors.exchanges.trade_parsing import Scale, make_trade
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.times import parse_iso_ns
+
+__all__ = ["CoinbaseAdvancedFiller"]
+
+_PAGE_ROWS_MAX = 1_000
+_WINDOW_SECONDS_MAX = 3_600
+
+
+class CoinbaseAdvancedFiller:
+    """Implements :class:`~ingestors.exchanges.trade_paging.LiveFiller`.
+
+    The endpoint sends the newest trades of a window of whole seconds and cuts the oldest off, so a window that comes
+    back full is halved. More than a page within one second cannot be had whole.
+
+    Args:
+        host: with the shared budget.
+        clock: time.
+    """
+
+    def __init__(self, host: HostClient, *, clock: Clock) -> None:
+        self._host, self._clock = host, clock
+
+    async def fill(
+        self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
+    ) -> AsyncIterator[Sequence[LiveTrade]]:
+        newest = await self._trades(listing, {"limit": 1})
+        if not newest:
+            return
+        end = newest[-1].number if last is None else last
+        start_ns = after_time_ns if after_time_ns > 0 else await self._start_before(listing, first, newest[-1].time_ns)
+        start, seconds, reached = start_ns // NANOSECONDS, 60, first - 1
+        for _ in range(PAGES_MAX):
+            if reached >= end or start > newest[-1].time_ns // NANOSECONDS:
+                break
+            window = {"start": start, "end": start + seconds, "limit": _PAGE_ROWS_MAX}
+            trades = await self._trades(listing, window)
+            if len(trades) >= _PAGE_ROWS_MAX and trades[0].number > reached + 1:
+                if seconds > 1:
+                    seconds //= 2
+                    continue
+                # Both bounds count, so the smallest window that moves on holds two seconds.
+                head = await self._trades(listing, {**window, "end": start})
+                trades = [*(t for t in head if t.number < trades[0].number), *trades]
+            rows = [t for t in trades if reached < t.number <= end]
+            if rows:
+                yield rows
+                reached = rows[-1].number
+            if trades and trades[-1].number >= end:
+                return
+            start += seconds
+            if len(trades) < _PAGE_ROWS_MAX // 2:
+                seconds = min(seconds * 2, _WINDOW_SECONDS_MAX)
+        if reached < end:
+            raise not_shown(reached, end)
+
+    async def newest(self, listing: Listing) -> int | None:
+        trades = await self._trades(listing, {"limit": 1})
+        return trades[-1].number if trades else None
+
+    async def _start_before(self, listing: Listing, first: int, newest_ns: int) -> int:
+        """Return a time before a trade whose time is not known."""
+        for step_ns in STEPS_BACK_NS:
+            end = max(0, newest_ns - step_ns) // NANOSECONDS
+            trades = await self._trades(listing, {"start": 0, "end": end, "limit": 1})
+            if not trades or trades[-1].number <= first:
+                return end * NANOSECONDS
+        return 0
+
+    async def _trades(self, listing: Listing, params: Mapping[str, int]) -> Sequence[LiveTrade]:
+        path = f"/api/v3/brokerage/market/products/{listing.native_symbol}/ticker"
+        answer = await self._host.get(path, {name: str(value) for name, value in params.items()}, endpoint="ticker")
+        rows = as_list(as_object(answer.json, "a ticker").get("trades"), "trades")
+        return read_rows(rows, _advanced_trade, listing=listing, received_ns=self._clock.wall_ns())[0]
+
+
+def _advanced_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
+    return make_trade(
+        scale,
+        whole(row["trade_id"]),
+        parse_iso_ns(str(row["time"])),
+        price=str(row["price"]),
+        amount=str(row["size"]),
+        taker_buy=is_bought(str(row["side"])),
+        received_ns=received_ns,
+    )
