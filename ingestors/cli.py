@@ -17,7 +17,7 @@ from ingestors.engine.job_state import ExchangeSlots
 from ingestors.engine.slots import SlotEngine
 from ingestors.exchanges.exchange import open_exchange
 from ingestors.job_runner import JobRunner
-from ingestors.live.factory import live_slots, open_desk
+from ingestors.live.factory import live_slots, open_live_service
 from ingestors.settings import IngestorSettings
 from ingestors.worker import Worker
 from relay.config import load_settings
@@ -109,7 +109,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         counters=counters,
     )
     context = new_context()
-    desk = open_desk(
+    live = open_live_service(
         settings,
         exchanges,
         context=context,
@@ -120,9 +120,9 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         jitter=randomness.randrange,
         counters=counters,
     )
-    desk.start()
+    live.start()
     worker = Worker(
-        engine, runner, desk=desk, exchanges=exchanges, clock=clock, counters=counters, parent_pid=parent_pid
+        engine, runner, live=live, exchanges=exchanges, clock=clock, counters=counters, parent_pid=parent_pid
     )
     status = StatusServer(
         address=settings.status_address, port=settings.status_port, counters=counters, status=worker.status
@@ -135,7 +135,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         await worker.run(context, settings.broker_endpoint, message_bytes_max=settings.message_bytes_max)
     finally:
         status.close()
-        await desk.close()
+        await live.close()
         for exchange in exchanges.values():
             await exchange.adapter.close()
         context.term()

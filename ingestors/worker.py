@@ -1,4 +1,4 @@
-"""The ingestor's loop: broker messages and job news into the slot engine, its commands out."""
+"""The ingestor's loop: broker messages and job events into the slot engine, its commands out."""
 
 from __future__ import annotations
 
@@ -12,12 +12,21 @@ import structlog
 from google.protobuf.message import Message
 
 from ingestors.clock import Clock
-from ingestors.engine.job_state import CancelJob, Exit, JobKey, JobResult, Send, SetRateLimit, SlotCommand, StartJob
+from ingestors.engine.job_state import (
+    CancelJob,
+    Exit,
+    JobKey,
+    JobResult,
+    SendToBroker,
+    SetRateLimit,
+    SlotCommand,
+    StartJob,
+)
 from ingestors.engine.log_watermark import Logged
 from ingestors.engine.slots import SlotEngine
 from ingestors.exchanges.exchange import Exchange
 from ingestors.job_runner import BannedError, JobRunner
-from ingestors.live.service import LiveDesk
+from ingestors.live.service import LiveService
 from relay.errors import RelayError
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
@@ -57,7 +66,7 @@ class Worker:
     Args:
         engine: slots and leases.
         runner: runs attempts at history and symbols.
-        desk: runs live attempts; None for an ingestor without a live side.
+        live: runs live attempts; None for an ingestor without a live side.
         exchanges: by name, for rate limits that the broker sets.
         clock: time.
         counters: shared.
@@ -69,7 +78,7 @@ class Worker:
         engine: SlotEngine,
         runner: JobRunner,
         *,
-        desk: LiveDesk | None = None,
+        live: LiveService | None = None,
         exchanges: Mapping[str, Exchange],
         clock: Clock,
         counters: Counters,
@@ -77,7 +86,7 @@ class Worker:
     ) -> None:
         self._engine = engine
         self._runner = runner
-        self._desk = desk
+        self._live = live
         self._exchanges = exchanges
         self._clock = clock
         self._counters = counters
@@ -123,7 +132,7 @@ class Worker:
             "free_slots": self._counters.get("slots.free"),
             "running_jobs": self._counters.get("jobs.running"),
             "live_tickers": self._counters.get("live.tickers"),
-            "feeds": {} if self._desk is None else dict(self._desk.feeds),
+            "feeds": {} if self._live is None else dict(self._live.feeds),
             "exchanges": {name: x.adapter.capabilities.fidelity.value for name, x in self._exchanges.items()},
         }
 
@@ -157,7 +166,7 @@ class Worker:
 
     def _execute(self, commands: list[SlotCommand]) -> None:
         for command in commands:
-            if isinstance(command, Send):
+            if isinstance(command, SendToBroker):
                 self._post(command.message)
             elif isinstance(command, StartJob):
                 self._jobs[command.key] = asyncio.create_task(self._job(command.key, command.request))
@@ -178,8 +187,8 @@ class Worker:
             self._engine.on_progress(key, rows=ticks, last_event_ns=newest_ns, logged=logged)
 
         try:
-            if request.type == work_pb2.DataRequest.REALTIME_TICKS and self._desk is not None:
-                result = await self._desk.run(request, live_progress)
+            if request.type == work_pb2.DataRequest.REALTIME_TICKS and self._live is not None:
+                result = await self._live.run(request, live_progress)
             else:
                 result = await self._runner.run(request, progress)
         except BannedError as error:

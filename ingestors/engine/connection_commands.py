@@ -9,7 +9,17 @@ from typing import Protocol
 from ingestors.engine.feed_values import FeedEvent, LiveLimits, SocketEvent
 from ingestors.engine.values import Listing
 
-__all__ = ["Close", "LiveProtocol", "Look", "Open", "PlanCommand", "PlanRules", "SendPing", "SendText", "Tell"]
+__all__ = [
+    "CloseSocket",
+    "LiveProtocol",
+    "OpenSocket",
+    "PlanCommand",
+    "PlanRules",
+    "PollLatest",
+    "SendPing",
+    "SendText",
+    "Tell",
+]
 
 _SECOND_NS = 1_000_000_000
 
@@ -53,9 +63,9 @@ class PlanRules:
         refused_ns: pause of all connections when the exchange refused one and named no time, doubled up to
             ``retry_max_ns``.
         overlap_ns: how long both connections of a hand-over run after the new one has confirmed everything.
-        confirm_ns: a subscription that is not confirmed within this is mute.
-        mute_ns: silence of a ticker after evidence of newer trades that makes it mute.
-        look_ns, look_max_ns: silence of a ticker after which the exchange is asked, doubled up to the bound.
+        confirm_ns: a subscription that is not confirmed within this is stalled.
+        stall_ns: silence of a ticker after evidence of newer trades that makes it stalled.
+        poll_ns, poll_max_ns: silence of a ticker after which the exchange is asked, doubled up to the bound.
         sweep_ns: how often tickers are looked through.
     """
 
@@ -67,25 +77,25 @@ class PlanRules:
     refused_ns: int = 5 * _SECOND_NS
     overlap_ns: int = 2 * _SECOND_NS
     confirm_ns: int = 10 * _SECOND_NS
-    mute_ns: int = 10 * _SECOND_NS
-    look_ns: int = 60 * _SECOND_NS
-    look_max_ns: int = 600 * _SECOND_NS
+    stall_ns: int = 10 * _SECOND_NS
+    poll_ns: int = 60 * _SECOND_NS
+    poll_max_ns: int = 600 * _SECOND_NS
     sweep_ns: int = _SECOND_NS // 2
 
 
 @dataclass(frozen=True, slots=True)
-class Open:
+class OpenSocket:
     """Connect; then ``on_opened`` or ``on_open_failed``."""
 
-    line: int
+    connection: int
     path: str
 
 
 @dataclass(frozen=True, slots=True)
-class Close:
+class CloseSocket:
     """Close a connection, or stop connecting; nothing is to be told about it any more."""
 
-    line: int
+    connection: int
     text: str
 
 
@@ -93,7 +103,7 @@ class Close:
 class SendText:
     """Send a text message."""
 
-    line: int
+    connection: int
     data: bytes
 
 
@@ -101,7 +111,7 @@ class SendText:
 class SendPing:
     """Send a ping frame."""
 
-    line: int
+    connection: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,10 +122,10 @@ class Tell:
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
-    """Ask the exchange which trade is a silent market's newest; then ``on_look``."""
+class PollLatest:
+    """Ask the exchange which trade is a silent market's newest; then ``on_poll``."""
 
     listing: Listing
 
 
-PlanCommand = Open | Close | SendText | SendPing | Tell | Look
+PlanCommand = OpenSocket | CloseSocket | SendText | SendPing | Tell | PollLatest

@@ -9,12 +9,12 @@ from enum import Enum
 from ingestors.engine.connection_commands import LiveProtocol, PlanCommand, SendPing, SendText
 from ingestors.engine.values import Listing
 
-__all__ = ["Line", "LinePhase"]
+__all__ = ["ConnectionPhase", "ConnectionState"]
 
 _SECOND_NS = 1_000_000_000
 
 
-class LinePhase(Enum):
+class ConnectionPhase(Enum):
     """Life of a connection; a lost one is replaced by another with a new number."""
 
     WAITING = "waiting"
@@ -23,7 +23,7 @@ class LinePhase(Enum):
 
 
 @dataclass(slots=True)
-class Line:
+class ConnectionState:
     """State of one connection; times monotonic, nanoseconds.
 
     Attributes:
@@ -37,7 +37,7 @@ class Line:
         fresh: listings to subscribe at the next tick.
         awaiting: since when subscriptions wait for their confirmation.
         confirmed: tickers whose subscription is confirmed.
-        opened_ns, heard_ns: when it opened, and when the newest frame came.
+        opened_ns, active_ns: when it opened, and when the newest frame came.
         alive_wall_ns: wall clock of the newest frame.
         end_ns: replaced from then on.
         retire_ns: closed from then on.
@@ -50,12 +50,12 @@ class Line:
     due_ns: int = 0
     replaces: int | None = None
     successor: int | None = None
-    phase: LinePhase = LinePhase.WAITING
+    phase: ConnectionPhase = ConnectionPhase.WAITING
     fresh: list[Listing] = field(default_factory=list)
     awaiting: dict[str, int] = field(default_factory=dict)
     confirmed: set[str] = field(default_factory=set)
     opened_ns: int = 0
-    heard_ns: int = 0
+    active_ns: int = 0
     alive_wall_ns: int = 0
     end_ns: int | None = None
     retire_ns: int | None = None
@@ -66,23 +66,23 @@ class Line:
     @property
     def is_complete(self) -> bool:
         """Whether every subscription is confirmed."""
-        return self.phase is LinePhase.OPEN and len(self.confirmed) == len(self.listings)
+        return self.phase is ConnectionPhase.OPEN and len(self.confirmed) == len(self.listings)
 
     def opened(self, now_ns: int) -> None:
         """It is connected: everything is to be subscribed."""
-        self.phase = LinePhase.OPEN
-        self.opened_ns = self.heard_ns = now_ns
+        self.phase = ConnectionPhase.OPEN
+        self.opened_ns = self.active_ns = now_ns
         self.fresh = list(self.listings.values())
 
-    def heard(self, received_ns: int, now_ns: int) -> None:
+    def on_frame(self, received_ns: int, now_ns: int) -> None:
         """A frame came."""
-        self.heard_ns, self.alive_wall_ns = now_ns, received_ns
+        self.active_ns, self.alive_wall_ns = now_ns, received_ns
         self._is_pinged = False
 
     def put(self, listing: Listing) -> None:
         """Take a market on."""
         self.listings[str(listing.ticker)] = listing
-        if self.phase is LinePhase.OPEN:
+        if self.phase is ConnectionPhase.OPEN:
             self.fresh.append(listing)
 
     def drop(self, ticker: str, *, is_refused: bool = False) -> None:
@@ -90,7 +90,7 @@ class Line:
         listing = self.listings.pop(ticker, None)
         self.confirmed.discard(ticker)
         self.awaiting.pop(ticker, None)
-        if listing is None or self.phase is not LinePhase.OPEN:
+        if listing is None or self.phase is not ConnectionPhase.OPEN:
             return
         if listing in self.fresh:
             self.fresh.remove(listing)
@@ -121,7 +121,7 @@ class Line:
 
     def ping_due(self, now_ns: int) -> list[PlanCommand]:
         """Return a ping after half of the silence that is taken for death."""
-        is_due = now_ns - self.heard_ns >= self.protocol.limits.silence_ns // 2
+        is_due = now_ns - self.active_ns >= self.protocol.limits.silence_ns // 2
         if self._is_pinged or not is_due or not self._may_send(now_ns):
             return []
         self._is_pinged = True
@@ -129,7 +129,7 @@ class Line:
 
     def is_silent(self, now_ns: int) -> bool:
         """Return whether no frame of any kind has come for too long."""
-        return now_ns - self.heard_ns >= self.protocol.limits.silence_ns
+        return now_ns - self.active_ns >= self.protocol.limits.silence_ns
 
     def _may_send(self, now_ns: int) -> bool:
         while self._sent and self._sent[0] <= now_ns - _SECOND_NS:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from decimal import ROUND_HALF_EVEN, Context, Decimal
 
 from ingestors.engine.batches import BatchLimits
-from ingestors.engine.usd_rates import UsdRate, usd_rates, usd_volume
+from ingestors.engine.usd_rates import DerivedRate, usd_rates, usd_volume
 from relay.protocol.scaled import plain_text
 from relay.protocol.tickers import Ticker
 from relay.protocol.v1 import market_pb2
@@ -96,7 +96,7 @@ def statistics_records(
     return parts
 
 
-def _row(row: DayStatistics, rate: UsdRate | None) -> market_pb2.TickerStats:
+def _row(row: DayStatistics, rate: DerivedRate | None) -> market_pb2.TickerStats:
     message = market_pb2.TickerStats(
         ticker=str(row.ticker),
         exchange_id=row.ticker.exchange,
@@ -128,7 +128,7 @@ def _change_percent(row: DayStatistics) -> Decimal | None:
     return change.quantize(_PERCENT_STEP, context=_ROUNDING) if change.adjusted() < _PERCENT_DIGITS_MAX else None
 
 
-def _rate(rate: UsdRate) -> market_pb2.QuoteCurrencyRate:
+def _rate(rate: DerivedRate) -> market_pb2.QuoteCurrencyRate:
     return market_pb2.QuoteCurrencyRate(
         currency=rate.currency,
         usd_rate=plain_text(rate.rate),

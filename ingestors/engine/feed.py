@@ -1,14 +1,14 @@
-"""The feed of one ticker: order by trade id, repeats dropped, holes declared and filled.
+"""The feed of one ticker: order by trade id, repeats dropped, gaps declared and filled.
 
 ::
 
     trade n of next   what happens
-    n = next          emitted, and whatever was held behind it
-    n < next          missing in a declared hole: emitted as backfill; else a repeat, dropped
-    n > next          held; after hold_ns the hole [next, n) is declared (Gap OPEN), fetched, and the rest emitted
+    n = next          emitted, and whatever was buffered behind it
+    n < next          missing in a declared gap: emitted as backfill; else a repeat, dropped
+    n > next          buffered; after hold_ns the gap [next, n) is declared (Gap OPEN), fetched, and the rest emitted
 
 An interruption (start after another attempt, lost connection, silence) is a gap without an end until the first trade
-after it, or a look by REST, shows what was missed.
+after it, or a poll by REST, shows what was missed.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, FeedRules, FeedState, Fill, GapState
-from ingestors.engine.feed_gaps import Hole, HoleBook
-from ingestors.engine.feed_values import LiveTrade, LostCause, Proof
+from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, FeedPhase, Fill, GapFillRules, GapPhase
+from ingestors.engine.feed_gaps import HoleBook, TradeGap
+from ingestors.engine.feed_values import LatestTrade, LiveTrade, LostCause
 
 __all__ = ["FeedEngine"]
 
@@ -46,26 +46,26 @@ class FeedEngine:
     """
 
     def __init__(
-        self, *, resume_after: int | None, resumed_ns: int = 0, rules: FeedRules, count: Callable[[str, int], None]
+        self, *, resume_after: int | None, resumed_ns: int = 0, rules: GapFillRules, count: Callable[[str, int], None]
     ) -> None:
         self._rules, self._count = rules, count
-        self._is_begun = resume_after is not None
+        self._has_started = resume_after is not None
         self._next = 0 if resume_after is None else resume_after + 1
-        self._held: dict[int, tuple[LiveTrade, int]] = {}
-        self._holes = HoleBook()
-        self._proof: tuple[Proof, int] | None = None
+        self._buffered: dict[int, tuple[LiveTrade, int]] = {}
+        self._gaps = HoleBook()
+        self._latest: tuple[LatestTrade, int] | None = None
         self._interrupted: _Interruption | None = None
-        self._look_due_ns: int | None = None
-        self._is_looking = False
+        self._poll_due_ns: int | None = None
+        self._is_polling = False
         self._newest_ns = resumed_ns
         self._reached_ns = 0
-        self._believed: tuple[int, int] | None = None
-        self.state = FeedState.CONNECTING
+        self._trusted: tuple[int, int] | None = None
+        self.state = FeedPhase.CONNECTING
 
     @property
     def last_number(self) -> int | None:
         """Highest id of which everything below is emitted or declared missing; None before the first trade."""
-        return self._next - 1 if self._is_begun else None
+        return self._next - 1 if self._has_started else None
 
     @property
     def exchange_time_reached_ns(self) -> int:
@@ -74,16 +74,16 @@ class FeedEngine:
 
     @property
     def open_holes(self) -> int:
-        """How many declared holes are neither filled nor given up."""
-        return len(self._holes)
+        """How many declared gaps are neither filled nor given up."""
+        return len(self._gaps)
 
     def start(self) -> list[FeedCommand]:
         """Begin; after another attempt the time between is a gap until shown otherwise."""
-        return self._interrupt(LostCause.DISCONNECT) if self._is_begun else []
+        return self._interrupt(LostCause.DISCONNECT) if self._has_started else []
 
     def on_trades(self, trades: Sequence[LiveTrade], now_ns: int, *, is_snapshot: bool = False) -> list[FeedCommand]:
         """Take trades of the socket, in any order, repeats included; a snapshot ends with the newest trade."""
-        is_calm = self._is_begun and not self._held and self._interrupted is None
+        is_calm = self._has_started and not self._buffered and self._interrupted is None
         if is_calm and len(trades) == 1 and trades[0].number == self._next:
             # What happens nearly always.
             self._next += 1
@@ -92,7 +92,7 @@ class FeedEngine:
         if not trades:
             return []
         commands: list[FeedCommand] = []
-        if not self._is_begun:
+        if not self._has_started:
             commands += self._begin(min(trades, key=lambda trade: trade.number))
         ready: list[LiveTrade] = []
         for trade in trades:
@@ -100,31 +100,31 @@ class FeedEngine:
             if number == self._next:
                 ready.append(trade)
                 self._next = number + 1
-                if self._held:
+                if self._buffered:
                     self._release(ready)
             elif number > self._next:
-                if number in self._held:
+                if number in self._buffered:
                     self._count("feed.repeats", 1)
                 else:
-                    self._held[number] = (trade, now_ns)
+                    self._buffered[number] = (trade, now_ns)
             else:
                 commands += self._late(trade)
         commands += self._emit(ready)
-        if is_snapshot and not self._held:
-            commands += self._reunite(self._next - 1, self._newest_ns)
-        if len(self._held) > self._rules.held_max:
+        if is_snapshot and not self._buffered:
+            commands += self._resume(self._next - 1, self._newest_ns)
+        if len(self._buffered) > self._rules.buffered_max:
             commands += self._declare(now_ns, everything=True)
         return commands
 
-    def on_proof(self, proof: Proof, now_ns: int) -> list[FeedCommand]:
+    def on_latest(self, latest: LatestTrade, now_ns: int) -> list[FeedCommand]:
         """The exchange said which trade is its newest."""
-        if not self._is_begun:
+        if not self._has_started:
             return []
-        if proof.last_number < self._next:
-            self._reached_ns = max(self._reached_ns, proof.time_ns)
-            return self._reunite(self._next - 1, proof.time_ns) if self.state is FeedState.UP else []
-        if self._proof is None:
-            self._proof = proof, now_ns
+        if latest.last_number < self._next:
+            self._reached_ns = max(self._reached_ns, latest.time_ns)
+            return self._resume(self._next - 1, latest.time_ns) if self.state is FeedPhase.UP else []
+        if self._latest is None:
+            self._latest = latest, now_ns
         return []
 
     def on_alive(self, wall_ns: int, now_ns: int) -> None:
@@ -133,31 +133,31 @@ class FeedEngine:
         The wall clock may be set; it is believed to go twice as fast as time passes, and no faster: what is said once
         to have been reached ends bars for ever.
         """
-        if wall_ns <= 0 or self.state is not FeedState.UP or self._interrupted is not None or self._held:
+        if wall_ns <= 0 or self.state is not FeedPhase.UP or self._interrupted is not None or self._buffered:
             return
-        if self._believed is not None:
-            believed_ns, at_ns = self._believed
-            wall_ns = min(wall_ns, believed_ns + 2 * (now_ns - at_ns) + _CLOCK_STEP_NS)
-        self._believed = wall_ns, now_ns
+        if self._trusted is not None:
+            trusted_ns, at_ns = self._trusted
+            wall_ns = min(wall_ns, trusted_ns + 2 * (now_ns - at_ns) + _CLOCK_STEP_NS)
+        self._trusted = wall_ns, now_ns
         self._reached_ns = max(self._reached_ns, wall_ns - self._rules.quiet_ns)
 
     def on_connected(self, now_ns: int) -> list[FeedCommand]:
         """The ticker is subscribed; if it stays silent, the exchange is asked what was missed."""
-        self.state = FeedState.UP
+        self.state = FeedPhase.UP
         if self._interrupted is not None:
-            self._look_due_ns = now_ns + self._rules.look_ns
+            self._poll_due_ns = now_ns + self._rules.poll_ns
         return []
 
     def on_interrupted(self, cause: LostCause, now_ns: int) -> list[FeedCommand]:
         """The connection is gone (or silent although there are trades): from here on trades may be missing."""
-        self.state = FeedState.MUTE if cause is LostCause.SILENCE else FeedState.CONNECTING
-        self._look_due_ns = now_ns if cause is LostCause.SILENCE else None
-        return self._interrupt(cause) if self._is_begun and self._interrupted is None else []
+        self.state = FeedPhase.MUTE if cause is LostCause.SILENCE else FeedPhase.CONNECTING
+        self._poll_due_ns = now_ns if cause is LostCause.SILENCE else None
+        return self._interrupt(cause) if self._has_started and self._interrupted is None else []
 
     def on_dropped(self, first: LiveTrade, last: LiveTrade, now_ns: int) -> list[FeedCommand]:
         """Emitted trades could not be kept for the log: they are missing there, and fetched again."""
-        hole = Hole(first.number, last.number, first.time_ns, last.time_ns, LostCause.DROPPED, now_ns)
-        return self._open(hole)
+        gap = TradeGap(first.number, last.number, first.time_ns, last.time_ns, LostCause.DROPPED, now_ns)
+        return self._open(gap)
 
     def on_filled(self, trades: Sequence[LiveTrade]) -> list[FeedCommand]:
         """Take trades of a REST page, ascending."""
@@ -166,10 +166,10 @@ class FeedEngine:
         for trade in trades:
             if trade.number < self._next:
                 commands += self._late(trade)
-            elif trade.number == self._next and self._is_looking:
+            elif trade.number == self._next and self._is_polling:
                 ready.append(trade)
                 self._next += 1
-                if self._held:
+                if self._buffered:
                     self._release(ready)
         self._count("feed.backfilled", len(ready))
         if ready:
@@ -179,147 +179,147 @@ class FeedEngine:
 
     def on_fill_done(self, fill: Fill) -> list[FeedCommand]:
         """The exchange has sent all it has of a range; what did not come does not exist any more."""
-        if fill.hole is None:
-            self._is_looking = False
-            is_connected = self.state is not FeedState.CONNECTING
-            return self._reunite(self._next - 1, self.exchange_time_reached_ns) if is_connected else []
-        return [] if fill.hole not in self._holes else self._give_up(fill.hole)
+        if fill.gap is None:
+            self._is_polling = False
+            is_connected = self.state is not FeedPhase.CONNECTING
+            return self._resume(self._next - 1, self.exchange_time_reached_ns) if is_connected else []
+        return [] if fill.gap not in self._gaps else self._give_up(fill.gap)
 
     def on_fill_failed(self, fill: Fill, now_ns: int, *, is_final: bool) -> list[FeedCommand]:
         """A fetch failed; it is tried again until the deadline."""
-        if fill.hole is None:
-            self._is_looking = False
-            self._look_due_ns = now_ns + self._rules.retry_ns
+        if fill.gap is None:
+            self._is_polling = False
+            self._poll_due_ns = now_ns + self._rules.retry_ns
             return []
-        hole = fill.hole
-        if hole not in self._holes:
+        gap = fill.gap
+        if gap not in self._gaps:
             return []
-        hole.is_filling = False
-        hole.failures += 1
-        wait_ns = min(self._rules.retry_ns << min(hole.failures - 1, 16), self._rules.retry_max_ns)
-        hole.retry_ns = now_ns + wait_ns
-        if is_final or hole.retry_ns - hole.opened_ns > self._rules.fill_deadline_ns:
-            return self._give_up(hole)
+        gap.is_filling = False
+        gap.failures += 1
+        wait_ns = min(self._rules.retry_ns << min(gap.failures - 1, 16), self._rules.retry_max_ns)
+        gap.retry_ns = now_ns + wait_ns
+        if is_final or gap.retry_ns - gap.opened_ns > self._rules.fill_deadline_ns:
+            return self._give_up(gap)
         return []
 
     def on_tick(self, now_ns: int) -> list[FeedCommand]:
-        """Do what is due: declare holes, fetch again, look after a silent reconnect."""
+        """Do what is due: declare gaps, fetch again, look after a silent reconnect."""
         commands: list[FeedCommand] = []
-        if self._held or self._proof is not None:
+        if self._buffered or self._latest is not None:
             commands += self._declare(now_ns)
-        for hole in self._holes:
-            if not hole.is_filling and hole.retry_ns <= now_ns:
-                hole.is_filling = True
-                first, last = hole.missing[0][0], hole.missing[-1][1]
-                commands.append(Fill(first, last, hole.from_ns, hole))
-        if self._look_due_ns is not None and self._look_due_ns <= now_ns and not self._is_looking:
-            self._look_due_ns = None
+        for gap in self._gaps:
+            if not gap.is_filling and gap.retry_ns <= now_ns:
+                gap.is_filling = True
+                first, last = gap.missing[0][0], gap.missing[-1][1]
+                commands.append(Fill(first, last, gap.from_ns, gap))
+        if self._poll_due_ns is not None and self._poll_due_ns <= now_ns and not self._is_polling:
+            self._poll_due_ns = None
             if self._interrupted is not None:
-                self._is_looking = True
+                self._is_polling = True
                 commands.append(Fill(self._next, None, self._newest_ns))
         return commands
 
     def stop(self, now_ns: int) -> list[FeedCommand]:
-        """End: what is held goes out behind its hole, holes stay open for the next attempt, and a gap begins."""
+        """End: what is buffered goes out behind its gap, gaps stay open for the next attempt, and a gap begins."""
         commands = self._declare(now_ns, everything=True)
-        self.state = FeedState.DOWN
+        self.state = FeedPhase.DOWN
         commands = [c for c in commands if not isinstance(c, Fill)]
-        if self._is_begun and self._interrupted is None:
+        if self._has_started and self._interrupted is None:
             commands += self._interrupt(LostCause.DISCONNECT)
         return commands
 
     def _begin(self, first: LiveTrade) -> list[FeedCommand]:
         """The ticker's first trade ever: what the day traded before it is missing, and said so."""
-        self._is_begun, self._next = True, first.number
+        self._has_started, self._next = True, first.number
         day_ns = first.time_ns // _DAY_NS * _DAY_NS
         before = (LostCause.DISCONNECT, None, first.number - 1, day_ns, first.time_ns)
-        return [EmitGap(GapState.OPEN, *before), EmitGap(GapState.UNFILLABLE, *before)]
+        return [EmitGap(GapPhase.OPEN, *before), EmitGap(GapPhase.UNFILLABLE, *before)]
 
     def _interrupt(self, cause: LostCause) -> list[FeedCommand]:
         self._interrupted = _Interruption(cause, self._next, self._newest_ns)
-        return [EmitGap(GapState.OPEN, cause, self._next, None, self._newest_ns, 0)]
+        return [EmitGap(GapPhase.OPEN, cause, self._next, None, self._newest_ns, 0)]
 
-    def _reunite(self, last: int, to_ns: int) -> list[FeedCommand]:
+    def _resume(self, last: int, to_ns: int) -> list[FeedCommand]:
         """Close the gap without an end: everything up to ``last`` has come, or is declared missing by itself."""
-        broken, self._interrupted, self._look_due_ns = self._interrupted, None, None
+        broken, self._interrupted, self._poll_due_ns = self._interrupted, None, None
         if broken is None:
             return []
-        self.state = FeedState.UP
-        return [EmitGap(GapState.FILLED, broken.cause, broken.first, last, broken.from_ns, to_ns)]
+        self.state = FeedPhase.UP
+        return [EmitGap(GapPhase.FILLED, broken.cause, broken.first, last, broken.from_ns, to_ns)]
 
     def _emit(self, ready: list[LiveTrade]) -> list[FeedCommand]:
         if not ready:
             return []
-        commands = self._reunite(ready[0].number - 1, ready[0].time_ns)
+        commands = self._resume(ready[0].number - 1, ready[0].time_ns)
         self._newest_ns = max(self._newest_ns, ready[-1].time_ns)
         commands.append(Emit(ready))
         return commands
 
     def _release(self, ready: list[LiveTrade]) -> None:
-        """Append what was held directly behind the newest trade."""
-        while (held := self._held.pop(self._next, None)) is not None:
-            ready.append(held[0])
+        """Append what was buffered directly behind the newest trade."""
+        while (buffered := self._buffered.pop(self._next, None)) is not None:
+            ready.append(buffered[0])
             self._next += 1
 
     def _late(self, trade: LiveTrade) -> list[FeedCommand]:
-        waiting = [hole for hole in self._holes if hole.take(trade.number)]
+        waiting = [gap for gap in self._gaps if gap.take(trade.number)]
         if not waiting:
             self._count("feed.repeats", 1)
             return []
         self._count("feed.backfilled", 1)
         commands: list[FeedCommand] = [Emit([trade], is_backfill=True)]
-        for hole in waiting:
-            if not hole.missing:
-                self._holes.drop(hole)
-                commands.append(_gap(hole, GapState.FILLED, hole.first, hole.last))
+        for gap in waiting:
+            if not gap.missing:
+                self._gaps.drop(gap)
+                commands.append(_gap_command(gap, GapPhase.FILLED, gap.first, gap.last))
         return commands
 
     def _declare(self, now_ns: int, *, everything: bool = False) -> list[FeedCommand]:
-        """Declare the holes that have been waited for, and emit what is held behind them."""
+        """Declare the gaps that have been waited for, and emit what is buffered behind them."""
         commands: list[FeedCommand] = []
-        while self._held:
-            lowest = min(self._held)
-            since_ns = min(arrived_ns for _, arrived_ns in self._held.values())
+        while self._buffered:
+            lowest = min(self._buffered)
+            since_ns = min(arrived_ns for _, arrived_ns in self._buffered.values())
             if not everything and now_ns - since_ns < self._rules.hold_ns:
                 return commands
-            commands += self._declare_until(lowest, self._held[lowest][0].time_ns, now_ns)
+            commands += self._declare_until(lowest, self._buffered[lowest][0].time_ns, now_ns)
             ready: list[LiveTrade] = []
             self._release(ready)
             commands += self._emit(ready)
-        if self._proof is not None:
-            proof, since_ns = self._proof
-            if proof.last_number < self._next:
-                self._proof = None
+        if self._latest is not None:
+            latest, since_ns = self._latest
+            if latest.last_number < self._next:
+                self._latest = None
             elif everything or now_ns - since_ns >= self._rules.hold_ns:
-                self._proof = None
-                commands += self._declare_until(proof.last_number + 1, proof.time_ns, now_ns)
+                self._latest = None
+                commands += self._declare_until(latest.last_number + 1, latest.time_ns, now_ns)
         return commands
 
     def _declare_until(self, number: int, to_ns: int, now_ns: int) -> list[FeedCommand]:
         cause = LostCause.SEQUENCE if self._interrupted is None else self._interrupted.cause
-        hole = Hole(self._next, number - 1, self._newest_ns, to_ns, cause, now_ns)
-        commands = [*self._open(hole), *self._reunite(self._next - 1, to_ns)]
+        gap = TradeGap(self._next, number - 1, self._newest_ns, to_ns, cause, now_ns)
+        commands = [*self._open(gap), *self._resume(self._next - 1, to_ns)]
         self._next = number
         return commands
 
-    def _open(self, hole: Hole) -> list[FeedCommand]:
+    def _open(self, gap: TradeGap) -> list[FeedCommand]:
         self._count("feed.holes", 1)
-        opened = _gap(hole, GapState.OPEN, hole.first, hole.last)
-        if hole.last - hole.first + 1 > self._rules.fill_trades_max:
-            return [opened, _gap(hole, GapState.UNFILLABLE, hole.first, hole.last)]
-        self._holes.add(hole)
-        hole.is_filling = True
-        return [opened, Fill(hole.first, hole.last, hole.from_ns, hole)]
+        opened = _gap_command(gap, GapPhase.OPEN, gap.first, gap.last)
+        if gap.last - gap.first + 1 > self._rules.fill_trades_max:
+            return [opened, _gap_command(gap, GapPhase.UNFILLABLE, gap.first, gap.last)]
+        self._gaps.add(gap)
+        gap.is_filling = True
+        return [opened, Fill(gap.first, gap.last, gap.from_ns, gap)]
 
-    def _give_up(self, hole: Hole) -> list[FeedCommand]:
-        """Close a hole: parts that did not come are UNFILLABLE, and FILLED closes the whole when some did."""
-        self._holes.drop(hole)
-        self._count("feed.unfillable", hole.count)
-        lost: list[FeedCommand] = [_gap(hole, GapState.UNFILLABLE, first, last) for first, last in hole.missing]
-        if hole.missing == [(hole.first, hole.last)]:
+    def _give_up(self, gap: TradeGap) -> list[FeedCommand]:
+        """Close a gap: parts that did not come are UNFILLABLE, and FILLED closes the whole when some did."""
+        self._gaps.drop(gap)
+        self._count("feed.unfillable", gap.count)
+        lost: list[FeedCommand] = [_gap_command(gap, GapPhase.UNFILLABLE, first, last) for first, last in gap.missing]
+        if gap.missing == [(gap.first, gap.last)]:
             return lost
-        return [*lost, _gap(hole, GapState.FILLED, hole.first, hole.last)]
+        return [*lost, _gap_command(gap, GapPhase.FILLED, gap.first, gap.last)]
 
 
-def _gap(hole: Hole, state: GapState, first: int, last: int) -> EmitGap:
-    return EmitGap(state, hole.cause, first, last, hole.from_ns, hole.to_ns)
+def _gap_command(gap: TradeGap, state: GapPhase, first: int, last: int) -> EmitGap:
+    return EmitGap(state, gap.cause, first, last, gap.from_ns, gap.to_ns)

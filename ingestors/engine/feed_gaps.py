@@ -1,4 +1,4 @@
-"""The declared holes of one ticker: which ids are missing, and how far fetching them has come."""
+"""The declared gaps of one ticker: which ids are missing, and how far fetching them has come."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 
 from ingestors.engine.feed_values import LostCause
 
-__all__ = ["Hole", "HoleBook"]
+__all__ = ["HoleBook", "TradeGap"]
 
 
 @dataclass(slots=True, eq=False)
-class Hole:
+class TradeGap:
     """A declared range of ids; ``missing`` shrinks as they come, ascending and disjoint."""
 
     first: int
@@ -48,25 +48,25 @@ class Hole:
 
 
 class HoleBook:
-    """Holes that are neither filled nor given up, ascending by their first ids; what was dropped may overlap others."""
+    """Gaps that are neither filled nor given up, ascending by their first ids; what was dropped may overlap others."""
 
     def __init__(self) -> None:
-        self._holes: list[Hole] = []
+        self._gaps: list[TradeGap] = []
 
-    def __contains__(self, hole: Hole) -> bool:
-        return hole in self._holes
+    def __contains__(self, gap: TradeGap) -> bool:
+        return gap in self._gaps
 
-    def __iter__(self) -> Iterator[Hole]:
-        return iter(tuple(self._holes))
+    def __iter__(self) -> Iterator[TradeGap]:
+        return iter(tuple(self._gaps))
 
     def __len__(self) -> int:
-        return len(self._holes)
+        return len(self._gaps)
 
-    def add(self, hole: Hole) -> None:
-        """Declare a hole."""
-        self._holes.append(hole)
-        self._holes.sort(key=lambda h: h.first)
+    def add(self, gap: TradeGap) -> None:
+        """Declare a gap."""
+        self._gaps.append(gap)
+        self._gaps.sort(key=lambda h: h.first)
 
-    def drop(self, hole: Hole) -> None:
-        """Forget a hole that is closed."""
-        self._holes.remove(hole)
+    def drop(self, gap: TradeGap) -> None:
+        """Forget a gap that is closed."""
+        self._gaps.remove(gap)

@@ -1,10 +1,10 @@
-"""Live trades, gaps and beats as they go on the wire, without their stamps."""
+"""Live trades, gaps and heartbeats as they go on the wire, without their stamps."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingestors.engine.feed_commands import EmitGap, FeedState
+from ingestors.engine.feed_commands import EmitGap, FeedPhase
 from ingestors.engine.feed_values import LiveTrade
 from relay.protocol.registry import type_id_of
 from relay.protocol.scaled import INT64_MAX
@@ -14,7 +14,7 @@ __all__ = ["FeedRecords"]
 
 _TICK_ID = bytes([type_id_of(market_pb2.Tick())])
 _GAP_ID = bytes([type_id_of(market_pb2.Gap())])
-_BEAT_ID = bytes([type_id_of(market_pb2.Heartbeat())])
+_HEARTBEAT_ID = bytes([type_id_of(market_pb2.Heartbeat())])
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ class FeedRecords:
         ticker: of everything.
         source_id: name of the ingestor.
         epoch: of the ingestor's publisher.
-        attempt: of the job; lower ones are ignored by readers of beats.
+        attempt: of the job; lower ones are ignored by readers of heartbeats.
     """
 
     ticker: str
@@ -69,9 +69,9 @@ class FeedRecords:
         )
         return _GAP_ID + message.SerializeToString()
 
-    def beat(self, state: FeedState, *, reached_ns: int, last_number: int | None, now_ns: int) -> bytes:
+    def heartbeat(self, state: FeedPhase, *, reached_ns: int, last_number: int | None, now_ns: int) -> bytes:
         """Return type id and serialised Heartbeat."""
-        beat = market_pb2.Heartbeat(
+        heartbeat = market_pb2.Heartbeat(
             source=market_pb2.Heartbeat.INGESTOR,
             source_id=self.source_id,
             epoch=self.epoch,
@@ -81,7 +81,7 @@ class FeedRecords:
             attempt=self.attempt,
         )
         if reached_ns:
-            beat.exchange_time_reached = reached_ns
+            heartbeat.exchange_time_reached = reached_ns
         if last_number is not None:
-            beat.last_trade_id = str(last_number)
-        return _BEAT_ID + beat.SerializeToString()
+            heartbeat.last_trade_id = str(last_number)
+        return _HEARTBEAT_ID + heartbeat.SerializeToString()

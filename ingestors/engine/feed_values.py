@@ -13,14 +13,14 @@ __all__ = [
     "Connected",
     "Disconnected",
     "FeedEvent",
+    "LatestTrade",
     "Leave",
     "LiveLimits",
     "LiveTrade",
     "LostCause",
-    "Muted",
-    "Proof",
     "Refused",
     "SocketEvent",
+    "Stalled",
     "Subscribed",
     "Trades",
 ]
@@ -69,7 +69,7 @@ class Trades:
 
 
 @dataclass(frozen=True, slots=True)
-class Proof:
+class LatestTrade:
     """The exchange says that the newest trade up to ``time_ns`` is ``last_number``."""
 
     ticker: str
@@ -118,7 +118,7 @@ class Leave:
     wait_ns: int = 0
 
 
-FeedEvent = Trades | Proof | Subscribed | Refused | BadTrade | Leave
+FeedEvent = Trades | LatestTrade | Subscribed | Refused | BadTrade | Leave
 """What a protocol reads out of one message."""
 
 
@@ -138,13 +138,13 @@ class Disconnected:
 
 
 @dataclass(frozen=True, slots=True)
-class Muted:
+class Stalled:
     """A ticker's channel has been silent although its connection is up, beyond the watchdog's bound."""
 
     ticker: str
 
 
-SocketEvent = Trades | Proof | Refused | BadTrade | Connected | Disconnected | Muted
+SocketEvent = Trades | LatestTrade | Refused | BadTrade | Connected | Disconnected | Stalled
 """What a ticker's feed is told."""
 
 

@@ -17,11 +17,11 @@ __all__ = [
     "JobKey",
     "JobResult",
     "RunningJob",
-    "Send",
+    "SendToBroker",
     "SetRateLimit",
-    "Slot",
     "SlotCommand",
     "StartJob",
+    "WorkerSlot",
 ]
 
 
@@ -53,7 +53,7 @@ class ExchangeSlots:
 
 
 @dataclass(slots=True)
-class Slot:
+class WorkerSlot:
     """One slot; ``offer_sequence`` counts its offers, a repeated offer keeps the number."""
 
     slot_id: int
@@ -78,7 +78,7 @@ class RunningJob:
 
     Attributes:
         lease_until_ns: when writing stops unless the broker is heard.
-        beat_ns, proven_beat_ns: the newest heartbeat, and the one before it.
+        heartbeat_ns, previous_heartbeat_ns: the newest heartbeat, and the one before it.
         rows, covered: what the log has acknowledged.
         logged: of a realtime job, up to where everything is logged or given up.
     """
@@ -87,8 +87,8 @@ class RunningJob:
     exchange: str
     lease_ns: int
     lease_until_ns: int
-    beat_ns: int
-    proven_beat_ns: int
+    heartbeat_ns: int
+    previous_heartbeat_ns: int
     rows: int = 0
     covered: tuple[Range, ...] = ()
     last_event_ns: int = 0
@@ -97,7 +97,7 @@ class RunningJob:
 
 
 @dataclass(frozen=True, slots=True)
-class Send:
+class SendToBroker:
     """Send a message to the broker."""
 
     message: Message
@@ -132,4 +132,4 @@ class Exit:
     """Nothing is left to do."""
 
 
-SlotCommand = Send | StartJob | CancelJob | SetRateLimit | Exit
+SlotCommand = SendToBroker | StartJob | CancelJob | SetRateLimit | Exit

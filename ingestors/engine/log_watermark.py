@@ -1,4 +1,4 @@
-"""How far a ticker's trades are safe: every id up to the mark is acknowledged by the log or given up for good."""
+"""How far a ticker's trades are safe: every id up to the watermark is acknowledged by the log or given up for good."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from bisect import bisect_left
 from collections import deque
 from typing import NamedTuple
 
-__all__ = ["NOT_LOGGED", "Logged", "LoggedMark"]
+__all__ = ["NOT_LOGGED", "LogWatermark", "Logged"]
 
 _TIMES_MAX = 65_536
 
 
 class Logged(NamedTuple):
-    """The mark as the next attempt is told of it.
+    """The watermark as the next attempt is told of it.
 
     Attributes:
         trade_id: everything up to it is in the log or given up; empty while nothing is known.
@@ -26,7 +26,7 @@ class Logged(NamedTuple):
 NOT_LOGGED = Logged()
 
 
-class LoggedMark:
+class LogWatermark:
     """The highest id below which nothing is open; the next attempt resumes after it.
 
     Args:
@@ -41,12 +41,12 @@ class LoggedMark:
 
     @property
     def number(self) -> int | None:
-        """The mark; None while nothing is known."""
+        """The watermark; None while nothing is known."""
         return self._base
 
     @property
     def logged(self) -> Logged:
-        """The mark and its time."""
+        """The watermark and its time."""
         if self._base is None:
             return NOT_LOGGED
         while self._times and self._times[0][0] <= self._base:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ingestors.engine.job_state import ExchangeSlots, JobKey, Slot
+from ingestors.engine.job_state import ExchangeSlots, JobKey, WorkerSlot
 
 __all__ = ["OFFERS_MAX", "SlotTable"]
 
@@ -19,7 +19,7 @@ class SlotTable:
     """
 
     def __init__(self, slots: Iterable[ExchangeSlots]) -> None:
-        self._slots: dict[int, Slot] = {}
+        self._slots: dict[int, WorkerSlot] = {}
         self._next_slot_id = 0
         self._parked_until_ns: dict[str, int] = {}
         for wanted in slots:
@@ -30,14 +30,14 @@ class SlotTable:
         """How many carry no job."""
         return sum(slot.job is None for slot in self._slots.values())
 
-    def takeable(self, slot_id: int, offer_sequence: int) -> Slot | None:
+    def takeable(self, slot_id: int, offer_sequence: int) -> WorkerSlot | None:
         """Return the free slot that made this very offer, or None."""
         slot = self._slots.get(slot_id)
         if slot is None or slot.job is not None or slot.offer_sequence != offer_sequence:
             return None
         return slot
 
-    def take(self, slot: Slot, job: JobKey) -> None:
+    def take(self, slot: WorkerSlot, job: JobKey) -> None:
         """Give a job to a free slot."""
         slot.job = job
 
@@ -67,13 +67,13 @@ class SlotTable:
         for slot in self._slots.values():
             slot.offered_ns = None
 
-    def due_offers(self, now_ns: int, *, every_ns: int) -> list[Slot]:
+    def due_offers(self, now_ns: int, *, every_ns: int) -> list[WorkerSlot]:
         """Return free slots whose offer is to go out, and note that it goes.
 
         At most ``OFFERS_MAX`` at once, historical slots before live ones, so that hundreds of live slots delay nobody;
         the rest is due at the next call.
         """
-        due: list[Slot] = []
+        due: list[WorkerSlot] = []
         for slot in self._slots.values():
             if slot.is_parked and not self.parked_ns(slot.exchange, now_ns):
                 slot.is_parked = False
@@ -99,7 +99,7 @@ class SlotTable:
             if s.exchange == exchange and s.is_realtime == is_realtime and not s.is_retired
         ]
         for _ in range(count - len(alike)):
-            slot = Slot(self._next_slot_id, exchange, is_realtime)
+            slot = WorkerSlot(self._next_slot_id, exchange, is_realtime)
             slot.is_parked = exchange in self._parked_until_ns
             self._slots[slot.slot_id] = slot
             self._next_slot_id += 1

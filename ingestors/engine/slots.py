@@ -1,4 +1,4 @@
-"""Slots and leases of one ingestor: broker messages, job news and ticks in, messages and job starts out.
+"""Slots and leases of one ingestor: broker messages, job events and ticks in, messages and job starts out.
 
 ::
 
@@ -20,11 +20,11 @@ from ingestors.engine.job_state import (
     JobKey,
     JobResult,
     RunningJob,
-    Send,
+    SendToBroker,
     SetRateLimit,
-    Slot,
     SlotCommand,
     StartJob,
+    WorkerSlot,
 )
 from ingestors.engine.log_watermark import NOT_LOGGED, Logged
 from ingestors.engine.slot_table import SlotTable
@@ -33,7 +33,7 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, to_wire
 from relay.protocol.v1 import work_pb2
 
-__all__ = ["OFFER_INTERVAL_NS", "SlotCounts", "SlotEngine"]
+__all__ = ["HEARTBEAT_INTERVAL_NS", "OFFER_INTERVAL_NS", "SlotCounts", "SlotEngine"]
 
 OFFER_INTERVAL_NS = 5 * NANOSECONDS
 HEARTBEAT_INTERVAL_NS = 5 * NANOSECONDS
@@ -131,10 +131,10 @@ class SlotEngine:
         """Take the end of a job: all its records are acknowledged, or it stopped without writing on."""
         job = self._jobs.get(key)
         if self._drain is not None and job is not None and job.is_realtime:
-            # It goes on elsewhere, from where the last beat says that everything is logged.
-            beat = self._heartbeats(now_ns, every_ns=0, only=key)
+            # It goes on elsewhere, from where the last heartbeat says that everything is logged.
+            heartbeat = self._heartbeats(now_ns, every_ns=0, only=key)
             reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, (), wait_ns=0)
-            return [*beat, *self._end(key, reject, now_ns)]
+            return [*heartbeat, *self._end(key, reject, now_ns)]
         message = work_pb2.WorkComplete(
             job_id=key.job_id,
             attempt=key.attempt,
@@ -167,13 +167,13 @@ class SlotEngine:
         if key in self._ended:
             # Its end did not arrive, or crossed with this repeat.
             self.counts.repeated_requests += 1
-            return [Send(self._ended[key])]
+            return [SendToBroker(self._ended[key])]
         slot = self._slots.takeable(request.slot_id, request.offer_sequence)
         reason, wait_ns = self._refusal(request, slot, now_ns)
         if slot is None or reason is not None:
             self.counts.refused_requests += 1
             return [
-                Send(
+                SendToBroker(
                     self._reject(
                         key, work_pb2.WorkReject.NO_CAPACITY if reason is None else reason, (), wait_ns=wait_ns
                     )
@@ -189,7 +189,7 @@ class SlotEngine:
         return [StartJob(key, request)]
 
     def _refusal(
-        self, request: work_pb2.DataRequest, slot: Slot | None, now_ns: int
+        self, request: work_pb2.DataRequest, slot: WorkerSlot | None, now_ns: int
     ) -> tuple[work_pb2.WorkReject.Reason | None, int]:
         if self._drain is not None:
             return work_pb2.WorkReject.SHUTTING_DOWN, 0
@@ -206,7 +206,7 @@ class SlotEngine:
         self._broker_epoch = ping.broker_epoch
         for job in self._jobs.values():
             # The ping may answer an offer sent before the newest heartbeat, so only the one before it is proven.
-            job.lease_until_ns = max(job.lease_until_ns, job.proven_beat_ns + job.lease_ns)
+            job.lease_until_ns = max(job.lease_until_ns, job.previous_heartbeat_ns + job.lease_ns)
         if not is_restart:
             return []
         self.counts.broker_restarts += 1
@@ -236,7 +236,7 @@ class SlotEngine:
             return []
         self._remember(key, message)
         self._slots.release(job.slot_id)
-        return [Send(message), *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS), *self._drained(now_ns)]
+        return [SendToBroker(message), *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS), *self._drained(now_ns)]
 
     def _remember(self, key: JobKey, message: Message) -> None:
         self._ended[key] = message
@@ -254,10 +254,10 @@ class SlotEngine:
     def _heartbeats(self, now_ns: int, *, every_ns: int, only: JobKey | None = None) -> list[SlotCommand]:
         commands: list[SlotCommand] = []
         for key, job in self._jobs.items():
-            if (only is not None and key != only) or now_ns - job.beat_ns < every_ns:
+            if (only is not None and key != only) or now_ns - job.heartbeat_ns < every_ns:
                 continue
-            job.proven_beat_ns, job.beat_ns = job.beat_ns, now_ns
-            beat = work_pb2.WorkHeartbeat(
+            job.previous_heartbeat_ns, job.heartbeat_ns = job.heartbeat_ns, now_ns
+            heartbeat = work_pb2.WorkHeartbeat(
                 job_id=key.job_id,
                 attempt=key.attempt,
                 progress_rows=job.rows,
@@ -266,15 +266,15 @@ class SlotEngine:
                 last_logged_trade_id=job.logged.trade_id,
                 last_logged_time=job.logged.time_ns,
             )
-            commands.append(Send(beat))
+            commands.append(SendToBroker(heartbeat))
         return commands
 
     def _offers(self, now_ns: int, *, every_ns: int) -> list[SlotCommand]:
         if self._drain is not None:
             return []
-        return [Send(self._offer(slot)) for slot in self._slots.due_offers(now_ns, every_ns=every_ns)]
+        return [SendToBroker(self._offer(slot)) for slot in self._slots.due_offers(now_ns, every_ns=every_ns)]
 
-    def _offer(self, slot: Slot) -> work_pb2.WorkerReady:
+    def _offer(self, slot: WorkerSlot) -> work_pb2.WorkerReady:
         return work_pb2.WorkerReady(
             exchange=slot.exchange,
             slot_type=work_pb2.WorkerReady.REALTIME if slot.is_realtime else work_pb2.WorkerReady.HISTORICAL,
@@ -303,7 +303,7 @@ class SlotEngine:
         if drain.until_ns is not None and now_ns >= drain.until_ns:
             for key, job in self._jobs.items():
                 reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, job.covered, wait_ns=0)
-                commands += [CancelJob(key, ErrorCode.UNAVAILABLE), Send(reject)]
+                commands += [CancelJob(key, ErrorCode.UNAVAILABLE), SendToBroker(reject)]
             self._jobs.clear()
         return commands if self._jobs else [*commands, Exit()]
 

@@ -23,7 +23,7 @@ from typing import Protocol
 
 from relay.protocol.tickers import Ticker
 
-__all__ = ["RATE_DIGITS", "USD_COINS", "USD_DECIMALS", "UsdRate", "usd_rates", "usd_volume"]
+__all__ = ["RATE_DIGITS", "USD_COINS", "USD_DECIMALS", "DerivedRate", "TradedMarket", "usd_rates", "usd_volume"]
 
 USD_COINS = frozenset({"USDT", "USDC", "FDUSD", "TUSD", "BUSD", "DAI", "USDP", "PYUSD", "GUSD", "RLUSD", "USD1"})
 """Stable coins that count 1 USD, everywhere and always: what is compared across exchanges must not move with them."""
@@ -51,7 +51,7 @@ class TradedMarket(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class UsdRate:
+class DerivedRate:
     """USD for one unit of a currency.
 
     Attributes:
@@ -83,7 +83,7 @@ class _Way:
     time_ns: int
 
 
-def usd_rates(rows: Iterable[TradedMarket], *, known_at_ns: int) -> Mapping[str, UsdRate]:
+def usd_rates(rows: Iterable[TradedMarket], *, known_at_ns: int) -> Mapping[str, DerivedRate]:
     """Return the rates of all quote currencies that have one, by currency.
 
     Args:
@@ -99,7 +99,7 @@ def usd_rates(rows: Iterable[TradedMarket], *, known_at_ns: int) -> Mapping[str,
     return {name: _published(name, far[name]) for name in quotes if name in far}
 
 
-def usd_volume(quote_volume: Decimal, rate: UsdRate) -> Decimal:
+def usd_volume(quote_volume: Decimal, rate: DerivedRate) -> Decimal:
     """Return a quote volume in USD: the exact product with the published rate, rounded to 8 decimals."""
     return _WIDE.multiply(quote_volume, rate.rate).quantize(Decimal(1).scaleb(-USD_DECIMALS), context=_WIDE)
 
@@ -156,6 +156,6 @@ def _inverse(price: Fraction) -> Fraction:
     return Fraction(price.denominator, price.numerator)
 
 
-def _published(currency: str, way: _Way) -> UsdRate:
+def _published(currency: str, way: _Way) -> DerivedRate:
     rate = _ROUNDED.divide(Decimal(way.rate.numerator), Decimal(way.rate.denominator))
-    return UsdRate(currency, rate, way.path, way.time_ns)
+    return DerivedRate(currency, rate, way.path, way.time_ns)

@@ -14,7 +14,7 @@ from ingestors.engine.outcomes import BodyKind, ExchangeError, HttpAnswer, Outco
 from ingestors.exchanges.numbers import decode_json
 from relay.observability import Counters
 
-__all__ = ["Answer", "Dialect", "HostClient"]
+__all__ = ["Dialect", "HostClient", "JsonResponse"]
 
 _BODY_BYTES_MAX = 128 * 1024 * 1024
 _TEXT_CHARACTERS_MAX = 400
@@ -36,7 +36,7 @@ class Dialect:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class JsonResponse:
     """A good answer: decoded body and headers."""
 
     json: object
@@ -95,7 +95,7 @@ class HostClient:
         weight: int = 1,
         endpoint: str = "",
         headers: Mapping[str, str] | None = None,
-    ) -> Answer:
+    ) -> JsonResponse:
         """GET and decode JSON, after waiting for the budget.
 
         Args:
@@ -127,7 +127,7 @@ class HostClient:
         if outcome.kind is OutcomeKind.OK and answer.json is None:
             raise ExchangeError(Outcome(OutcomeKind.TRANSIENT, f"expected JSON, got {answer.text[:120]!r}"))
         self._apply(outcome)
-        return Answer(answer.json, answered)
+        return JsonResponse(answer.json, answered)
 
     async def close(self) -> None:
         """Close connections."""

@@ -1,1 +1,1 @@
-"""The live side of an ingestor: sockets of exchanges in, ticks, gaps and beats out."""
+"""The live side of an ingestor: sockets of exchanges in, ticks, gaps and heartbeats out."""

@@ -11,25 +11,25 @@ import structlog
 from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.connection_commands import (
-    Close,
+    CloseSocket,
     LiveProtocol,
-    Look,
-    Open,
+    OpenSocket,
     PlanCommand,
     PlanRules,
+    PollLatest,
     SendText,
     Tell,
 )
 from ingestors.engine.connection_plan import ConnectionPlan
-from ingestors.engine.feed_values import BadTrade, Disconnected, Muted, SocketEvent
+from ingestors.engine.feed_values import BadTrade, Disconnected, SocketEvent, Stalled
 from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.live.live_socket import LiveSocket, SocketBounds, open_socket
 from relay.observability import Counters
 
-__all__ = ["LiveConnections", "LookNewest"]
+__all__ = ["FetchLatestId", "LiveConnections"]
 
-LookNewest = Callable[[Listing], Awaitable[int | None]]
+FetchLatestId = Callable[[Listing], Awaitable[int | None]]
 """Returns the id of a market's newest trade as REST tells it; raises ``ExchangeError``."""
 
 _LOG = structlog.get_logger(__name__)
@@ -47,7 +47,7 @@ class LiveConnections:
         counters: of the process, under ``live.{exchange}``.
         jitter: returns a whole number of [0, n).
         deliver: called with every event; must return at once.
-        look: asks REST for a silent market's newest trade; None to trust silence.
+        fetch_latest: asks REST for a silent market's newest trade; None to trust silence.
         rules: bounds of the plan.
         bounds: of each connection.
         headers: of each handshake.
@@ -63,22 +63,22 @@ class LiveConnections:
         counters: Counters,
         jitter: Jitter,
         deliver: Callable[[SocketEvent], None],
-        look: LookNewest | None = None,
+        fetch_latest: FetchLatestId | None = None,
         rules: PlanRules | None = None,
         bounds: SocketBounds | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> None:
         self._exchange, self._base_url, self._clock = exchange, base_url.rstrip("/"), clock
-        self._counters, self._deliver, self._look = counters, deliver, look
+        self._counters, self._deliver, self._fetch_latest = counters, deliver, fetch_latest
         self._bounds, self._headers = bounds or SocketBounds(), headers
         self._plan = ConnectionPlan(make_protocol, rules=rules or PlanRules(), jitter=jitter)
         self._prefix = f"live.{exchange.lower()}"
         self._messages_name = f"{self._prefix}.messages"
         self._sockets: dict[int, LiveSocket] = {}
         self._opening: dict[int, asyncio.Task[None]] = {}
-        self._to_look: dict[str, Listing] = {}
+        self._to_poll: dict[str, Listing] = {}
         self._turning: asyncio.Task[None] | None = None
-        self._looking: asyncio.Task[None] | None = None
+        self._polling: asyncio.Task[None] | None = None
 
     def add(self, listing: Listing) -> None:
         """Subscribe a market; its events come from now on."""
@@ -88,7 +88,7 @@ class LiveConnections:
 
     def remove(self, ticker: str) -> None:
         """Unsubscribe a market."""
-        self._to_look.pop(ticker, None)
+        self._to_poll.pop(ticker, None)
         self._execute(self._plan.remove(ticker))
 
     def alive_ns(self, ticker: str) -> int:
@@ -98,7 +98,7 @@ class LiveConnections:
     async def close(self) -> None:
         """Close all connections."""
         sockets = list(self._sockets.values())
-        tasks = [task for task in (self._turning, self._looking, *self._opening.values()) if task is not None]
+        tasks = [task for task in (self._turning, self._polling, *self._opening.values()) if task is not None]
         self._execute(self._plan.close())
         for task in tasks:
             task.cancel()
@@ -106,7 +106,7 @@ class LiveConnections:
             with contextlib.suppress(asyncio.CancelledError):
                 await task
         await asyncio.gather(*(socket.closed() for socket in sockets))
-        self._turning = self._looking = None
+        self._turning = self._polling = None
 
     def socket_opened(self, number: int, socket: LiveSocket) -> None:
         """Implements :class:`~ingestors.live.live_socket.SocketOwner`."""
@@ -136,7 +136,7 @@ class LiveConnections:
         while True:
             try:
                 self._execute(self._plan.on_tick(self._clock.monotonic_ns()))
-                self._counters.set(f"{self._prefix}.connections", self._plan.open_lines)
+                self._counters.set(f"{self._prefix}.connections", self._plan.open_connections)
             except Exception:  # noqa: BLE001 - the next turn may do better; ending here would silence the exchange
                 self._counters.add(f"{self._prefix}.turns.failed")
                 _LOG.exception("live_turn_failed", exchange=self._exchange)
@@ -146,14 +146,14 @@ class LiveConnections:
         for command in commands:
             if isinstance(command, Tell):
                 self._tell(command.event)
-            elif isinstance(command, Open):
+            elif isinstance(command, OpenSocket):
                 task = asyncio.get_running_loop().create_task(self._open(command))
-                self._opening[command.line] = task
-            elif isinstance(command, Close):
+                self._opening[command.connection] = task
+            elif isinstance(command, CloseSocket):
                 self._close(command)
-            elif isinstance(command, Look):
+            elif isinstance(command, PollLatest):
                 self._ask(command.listing)
-            elif (socket := self._sockets.get(command.line)) is not None:
+            elif (socket := self._sockets.get(command.connection)) is not None:
                 if isinstance(command, SendText):
                     socket.send_text(command.data)
                 else:
@@ -164,12 +164,12 @@ class LiveConnections:
             self._counters.add(f"{self._prefix}.{'trades.bad' if event.ticker else 'messages.unreadable'}")
             if not event.ticker:
                 return
-        elif type(event) is Muted or type(event) is Disconnected:
-            self._counters.add(f"{self._prefix}.{type(event).__name__.lower()}")
+        elif type(event) is Stalled or type(event) is Disconnected:
+            self._counters.add(f"{self._prefix}.{'muted' if type(event) is Stalled else 'disconnected'}")
         self._deliver(event)
 
-    async def _open(self, command: Open) -> None:
-        number = command.line
+    async def _open(self, command: OpenSocket) -> None:
+        number = command.connection
         socket = LiveSocket(number, self, wall_ns=self._clock.wall_ns, bounds=self._bounds)
         try:
             outcome = await open_socket(
@@ -192,31 +192,31 @@ class LiveConnections:
         _LOG.warning("socket_refused", exchange=self._exchange, kind=str(outcome.kind), reason=outcome.message)
         self._execute(self._plan.on_open_failed(number, outcome, self._clock.monotonic_ns()))
 
-    def _close(self, command: Close) -> None:
-        socket = self._sockets.pop(command.line, None)
-        opening = self._opening.pop(command.line, None)
+    def _close(self, command: CloseSocket) -> None:
+        socket = self._sockets.pop(command.connection, None)
+        opening = self._opening.pop(command.connection, None)
         if socket is not None:
-            _LOG.info("socket_closed", exchange=self._exchange, connection=command.line, reason=command.text)
+            _LOG.info("socket_closed", exchange=self._exchange, connection=command.connection, reason=command.text)
             socket.close()
         elif opening is not None:
             opening.cancel()
 
     def _ask(self, listing: Listing) -> None:
         """Ask one market after another, so that many silent ones take little of the REST budget at a time."""
-        if self._look is None:
+        if self._fetch_latest is None:
             return
-        self._to_look[str(listing.ticker)] = listing
-        if self._looking is None or self._looking.done():
-            self._looking = asyncio.get_running_loop().create_task(self._ask_all(self._look))
+        self._to_poll[str(listing.ticker)] = listing
+        if self._polling is None or self._polling.done():
+            self._polling = asyncio.get_running_loop().create_task(self._ask_all(self._fetch_latest))
 
-    async def _ask_all(self, look: LookNewest) -> None:
-        while self._to_look:
-            ticker = next(iter(self._to_look))
-            listing = self._to_look.pop(ticker)
+    async def _ask_all(self, fetch_latest: FetchLatestId) -> None:
+        while self._to_poll:
+            ticker = next(iter(self._to_poll))
+            listing = self._to_poll.pop(ticker)
             self._counters.add(f"{self._prefix}.looks")
             try:
-                number = await look(listing)
+                number = await fetch_latest(listing)
             except ExchangeError:
                 self._counters.add(f"{self._prefix}.looks.failed")
                 number = None
-            self._plan.on_look(ticker, number, self._clock.monotonic_ns())
+            self._plan.on_poll(ticker, number, self._clock.monotonic_ns())

@@ -6,14 +6,14 @@ from collections.abc import Mapping
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
-from ingestors.engine.feed_commands import FeedRules
+from ingestors.engine.feed_commands import GapFillRules
 from ingestors.engine.feed_values import SocketEvent
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
-from ingestors.live.feed_runtime import FeedOutlets
+from ingestors.live.feed_runtime import FeedDependencies
 from ingestors.live.forwarder import LogForwarder
 from ingestors.live.markets import open_live
-from ingestors.live.service import LiveDesk
+from ingestors.live.service import LiveService
 from ingestors.live.spill import LogEntry, Spill
 from ingestors.settings import IngestorSettings
 from relay.eventlog import TICK_TOPIC, EventLog
@@ -23,7 +23,7 @@ from relay.protocol.stamps import Stamper
 from relay.transport import Context
 from relay.transport.sinks import PublisherSink
 
-__all__ = ["live_slots", "open_desk"]
+__all__ = ["live_slots", "open_live_service"]
 
 
 def live_slots(settings: IngestorSettings, exchange: str) -> int:
@@ -31,7 +31,7 @@ def live_slots(settings: IngestorSettings, exchange: str) -> int:
     return settings.realtime_slots_of(exchange) if definition_of(exchange, settings).open_live else 0
 
 
-def open_desk(
+def open_live_service(
     settings: IngestorSettings,
     exchanges: Mapping[str, Exchange],
     *,
@@ -42,7 +42,7 @@ def open_desk(
     clock: Clock,
     jitter: Jitter,
     counters: Counters,
-) -> LiveDesk:
+) -> LiveService:
     """Open the live side; nothing connects to an exchange before a ticker is wanted.
 
     Args:
@@ -50,7 +50,7 @@ def open_desk(
         exchanges: REST sides by name.
         context: ZeroMQ's.
         log: event log.
-        source_id: name of this ingestor in beats.
+        source_id: name of this ingestor in heartbeats.
         epoch: of its publisher, random for each start.
         clock: time.
         jitter: randomness of back-off.
@@ -59,19 +59,19 @@ def open_desk(
     Raises:
         SettingsError: the spill folder is in use or cannot be made, or a relay's address does not fit.
     """
-    desk: LiveDesk | None = None
+    live: LiveService | None = None
 
     def acknowledged(entry: LogEntry) -> None:
-        if desk is not None:
-            desk.acknowledged(entry)
+        if live is not None:
+            live.acknowledged(entry)
 
     def deliver(event: SocketEvent) -> None:
-        if desk is not None:
-            desk.deliver(event)
+        if live is not None:
+            live.deliver(event)
 
     spill = Spill(settings.spill_path, bytes_max=settings.spill_bytes_max)
     try:
-        outlets = FeedOutlets(
+        shared = FeedDependencies(
             sink=PublisherSink(
                 context,
                 settings.relay_endpoints,
@@ -95,12 +95,12 @@ def open_desk(
     except BaseException:
         spill.close()
         raise
-    desk = LiveDesk(
-        outlets=outlets,
+    live = LiveService(
+        shared=shared,
         log=log,
         markets=markets,
         source_id=source_id,
-        rules=FeedRules(hold_ns=settings.hole_hold_ms * 1_000_000, fill_trades_max=settings.fill_trades_max),
+        rules=GapFillRules(hold_ns=settings.hole_hold_ms * 1_000_000, fill_trades_max=settings.fill_trades_max),
         clock=clock,
     )
-    return desk
+    return live

@@ -9,20 +9,20 @@ from dataclasses import dataclass
 import structlog
 
 from ingestors.engine.feed import FeedEngine
-from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, Fill, GapState
+from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, Fill, GapPhase
 from ingestors.engine.feed_records import FeedRecords
 from ingestors.engine.feed_values import (
     BadTrade,
     Connected,
     Disconnected,
+    LatestTrade,
     LiveTrade,
     LostCause,
-    Muted,
-    Proof,
     SocketEvent,
+    Stalled,
     Trades,
 )
-from ingestors.engine.log_watermark import Logged, LoggedMark
+from ingestors.engine.log_watermark import Logged, LogWatermark
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_paging import LiveFiller
@@ -34,14 +34,14 @@ from relay.protocol.stamps import Stamper
 from relay.protocol.topics import market_topic
 from relay.transport.sinks import TickSink
 
-__all__ = ["FeedOutlets", "FeedRuntime"]
+__all__ = ["FeedDependencies", "FeedRuntime"]
 
 _LOG = structlog.get_logger(__name__)
 _FINAL = (OutcomeKind.BAD_SYMBOL, OutcomeKind.BAD_INTERVAL)
 
 
 @dataclass(frozen=True, slots=True)
-class FeedOutlets:
+class FeedDependencies:
     """What all feeds of a process share.
 
     Attributes:
@@ -69,9 +69,9 @@ class FeedRuntime:
         listing: the market.
         engine: its feed.
         records: encodes what it says.
-        outlets: shared.
+        shared: shared.
         filler: REST side of its exchange.
-        mark: begins where the engine resumed; without a number for a first attempt.
+        watermark: begins where the engine resumed; without a number for a first attempt.
     """
 
     def __init__(
@@ -80,15 +80,15 @@ class FeedRuntime:
         listing: Listing,
         engine: FeedEngine,
         records: FeedRecords,
-        outlets: FeedOutlets,
+        shared: FeedDependencies,
         filler: LiveFiller,
-        mark: LoggedMark,
+        watermark: LogWatermark,
     ) -> None:
         self._listing, self._engine, self._records = listing, engine, records
-        self._outlets, self._filler = outlets, filler
-        self._mark = mark
+        self._shared, self._filler = shared, filler
+        self._watermark = watermark
         self._key = records.ticker.encode()
-        self._tick_topic, self._gap_topic, self._beat_topic = (
+        self._tick_topic, self._gap_topic, self._heartbeat_topic = (
             market_topic(records.ticker, kind).encode() for kind in ("tick", "gap", "heartbeat")
         )
         self._dropped: tuple[LiveTrade, LiveTrade] | None = None
@@ -99,34 +99,34 @@ class FeedRuntime:
     @property
     def logged(self) -> Logged:
         """Up to where everything is in the log or given up."""
-        return self._mark.logged
+        return self._watermark.logged
 
     def start(self) -> None:
-        """Begin, before the first beat."""
+        """Begin, before the first heartbeat."""
         self._execute(self._engine.start())
 
     def on_event(self, event: SocketEvent) -> None:
         """Take what the ticker's socket delivered."""
-        now_ns = self._outlets.monotonic_ns()
+        now_ns = self._shared.monotonic_ns()
         if isinstance(event, Trades):
             self._execute(self._engine.on_trades(event.trades, now_ns, is_snapshot=event.is_snapshot))
             return
         match event:
-            case Proof():
-                self._execute(self._engine.on_proof(event, now_ns))
+            case LatestTrade():
+                self._execute(self._engine.on_latest(event, now_ns))
             case Connected():
                 self._execute(self._engine.on_connected(now_ns))
             case Disconnected(_, cause):
                 self._execute(self._engine.on_interrupted(cause, now_ns))
-            case Muted():
+            case Stalled():
                 self._execute(self._engine.on_interrupted(LostCause.SILENCE, now_ns))
             case BadTrade(_, text):
-                self._outlets.counters.add("live.trades.bad")
+                self._shared.counters.add("live.trades.bad")
                 _LOG.warning("trade_refused", ticker=self._records.ticker, reason=text)
 
     def on_alive(self, wall_ns: int) -> None:
         """A frame came on the ticker's connection."""
-        self._engine.on_alive(wall_ns, self._outlets.monotonic_ns())
+        self._engine.on_alive(wall_ns, self._shared.monotonic_ns())
 
     def on_tick(self, now_ns: int) -> None:
         """Do what is due."""
@@ -135,26 +135,26 @@ class FeedRuntime:
 
     def on_acknowledged(self, entry: LogEntry) -> None:
         """The log has a record of this ticker."""
-        self._mark.settle(entry.first, entry.last)
+        self._watermark.settle(entry.first, entry.last)
 
-    def beat(self) -> None:
-        """Publish and log the ticker's beat; not into the log while trades of it are missing there undeclared."""
-        body = self._records.beat(
+    def heartbeat(self) -> None:
+        """Publish and log the ticker's heartbeat; not into the log while trades of it are missing there undeclared."""
+        body = self._records.heartbeat(
             self._engine.state,
             reached_ns=self._engine.exchange_time_reached_ns,
             last_number=self._engine.last_number,
-            now_ns=self._outlets.wall_ns(),
+            now_ns=self._shared.wall_ns(),
         )
-        stamped = self._publish(self._beat_topic, body)
+        stamped = self._publish(self._heartbeat_topic, body)
         if self._dropped is None:
             self._log(stamped)
 
     def stop(self) -> None:
-        """End: no more fetching, a gap from here on, and a last beat that says DOWN."""
+        """End: no more fetching, a gap from here on, and a last heartbeat that says DOWN."""
         for task in self._fills:
             task.cancel()
-        self._execute(self._engine.stop(self._outlets.monotonic_ns()))
-        self.beat()
+        self._execute(self._engine.stop(self._shared.monotonic_ns()))
+        self.heartbeat()
 
     def _execute(self, commands: Iterable[FeedCommand]) -> None:
         for command in commands:
@@ -168,57 +168,57 @@ class FeedRuntime:
                 task.add_done_callback(self._fills.discard)
 
     def _emit(self, command: Emit) -> None:
-        if self._mark.number is None:
-            self._mark.begin(command.trades[0].number - 1)
+        if self._watermark.number is None:
+            self._watermark.begin(command.trades[0].number - 1)
         records, topic = self._records, self._tick_topic
         for trade in command.trades:
             number = trade.number
             stamped = self._publish(topic, records.tick(trade, is_backfill=command.is_backfill))
             if not command.is_backfill:
-                self._mark.saw(number, trade.time_ns)
+                self._watermark.saw(number, trade.time_ns)
             if not self._log(stamped, number, number):
                 self._drop(trade)
         self.emitted += len(command.trades)
         self.newest_ns = max(self.newest_ns, command.trades[-1].time_ns)
-        self._outlets.counters.add("live.ticks", len(command.trades))
+        self._shared.counters.add("live.ticks", len(command.trades))
 
     def _emit_gap(self, gap: EmitGap) -> None:
         stamped = self._publish(self._gap_topic, self._records.gap(gap))
-        is_given_up = gap.state is GapState.UNFILLABLE and gap.first is not None and gap.last is not None
+        is_given_up = gap.state is GapPhase.UNFILLABLE and gap.first is not None and gap.last is not None
         first, last = (gap.first or 0, gap.last or 0) if is_given_up else (0, -1)
         self._log(stamped, first, last, is_kept=True)
-        self._outlets.counters.add(f"live.gaps.{gap.state.value.lower()}")
+        self._shared.counters.add(f"live.gaps.{gap.state.value.lower()}")
 
     def _publish(self, topic: bytes, body: bytes) -> bytes:
-        stamped = self._outlets.stamper.stamp(topic, body, now_ns=self._outlets.wall_ns())
-        self._outlets.sink.publish(topic, stamped)
+        stamped = self._shared.stamper.stamp(topic, body, now_ns=self._shared.wall_ns())
+        self._shared.sink.publish(topic, stamped)
         return stamped
 
     def _log(self, body: bytes, first: int = 0, last: int = -1, *, is_kept: bool = False) -> bool:
-        entry = LogEntry(self._outlets.topic, self._key, VERSION_FRAME + body, first, last)
-        return self._outlets.forwarder.append(entry, is_kept=is_kept)
+        entry = LogEntry(self._shared.topic, self._key, VERSION_FRAME + body, first, last)
+        return self._shared.forwarder.append(entry, is_kept=is_kept)
 
     def _drop(self, trade: LiveTrade) -> None:
         """Remember what is missing in the log, by its lowest and highest id."""
-        self._outlets.counters.add("live.ticks.dropped")
+        self._shared.counters.add("live.ticks.dropped")
         low, high = self._dropped or (trade, trade)
         self._dropped = (min(low, trade, key=_number), max(high, trade, key=_number))
 
     def _declare_dropped(self, now_ns: int) -> None:
         """Say which trades the log lacks as soon as it takes records again, and fetch them."""
-        if self._dropped is None or not self._outlets.forwarder.is_straight:
+        if self._dropped is None or not self._shared.forwarder.is_straight:
             return
         dropped, self._dropped = self._dropped, None
         self._execute(self._engine.on_dropped(*dropped, now_ns))
 
     async def _fill(self, fill: Fill) -> None:
-        monotonic_ns = self._outlets.monotonic_ns
+        monotonic_ns = self._shared.monotonic_ns
         try:
             pages = self._filler.fill(self._listing, first=fill.first, last=fill.last, after_time_ns=fill.after_ns)
             async for page in pages:
                 self._execute(self._engine.on_filled(page))
         except ExchangeError as error:
-            self._outlets.counters.add("live.fills.failed")
+            self._shared.counters.add("live.fills.failed")
             is_final = error.outcome.kind in _FINAL
             self._execute(self._engine.on_fill_failed(fill, monotonic_ns(), is_final=is_final))
         except Exception:  # noqa: BLE001 - one broken fetch must not end the feed

@@ -63,7 +63,7 @@ def open_live(
         counters=counters,
         jitter=jitter,
         deliver=deliver,
-        look=parts.filler.newest,
+        fetch_latest=parts.filler.newest,
         rules=rules or PlanRules(tickers_max=settings.socket_tickers_max),
         bounds=SocketBounds(message_bytes_max=settings.socket_message_bytes_max),
         headers=parts.headers,

@@ -1,4 +1,4 @@
-"""All live jobs of a process: one feed for each ticker, their beats, acknowledgements and ends."""
+"""All live jobs of a process: one feed for each ticker, their heartbeats, acknowledgements and ends."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ import structlog
 
 from ingestors.clock import Clock
 from ingestors.engine.feed import FeedEngine
-from ingestors.engine.feed_commands import FeedRules
+from ingestors.engine.feed_commands import GapFillRules
 from ingestors.engine.feed_records import FeedRecords
 from ingestors.engine.feed_values import Refused, SocketEvent
 from ingestors.engine.job_state import JobResult
-from ingestors.engine.log_watermark import Logged, LoggedMark
+from ingestors.engine.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_paging import LiveFiller
-from ingestors.live.feed_runtime import FeedOutlets, FeedRuntime
+from ingestors.live.feed_runtime import FeedDependencies, FeedRuntime
 from ingestors.live.spill import LogEntry
 from relay.errors import RelayError, RetryableError
 from relay.eventlog import EventLog
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import work_pb2
 
-__all__ = ["LiveConnectionsPort", "LiveDesk", "LiveMarket", "LiveProgress"]
+__all__ = ["LiveConnectionsPort", "LiveMarket", "LiveProgress", "LiveService"]
 
 _LOG = structlog.get_logger(__name__)
 _TURN_NS = 10_000_000
-_BEAT_NS = 1_000_000_000
-_BEAT_PHASE_NS = 100_000_000
-"""Beats go out so long after each full second: bars end at full seconds, and wait for the beat behind their end."""
+_HEARTBEAT_NS = 1_000_000_000
+_HEARTBEAT_PHASE_NS = 100_000_000
+"""Offset of heartbeats from the full second: a bar is finalised by the first heartbeat after its end."""
 _FLUSH_TURNS_MAX = 200
 
 LiveProgress = Callable[[int, int, Logged], None]
@@ -70,11 +70,11 @@ class LiveMarket:
     feed: str = "json trade"
 
 
-class LiveDesk:
+class LiveService:
     """Runs live jobs until they are cancelled.
 
     Args:
-        outlets: shared by all feeds.
+        shared: shared by all feeds.
         log: event log, to learn its topic.
         markets: live side by exchange.
         source_id: name of this ingestor.
@@ -85,14 +85,14 @@ class LiveDesk:
     def __init__(
         self,
         *,
-        outlets: FeedOutlets,
+        shared: FeedDependencies,
         log: EventLog,
         markets: Mapping[str, LiveMarket],
         source_id: str,
-        rules: FeedRules,
+        rules: GapFillRules,
         clock: Clock,
     ) -> None:
-        self._outlets, self._log, self._markets = outlets, log, markets
+        self._shared, self._log, self._markets = shared, log, markets
         self._source_id, self._rules, self._clock = source_id, rules, clock
         self._feeds: dict[str, FeedRuntime] = {}
         self._refused: dict[str, asyncio.Future[Refused]] = {}
@@ -147,8 +147,8 @@ class LiveDesk:
             while not refused.done():
                 progress(feed.emitted, feed.newest_ns, feed.logged)
                 feed.on_alive(market.connections.alive_ns(ticker))
-                feed.beat()
-                await asyncio.wait([refused], timeout=_until_beat_ns(self._clock.wall_ns()) / 1e9)
+                feed.heartbeat()
+                await asyncio.wait([refused], timeout=_until_heartbeat_ns(self._clock.wall_ns()) / 1e9)
             return JobResult(False, feed.emitted, refused.result().code, refused.result().text)
         finally:
             market.connections.remove(ticker)
@@ -164,28 +164,28 @@ class LiveDesk:
                 await self._pump
         for market in self._markets.values():
             await market.connections.close()
-        self._outlets.sink.close()
-        self._outlets.forwarder.close()
+        self._shared.sink.close()
+        self._shared.forwarder.close()
 
     def _new_feed(self, listing: Listing, market: LiveMarket, request: work_pb2.DataRequest) -> FeedRuntime:
         text = request.realtime.resume_after_trade_id
         resume_after = int(text) if text.isascii() and text.isdigit() else None
         resumed_ns = request.realtime.resume_after_time
-        counters = self._outlets.counters
+        counters = self._shared.counters
         return FeedRuntime(
             listing=listing,
             engine=FeedEngine(resume_after=resume_after, resumed_ns=resumed_ns, rules=self._rules, count=counters.add),
-            records=FeedRecords(request.ticker, self._source_id, self._outlets.stamper.epoch, request.attempt),
-            outlets=self._outlets,
+            records=FeedRecords(request.ticker, self._source_id, self._shared.stamper.epoch, request.attempt),
+            shared=self._shared,
             filler=market.filler,
-            mark=LoggedMark(resume_after, resumed_ns),
+            watermark=LogWatermark(resume_after, resumed_ns),
         )
 
     async def _settle(self, feed: FeedRuntime, progress: LiveProgress) -> None:
         """Let the last records reach the log, as far as it takes them, so that the next attempt resumes behind them."""
         for _ in range(_FLUSH_TURNS_MAX):
-            self._outlets.forwarder.turn()
-            if not self._outlets.forwarder.outstanding:
+            self._shared.forwarder.turn()
+            if not self._shared.forwarder.outstanding:
                 break
             await self._clock.sleep_ns(_TURN_NS)
         progress(feed.emitted, feed.newest_ns, feed.logged)
@@ -196,11 +196,11 @@ class LiveDesk:
         try:
             while True:
                 now_ns = self._clock.monotonic_ns()
-                self._outlets.forwarder.turn()
-                self._outlets.sink.turn(now_ns)
+                self._shared.forwarder.turn()
+                self._shared.sink.turn(now_ns)
                 for feed in tuple(self._feeds.values()):
                     feed.on_tick(now_ns)
-                self._outlets.counters.set("live.tickers", len(self._feeds))
+                self._shared.counters.set("live.tickers", len(self._feeds))
                 await self._clock.sleep_ns(_TURN_NS)
         finally:
             preparing.cancel()
@@ -209,13 +209,13 @@ class LiveDesk:
         """Learn the log's topic on a thread; until then every record waits on disk, and the fast path goes on."""
         while True:
             try:
-                await asyncio.to_thread(self._log.prepare, self._outlets.topic)
+                await asyncio.to_thread(self._log.prepare, self._shared.topic)
             except RelayError:
-                await self._clock.sleep_ns(_BEAT_NS)
+                await self._clock.sleep_ns(_HEARTBEAT_NS)
             else:
-                self._outlets.forwarder.is_prepared = True
+                self._shared.forwarder.is_prepared = True
                 return
 
 
-def _until_beat_ns(wall_ns: int) -> int:
-    return _BEAT_NS - (wall_ns - _BEAT_PHASE_NS) % _BEAT_NS
+def _until_heartbeat_ns(wall_ns: int) -> int:
+    return _HEARTBEAT_NS - (wall_ns - _HEARTBEAT_PHASE_NS) % _HEARTBEAT_NS

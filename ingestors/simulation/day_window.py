@@ -9,12 +9,12 @@ from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.records import Listing, MarketSource, Visible
 from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["DayWindow", "day_window"]
+__all__ = ["DAY_NS", "DAY_PLACES", "PERCENT_PLACES", "DayWindow", "day_window"]
 
-_DAY_NS = 86_400 * NANOSECONDS
+DAY_NS = 86_400 * NANOSECONDS
 _MINUTE = FixedGrid(60)
-_PLACES = 8
-_PERCENT_PLACES = 3
+DAY_PLACES = 8
+PERCENT_PLACES = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,12 +43,12 @@ class DayWindow:
 
 def day_window(source: MarketSource, *, now_ns: int) -> DayWindow:
     """Return the window that ends now."""
-    start_ns, visible = _MINUTE.floor_ns(now_ns - _DAY_NS), Visible(now_ns)
+    start_ns, visible = _MINUTE.floor_ns(now_ns - DAY_NS), Visible(now_ns)
     rows = source.candles(_MINUTE, start_ns=start_ns, end_ns=now_ns, visible=visible)
     end = source.position_at(now_ns)
     newest = source.trades(end - 1, end)
     last_units = newest[-1].price_units if newest else rows[-1].close_units if rows else 0
-    midnight_ns = now_ns // _DAY_NS * _DAY_NS
+    midnight_ns = now_ns // DAY_NS * DAY_NS
     told, today = telling(rows), telling([row for row in rows if row.start_ns >= midnight_ns])
     count = sum(row.trades or 0 for row in rows)
     return DayWindow(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.socket_values import Moment, SocketLimits, SocketSession, ToSend
+from ingestors.simulation.socket_values import Moment, SessionLimits, SocketSession, ToSend
 
 __all__ = ["PlainSession"]
 
@@ -18,7 +18,7 @@ class PlainSession(SocketSession):
         limits: bounds.
     """
 
-    def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SocketLimits) -> None:
+    def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits) -> None:
         self._feeds = feeds
         self._limits = limits
 

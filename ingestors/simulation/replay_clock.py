@@ -16,13 +16,13 @@ from fractions import Fraction
 from ingestors.simulation.replay import Recording
 from relay.errors import SettingsError
 
-__all__ = ["LiveReplay", "Pace", "ReplayClock", "parse_speed"]
+__all__ = ["LiveReplay", "ReplayClock", "ReplayPace", "parse_speed"]
 
 _TURN_TRADES = 500
 _FASTEST, _SLOWEST = Fraction(1_000_000), Fraction(1, 1_000)
 
 
-class Pace(StrEnum):
+class ReplayPace(StrEnum):
     """Paces other than a factor."""
 
     STEP = "step"
@@ -41,19 +41,19 @@ class LiveReplay:
         waits: time stands until somebody subscribes to trades (not with ``step``).
     """
 
-    speed: Fraction | Pace = Pace.MAX
+    speed: Fraction | ReplayPace = ReplayPace.MAX
     from_ns: int | None = None
     waits: bool = True
 
 
-def parse_speed(text: str) -> Fraction | Pace:
+def parse_speed(text: str) -> Fraction | ReplayPace:
     """Return the speed that a text names: ``step``, ``max`` or a factor such as ``1``, ``0.5``, ``60``.
 
     Raises:
         SettingsError: it is none of them.
     """
-    if text in (Pace.STEP.value, Pace.MAX.value):
-        return Pace(text)
+    if text in (ReplayPace.STEP.value, ReplayPace.MAX.value):
+        return ReplayPace(text)
     try:
         factor = Fraction(text)
     except (ValueError, ZeroDivisionError) as error:
@@ -93,14 +93,14 @@ class ReplayClock:
     @property
     def is_running(self) -> bool:
         """Whether turns move it."""
-        return not self.is_at_end and self._speed != Pace.STEP
+        return not self.is_at_end and self._speed != ReplayPace.STEP
 
     @property
     def trades_left(self) -> int:
         """Trades that are still to come."""
         return len(self._times_ns) - bisect_right(self._times_ns, self._now_ns)
 
-    def set_speed(self, speed: Fraction | Pace) -> None:
+    def set_speed(self, speed: Fraction | ReplayPace) -> None:
         """Go on at another speed, at once."""
         self._speed = speed
         self._waits = False
@@ -111,7 +111,7 @@ class ReplayClock:
         if not self.is_running or (self._waits and not is_subscribed):
             return
         self._waits = False
-        if isinstance(self._speed, Pace):
+        if isinstance(self._speed, ReplayPace):
             if is_subscribed and not is_backed_up:
                 self.advance_trades(_TURN_TRADES)
             return

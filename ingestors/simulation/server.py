@@ -46,11 +46,11 @@ from ingestors.simulation.replay import Recording
 from ingestors.simulation.replay_clock import LiveReplay, ReplayClock
 from ingestors.simulation.request_log import RequestLog
 from ingestors.simulation.socket_control import add_socket_control
-from ingestors.simulation.socket_faults import SocketFault, SocketFaultBook
+from ingestors.simulation.socket_faults import SocketFault, SocketFaultSchedule
 from ingestors.simulation.socket_pump import SocketPump
 from ingestors.simulation.socket_routes import SOCKET_PATHS, socket_side
 from ingestors.simulation.socket_server import SocketSide
-from ingestors.simulation.socket_values import SocketLimits
+from ingestors.simulation.socket_values import SessionLimits
 from relay.errors import SettingsError
 from relay.protocol.times import format_ns
 
@@ -105,7 +105,7 @@ class SimulatedExchange:
         limits: Limits | None = None,
         replay: LiveReplay | None = None,
         socket_faults: Iterable[SocketFault] = (),
-        socket_limits: SocketLimits | None = None,
+        socket_limits: SessionLimits | None = None,
     ) -> None:
         self._recordings = tuple(recordings)
         _check_served(self._recordings)
@@ -118,13 +118,13 @@ class SimulatedExchange:
         self._wall_clock = wall_clock
         self._clock = self.replay_clock or clock or _clock_of(self._recordings, wall_clock)
         self._limits = limits or Limits()
-        self._socket_limits = socket_limits or SocketLimits()
+        self._socket_limits = socket_limits or SessionLimits()
         self._markets: dict[str, dict[str, MarketSource]] = {}
         self._sides: list[SocketSide] = []
         self._pumping: asyncio.Task[None] | None = None
         self._runner: web.AppRunner | None = None
         self.faults = FaultBook(faults, seed=seed)
-        self.socket_faults = SocketFaultBook(socket_faults, seed=seed)
+        self.socket_faults = SocketFaultSchedule(socket_faults, seed=seed)
         self.requests = RequestLog()
 
     @property

@@ -19,7 +19,7 @@ from aiohttp import web
 
 from ingestors.simulation.answers import JSON
 from ingestors.simulation.replay_clock import parse_speed
-from ingestors.simulation.socket_faults import SocketFaultBook, parse_socket_fault
+from ingestors.simulation.socket_faults import SocketFaultSchedule, parse_socket_fault
 from ingestors.simulation.socket_hub import SocketHub
 from ingestors.simulation.socket_pump import SocketPump
 from relay.errors import PeerError, RelayError
@@ -27,7 +27,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import format_ns, parse_iso_ns
 
-__all__ = ["SetRate", "add_socket_control"]
+__all__ = ["Handler", "SetRate", "add_socket_control"]
 
 SetRate = Callable[[str, str, int], int]
 """Given exchange, symbol and trades a second, drives the market and returns its first driven trade id."""
@@ -36,13 +36,13 @@ Handler = Callable[[object], object]
 
 
 def add_socket_control(
-    application: web.Application, *, faults: SocketFaultBook, pump: SocketPump, set_rate: SetRate
+    application: web.Application, *, faults: SocketFaultSchedule, pump: SocketPump, set_rate: SetRate
 ) -> None:
     """Add the routes.
 
     Args:
         application: mounted at ``/control``.
-        faults: the book that requests change.
+        faults: the schedule that requests change.
         pump: whose clock is moved and whose counts are shown.
         set_rate: drives a market.
     """
@@ -112,7 +112,7 @@ def _hub_state(hub: SocketHub) -> Mapping[str, object]:
         for feed in hub.feeds.values()
         if feed.sessions or feed.counts.due
     }
-    return {"connections": hub.lines, "connects": hub.connects, "markets": markets}
+    return {"connections": hub.clients, "connects": hub.connects, "markets": markets}
 
 
 def _serving(handler: Handler) -> Callable[[web.Request], Awaitable[web.Response]]:

@@ -14,7 +14,14 @@ from ingestors.simulation.socket_values import ABRUPT
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["OF_TRADES", "SocketFault", "SocketFaultBook", "SocketFaultKind", "SocketFaultState", "parse_socket_fault"]
+__all__ = [
+    "OF_TRADES",
+    "SocketFault",
+    "SocketFaultKind",
+    "SocketFaultSchedule",
+    "SocketFaultState",
+    "parse_socket_fault",
+]
 
 
 class SocketFaultKind(StrEnum):
@@ -71,7 +78,7 @@ class SocketFault:
         exchange: its name (``binance``), or ``*``.
         symbol: pattern of the unified symbol, ``BTC/USDT`` or ``*``.
         count: happens so often (trades, connections, handshakes), then never again; None means until cleared.
-        percent: chance for each trade, ping or handshake, drawn from the book's seed.
+        percent: chance for each trade, ping or handshake, drawn from the schedule's seed.
         first_id, last_id: only trades of these ids, both included.
         every_trades: only each so-manieth trade of the matching ones; 0 for all.
         channel: of a mute.
@@ -106,7 +113,7 @@ class SocketFault:
 
 @dataclass(frozen=True, slots=True)
 class SocketFaultState:
-    """A fault in the book: how often it may still happen (None: no limit) and how often it did."""
+    """A fault in the schedule: how often it may still happen (None: no limit) and how often it did."""
 
     number: int
     fault: SocketFault
@@ -146,7 +153,7 @@ def parse_socket_fault(value: object) -> SocketFault:
     return fault
 
 
-class SocketFaultBook:
+class SocketFaultSchedule:
     """The faults in force, in the order in which they were added.
 
     Args:

@@ -8,19 +8,27 @@ from fnmatch import fnmatchcase
 from typing import Protocol
 
 from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.socket_faults import SocketFaultBook, SocketFaultKind
-from ingestors.simulation.socket_values import ABRUPT, Binary, Close, Moment, SocketLimits, SocketSession, ToSend
-from ingestors.simulation.trade_faults import Batch, TradeBender
+from ingestors.simulation.socket_faults import SocketFaultKind, SocketFaultSchedule
+from ingestors.simulation.socket_values import (
+    ABRUPT,
+    Binary,
+    CloseSession,
+    Moment,
+    SessionLimits,
+    SocketSession,
+    ToSend,
+)
+from ingestors.simulation.trade_faults import OutgoingTrades, TradeFaultInjector
 
-__all__ = ["Line", "SocketHub"]
+__all__ = ["ClientConnection", "SocketHub"]
 
 _KIND = SocketFaultKind
 _TURN_TRADES_MAX = 4_000
-_BEAT_NS = 20 * 10**6
+_HEARTBEAT_NS = 20 * 10**6
 _GOING_AWAY = 1001
 
 
-class Line(Protocol):
+class ClientConnection(Protocol):
     """An open connection as the hub sees it."""
 
     @property
@@ -46,29 +54,29 @@ class SocketHub:
     """
 
     def __init__(
-        self, name: str, feeds: Mapping[str, MarketFeed], *, limits: SocketLimits, faults: SocketFaultBook
+        self, name: str, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits, faults: SocketFaultSchedule
     ) -> None:
         self.name = name
         self.feeds = feeds
         self.limits = limits
         self.faults = faults
         self.connects = 0
-        self._lines: dict[SocketSession, Line] = {}
-        self._benders = {id(feed): TradeBender(name, feed, faults) for feed in feeds.values()}
+        self._clients: dict[SocketSession, ClientConnection] = {}
+        self._benders = {id(feed): TradeFaultInjector(name, feed, faults) for feed in feeds.values()}
         self._handshakes: dict[str, deque[int]] = {}
-        self._beat_ns = 0
+        self._heartbeat_ns = 0
         self._system = "online"
-        self._ends: list[tuple[int, Line]] = []
+        self._ends: list[tuple[int, ClientConnection]] = []
 
     @property
-    def lines(self) -> int:
+    def clients(self) -> int:
         """Open connections."""
-        return len(self._lines)
+        return len(self._clients)
 
     @property
     def unsent_bytes(self) -> int:
         """The most that any client has not taken yet."""
-        return max((line.unsent_bytes for line in self._lines.values()), default=0)
+        return max((client.unsent_bytes for client in self._clients.values()), default=0)
 
     @property
     def is_subscribed(self) -> bool:
@@ -85,25 +93,25 @@ class SocketHub:
         seen.append(wall_ns)
         return True
 
-    def add(self, line: Line, moment: Moment) -> None:
+    def add(self, client: ClientConnection, moment: Moment) -> None:
         """Take a new connection and send what comes first."""
         self.connects += 1
-        self._lines[line.session] = line
-        items = list(line.session.opened(moment))
+        self._clients[client.session] = client
+        items = list(client.session.opened(moment))
         if self._system != "online":
-            items = list(line.session.notice(self._system, moment))
-        self.say(line, items)
+            items = list(client.session.notice(self._system, moment))
+        self.say(client, items)
 
-    def remove(self, line: Line) -> None:
+    def remove(self, client: ClientConnection) -> None:
         """Forget a connection that is gone."""
-        if self._lines.pop(line.session, None) is not None:
-            line.session.left()
+        if self._clients.pop(client.session, None) is not None:
+            client.session.left()
 
-    def say(self, line: Line, items: list[ToSend]) -> None:
+    def say(self, client: ClientConnection, items: list[ToSend]) -> None:
         """Send answers, unless the exchange is mute."""
         if self.faults.holds(_KIND.MUTE, self.name, channel="all"):
-            items = [item for item in items if isinstance(item, Close)]
-        self._send(line, items)
+            items = [item for item in items if isinstance(item, CloseSession)]
+        self._send(client, items)
 
     def turn(self, moment: Moment) -> int:
         """Send everything that is due and return how many trades came to exist."""
@@ -111,58 +119,60 @@ class SocketHub:
         for feed in self.feeds.values():
             if feed.sessions:
                 trades += self._publish(feed, moment)
-        if moment.wall_ns - self._beat_ns >= _BEAT_NS:
-            self._beat_ns = moment.wall_ns
-            self._beat(moment)
+        if moment.wall_ns - self._heartbeat_ns >= _HEARTBEAT_NS:
+            self._heartbeat_ns = moment.wall_ns
+            self._send_heartbeat(moment)
         return trades
 
     def _publish(self, feed: MarketFeed, moment: Moment) -> int:
         trades = feed.advance(moment.now_ns, count_max=_TURN_TRADES_MAX)
-        bender = self._benders[id(feed)]
-        if not trades and not bender.is_holding:
+        injector = self._benders[id(feed)]
+        if not trades and not injector.is_holding:
             return 0
-        batches = bender.bend(trades, wall_ns=moment.wall_ns)
+        batches = injector.inject(trades, wall_ns=moment.wall_ns)
         if self.faults.holds(_KIND.MUTE, self.name, symbol=feed.source.listing.symbol, channel="trades"):
             feed.counts.muted += sum(len(batch.trades) for batch in batches)
             return len(trades)
         for session in list(feed.sessions):
-            self._deliver(self._lines[session], feed, batches, moment)
+            self._deliver(self._clients[session], feed, batches, moment)
         return len(trades)
 
-    def _send(self, line: Line, items: list[ToSend]) -> None:
+    def _send(self, client: ClientConnection, items: list[ToSend]) -> None:
         if items:
-            line.send(items)
-            if isinstance(items[-1], Close):
-                self.remove(line)
+            client.send(items)
+            if isinstance(items[-1], CloseSession):
+                self.remove(client)
 
-    def _deliver(self, line: Line, feed: MarketFeed, batches: list[Batch], moment: Moment) -> None:
+    def _deliver(
+        self, client: ClientConnection, feed: MarketFeed, batches: list[OutgoingTrades], moment: Moment
+    ) -> None:
         items: list[ToSend] = []
         for batch in batches:
             if batch.trades:
-                items += _spoiled(line.session.traded(feed, batch.trades, moment), batch.spoiled)
+                items += _spoiled(client.session.traded(feed, batch.trades, moment), batch.spoiled)
             if batch.ends_with is not None:
-                items.append(Close(batch.ends_with))
+                items.append(CloseSession(batch.ends_with))
                 break
-        if line.unsent_bytes > self.limits.unsent_bytes_max:
-            items = [Close(ABRUPT, "slow consumer")]
-        self._send(line, items)
+        if client.unsent_bytes > self.limits.unsent_bytes_max:
+            items = [CloseSession(ABRUPT, "slow consumer")]
+        self._send(client, items)
 
-    def _beat(self, moment: Moment) -> None:
+    def _send_heartbeat(self, moment: Moment) -> None:
         is_mute = self.faults.holds(_KIND.MUTE, self.name, channel="heartbeats")
-        for line in list(self._lines.values()):
-            items = line.session.turned(moment)
+        for client in list(self._clients.values()):
+            items = client.session.turned(moment)
             if is_mute:
-                items = [item for item in items if isinstance(item, Close)]
+                items = [item for item in items if isinstance(item, CloseSession)]
             elif self.faults.holds(_KIND.NO_PING, self.name):
                 items = [item for item in items if isinstance(item, bytes)]
-            self.say(line, list(items))
+            self.say(client, list(items))
         self._follow_faults(moment)
 
     def _follow_faults(self, moment: Moment) -> None:
-        for line in list(self._lines.values()):
+        for client in list(self._clients.values()):
             fault = self.faults.take(_KIND.DISCONNECT, self.name)
             if fault is not None:
-                self._send(line, [Close(fault.close_code)])
+                self._send(client, [CloseSession(fault.close_code)])
         while (fault := self.faults.take(_KIND.SNAPSHOT, self.name)) is not None:
             self._repeat(fault.symbol, moment)
         if self._ends or self.faults.holds(_KIND.SHUTDOWN, self.name):
@@ -170,8 +180,8 @@ class SocketHub:
         system = "maintenance" if self.faults.holds(_KIND.MAINTENANCE, self.name) else "online"
         if system != self._system:
             self._system = system
-            for line in list(self._lines.values()):
-                self.say(line, list(line.session.notice(system, moment)))
+            for client in list(self._clients.values()):
+                self.say(client, list(client.session.notice(system, moment)))
 
     def _repeat(self, symbol: str, moment: Moment) -> None:
         for feed in self.feeds.values():
@@ -179,18 +189,18 @@ class SocketHub:
                 continue
             newest = feed.newest(self.limits.snapshot_trades) if feed.sessions else []
             for session in list(feed.sessions) if newest else ():
-                self.say(self._lines[session], list(session.snapshot(feed, newest, moment)))
+                self.say(self._clients[session], list(session.snapshot(feed, newest, moment)))
 
     def _shut_down(self, moment: Moment) -> None:
         fault = self.faults.take(_KIND.SHUTDOWN, self.name)
         if fault is not None:
-            for line in list(self._lines.values()):
-                self.say(line, list(line.session.notice("shutdown", moment)))
-                self._ends.append((moment.wall_ns + fault.delay_ms * 10**6, line))
-        for end_ns, line in self._ends:
-            if moment.wall_ns >= end_ns and line.session in self._lines:
-                self._send(line, [Close(_GOING_AWAY, "server shutdown")])
-        self._ends = [(end_ns, line) for end_ns, line in self._ends if moment.wall_ns < end_ns]
+            for client in list(self._clients.values()):
+                self.say(client, list(client.session.notice("shutdown", moment)))
+                self._ends.append((moment.wall_ns + fault.delay_ms * 10**6, client))
+        for end_ns, client in self._ends:
+            if moment.wall_ns >= end_ns and client.session in self._clients:
+                self._send(client, [CloseSession(_GOING_AWAY, "server shutdown")])
+        self._ends = [(end_ns, client) for end_ns, client in self._ends if moment.wall_ns < end_ns]
 
 
 def _spoiled(texts: Sequence[bytes], kind: SocketFaultKind | None) -> list[bytes]:

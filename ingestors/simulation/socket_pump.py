@@ -48,7 +48,7 @@ class SocketPump:
     def turn(self) -> int:
         """Send what is due and return how many trades there were."""
         moment = Moment(self._clock(), self._wall_clock())
-        return sum(hub.turn(moment) for hub in self.hubs if hub.lines)
+        return sum(hub.turn(moment) for hub in self.hubs if hub.clients)
 
     def flush(self) -> None:
         """Send everything up to the clock's time."""

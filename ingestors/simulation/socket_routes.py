@@ -16,10 +16,10 @@ from ingestors.simulation.listings import BINANCE, BINANCE_SBE, COINBASE, COINBA
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.records import MarketSource
 from ingestors.simulation.request_log import RequestLog
-from ingestors.simulation.socket_faults import SocketFaultBook
+from ingestors.simulation.socket_faults import SocketFaultSchedule
 from ingestors.simulation.socket_hub import SocketHub
 from ingestors.simulation.socket_server import MakeSession, SocketSide
-from ingestors.simulation.socket_values import SocketLimits, SocketSession
+from ingestors.simulation.socket_values import SessionLimits, SocketSession
 
 __all__ = ["SOCKET_PATHS", "socket_side"]
 
@@ -42,8 +42,8 @@ def socket_side(
     markets: Mapping[str, MarketSource],
     *,
     root: web.Application,
-    limits: SocketLimits,
-    faults: SocketFaultBook,
+    limits: SessionLimits,
+    faults: SocketFaultSchedule,
     clock: Clock,
     wall_clock: Clock,
     requests: RequestLog,
@@ -81,7 +81,7 @@ def _own_name(exchange: str, symbol: str) -> str:
     return symbol.replace("/", "" if exchange == BINANCE else "-")
 
 
-def _maker(exchange: str, feeds: Mapping[str, MarketFeed], limits: SocketLimits) -> MakeSession:
+def _maker(exchange: str, feeds: Mapping[str, MarketFeed], limits: SessionLimits) -> MakeSession:
     def binance(request: web.Request) -> SocketSession | web.Response:
         is_wrapped = "streams" not in request.match_info and request.path.endswith("/stream")
         streams = request.query.get("streams", "") if is_wrapped else request.match_info.get("streams", "")

@@ -12,7 +12,7 @@ from ingestors.simulation.request_log import RequestLog, SeenRequest
 from ingestors.simulation.socket_faults import SocketFaultKind
 from ingestors.simulation.socket_frames import BINARY, PING, PONG, TEXT, frame
 from ingestors.simulation.socket_hub import SocketHub
-from ingestors.simulation.socket_values import ABRUPT, Binary, Close, Moment, Ping, SocketSession, ToSend
+from ingestors.simulation.socket_values import ABRUPT, Binary, CloseSession, Moment, Ping, SocketSession, ToSend
 
 __all__ = ["MakeSession", "SocketSide"]
 
@@ -48,7 +48,7 @@ class SocketSide:
         self._clock = clock
         self._wall_clock = wall_clock
         self._requests = requests
-        self._lines: set[_OpenLine] = set()
+        self._clients: set[_OpenConnection] = set()
 
     @property
     def hub(self) -> SocketHub:
@@ -70,9 +70,9 @@ class SocketSide:
 
     async def stop(self) -> None:
         """Close every connection with 1001."""
-        for line in list(self._lines):
-            line.send([Close(1001, "going away")])
-        await asyncio.gather(*(line.ended() for line in list(self._lines)))
+        for client in list(self._clients):
+            client.send([CloseSession(1001, "going away")])
+        await asyncio.gather(*(client.ended() for client in list(self._clients)))
 
     def moment(self) -> Moment:
         """Return the instant."""
@@ -96,44 +96,44 @@ class SocketSide:
         await socket.prepare(request)
         if request.transport is None:
             return socket
-        line = _OpenLine(session, socket, request.transport)
-        self._lines.add(line)
+        client = _OpenConnection(session, socket, request.transport)
+        self._clients.add(client)
         try:
-            self._hub.add(line, self.moment())
+            self._hub.add(client, self.moment())
             async for message in socket:
-                self._take(line, message.type, message.data)
+                self._take(client, message.type, message.data)
         finally:
-            self._hub.remove(line)
-            self._lines.discard(line)
+            self._hub.remove(client)
+            self._clients.discard(client)
         return socket
 
-    def _take(self, line: _OpenLine, kind: WSMsgType, data: str | bytes) -> None:
-        if line.is_closing:
+    def _take(self, client: _OpenConnection, kind: WSMsgType, data: str | bytes) -> None:
+        if client.is_closing:
             return
         payload = data.encode() if isinstance(data, str) else data
         if kind in (WSMsgType.TEXT, WSMsgType.BINARY):
-            items = line.session.received(payload, self.moment())
+            items = client.session.received(payload, self.moment())
         elif kind == WSMsgType.PING:
-            self._pong(line, payload)
-            items = line.session.pinged(self.moment())
+            self._pong(client, payload)
+            items = client.session.pinged(self.moment())
         elif kind == WSMsgType.PONG:
-            items = line.session.ponged(payload, self.moment())
+            items = client.session.ponged(payload, self.moment())
         else:
             items = ()
-        self._hub.say(line, list(items))
+        self._hub.say(client, list(items))
 
-    def _pong(self, line: _OpenLine, payload: bytes) -> None:
+    def _pong(self, client: _OpenConnection, payload: bytes) -> None:
         faults, name = self._hub.faults, self._hub.name
         if faults.take(SocketFaultKind.NO_PONG, name) is not None:
             return
         slow = faults.take(SocketFaultKind.SLOW_PONG, name)
         if slow is None:
-            line.write(frame(PONG, payload))
+            client.write(frame(PONG, payload))
         else:
-            asyncio.get_running_loop().call_later(slow.delay_ms / 1_000, line.write, frame(PONG, payload))
+            asyncio.get_running_loop().call_later(slow.delay_ms / 1_000, client.write, frame(PONG, payload))
 
 
-class _OpenLine:
+class _OpenConnection:
     """One connection: whole frames go to the transport directly, between the library's own, which are whole as well."""
 
     def __init__(self, session: SocketSession, socket: web.WebSocketResponse, transport: asyncio.Transport) -> None:
@@ -151,7 +151,7 @@ class _OpenLine:
     def send(self, items: list[ToSend]) -> None:
         """Write everything up to a close in one go."""
         frames: list[bytes] = []
-        end: Close | None = None
+        end: CloseSession | None = None
         for item in items:
             if isinstance(item, bytes):
                 frames.append(frame(BINARY if isinstance(item, Binary) else TEXT, item))
@@ -175,7 +175,7 @@ class _OpenLine:
         if self._closing is not None:
             await asyncio.wait([self._closing])
 
-    def _end(self, close: Close) -> None:
+    def _end(self, close: CloseSession) -> None:
         if self.is_closing:
             return
         self.is_closing = True

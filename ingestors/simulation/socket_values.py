@@ -9,14 +9,14 @@ from typing import Protocol
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.records import Trade
 
-__all__ = ["ABRUPT", "Binary", "Close", "Moment", "Ping", "SocketLimits", "SocketSession", "ToSend"]
+__all__ = ["ABRUPT", "Binary", "CloseSession", "Moment", "Ping", "SessionLimits", "SocketSession", "ToSend"]
 
 ABRUPT = 1006
 """Stands for an end without a close frame, as clients report it; never on the wire."""
 
 
 @dataclass(frozen=True, slots=True)
-class SocketLimits:
+class SessionLimits:
     """Bounds of the simulated exchanges' sockets; times in milliseconds of real time.
 
     Attributes:
@@ -60,7 +60,7 @@ class Moment:
 
 
 @dataclass(frozen=True, slots=True)
-class Close:
+class CloseSession:
     """End the connection with a code; :data:`ABRUPT` drops it."""
 
     code: int = 1000
@@ -80,7 +80,7 @@ class Ping:
     payload: bytes = field(default=b"")
 
 
-ToSend = bytes | Ping | Close
+ToSend = bytes | Ping | CloseSession
 """A message (text unless it is :class:`Binary`), a ping or the end."""
 
 

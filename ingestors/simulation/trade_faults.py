@@ -7,16 +7,16 @@ from dataclasses import dataclass, replace
 
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.records import Trade
-from ingestors.simulation.socket_faults import SocketFaultBook, SocketFaultKind
+from ingestors.simulation.socket_faults import SocketFaultKind, SocketFaultSchedule
 
-__all__ = ["Batch", "TradeBender"]
+__all__ = ["OutgoingTrades", "TradeFaultInjector"]
 
 _KIND = SocketFaultKind
 _SPOILING = (_KIND.DROP, _KIND.BAD_JSON, _KIND.TRUNCATED)
 
 
 @dataclass(frozen=True, slots=True)
-class Batch:
+class OutgoingTrades:
     """Trades that go out together.
 
     Attributes:
@@ -32,52 +32,52 @@ class Batch:
 
 
 @dataclass(slots=True)
-class _Held:
+class _Delayed:
     trade: Trade
     after: int
     until_ns: int
 
 
-class TradeBender:
+class TradeFaultInjector:
     """One market's trades; remembers those that are held back.
 
     Args:
         exchange: its name.
         feed: the market, whose counts are kept.
-        faults: the book.
+        faults: the schedule.
     """
 
-    def __init__(self, exchange: str, feed: MarketFeed, faults: SocketFaultBook) -> None:
+    def __init__(self, exchange: str, feed: MarketFeed, faults: SocketFaultSchedule) -> None:
         self._exchange = exchange
         self._feed = feed
         self._faults = faults
-        self._held: list[_Held] = []
+        self._delayed: list[_Delayed] = []
 
     @property
     def is_holding(self) -> bool:
         """Whether trades wait for their turn."""
-        return bool(self._held)
+        return bool(self._delayed)
 
-    def bend(self, trades: Sequence[Trade], *, wall_ns: int) -> list[Batch]:
+    def inject(self, trades: Sequence[Trade], *, wall_ns: int) -> list[OutgoingTrades]:
         """Return what goes out of new trades and of held ones whose time has come."""
-        if not self._faults.has_trade_faults and not self._held:
-            return [Batch(trades)] if trades else []
-        batches: list[Batch] = []
+        if not self._faults.has_trade_faults and not self._delayed:
+            return [OutgoingTrades(trades)] if trades else []
+        batches: list[OutgoingTrades] = []
         whole: list[Trade] = []
         for trade in trades:
             self._one(trade, whole, batches, wall_ns)
         whole += self._due(0, wall_ns)
         if whole:
-            batches.append(Batch(whole))
+            batches.append(OutgoingTrades(whole))
         return batches
 
-    def _one(self, trade: Trade, whole: list[Trade], batches: list[Batch], wall_ns: int) -> None:
+    def _one(self, trade: Trade, whole: list[Trade], batches: list[OutgoingTrades], wall_ns: int) -> None:
         counts = self._feed.counts
         faults = self._faults.take_for_trade(self._exchange, self._feed.source.listing.symbol, trade.trade_id)
         kinds = {fault.kind: fault for fault in faults}
         end = kinds.pop(_KIND.DISCONNECT, None)
         if end is not None:
-            batches.append(Batch(tuple(whole), ends_with=end.close_code))
+            batches.append(OutgoingTrades(tuple(whole), ends_with=end.close_code))
             whole.clear()
         if _KIND.ZERO_PRICE in kinds:
             counts.spoiled += 1
@@ -86,12 +86,12 @@ class TradeBender:
         if spoiled is not None:
             counts.dropped += spoiled == _KIND.DROP
             counts.spoiled += spoiled != _KIND.DROP
-            batches += [Batch(tuple(whole)), Batch((trade,), spoiled)]
+            batches += [OutgoingTrades(tuple(whole)), OutgoingTrades((trade,), spoiled)]
             whole.clear()
         elif _KIND.REORDER in kinds:
             fault = kinds[_KIND.REORDER]
             counts.reordered += 1
-            self._held.append(_Held(trade, fault.window, wall_ns + fault.delay_ms * 10**6))
+            self._delayed.append(_Delayed(trade, fault.window, wall_ns + fault.delay_ms * 10**6))
             return
         else:
             whole.append(trade)
@@ -101,9 +101,9 @@ class TradeBender:
         whole += self._due(1, wall_ns)
 
     def _due(self, passed: int, wall_ns: int) -> list[Trade]:
-        for held in self._held:
-            held.after -= passed
-        due = [held.trade for held in self._held if held.after <= 0 or wall_ns >= held.until_ns]
+        for delayed in self._delayed:
+            delayed.after -= passed
+        due = [delayed.trade for delayed in self._delayed if delayed.after <= 0 or wall_ns >= delayed.until_ns]
         if due:
-            self._held = [held for held in self._held if held.after > 0 and wall_ns < held.until_ns]
+            self._delayed = [delayed for delayed in self._delayed if delayed.after > 0 and wall_ns < delayed.until_ns]
         return due

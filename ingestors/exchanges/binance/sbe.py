@@ -37,7 +37,7 @@ _Row = tuple[int, int, int, int | None]
 
 
 class BinanceSbeProtocol(BinanceProtocol):
-    """Implements :class:`~ingestors.engine.connection_commands.LiveProtocol`; single trades only, because there are no aggregates.
+    """The live protocol with binary trade events; single trades only, because there are no aggregates.
 
     Cost: about that of JSON for a message with one trade, and a third as much for each further one in it.
     """

@@ -10,10 +10,10 @@ import msgspec
 from ingestors.engine.feed_values import (
     BadTrade,
     FeedEvent,
+    LatestTrade,
     Leave,
     LiveLimits,
     LostCause,
-    Proof,
     Refused,
     Subscribed,
     Trades,
@@ -140,7 +140,7 @@ class CoinbaseProtocol:
         if scale is None or message.last_trade_id <= 0:
             return ()
         try:
-            return (Proof(scale.ticker, message.last_trade_id, self._times.ns(message.time)),)
+            return (LatestTrade(scale.ticker, message.last_trade_id, self._times.ns(message.time)),)
         except BAD as error:
             return (BadTrade("", f"unreadable heartbeat: {error}"),)
 

@@ -87,7 +87,7 @@ class CoinbaseAdvancedProtocol:
         self._pending: dict[str, Listing] = {}
         self._again: list[Listing] = []
         self._sequence: int | None = None
-        self._wants_beats = True
+        self._wants_heartbeats = True
         self._times = IsoTimes()
 
     @property
@@ -104,8 +104,8 @@ class CoinbaseAdvancedProtocol:
             for name in _names(listing):
                 self._scales.setdefault(name, {})[listing.native_symbol] = Scale.of(listing)
         texts = [_request("subscribe", _TRADES, listings)]
-        if self._wants_beats:
-            self._wants_beats = False
+        if self._wants_heartbeats:
+            self._wants_heartbeats = False
             texts.append(_request("subscribe", "heartbeats", ()))
         return texts
 

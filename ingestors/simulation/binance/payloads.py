@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ingestors.simulation.day_window import DayWindow
+from ingestors.simulation.day_window import DAY_NS, DAY_PLACES, PERCENT_PLACES, DayWindow
 from ingestors.simulation.number_text import fixed_text, ratio_units
 from ingestors.simulation.records import Candle, Listing, Trade
 
@@ -128,25 +128,25 @@ def binance_day(day: DayWindow) -> dict[str, object]:
     listing = day.listing
     price, size = listing.price_decimals, listing.size_decimals
     change = day.last_units - day.open_units
-    percent = ratio_units(change * 10 ** (_PERCENT_PLACES + 2), day.open_units)
+    percent = ratio_units(change * 10 ** (PERCENT_PLACES + 2), day.open_units)
     return {
         "symbol": listing.symbol.replace("/", ""),
-        "priceChange": fixed_text(change, price, _PLACES),
-        "priceChangePercent": fixed_text(percent, _PERCENT_PLACES),
-        "weightedAvgPrice": fixed_text(ratio_units(day.quote_units, day.volume_units), price, _PLACES),
-        "prevClosePrice": fixed_text(day.open_units, price, _PLACES),
-        "lastPrice": fixed_text(day.last_units, price, _PLACES),
-        "lastQty": fixed_text(1, size, _PLACES),
-        "bidPrice": fixed_text(day.last_units, price, _PLACES),
-        "bidQty": fixed_text(1, size, _PLACES),
-        "askPrice": fixed_text(day.last_units + 1, price, _PLACES),
-        "askQty": fixed_text(1, size, _PLACES),
-        "openPrice": fixed_text(day.open_units, price, _PLACES),
-        "highPrice": fixed_text(day.high_units, price, _PLACES),
-        "lowPrice": fixed_text(day.low_units, price, _PLACES),
-        "volume": fixed_text(day.volume_units, size, _PLACES),
-        "quoteVolume": fixed_text(day.quote_units, listing.quote_decimals, _PLACES),
-        "openTime": (day.end_ns - _DAY_NS) // 10**6,
+        "priceChange": fixed_text(change, price, DAY_PLACES),
+        "priceChangePercent": fixed_text(percent, PERCENT_PLACES),
+        "weightedAvgPrice": fixed_text(ratio_units(day.quote_units, day.volume_units), price, DAY_PLACES),
+        "prevClosePrice": fixed_text(day.open_units, price, DAY_PLACES),
+        "lastPrice": fixed_text(day.last_units, price, DAY_PLACES),
+        "lastQty": fixed_text(1, size, DAY_PLACES),
+        "bidPrice": fixed_text(day.last_units, price, DAY_PLACES),
+        "bidQty": fixed_text(1, size, DAY_PLACES),
+        "askPrice": fixed_text(day.last_units + 1, price, DAY_PLACES),
+        "askQty": fixed_text(1, size, DAY_PLACES),
+        "openPrice": fixed_text(day.open_units, price, DAY_PLACES),
+        "highPrice": fixed_text(day.high_units, price, DAY_PLACES),
+        "lowPrice": fixed_text(day.low_units, price, DAY_PLACES),
+        "volume": fixed_text(day.volume_units, size, DAY_PLACES),
+        "quoteVolume": fixed_text(day.quote_units, listing.quote_decimals, DAY_PLACES),
+        "openTime": (day.end_ns - DAY_NS) // 10**6,
         "closeTime": day.end_ns // 10**6,
         "firstId": day.first_id,
         "lastId": day.last_id,

@@ -10,7 +10,7 @@ import msgspec
 from ingestors.simulation.binance.payloads import PLACES
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.records import Trade
-from ingestors.simulation.socket_values import Close, Moment, Ping, SocketLimits, SocketSession, ToSend
+from ingestors.simulation.socket_values import CloseSession, Moment, Ping, SessionLimits, SocketSession, ToSend
 from ingestors.simulation.trade_texts import number_writer
 
 __all__ = ["BinanceSession", "binance_feeds"]
@@ -43,7 +43,7 @@ class BinanceSession(SocketSession):
         self,
         feeds: Mapping[str, MarketFeed],
         *,
-        limits: SocketLimits,
+        limits: SessionLimits,
         streams: Sequence[str] = (),
         is_wrapped: bool = False,
         unit_ns: int = _MILLISECOND_NS,
@@ -64,7 +64,7 @@ class BinanceSession(SocketSession):
         """Subscribe to the streams of the address."""
         self._opened_ns = self._pinged_ns = moment.wall_ns
         if len(self._asked) > self._limits.binance_streams_max:
-            return [Close(_POLICY, "Too many streams")]
+            return [CloseSession(_POLICY, "Too many streams")]
         self._subscribe(self._asked, moment)
         return []
 
@@ -86,10 +86,10 @@ class BinanceSession(SocketSession):
         """Return the next ping, or the end of an old or unanswering connection."""
         limits, wall_ns = self._limits, moment.wall_ns
         if wall_ns - self._opened_ns >= limits.life_ms * _MILLISECOND_NS:
-            return [Close(_GOING_AWAY, "24 hours are over")]
+            return [CloseSession(_GOING_AWAY, "24 hours are over")]
         waits = self._waits_since_ns
         if waits is not None and wall_ns - waits >= limits.pong_within_ms * _MILLISECOND_NS:
-            return [Close(_POLICY, "Pong timeout")]
+            return [CloseSession(_POLICY, "Pong timeout")]
         if wall_ns - self._pinged_ns < limits.ping_ms * _MILLISECOND_NS:
             return []
         self._pinged_ns = wall_ns
@@ -153,7 +153,11 @@ class BinanceSession(SocketSession):
         arrivals.append(moment.wall_ns)
         while arrivals[0] <= moment.wall_ns - _SECOND_NS:
             arrivals.popleft()
-        return [Close(_POLICY, "Too many requests")] if len(arrivals) > self._limits.binance_messages_per_second else []
+        return (
+            [CloseSession(_POLICY, "Too many requests")]
+            if len(arrivals) > self._limits.binance_messages_per_second
+            else []
+        )
 
     def _answer(self, text: bytes, moment: Moment) -> ToSend:
         try:
@@ -169,7 +173,7 @@ class BinanceSession(SocketSession):
         if method == "UNSUBSCRIBE":
             self._unsubscribe(streams)
         elif len({*self._streams, *streams}) > self._limits.binance_streams_max:
-            return Close(_POLICY, "Too many streams")
+            return CloseSession(_POLICY, "Too many streams")
         else:
             self._subscribe(streams, moment)
         return msgspec.json.encode({"result": None, "id": number})

@@ -10,7 +10,7 @@ from ingestors.simulation.coinbase.rest import iso_microseconds
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.plain_session import PlainSession
 from ingestors.simulation.records import Trade
-from ingestors.simulation.socket_values import Close, Moment, SocketLimits, ToSend
+from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import iso_texts, number_writer, order_id, sequence_of
 
 __all__ = ["CoinbaseSession", "coinbase_feeds"]
@@ -33,11 +33,11 @@ class CoinbaseSession(PlainSession):
         limits: bounds.
     """
 
-    def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SocketLimits) -> None:
+    def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits) -> None:
         super().__init__(feeds, limits=limits)
         self._products: dict[str, dict[str, None]] = {channel: {} for channel in _CHANNELS}
         self._opened_ns = 0
-        self._beat_ns = 0
+        self._heartbeat_ns = 0
         self._has_subscribed = False
 
     def opened(self, moment: Moment) -> Sequence[ToSend]:
@@ -72,10 +72,10 @@ class CoinbaseSession(PlainSession):
         """Return a heartbeat of each product every second, or the end when nothing was subscribed in time."""
         if not self._has_subscribed:
             late = moment.wall_ns - self._opened_ns >= self._limits.subscribe_within_ms * _MILLISECOND_NS
-            return [Close(1000, "subscribe timeout")] if late else ()
-        if moment.wall_ns - self._beat_ns < self._limits.heartbeat_ms * _MILLISECOND_NS:
+            return [CloseSession(1000, "subscribe timeout")] if late else ()
+        if moment.wall_ns - self._heartbeat_ns < self._limits.heartbeat_ms * _MILLISECOND_NS:
             return ()
-        self._beat_ns = moment.wall_ns
+        self._heartbeat_ns = moment.wall_ns
         return [self._heartbeat(product, moment) for product in self._products["heartbeat"]]
 
     def traded(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:  # noqa: ARG002

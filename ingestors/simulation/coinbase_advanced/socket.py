@@ -12,14 +12,14 @@ import msgspec
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.plain_session import PlainSession
 from ingestors.simulation.records import Trade
-from ingestors.simulation.socket_values import Close, Moment, SocketLimits, ToSend
+from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import iso_texts, number_writer
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import format_ns
 
 __all__ = ["CoinbaseAdvancedSession"]
 
-_TRADES, _BEATS = "market_trades", "heartbeats"
+_TRADES, _HEARTBEATS = "market_trades", "heartbeats"
 _MILLISECOND_NS = 10**6
 _MESSAGE_TRADES_MAX = 100
 
@@ -32,13 +32,13 @@ class CoinbaseAdvancedSession(PlainSession):
         limits: bounds.
     """
 
-    def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SocketLimits) -> None:
+    def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits) -> None:
         super().__init__(feeds, limits=limits)
         self._products: dict[str, None] = {}
-        self._beats = 0
-        self._wants_beats = False
+        self._heartbeats = 0
+        self._wants_heartbeats = False
         self._has_subscribed = False
-        self._opened_ns = self._sent_ns = self._beat_ns = 0
+        self._opened_ns = self._sent_ns = self._heartbeat_ns = 0
         self._sequence = 0
 
     def opened(self, moment: Moment) -> Sequence[ToSend]:
@@ -55,7 +55,7 @@ class CoinbaseAdvancedSession(PlainSession):
         if not isinstance(asked, dict) or asked.get("type") not in ("subscribe", "unsubscribe"):
             return [_failure("type is required and must be subscribe or unsubscribe")]
         channel, products = asked.get("channel"), asked.get("product_ids") or []
-        if channel not in (_TRADES, _BEATS) or not isinstance(products, list):
+        if channel not in (_TRADES, _HEARTBEATS) or not isinstance(products, list):
             return [_failure(f"channel {channel} is not supported")]
         unknown = [name for name in products if not self._is_known(name, moment)]
         if unknown or (channel == _TRADES and not products):
@@ -73,16 +73,16 @@ class CoinbaseAdvancedSession(PlainSession):
         wall_ns = moment.wall_ns
         if not self._has_subscribed:
             late = wall_ns - self._opened_ns >= self._limits.subscribe_within_ms * _MILLISECOND_NS
-            return [Close(1000, "subscribe timeout")] if late else ()
-        if not self._wants_beats:
+            return [CloseSession(1000, "subscribe timeout")] if late else ()
+        if not self._wants_heartbeats:
             idle = wall_ns - self._sent_ns >= self._limits.idle_ms * _MILLISECOND_NS
-            return [Close(1000, "idle")] if idle else ()
-        if wall_ns - self._beat_ns < self._limits.heartbeat_ms * _MILLISECOND_NS:
+            return [CloseSession(1000, "idle")] if idle else ()
+        if wall_ns - self._heartbeat_ns < self._limits.heartbeat_ms * _MILLISECOND_NS:
             return ()
-        self._beat_ns = wall_ns
-        self._beats += 1
-        event = {"current_time": _go_time(moment.now_ns), "heartbeat_counter": str(self._beats)}
-        return [self._message(_BEATS, [event], moment)]
+        self._heartbeat_ns = wall_ns
+        self._heartbeats += 1
+        event = {"current_time": _go_time(moment.now_ns), "heartbeat_counter": str(self._heartbeats)}
+        return [self._message(_HEARTBEATS, [event], moment)]
 
     def traded(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:
         """Return updates of at most a hundred trades each, newest first inside a message."""
@@ -97,8 +97,8 @@ class CoinbaseAdvancedSession(PlainSession):
         return isinstance(name, str) and name in self._feeds and self._feeds[name].is_listed(moment.now_ns)
 
     def _subscribe(self, channel: str, products: Sequence[str], moment: Moment) -> list[ToSend]:
-        if channel == _BEATS:
-            self._wants_beats = True
+        if channel == _HEARTBEATS:
+            self._wants_heartbeats = True
             return [self._subscriptions(moment)]
         answers: list[ToSend] = []
         for name in products:
@@ -109,8 +109,8 @@ class CoinbaseAdvancedSession(PlainSession):
         return [*answers, self._subscriptions(moment)]
 
     def _unsubscribe(self, channel: str, products: Sequence[str], moment: Moment) -> list[ToSend]:
-        if channel == _BEATS:
-            self._wants_beats = False
+        if channel == _HEARTBEATS:
+            self._wants_heartbeats = False
         for name in products if channel == _TRADES else ():
             self._products.pop(name, None)
             self._feeds[name].leave(self)
@@ -118,8 +118,8 @@ class CoinbaseAdvancedSession(PlainSession):
 
     def _subscriptions(self, moment: Moment) -> bytes:
         channels: dict[str, object] = {_TRADES: list(self._products)} if self._products else {}
-        if self._wants_beats:
-            channels[_BEATS] = [_BEATS]
+        if self._wants_heartbeats:
+            channels[_HEARTBEATS] = [_HEARTBEATS]
         return self._message("subscriptions", [{"subscriptions": channels}], moment)
 
     def _message(self, channel: str, events: Sequence[object], moment: Moment) -> bytes:

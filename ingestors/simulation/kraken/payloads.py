@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from ingestors.simulation.day_window import DayWindow
+from ingestors.simulation.day_window import DAY_PLACES, DayWindow
 from ingestors.simulation.kraken.names import PairNames
 from ingestors.simulation.number_text import fixed_text, ratio_units, seconds_number
 from ingestors.simulation.records import Candle, Listing, Trade
@@ -88,12 +88,12 @@ def kraken_day(day: DayWindow) -> dict[str, object]:
     """Return an entry of ``Ticker``; today's numbers, which come before those of 24 hours, are the same here."""
     price, size = day.listing.price_decimals, day.listing.size_decimals
     vwap = fixed_text(ratio_units(day.quote_units, day.volume_units), price)
-    volume = fixed_text(day.volume_units, size, _PLACES)
+    volume = fixed_text(day.volume_units, size, DAY_PLACES)
     last = fixed_text(day.last_units, price)
     return {
         "a": [fixed_text(day.last_units + 1, price), "1", "1.000"],
         "b": [last, "1", "1.000"],
-        "c": [last, fixed_text(1, size, _PLACES)],
+        "c": [last, fixed_text(1, size, DAY_PLACES)],
         "v": [volume, volume],
         "p": [vwap, vwap],
         "t": [day.trades, day.trades],

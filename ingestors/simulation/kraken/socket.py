@@ -14,7 +14,7 @@ from ingestors.simulation.coinbase.rest import iso_microseconds
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.plain_session import PlainSession
 from ingestors.simulation.records import Trade
-from ingestors.simulation.socket_values import Moment, SocketLimits, ToSend
+from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import iso_texts, number_writer
 
 __all__ = ["KrakenSession"]
@@ -33,7 +33,7 @@ class KrakenSession(PlainSession):
         limits: bounds.
     """
 
-    def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SocketLimits) -> None:
+    def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits) -> None:
         super().__init__(feeds, limits=limits)
         self._number = next(_CONNECTIONS)
         self._sent_ns = 0

@@ -17,8 +17,8 @@ import pytest
 
 from ingestors.simulation.captures import load_captures
 from ingestors.simulation.replay import Recording, load_recording
-from ingestors.simulation.replay_clock import LiveReplay, Pace
-from ingestors.simulation.socket_values import SocketLimits
+from ingestors.simulation.replay_clock import LiveReplay, ReplayPace
+from ingestors.simulation.socket_values import SessionLimits
 from relay.protocol.scaled import from_scaled
 from relay.protocol.v1 import market_pb2
 from relay_client import Gap, Loss, Tick
@@ -105,9 +105,9 @@ def exchange(path: LivePath, recordings: Iterable[Recording]) -> Iterator[str]:
     """An exchange that sends recordings as it is told, served by an ingestor that asks for aggregates by their ids."""
     running = ExchangeThread(
         recordings=recordings,
-        replay=LiveReplay(Pace.STEP),
+        replay=LiveReplay(ReplayPace.STEP),
         limits=GENEROUS,
-        socket_limits=SocketLimits(binance_messages_per_second=10**6),
+        socket_limits=SessionLimits(binance_messages_per_second=10**6),
     )
     try:
         path.serve(running.url, binance_stream="aggTrade")

@@ -80,8 +80,8 @@ class Server:
                 await socket.send_str(json.dumps({"result": None, "id": asked["id"]}))
         return socket
 
-    async def trade(self, number: int, *, line: int = -1) -> None:
-        await self.sockets[line].send_str(TRADE % number)
+    async def trade(self, number: int, *, connection: int = -1) -> None:
+        await self.sockets[connection].send_str(TRADE % number)
 
 
 @dataclass
@@ -194,15 +194,15 @@ def test_an_end_without_a_close_frame_and_a_close_frame_are_both_a_loss_case_59(
         server = Server()
         async with _running(server) as client:
             client.connections.add(MARKET)
-            for line, end in enumerate((lambda t: t.abort(), lambda t: t.close(), None)):
-                await eventually(lambda n=line: len(client.events) == 3 * n + 1, what="the connection")
-                await server.trade(line)
-                await eventually(lambda n=line: client.numbers() == list(range(n + 1)), what="the trade")
+            for connection, end in enumerate((lambda t: t.abort(), lambda t: t.close(), None)):
+                await eventually(lambda n=connection: len(client.events) == 3 * n + 1, what="the connection")
+                await server.trade(connection)
+                await eventually(lambda n=connection: client.numbers() == list(range(n + 1)), what="the trade")
                 if end is None:
                     await server.sockets[-1].close(code=1012, message=b"restart")
                 else:
                     end(server.transports[-1])
-                await eventually(lambda n=line: len(client.events) >= 3 * n + 3, what="the loss")
+                await eventually(lambda n=connection: len(client.events) >= 3 * n + 3, what="the loss")
             kinds = [e for e in client.events if not isinstance(e, Trades)]
             assert kinds[:6] == [Connected(TICKER), Disconnected(TICKER, LostCause.DISCONNECT)] * 3
             assert client.counters.get("live.binance.disconnects") == 3
@@ -257,9 +257,9 @@ def test_the_end_of_a_connections_life_is_handed_over_without_a_lost_trade() -> 
             await eventually(lambda: client.events, what="the connection")
             sent = 0
             while client.counters.get("live.binance.connects") < 3 or sent < 50:
-                for line, socket in enumerate(server.sockets):
-                    if not socket.closed and "btcusdt@trade" in server.streams[line]:
-                        await server.trade(sent, line=line)
+                for connection, socket in enumerate(server.sockets):
+                    if not socket.closed and "btcusdt@trade" in server.streams[connection]:
+                        await server.trade(sent, connection=connection)
                 sent += 1
                 await asyncio.sleep(0)
                 await eventually(lambda n=sent: client.numbers()[-1:] >= [n - 1], what="the trade")

@@ -1,4 +1,4 @@
-"""A live desk from the exchanges' sockets to fast path and log: each trade once, holes said and filled."""
+"""A live service from the exchanges' sockets to fast path and log: each trade once, gaps said and filled."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import zmq
 from ingestors.clock import system_clock
 from ingestors.engine.log_watermark import NOT_LOGGED, Logged
 from ingestors.exchanges.exchange import open_exchange
-from ingestors.live.factory import open_desk
+from ingestors.live.factory import open_live_service
 from ingestors.live.spill import LogEntry, Spill
 from ingestors.settings import IngestorSettings
 from ingestors.simulation.server import SimulatedExchange
@@ -58,8 +58,8 @@ class AwayLog(MemoryEventLog):
         return super().append(topic, key=key, value=value)
 
 
-class Desk:
-    """A desk, its jobs, and what came out of both ends."""
+class RunningService:
+    """A service, its jobs, and what came out of both ends."""
 
     def __init__(self, server: SimulatedExchange, folder: Path, log: AwayLog, **changes: object) -> None:
         self.server, self.log, self.counters = server, log, Counters()
@@ -82,7 +82,7 @@ class Desk:
             name: open_exchange(name, settings, clock=clock, jitter=no_jitter, counters=self.counters)
             for name in TICKERS
         }
-        self.desk = open_desk(
+        self.live = open_live_service(
             settings,
             self.exchanges,
             context=self.context,
@@ -93,7 +93,7 @@ class Desk:
             jitter=no_jitter,
             counters=self.counters,
         )
-        self.desk.start()
+        self.live.start()
         self.marks: dict[str, Logged] = {}
         self.jobs: dict[str, asyncio.Task[object]] = {}
         self._published: list[tuple[bytes, object]] = []
@@ -106,16 +106,16 @@ class Desk:
             request.realtime.resume_after_trade_id = resume_after.trade_id
             request.realtime.resume_after_time = resume_after.time_ns
 
-        def progress(_: int, __: int, mark: Logged) -> None:
-            self.marks[ticker] = mark
+        def progress(_: int, __: int, watermark: Logged) -> None:
+            self.marks[ticker] = watermark
 
-        self.jobs[ticker] = asyncio.get_running_loop().create_task(self.desk.run(request, progress))
+        self.jobs[ticker] = asyncio.get_running_loop().create_task(self.live.run(request, progress))
 
     async def stop(self) -> None:
         for job in self.jobs.values():
             job.cancel()
         await asyncio.gather(*self.jobs.values(), return_exceptions=True)
-        await self.desk.close()
+        await self.live.close()
         for exchange in self.exchanges.values():
             await exchange.adapter.close()
         self.fast_path.close(0)
@@ -145,13 +145,13 @@ def new_log() -> AwayLog:
 
 
 @asynccontextmanager
-async def running(folder: Path, log: AwayLog | None = None, **changes: object) -> AsyncIterator[Desk]:
+async def running(folder: Path, log: AwayLog | None = None, **changes: object) -> AsyncIterator[RunningService]:
     async with SimulatedExchange(limits=GENEROUS) as server:
-        desk = Desk(server, folder, log or new_log(), **changes)
+        live = RunningService(server, folder, log or new_log(), **changes)
         try:
-            yield desk
+            yield live
         finally:
-            await desk.stop()
+            await live.stop()
 
 
 def gaps(messages: Sequence[object]) -> list[market_pb2.Gap]:
@@ -174,21 +174,23 @@ def is_whole(ids: Sequence[int]) -> bool:
 
 @in_loop
 async def test_all_exchanges_deliver_each_trade_once_to_both_ends(tmp_path: Path) -> None:
-    async with running(tmp_path) as desk:
+    async with running(tmp_path) as live:
         for exchange, ticker in TICKERS.items():
-            desk.server.drive(exchange.lower(), ticker.partition(".")[0], 200)
-            desk.start(ticker)
+            live.server.drive(exchange.lower(), ticker.partition(".")[0], 200)
+            live.start(ticker)
         for ticker in TICKERS.values():
             # A SUB socket subscribes when its thread looks at it, so it is looked at while trades come.
-            await eventually(lambda t=ticker: len(desk.live_ids(t)) >= 300, what=f"trades of {ticker}")
-            ids = desk.live_ids(ticker)
+            await eventually(lambda t=ticker: len(live.live_ids(t)) >= 300, what=f"trades of {ticker}")
+            ids = live.live_ids(ticker)
             assert ids == sorted(ids)
             assert is_whole(ids)
-            assert is_whole(desk.logged_ids(ticker))
-            beats = [m for _, m in desk.published() if isinstance(m, market_pb2.Heartbeat) and m.ticker == ticker]
-            assert any(beat.state == market_pb2.Heartbeat.UP and beat.attempt == 1 for beat in beats)
+            assert is_whole(live.logged_ids(ticker))
+            heartbeats = [m for _, m in live.published() if isinstance(m, market_pb2.Heartbeat) and m.ticker == ticker]
+            assert any(
+                heartbeat.state == market_pb2.Heartbeat.UP and heartbeat.attempt == 1 for heartbeat in heartbeats
+            )
             await eventually(
-                lambda t=ticker: int(desk.marks[t].trade_id or 0) >= desk.live_ids(t)[0], what="the mark to move"
+                lambda t=ticker: int(live.marks[t].trade_id or 0) >= live.live_ids(t)[0], what="the mark to move"
             )
 
 
@@ -198,59 +200,59 @@ async def test_dropped_doubled_and_reordered_trades_arrive_once_and_holes_are_sa
     exchange: str, tmp_path: Path
 ) -> None:
     ticker = TICKERS[exchange]
-    async with running(tmp_path) as desk:
-        desk.server.drive(exchange.lower(), ticker.partition(".")[0], 200)
+    async with running(tmp_path) as live:
+        live.server.drive(exchange.lower(), ticker.partition(".")[0], 200)
         kinds = (SocketFaultKind.DROP, SocketFaultKind.DOUBLE, SocketFaultKind.REORDER)
-        numbers = [desk.server.socket_faults.add(SocketFault(kind, percent=3, delay_ms=20)) for kind in kinds]
+        numbers = [live.server.socket_faults.add(SocketFault(kind, percent=3, delay_ms=20)) for kind in kinds]
         assert len(numbers) == 3
-        desk.start(ticker)
-        await eventually(lambda: len(desk.live_ids(ticker)) >= 600, what="trades")
-        desk.server.socket_faults.clear()
-        newest = max(desk.live_ids(ticker))
-        await eventually(lambda: min(newest, max(desk.logged_ids(ticker))) == newest, what="the rest in the log")
+        live.start(ticker)
+        await eventually(lambda: len(live.live_ids(ticker)) >= 600, what="trades")
+        live.server.socket_faults.clear()
+        newest = max(live.live_ids(ticker))
+        await eventually(lambda: min(newest, max(live.logged_ids(ticker))) == newest, what="the rest in the log")
 
         def settled() -> bool:
-            ids = [n for n in desk.logged_ids(ticker) if n <= newest]
+            ids = [n for n in live.logged_ids(ticker) if n <= newest]
             return is_whole(ids)
 
         await eventually(settled, what="every hole to be filled")
-        ticks = [m for m in desk.logged(ticker) if isinstance(m, market_pb2.Tick)]
+        ticks = [m for m in live.logged(ticker) if isinstance(m, market_pb2.Tick)]
         in_order = [int(t.trade_id) for t in ticks if not t.backfill]
         assert in_order == sorted(in_order)
         assert any(tick.backfill for tick in ticks)
-        said = gaps(desk.logged(ticker))
+        said = gaps(live.logged(ticker))
         assert any(g.state == market_pb2.Gap.OPEN and g.cause == market_pb2.Gap.SEQUENCE for g in said)
         assert any(g.state == market_pb2.Gap.FILLED for g in said)
-        assert not unfillable(desk.logged(ticker))
-        assert desk.counters.get("feed.repeats") > 0
+        assert not unfillable(live.logged(ticker))
+        assert live.counters.get("feed.repeats") > 0
 
 
 @in_loop
 async def test_a_connection_that_ends_is_a_gap_that_is_filled_case_59(tmp_path: Path) -> None:
-    async with running(tmp_path) as desk:
-        desk.server.drive("binance", "BTC/USDT", 200)
-        desk.start(BTC)
-        await eventually(lambda: len(desk.logged_ids(BTC)) >= 100, what="trades")
+    async with running(tmp_path) as live:
+        live.server.drive("binance", "BTC/USDT", 200)
+        live.start(BTC)
+        await eventually(lambda: len(live.logged_ids(BTC)) >= 100, what="trades")
         for _ in range(3):
-            before = len(desk.logged_ids(BTC))
-            desk.server.socket_faults.add(SocketFault(SocketFaultKind.DISCONNECT, exchange="binance", count=1))
-            await eventually(lambda b=before: len(desk.logged_ids(BTC)) >= b + 200, what="trades again")
-        await eventually(lambda: is_whole(desk.logged_ids(BTC)), what="the holes to be filled")
-        causes = {g.cause for g in gaps(desk.logged(BTC)) if g.state == market_pb2.Gap.OPEN and g.from_trade_id}
+            before = len(live.logged_ids(BTC))
+            live.server.socket_faults.add(SocketFault(SocketFaultKind.DISCONNECT, exchange="binance", count=1))
+            await eventually(lambda b=before: len(live.logged_ids(BTC)) >= b + 200, what="trades again")
+        await eventually(lambda: is_whole(live.logged_ids(BTC)), what="the holes to be filled")
+        causes = {g.cause for g in gaps(live.logged(BTC)) if g.state == market_pb2.Gap.OPEN and g.from_trade_id}
         assert causes == {market_pb2.Gap.DISCONNECT}
 
 
 @in_loop
 async def test_a_trade_is_the_same_whichever_way_it_came(tmp_path: Path) -> None:
-    async with running(tmp_path) as desk:
+    async with running(tmp_path) as live:
         for exchange, ticker in TICKERS.items():
-            desk.server.drive(exchange.lower(), ticker.partition(".")[0], 100)
-            desk.start(ticker)
+            live.server.drive(exchange.lower(), ticker.partition(".")[0], 100)
+            live.start(ticker)
         for ticker in TICKERS.values():
-            await eventually(lambda t=ticker: len(desk.logged_ids(t)) >= 50, what=f"trades of {ticker}")
-            market = desk.desk._markets[ticker.rpartition(".")[2]]
+            await eventually(lambda t=ticker: len(live.logged_ids(t)) >= 50, what=f"trades of {ticker}")
+            market = live.live._markets[ticker.rpartition(".")[2]]
             listing = await market.find(ticker)
-            ticks = {int(m.trade_id): m for m in desk.logged(ticker) if isinstance(m, market_pb2.Tick)}
+            ticks = {int(m.trade_id): m for m in live.logged(ticker) if isinstance(m, market_pb2.Tick)}
             first, last = min(ticks) + 5, min(ticks) + 30
             before = ticks[first - 1].timestamp
             pages = market.filler.fill(listing, first=first, last=last, after_time_ns=before)
@@ -268,44 +270,44 @@ async def test_the_next_attempt_goes_on_behind_the_mark_of_the_last_one(tmp_path
     log = new_log()
     async with SimulatedExchange(limits=GENEROUS) as server:
         server.drive("binance", "BTC/USDT", 200)
-        first = Desk(server, tmp_path / "a", log)
+        first = RunningService(server, tmp_path / "a", log)
         first.start(BTC)
         await eventually(lambda: len(first.logged_ids(BTC)) >= 100, what="trades")
         await first.stop()
-        mark = first.marks[BTC]
+        watermark = first.marks[BTC]
         last = max(
             (m for m in first.logged(BTC) if isinstance(m, market_pb2.Tick)), key=lambda tick: int(tick.trade_id)
         )
-        assert mark == (last.trade_id, last.timestamp)
+        assert watermark == (last.trade_id, last.timestamp)
         down = [m for m in first.logged(BTC) if isinstance(m, market_pb2.Heartbeat)][-1]
         assert down.state == market_pb2.Heartbeat.DOWN
-        second = Desk(server, tmp_path / "b", log)
-        second.start(BTC, attempt=2, resume_after=mark)
+        second = RunningService(server, tmp_path / "b", log)
+        second.start(BTC, attempt=2, resume_after=watermark)
         await eventually(lambda: len(second.live_ids(BTC)) >= 200, what="trades of the next attempt")
         await eventually(lambda: is_whole(second.logged_ids(BTC)), what="the time between to be filled")
         seen = second.live_ids(BTC)
         began = next(m for _, m in second.published() if isinstance(m, market_pb2.Gap))
-        assert (began.from_trade_id, began.from_time) == (str(int(mark.trade_id) + 1), mark.time_ns)
+        assert (began.from_trade_id, began.from_time) == (str(int(watermark.trade_id) + 1), watermark.time_ns)
         await second.stop()
         ids = seen
-        assert min(ids) == int(mark.trade_id) + 1
+        assert min(ids) == int(watermark.trade_id) + 1
         assert len(ids) == len(set(ids))
 
 
 @in_loop
 async def test_while_the_log_is_away_the_fast_path_goes_on_and_nothing_is_lost(tmp_path: Path) -> None:
-    async with running(tmp_path) as desk:
-        desk.server.drive("binance", "BTC/USDT", 300)
-        desk.start(BTC)
-        await eventually(lambda: len(desk.logged_ids(BTC)) >= 50, what="trades")
-        desk.log.is_away = True
-        stood = len(desk.logged_ids(BTC))
-        await eventually(lambda: len(desk.live_ids(BTC)) >= stood + 300, what="the fast path to go on")
-        assert len(desk.logged_ids(BTC)) == stood
-        assert desk.counters.get("live.spill.kept") > 0
-        desk.log.is_away = False
-        await eventually(lambda: len(desk.logged_ids(BTC)) >= stood + 300, what="the spill to be forwarded")
-        ids = desk.logged_ids(BTC)
+    async with running(tmp_path) as live:
+        live.server.drive("binance", "BTC/USDT", 300)
+        live.start(BTC)
+        await eventually(lambda: len(live.logged_ids(BTC)) >= 50, what="trades")
+        live.log.is_away = True
+        stood = len(live.logged_ids(BTC))
+        await eventually(lambda: len(live.live_ids(BTC)) >= stood + 300, what="the fast path to go on")
+        assert len(live.logged_ids(BTC)) == stood
+        assert live.counters.get("live.spill.kept") > 0
+        live.log.is_away = False
+        await eventually(lambda: len(live.logged_ids(BTC)) >= stood + 300, what="the spill to be forwarded")
+        ids = live.logged_ids(BTC)
         assert ids == sorted(ids)
         assert is_whole(ids)
 
@@ -316,36 +318,36 @@ async def test_what_waited_when_the_process_died_is_forwarded_without_any_job(tm
     body = encode_record(market_pb2.Tick(trade_id="7", ticker=BTC))
     spill.append(LogEntry(TICK_TOPIC, BTC.encode(), body, 7, 7))
     spill.close()
-    async with running(tmp_path) as desk:
-        await eventually(lambda: desk.logged_ids(BTC) == [7], what="the record of before to be forwarded")
+    async with running(tmp_path) as live:
+        await eventually(lambda: live.logged_ids(BTC) == [7], what="the record of before to be forwarded")
 
 
 @in_loop
 async def test_over_the_spills_bound_the_missing_trades_are_declared_and_fetched_again(tmp_path: Path) -> None:
-    async with running(tmp_path, spill_bytes_max=1024 * 1024) as desk:
-        desk.server.drive("binance", "BTC/USDT", 3_000)
-        desk.start(BTC)
-        await eventually(lambda: len(desk.logged_ids(BTC)) >= 50, what="trades")
-        desk.log.is_away = True
-        await eventually(lambda: desk.counters.get("live.ticks.dropped") > 100, what="the spill to be full")
-        desk.server.drive("binance", "BTC/USDT", 50)
-        desk.log.is_away = False
+    async with running(tmp_path, spill_bytes_max=1024 * 1024) as live:
+        live.server.drive("binance", "BTC/USDT", 3_000)
+        live.start(BTC)
+        await eventually(lambda: len(live.logged_ids(BTC)) >= 50, what="trades")
+        live.log.is_away = True
+        await eventually(lambda: live.counters.get("live.ticks.dropped") > 100, what="the spill to be full")
+        live.server.drive("binance", "BTC/USDT", 50)
+        live.log.is_away = False
 
         def settled() -> bool:
-            said = gaps(desk.logged(BTC))
+            said = gaps(live.logged(BTC))
             opened = [g for g in said if g.cause == market_pb2.Gap.DROPPED and g.state == market_pb2.Gap.OPEN]
             filled = [g for g in said if g.cause == market_pb2.Gap.DROPPED and g.state == market_pb2.Gap.FILLED]
             return bool(opened) and len(filled) >= len(opened)
 
         await eventually(settled, what="the dropped trades to be declared and filled")
-        assert sorted(set(desk.logged_ids(BTC))) == list(
-            range(min(desk.logged_ids(BTC)), max(desk.logged_ids(BTC)) + 1)
+        assert sorted(set(live.logged_ids(BTC))) == list(
+            range(min(live.logged_ids(BTC)), max(live.logged_ids(BTC)) + 1)
         )
 
 
 @in_loop
 async def test_a_ticker_that_the_exchange_does_not_have_is_a_failed_job_with_words(tmp_path: Path) -> None:
-    async with running(tmp_path) as desk:
-        desk.start("NO/COIN.BINANCE")
+    async with running(tmp_path) as live:
+        live.start("NO/COIN.BINANCE")
         with pytest.raises(Exception, match="NO/COIN"):
-            await desk.jobs["NO/COIN.BINANCE"]
+            await live.jobs["NO/COIN.BINANCE"]

@@ -10,17 +10,17 @@ from dataclasses import replace
 import pytest
 
 from ingestors.engine.connection_commands import PlanRules
-from ingestors.engine.feed_values import Connected, Disconnected, LiveTrade, LostCause, Muted, Refused, Trades
+from ingestors.engine.feed_values import Connected, Disconnected, LiveTrade, LostCause, Refused, Stalled, Trades
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.simulation.records import Trade
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind
-from ingestors.simulation.socket_values import SocketLimits
+from ingestors.simulation.socket_values import SessionLimits
 from tests.support.live import SECOND_NS, LiveBench, listing, live_bench
 from tests.support.processes import eventually
 from tests.support.simulated import APIS, GENEROUS
 
-QUICK = PlanRules(overlap_ns=SECOND_NS // 2, mute_ns=SECOND_NS, confirm_ns=2 * SECOND_NS, look_ns=2 * SECOND_NS)
+QUICK = PlanRules(overlap_ns=SECOND_NS // 2, stall_ns=SECOND_NS, confirm_ns=2 * SECOND_NS, poll_ns=2 * SECOND_NS)
 
 
 @asynccontextmanager
@@ -29,7 +29,7 @@ async def _running(
     *,
     api: str = "exchange",
     stream: str = "trade",
-    limits: SocketLimits | None = None,
+    limits: SessionLimits | None = None,
     rules: PlanRules = QUICK,
 ) -> AsyncIterator[tuple[SimulatedExchange, LiveBench]]:
     async with SimulatedExchange(limits=GENEROUS, socket_limits=limits) as server:
@@ -240,12 +240,12 @@ def test_a_mute_channel_is_found_by_proof_and_told_case_56_case_57() -> None:
             server.socket_faults.add(SocketFault(SocketFaultKind.MUTE, exchange="coinbase", channel="trades"))
             # Noted here: subscribing again brings the newest trade, and nothing newer may exist yet then.
             newest = max(used.trades(ticker))
-            await eventually(lambda: used.of_kind(Muted), what="the watchdog")
+            await eventually(lambda: used.of_kind(Stalled), what="the watchdog")
             assert used.of_kind(Disconnected) == []
             assert await _fill(used, ticker, newest + 1, None, 0)
             server.socket_faults.clear()
             await eventually(lambda: max(used.trades(ticker)) > newest + 10, what="trades again")
-            assert isinstance([e for e in used.events if isinstance(e, Connected | Muted)][-1], Connected)
+            assert isinstance([e for e in used.events if isinstance(e, Connected | Stalled)][-1], Connected)
 
     _run(scenario)
 
@@ -255,12 +255,12 @@ def test_a_mute_channel_without_heartbeats_is_found_by_a_look_at_rest_case_57() 
 
     async def scenario() -> None:
         ticker = "BTC/USDT.BINANCE"
-        async with _running("BINANCE", rules=replace(QUICK, look_ns=SECOND_NS)) as (server, used):
+        async with _running("BINANCE", rules=replace(QUICK, poll_ns=SECOND_NS)) as (server, used):
             await used.add(ticker)
             await eventually(lambda: used.is_connected(ticker), what="the subscription")
             server.socket_faults.add(SocketFault(SocketFaultKind.MUTE, exchange="binance", channel="trades"))
             server.drive("binance", "BTC/USDT", 50)
-            await eventually(lambda: used.of_kind(Muted), what="the watchdog")
+            await eventually(lambda: used.of_kind(Stalled), what="the watchdog")
             assert used.counters.get("live.binance.looks") > 0
 
     _run(scenario)
@@ -271,7 +271,7 @@ def test_a_quiet_market_is_not_dead_case_56() -> None:
 
     async def scenario() -> None:
         ticker = "BTC/USDT.BINANCE"
-        async with _running("BINANCE", rules=replace(QUICK, look_ns=SECOND_NS // 5)) as (server, used):
+        async with _running("BINANCE", rules=replace(QUICK, poll_ns=SECOND_NS // 5)) as (server, used):
             server.drive("binance", "BTC/USDT", 0)
             await used.add(ticker)
             await eventually(lambda: used.counters.get("live.binance.looks") >= 4, what="four looks")

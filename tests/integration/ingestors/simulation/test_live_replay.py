@@ -20,13 +20,13 @@ from aiohttp import WSMsgType
 from ingestors.simulation.captures import load_captures
 from ingestors.simulation.limits import Limits
 from ingestors.simulation.replay import load_recording
-from ingestors.simulation.replay_clock import LiveReplay, Pace
-from ingestors.simulation.socket_values import SocketLimits
+from ingestors.simulation.replay_clock import LiveReplay, ReplayPace
+from ingestors.simulation.socket_values import SessionLimits
 from relay.errors import SettingsError
 from tests.support.sockets import Conversation, HandClock, Listener, Row, converse, rest_rows
 
 GENEROUS = Limits(kraken_burst=100, coinbase_burst=100, binance_weight_per_minute=10**6)
-STEP = LiveReplay(Pace.STEP)
+STEP = LiveReplay(ReplayPace.STEP)
 TRADES = "XRPETH-trades-2019-10-11_13.parquet"
 
 
@@ -62,7 +62,9 @@ def turnover(rows: Sequence[Sequence[Any]], *, price: int = 0) -> Decimal:
     ("name", "exchange", "count"),
     [("BINANCE.ws.1.0", "binance", 2), ("COINBASE.ws.28.0", "coinbase", 97), ("KRAKEN.ws.48.0", "kraken", 10)],
 )
-@pytest.mark.parametrize("replay", [STEP, LiveReplay(Pace.MAX), LiveReplay(Fraction(1_000))], ids=["step", "max", "x"])
+@pytest.mark.parametrize(
+    "replay", [STEP, LiveReplay(ReplayPace.MAX), LiveReplay(Fraction(1_000))], ids=["step", "max", "x"]
+)
 def test_every_trade_of_a_capture_comes_once_with_its_exact_numbers(
     recorded_data: Path, name: str, exchange: str, count: int, replay: LiveReplay
 ) -> None:
@@ -74,7 +76,7 @@ def test_every_trade_of_a_capture_comes_once_with_its_exact_numbers(
 
     async def steps(conversation: Conversation) -> None:
         async with conversation.subscribed(exchange, *symbols) as listener:
-            if replay.speed == Pace.STEP:
+            if replay.speed == ReplayPace.STEP:
                 state = await conversation.control("clock", {"trades": count})
                 assert state["trades_left"] == 0
             rows = await listener.rows(count)
@@ -133,7 +135,7 @@ def test_all_recorded_trades_go_over_the_socket_as_fast_as_it_goes(recorded_data
         assert await rest_rows(conversation, "binance", "XRP/ETH", count=1_000) == rows[-1_000:]
 
     recording = load_recording(path, "XRP/ETH.BINANCE")
-    converse(steps, recordings=[recording], replay=LiveReplay(Pace.MAX), limits=GENEROUS)
+    converse(steps, recordings=[recording], replay=LiveReplay(ReplayPace.MAX), limits=GENEROUS)
 
 
 def test_rest_never_serves_what_the_socket_has_not_sent(recorded_data: Path) -> None:
@@ -210,7 +212,7 @@ def test_a_replay_with_faults_still_accounts_for_every_trade(recorded_data: Path
             page = await conversation.get(f"/binance/api/v3/historicalTrades?symbol=XRPETH&fromId={missing}&limit=1")
             assert page[0]["id"] == missing
 
-    replay, bounds = LiveReplay(Pace.MAX), SocketLimits(binance_messages_per_second=10**6)
+    replay, bounds = LiveReplay(ReplayPace.MAX), SessionLimits(binance_messages_per_second=10**6)
     converse(steps, recordings=[recording], replay=replay, limits=GENEROUS, socket_limits=bounds)
 
 

@@ -11,14 +11,14 @@ import aiohttp
 import pytest
 
 from ingestors.simulation.limits import Limits
-from ingestors.simulation.socket_values import SocketLimits
+from ingestors.simulation.socket_values import SessionLimits
 from relay.protocol.times import parse_iso_ns
 from tests.support.sockets import Conversation, HandClock, Row, converse, rest_rows, rows_of
 
 NOW_NS = parse_iso_ns("2026-03-04T12:34:56.789Z")
 HOUR_NS = 3_600 * 10**9
 SYMBOLS = {"binance": "BTC/USDT", "kraken": "BTC/USD", "coinbase": "BTC/USD", "coinbase-advanced": "BTC/USD"}
-QUICK = SocketLimits(heartbeat_ms=20)
+QUICK = SessionLimits(heartbeat_ms=20)
 
 
 class Driven:
@@ -313,7 +313,7 @@ def test_pongs_are_late_or_never_come() -> None:
 
 
 def test_the_server_sends_no_pings() -> None:
-    limits = SocketLimits(ping_ms=1, heartbeat_ms=1, pong_within_ms=60_000)
+    limits = SessionLimits(ping_ms=1, heartbeat_ms=1, pong_within_ms=60_000)
 
     async def steps(conversation: Conversation) -> None:
         async with conversation.listen("binance", "/ws/btcusdt@trade", autoping=False) as listener:

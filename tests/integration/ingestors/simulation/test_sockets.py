@@ -14,7 +14,7 @@ import aiohttp
 import pytest
 
 from ingestors.simulation.limits import Limits
-from ingestors.simulation.socket_values import SocketLimits
+from ingestors.simulation.socket_values import SessionLimits
 from relay.protocol.times import parse_iso_ns
 from tests.support.sockets import Conversation, HandClock, Listener, converse, rest_rows, rows_of
 
@@ -181,7 +181,7 @@ def test_kraken_beats_when_idle_answers_pings_and_refuses_unknown_symbols() -> N
             assert await listener.next() == {"channel": "heartbeat"}
             assert await listener.next() == {"channel": "heartbeat"}
 
-    converse(steps, clock=lambda: NOW_NS, socket_limits=SocketLimits(heartbeat_ms=50))
+    converse(steps, clock=lambda: NOW_NS, socket_limits=SessionLimits(heartbeat_ms=50))
 
 
 def test_coinbases_heartbeat_proves_the_last_trade() -> None:
@@ -207,7 +207,7 @@ def test_coinbases_heartbeat_proves_the_last_trade() -> None:
             error = await listener.until(lambda value: value["type"] == "error")
             assert "NO-PE" in error["reason"]
 
-    converse(steps, clock=clock, socket_limits=SocketLimits(heartbeat_ms=20))
+    converse(steps, clock=clock, socket_limits=SessionLimits(heartbeat_ms=20))
 
 
 def test_coinbase_advanced_numbers_every_message_of_a_connection() -> None:
@@ -235,7 +235,7 @@ def test_coinbase_advanced_numbers_every_message_of_a_connection() -> None:
             await listener.say(order | {"product_ids": ["NO-PE"]})
             assert "NO-PE" in (await listener.until(lambda value: value.get("type") == "error"))["message"]
 
-    converse(steps, clock=clock, socket_limits=SocketLimits(heartbeat_ms=30))
+    converse(steps, clock=clock, socket_limits=SessionLimits(heartbeat_ms=30))
 
 
 def test_binance_raw_streams_microseconds_and_control_messages() -> None:
@@ -300,13 +300,13 @@ def test_an_address_may_connect_300_times_in_five_minutes() -> None:
         async with conversation.listen("kraken") as listener:
             assert (await listener.next())["channel"] == "status"
 
-    assert SocketLimits().connects_max == 300
-    converse(steps, wall_clock=wall, clock=lambda: NOW_NS, socket_limits=SocketLimits(connects_max=3))
+    assert SessionLimits().connects_max == 300
+    converse(steps, wall_clock=wall, clock=lambda: NOW_NS, socket_limits=SessionLimits(connects_max=3))
 
 
 def test_binance_pings_and_cuts_off_who_does_not_answer() -> None:
     """A client that answers lives; one that does not is closed."""
-    limits = SocketLimits(ping_ms=30, pong_within_ms=100, binance_messages_per_second=1_000)
+    limits = SessionLimits(ping_ms=30, pong_within_ms=100, binance_messages_per_second=1_000)
 
     async def steps(conversation: Conversation) -> None:
         async with conversation.listen("binance", "/ws", autoping=False) as listener:
@@ -363,7 +363,7 @@ def test_coinbase_advanced_closes_idle_connections_without_heartbeats() -> None:
 
 def test_a_client_that_takes_nothing_is_cut_off_while_others_go_on() -> None:
     clock = HandClock(NOW_NS)
-    limits = SocketLimits(unsent_bytes_max=100_000)
+    limits = SessionLimits(unsent_bytes_max=100_000)
 
     async def steps(conversation: Conversation) -> None:
         await conversation.control("drive", {"exchange": "kraken", "symbols": ["BTC/USD"], "per_second": 100_000})

@@ -5,7 +5,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from ingestors.engine.connection_commands import Close, Look, Open, PlanCommand, PlanRules, SendPing, SendText, Tell
+from ingestors.engine.connection_commands import (
+    CloseSocket,
+    OpenSocket,
+    PlanCommand,
+    PlanRules,
+    PollLatest,
+    SendPing,
+    SendText,
+    Tell,
+)
 from ingestors.engine.connection_plan import ConnectionPlan
 from ingestors.engine.feed_values import FeedEvent, LiveLimits, LiveTrade, SocketEvent, Trades
 from ingestors.engine.values import Listing
@@ -79,7 +88,7 @@ class PlannedExchange:
     sent: dict[int, list[tuple[int, bytes]]] = field(default_factory=dict)
     pings: list[int] = field(default_factory=list)
     told: list[SocketEvent] = field(default_factory=list)
-    looks: list[tuple[int, str]] = field(default_factory=list)
+    polls: list[tuple[int, str]] = field(default_factory=list)
     script: list[Sequence[FeedEvent]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -92,19 +101,19 @@ class PlannedExchange:
     def do(self, commands: Sequence[PlanCommand]) -> None:
         for command in commands:
             match command:
-                case Open(line):
-                    self.opening[line] = self.now_ns
-                case Close(line):
-                    self.closed.append(line)
-                    self.opening.pop(line, None)
-                case SendText(line, data):
-                    self.sent.setdefault(line, []).append((self.now_ns, data))
-                case SendPing(line):
-                    self.pings.append(line)
+                case OpenSocket(connection):
+                    self.opening[connection] = self.now_ns
+                case CloseSocket(connection):
+                    self.closed.append(connection)
+                    self.opening.pop(connection, None)
+                case SendText(connection, data):
+                    self.sent.setdefault(connection, []).append((self.now_ns, data))
+                case SendPing(connection):
+                    self.pings.append(connection)
                 case Tell(event):
                     self.told.append(event)
-                case Look(found):
-                    self.looks.append((self.now_ns, str(found.ticker)))
+                case PollLatest(found):
+                    self.polls.append((self.now_ns, str(found.ticker)))
 
     def add(self, *numbers: int) -> None:
         for number in numbers:
@@ -115,28 +124,28 @@ class PlannedExchange:
         for _ in range(max(1, round(seconds * SECOND_NS / self.step_ns))):
             self.now_ns += self.step_ns
             if alive:
-                for line in self.live():
-                    self.plan.on_alive(line, self.now_ns, self.now_ns)
+                for connection in self.live():
+                    self.plan.on_alive(connection, self.now_ns, self.now_ns)
             self.do(self.plan.on_tick(self.now_ns))
 
     def live(self) -> list[int]:
-        return [line for line in self.opened if line not in self.closed]
+        return [connection for connection in self.opened if connection not in self.closed]
 
-    def open(self, line: int | None = None) -> int:
+    def open(self, connection: int | None = None) -> int:
         """Let a connection that is being opened come up."""
-        line = min(self.opening) if line is None else line
-        del self.opening[line]
-        self.opened.append(line)
-        self.do(self.plan.on_opened(line, self.now_ns, self.now_ns))
-        return line
+        connection = min(self.opening) if connection is None else connection
+        del self.opening[connection]
+        self.opened.append(connection)
+        self.do(self.plan.on_opened(connection, self.now_ns, self.now_ns))
+        return connection
 
-    def say(self, line: int, *events: FeedEvent) -> None:
+    def say(self, connection: int, *events: FeedEvent) -> None:
         self.script.append(events)
-        self.do(self.plan.on_message(line, str(len(self.script) - 1).encode(), self.now_ns, self.now_ns))
+        self.do(self.plan.on_message(connection, str(len(self.script) - 1).encode(), self.now_ns, self.now_ns))
 
-    def lose(self, line: int) -> None:
-        self.closed.append(line)
-        self.do(self.plan.on_closed(line, self.now_ns))
+    def lose(self, connection: int) -> None:
+        self.closed.append(connection)
+        self.do(self.plan.on_closed(connection, self.now_ns))
 
-    def texts(self, line: int) -> list[bytes]:
-        return [data for _, data in self.sent.get(line, [])]
+    def texts(self, connection: int) -> list[bytes]:
+        return [data for _, data in self.sent.get(connection, [])]

@@ -12,11 +12,11 @@ from ingestors.engine.feed_values import (
     BadTrade,
     Connected,
     Disconnected,
+    LatestTrade,
     Leave,
     LostCause,
-    Muted,
-    Proof,
     Refused,
+    Stalled,
     Subscribed,
     Trades,
 )
@@ -32,21 +32,21 @@ def _connected(*numbers: int, **changes: object) -> tuple[PlannedExchange, int]:
     exchange = PlannedExchange(**changes)  # type: ignore[arg-type]
     exchange.add(*numbers)
     exchange.tick()
-    line = exchange.open()
-    exchange.say(line, *(Subscribed(f"A{number}/USD.TEST") for number in numbers))
-    return exchange, line
+    connection = exchange.open()
+    exchange.say(connection, *(Subscribed(f"A{number}/USD.TEST") for number in numbers))
+    return exchange, connection
 
 
 def test_markets_that_are_added_together_share_one_connection_and_one_message() -> None:
     exchange = PlannedExchange()
     exchange.add(0, 1, 2)
     exchange.tick()
-    line = exchange.open()
-    assert exchange.texts(line) == [b"+A0/USD.TEST A1/USD.TEST A2/USD.TEST"]
+    connection = exchange.open()
+    assert exchange.texts(connection) == [b"+A0/USD.TEST A1/USD.TEST A2/USD.TEST"]
     assert exchange.told == []
-    exchange.say(line, Subscribed(A0), Subscribed(A1))
+    exchange.say(connection, Subscribed(A0), Subscribed(A1))
     assert exchange.told == [Connected(A0), Connected(A1)]
-    exchange.say(line, Subscribed(A0))
+    exchange.say(connection, Subscribed(A0))
     assert exchange.told == [Connected(A0), Connected(A1)]
 
 
@@ -66,52 +66,52 @@ def test_the_rules_may_allow_fewer_markets_than_the_exchange() -> None:
 
 
 def test_a_market_that_is_added_later_joins_an_open_connection_once() -> None:
-    exchange, line = _connected(0)
+    exchange, connection = _connected(0)
     exchange.add(1, 1, 0)
     exchange.tick()
-    assert exchange.texts(line) == [b"+A0/USD.TEST", b"+A1/USD.TEST"]
+    assert exchange.texts(connection) == [b"+A0/USD.TEST", b"+A1/USD.TEST"]
     assert exchange.opening == {}
 
 
 def test_a_removed_market_is_unsubscribed_and_the_last_one_closes_the_connection() -> None:
-    exchange, line = _connected(0, 1)
+    exchange, connection = _connected(0, 1)
     exchange.do(exchange.plan.remove(A0))
     exchange.tick()
-    assert exchange.texts(line)[1:] == [b"-A0/USD.TEST"]
-    exchange.say(line, trades(A0, 5))
+    assert exchange.texts(connection)[1:] == [b"-A0/USD.TEST"]
+    exchange.say(connection, trades(A0, 5))
     assert exchange.told == [Connected(A0), Connected(A1)]
     exchange.do(exchange.plan.remove(A1))
-    assert exchange.closed == [line]
+    assert exchange.closed == [connection]
     exchange.do(exchange.plan.remove(A1))
     exchange.tick(1)
     assert exchange.opening == {}
 
 
 def test_a_market_that_is_removed_before_it_was_subscribed_is_never_asked_for() -> None:
-    exchange, line = _connected(0)
+    exchange, connection = _connected(0)
     exchange.add(1)
     exchange.do(exchange.plan.remove(A1))
     exchange.tick()
-    assert exchange.texts(line) == [b"+A0/USD.TEST"]
+    assert exchange.texts(connection) == [b"+A0/USD.TEST"]
 
 
 def test_removing_the_only_market_while_connecting_stops_connecting() -> None:
     exchange = PlannedExchange()
     exchange.add(0)
     exchange.tick()
-    (line,) = exchange.opening
+    (connection,) = exchange.opening
     exchange.do(exchange.plan.remove(A0))
-    assert exchange.closed == [line]
-    exchange.do(exchange.plan.on_opened(line, 0, exchange.now_ns))
+    assert exchange.closed == [connection]
+    exchange.do(exchange.plan.on_opened(connection, 0, exchange.now_ns))
     assert exchange.sent == {}
 
 
 def test_no_connection_sends_more_messages_a_second_than_the_exchange_allows() -> None:
-    exchange, line = _connected(0)
+    exchange, connection = _connected(0)
     for number in range(1, 40):
         exchange.add(number)
         exchange.tick(0.1)
-    times = [at for at, _ in exchange.sent[line]]
+    times = [at for at, _ in exchange.sent[connection]]
     assert len(times) > 10
     for begin in times:
         assert sum(begin <= at < begin + SECOND_NS for at in times) <= LIMITS.messages_per_second_max
@@ -127,15 +127,15 @@ def test_connections_per_window_are_bounded() -> None:
 
 
 def test_a_lost_connection_is_told_and_made_again_at_once() -> None:
-    exchange, line = _connected(0, 1)
-    exchange.lose(line)
+    exchange, connection = _connected(0, 1)
+    exchange.lose(connection)
     assert exchange.told[2:] == [Disconnected(A0, LostCause.DISCONNECT), Disconnected(A1, LostCause.DISCONNECT)]
     exchange.tick()
     again = exchange.open()
     exchange.say(again, Subscribed(A0), Subscribed(A1))
     assert exchange.told[4:] == [Connected(A0), Connected(A1)]
-    exchange.say(line, trades(A0, 1))
-    exchange.lose(line)
+    exchange.say(connection, trades(A0, 1))
+    exchange.lose(connection)
     assert len(exchange.told) == 6
 
 
@@ -147,10 +147,10 @@ def test_waits_between_attempts_double_up_to_a_minute_case_56() -> None:
     for _ in range(12):
         while not exchange.opening:
             exchange.tick()
-        ((line, at),) = exchange.opening.items()
+        ((connection, at),) = exchange.opening.items()
         starts.append(at)
         exchange.opening.clear()
-        exchange.do(exchange.plan.on_open_failed(line, Outcome(OutcomeKind.TRANSIENT, "no"), exchange.now_ns))
+        exchange.do(exchange.plan.on_open_failed(connection, Outcome(OutcomeKind.TRANSIENT, "no"), exchange.now_ns))
     waits = [round((b - a) / SECOND_NS) for a, b in itertools.pairwise(starts)]
     assert waits == [0, 1, 2, 4, 8, 16, 32, 60, 60, 60, 60]
 
@@ -163,22 +163,22 @@ def test_half_of_each_wait_is_drawn_so_that_many_do_not_return_together() -> Non
         for _ in range(4):
             while not exchange.opening:
                 exchange.tick()
-            ((line, at),) = exchange.opening.items()
+            ((connection, at),) = exchange.opening.items()
             exchange.opening.clear()
-            exchange.do(exchange.plan.on_open_failed(line, Outcome(OutcomeKind.TRANSIENT, "no"), exchange.now_ns))
+            exchange.do(exchange.plan.on_open_failed(connection, Outcome(OutcomeKind.TRANSIENT, "no"), exchange.now_ns))
         waits.add(at)
     assert len(waits) == 4
 
 
 def test_a_connection_that_lived_a_minute_begins_again_with_a_fast_retry() -> None:
-    exchange, line = _connected(0)
+    exchange, connection = _connected(0)
     for _ in range(3):
-        exchange.lose(line)
+        exchange.lose(connection)
         while not exchange.opening:
             exchange.tick()
-        line = exchange.open()
+        connection = exchange.open()
     exchange.tick(61)
-    exchange.lose(line)
+    exchange.lose(connection)
     exchange.tick()
     assert len(exchange.opening) == 1
 
@@ -190,8 +190,8 @@ def test_a_refused_address_makes_all_connections_wait_and_then_go_one_by_one(kin
     exchange.tick()
     first, *others = exchange.opening
     exchange.opening.clear()
-    for line in (first, *others):
-        exchange.do(exchange.plan.on_open_failed(line, Outcome(kind, "no", 120 * SECOND_NS), exchange.now_ns))
+    for connection in (first, *others):
+        exchange.do(exchange.plan.on_open_failed(connection, Outcome(kind, "no", 120 * SECOND_NS), exchange.now_ns))
     refused_ns = exchange.now_ns
     exchange.tick(119)
     assert exchange.opening == {}
@@ -210,18 +210,18 @@ def test_a_refusal_without_a_time_pauses_longer_each_time() -> None:
     for _ in range(7):
         while not exchange.opening:
             exchange.tick()
-        ((line, at),) = exchange.opening.items()
+        ((connection, at),) = exchange.opening.items()
         starts.append(at)
         exchange.opening.clear()
-        exchange.do(exchange.plan.on_open_failed(line, Outcome(OutcomeKind.THROTTLED, "429"), exchange.now_ns))
+        exchange.do(exchange.plan.on_open_failed(connection, Outcome(OutcomeKind.THROTTLED, "429"), exchange.now_ns))
     waits = [round((b - a) / SECOND_NS) for a, b in itertools.pairwise(starts)]
     assert waits == [5, 10, 20, 40, 60, 60]
 
 
 def test_maintenance_is_waited_for() -> None:
-    exchange, line = _connected(0)
-    exchange.say(line, Leave(LostCause.DISCONNECT, "maintenance", wait_ns=30 * SECOND_NS))
-    assert exchange.closed == [line]
+    exchange, connection = _connected(0)
+    exchange.say(connection, Leave(LostCause.DISCONNECT, "maintenance", wait_ns=30 * SECOND_NS))
+    assert exchange.closed == [connection]
     assert exchange.told[-1] == Disconnected(A0, LostCause.DISCONNECT)
     exchange.tick(29)
     assert exchange.opening == {}
@@ -231,11 +231,11 @@ def test_maintenance_is_waited_for() -> None:
 
 def test_lost_messages_close_the_connection_and_say_why_case_63() -> None:
     """Case 63: a jump of the sequence is told as such and resynced."""
-    exchange, line = _connected(0)
-    exchange.say(line, trades(A0, 7), Leave(LostCause.SEQUENCE, "1 message is missing"))
+    exchange, connection = _connected(0)
+    exchange.say(connection, trades(A0, 7), Leave(LostCause.SEQUENCE, "1 message is missing"))
     assert isinstance(exchange.told[-2], Trades)
     assert exchange.told[-1] == Disconnected(A0, LostCause.SEQUENCE)
-    assert exchange.closed == [line]
+    assert exchange.closed == [connection]
     exchange.tick()
     assert len(exchange.opening) == 1
 
@@ -320,16 +320,16 @@ def test_markets_that_come_and_go_during_a_hand_over_follow_it() -> None:
 
 def test_a_silent_connection_is_pinged_and_then_given_up_case_56() -> None:
     """Case 56: liveness by any frame, not by data."""
-    exchange, line = _connected(0)
+    exchange, connection = _connected(0)
     exchange.tick(60)
     assert (exchange.pings, exchange.closed) == ([], [])
     exchange.tick(6, alive=False)
-    assert (exchange.pings, exchange.closed) == ([line], [])
+    assert (exchange.pings, exchange.closed) == ([connection], [])
     exchange.tick(0.1)
     exchange.tick(9, alive=False)
-    assert (exchange.pings, exchange.closed) == ([line, line], [])
+    assert (exchange.pings, exchange.closed) == ([connection, connection], [])
     exchange.tick(2, alive=False)
-    assert exchange.closed == [line]
+    assert exchange.closed == [connection]
     assert exchange.told[-1] == Disconnected(A0, LostCause.SILENCE)
     exchange.tick()
     assert len(exchange.opening) == 1
@@ -337,47 +337,47 @@ def test_a_silent_connection_is_pinged_and_then_given_up_case_56() -> None:
 
 def test_a_quiet_market_is_not_mute_case_56() -> None:
     """Case 56: quiet sparse channels are not stale, also when the exchange proves that nothing was traded."""
-    exchange, line = _connected(0)
-    exchange.say(line, trades(A0, 7))
+    exchange, connection = _connected(0)
+    exchange.say(connection, trades(A0, 7))
     for _ in range(100):
         exchange.tick(1)
-        exchange.say(line, Proof(A0, 7, exchange.now_ns))
-    assert exchange.looks == []
-    assert not [event for event in exchange.told if isinstance(event, Muted | Disconnected)]
+        exchange.say(connection, LatestTrade(A0, 7, exchange.now_ns))
+    assert exchange.polls == []
+    assert not [event for event in exchange.told if isinstance(event, Stalled | Disconnected)]
 
 
 def test_a_market_is_mute_when_newer_trades_exist_and_is_subscribed_again_case_57() -> None:
     """Case 57: subscribed, but never delivering; told, subscribed again, then moved to a new connection."""
-    exchange, line = _connected(0, 1)
-    exchange.say(line, trades(A0, 7), Proof(A0, 9, 0))
+    exchange, connection = _connected(0, 1)
+    exchange.say(connection, trades(A0, 7), LatestTrade(A0, 9, 0))
     exchange.tick(9)
-    assert Muted(A0) not in exchange.told
+    assert Stalled(A0) not in exchange.told
     exchange.tick(2)
-    assert exchange.told[-1] == Muted(A0)
-    assert exchange.texts(line)[1:] == [b"-A0/USD.TEST", b"+A0/USD.TEST"]
+    assert exchange.told[-1] == Stalled(A0)
+    assert exchange.texts(connection)[1:] == [b"-A0/USD.TEST", b"+A0/USD.TEST"]
     assert exchange.plan.alive_ns(A0) == 0
     assert exchange.plan.alive_ns(A1) > 0
-    exchange.say(line, Subscribed(A0))
+    exchange.say(connection, Subscribed(A0))
     assert exchange.told[-1] == Connected(A0)
     exchange.tick(25)
-    assert [event for event in exchange.told if isinstance(event, Muted)] == [Muted(A0), Muted(A0)]
+    assert [event for event in exchange.told if isinstance(event, Stalled)] == [Stalled(A0), Stalled(A0)]
     new = exchange.open()
     exchange.say(new, Subscribed(A1), trades(A0, 8, 9, 10))
     exchange.tick(3)
     assert exchange.live() == [new]
     assert exchange.told[-2] == Connected(A0)
     exchange.tick(60)
-    assert len([event for event in exchange.told if isinstance(event, Muted)]) == 2
+    assert len([event for event in exchange.told if isinstance(event, Stalled)]) == 2
 
 
 def test_trades_that_arrive_late_but_arrive_make_no_market_mute() -> None:
-    exchange, line = _connected(0)
-    exchange.say(line, trades(A0, 1))
+    exchange, connection = _connected(0)
+    exchange.say(connection, trades(A0, 1))
     for number in range(2, 60):
-        exchange.say(line, Proof(A0, number + 3, 0))
+        exchange.say(connection, LatestTrade(A0, number + 3, 0))
         exchange.tick(1)
-        exchange.say(line, trades(A0, number))
-    assert not [event for event in exchange.told if isinstance(event, Muted)]
+        exchange.say(connection, trades(A0, number))
+    assert not [event for event in exchange.told if isinstance(event, Stalled)]
 
 
 def test_a_subscription_that_is_never_confirmed_is_mute_case_57() -> None:
@@ -389,53 +389,53 @@ def test_a_subscription_that_is_never_confirmed_is_mute_case_57() -> None:
     exchange.tick(9)
     assert exchange.told == []
     exchange.tick(2)
-    assert exchange.told == [Muted(A0)]
+    assert exchange.told == [Stalled(A0)]
 
 
 def test_trades_confirm_a_subscription_too() -> None:
     exchange = PlannedExchange()
     exchange.add(0)
     exchange.tick()
-    line = exchange.open()
-    exchange.say(line, trades(A0, 1, is_snapshot=True))
+    connection = exchange.open()
+    exchange.say(connection, trades(A0, 1, is_snapshot=True))
     assert exchange.told == [Connected(A0), trades(A0, 1, is_snapshot=True)]
 
 
 def test_a_silent_market_without_proof_is_looked_after_less_and_less_often() -> None:
-    exchange, line = _connected(0)
-    exchange.say(line, trades(A0, 7))
+    exchange, connection = _connected(0)
+    exchange.say(connection, trades(A0, 7))
     begin_ns = exchange.now_ns
     exchange.tick(1_000)
-    asked = [round((at - begin_ns) / SECOND_NS) for at, _ in exchange.looks]
+    asked = [round((at - begin_ns) / SECOND_NS) for at, _ in exchange.polls]
     assert len(asked) == 4
     assert all(abs(at - expected) <= 2 for at, expected in zip(asked, (60, 180, 420, 900), strict=True))
-    exchange.plan.on_look(A0, 7, exchange.now_ns)
-    exchange.plan.on_look(A0, None, exchange.now_ns)
+    exchange.plan.on_poll(A0, 7, exchange.now_ns)
+    exchange.plan.on_poll(A0, None, exchange.now_ns)
     exchange.tick(20)
-    assert not [event for event in exchange.told if isinstance(event, Muted)]
-    exchange.plan.on_look(A0, 8, exchange.now_ns)
+    assert not [event for event in exchange.told if isinstance(event, Stalled)]
+    exchange.plan.on_poll(A0, 8, exchange.now_ns)
     exchange.tick(11)
-    assert exchange.told[-1] == Muted(A0)
+    assert exchange.told[-1] == Stalled(A0)
 
 
 def test_without_any_trade_two_looks_that_differ_are_needed() -> None:
     exchange, _ = _connected(0)
-    exchange.plan.on_look(A0, 7, exchange.now_ns)
+    exchange.plan.on_poll(A0, 7, exchange.now_ns)
     exchange.tick(30)
     assert exchange.told == [Connected(A0)]
-    exchange.plan.on_look(A0, 8, exchange.now_ns)
+    exchange.plan.on_poll(A0, 8, exchange.now_ns)
     exchange.tick(11)
-    assert exchange.told[-1] == Muted(A0)
+    assert exchange.told[-1] == Stalled(A0)
 
 
 def test_a_refused_market_is_told_and_dropped() -> None:
-    exchange, line = _connected(0)
+    exchange, connection = _connected(0)
     exchange.add(1)
     exchange.tick()
     refused = Refused(A1, "UNKNOWN_SYMBOL", "no")
-    exchange.say(line, refused)
+    exchange.say(connection, refused)
     assert exchange.told[-1] == refused
-    exchange.lose(line)
+    exchange.lose(connection)
     exchange.tick()
     assert exchange.texts(exchange.open()) == [b"+A0/USD.TEST"]
 
@@ -444,35 +444,35 @@ def test_the_last_market_refused_closes_the_connection_in_the_middle_of_a_messag
     exchange = PlannedExchange()
     exchange.add(0)
     exchange.tick()
-    line = exchange.open()
-    exchange.say(line, Refused(A0, "UNKNOWN_SYMBOL", "no"), Subscribed(A0), trades(A0, 1), Proof(A0, 1, 0))
+    connection = exchange.open()
+    exchange.say(connection, Refused(A0, "UNKNOWN_SYMBOL", "no"), Subscribed(A0), trades(A0, 1), LatestTrade(A0, 1, 0))
     assert [type(event) for event in exchange.told] == [Refused]
-    assert exchange.closed == [line]
+    assert exchange.closed == [connection]
 
 
 def test_nothing_behind_the_end_of_a_connection_counts() -> None:
-    exchange, line = _connected(0)
-    exchange.say(line, Leave(LostCause.SEQUENCE, "lost"), Subscribed(A0), trades(A0, 1))
+    exchange, connection = _connected(0)
+    exchange.say(connection, Leave(LostCause.SEQUENCE, "lost"), Subscribed(A0), trades(A0, 1))
     assert exchange.told == [Connected(A0), Disconnected(A0, LostCause.SEQUENCE)]
     assert exchange.plan.alive_ns(A0) == 0
 
 
 def test_an_unreadable_message_is_told_without_a_ticker() -> None:
-    exchange, line = _connected(0)
-    exchange.say(line, BadTrade("", "no JSON"), BadTrade("X/Y.TEST", "foreign"))
+    exchange, connection = _connected(0)
+    exchange.say(connection, BadTrade("", "no JSON"), BadTrade("X/Y.TEST", "foreign"))
     assert exchange.told == [Connected(A0), BadTrade("", "no JSON")]
 
 
 def test_events_of_foreign_tickers_make_nothing_of_theirs() -> None:
-    exchange, line = _connected(0)
-    exchange.say(line, Subscribed("X/Y.TEST"), Refused("X/Y.TEST", "UNKNOWN_SYMBOL", "no"), trades("X/Y.TEST", 1))
+    exchange, connection = _connected(0)
+    exchange.say(connection, Subscribed("X/Y.TEST"), Refused("X/Y.TEST", "UNKNOWN_SYMBOL", "no"), trades("X/Y.TEST", 1))
     assert exchange.told == [Connected(A0)]
 
 
 def test_closing_ends_everything() -> None:
-    exchange, line = _connected(0)
+    exchange, connection = _connected(0)
     exchange.do(exchange.plan.close())
-    assert exchange.closed == [line]
+    assert exchange.closed == [connection]
     exchange.tick(120)
     assert exchange.opening == {}
     assert exchange.plan.alive_ns(A0) == 0

@@ -1,4 +1,4 @@
-"""The feed of one ticker: order, repeats, holes, interruptions; no sockets, no clock."""
+"""The feed of one ticker: order, repeats, gaps, interruptions; no sockets, no clock."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ingestors.engine.feed import FeedEngine
-from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, FeedRules, FeedState, Fill, GapState
-from ingestors.engine.feed_values import LiveTrade, LostCause, Proof
+from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, FeedPhase, Fill, GapFillRules, GapPhase
+from ingestors.engine.feed_values import LatestTrade, LiveTrade, LostCause
 
 MS = 1_000_000
 SECOND = 1_000 * MS
@@ -29,7 +29,7 @@ def emitted(commands: Iterable[FeedCommand]) -> list[int]:
     return [t.number for c in commands if isinstance(c, Emit) for t in c.trades]
 
 
-def gaps(commands: Iterable[FeedCommand]) -> list[tuple[GapState, int | None, int | None]]:
+def gaps(commands: Iterable[FeedCommand]) -> list[tuple[GapPhase, int | None, int | None]]:
     return [(c.state, c.first, c.last) for c in commands if isinstance(c, EmitGap)]
 
 
@@ -44,7 +44,7 @@ class Counts(Counter[str]):
 
 def engine(resume_after: int | None = None, *, resumed_ns: int = 0, **rules: int) -> tuple[FeedEngine, Counts]:
     counts = Counts()
-    made = FeedEngine(resume_after=resume_after, resumed_ns=resumed_ns, rules=FeedRules(**rules), count=counts.add)
+    made = FeedEngine(resume_after=resume_after, resumed_ns=resumed_ns, rules=GapFillRules(**rules), count=counts.add)
     return made, counts
 
 
@@ -62,8 +62,8 @@ def test_the_first_trade_of_a_first_job_says_that_the_day_before_it_is_missing()
     day_ns = (T0 + 7 * SECOND) // (86_400 * SECOND) * 86_400 * SECOND
     first = commands[0]
     assert isinstance(first, EmitGap)
-    assert (first.state, first.first, first.last, first.from_ns) == (GapState.OPEN, None, 6, day_ns)
-    assert gaps(commands) == [(GapState.OPEN, None, 6), (GapState.UNFILLABLE, None, 6)]
+    assert (first.state, first.first, first.last, first.from_ns) == (GapPhase.OPEN, None, 6, day_ns)
+    assert gaps(commands) == [(GapPhase.OPEN, None, 6), (GapPhase.UNFILLABLE, None, 6)]
     assert emitted(commands) == [7, 8]
 
 
@@ -82,13 +82,13 @@ def test_a_hole_is_declared_after_the_hold_and_later_trades_go_on() -> None:
     feed, counts = begun(1)
     feed.on_trades(trades([5, 6]), 0)
     commands = feed.on_tick(50 * MS)
-    assert gaps(commands) == [(GapState.OPEN, 2, 4)]
+    assert gaps(commands) == [(GapPhase.OPEN, 2, 4)]
     assert fills(commands) == [Fill(2, 4, T0 + SECOND)]
     assert emitted(commands) == [5, 6]
     filled = feed.on_filled(trades([2, 3, 4]))
     assert emitted(filled) == [2, 3, 4]
     assert all(c.is_backfill for c in filled if isinstance(c, Emit))
-    assert gaps(filled) == [(GapState.FILLED, 2, 4)]
+    assert gaps(filled) == [(GapPhase.FILLED, 2, 4)]
     assert counts["feed.backfilled"] == 3
     assert feed.open_holes == 0
 
@@ -98,7 +98,7 @@ def test_what_the_exchange_no_longer_has_is_unfillable_and_the_rest_is_filled() 
     feed.on_trades(trades([6]), 0)
     (fill,) = fills(feed.on_tick(50 * MS))
     feed.on_filled(trades([2, 5]))
-    assert gaps(feed.on_fill_done(fill)) == [(GapState.UNFILLABLE, 3, 4), (GapState.FILLED, 2, 5)]
+    assert gaps(feed.on_fill_done(fill)) == [(GapPhase.UNFILLABLE, 3, 4), (GapPhase.FILLED, 2, 5)]
 
 
 def test_a_fetch_that_fails_is_tried_again_until_its_deadline() -> None:
@@ -109,7 +109,7 @@ def test_a_fetch_that_fails_is_tried_again_until_its_deadline() -> None:
     assert fills(feed.on_tick(900 * MS)) == []
     assert fills(feed.on_tick(1_051 * MS)) == [fill]
     late = feed.on_fill_failed(fill, 700 * SECOND, is_final=False)
-    assert gaps(late) == [(GapState.UNFILLABLE, 2, 2)]
+    assert gaps(late) == [(GapPhase.UNFILLABLE, 2, 2)]
 
 
 def test_a_hole_beyond_the_bound_is_not_fetched() -> None:
@@ -117,7 +117,7 @@ def test_a_hole_beyond_the_bound_is_not_fetched() -> None:
     feed.start()
     feed.on_trades(trades([112]), 0)
     commands = feed.on_tick(50 * MS)
-    assert gaps(commands)[:2] == [(GapState.OPEN, 11, 111), (GapState.UNFILLABLE, 11, 111)]
+    assert gaps(commands)[:2] == [(GapPhase.OPEN, 11, 111), (GapPhase.UNFILLABLE, 11, 111)]
     assert not fills(commands)
     assert emitted(commands) == [112]
     assert counts["feed.holes"] == 1
@@ -129,22 +129,22 @@ def test_repeats_of_a_snapshot_are_dropped_case_61() -> None:
     feed.on_connected(SECOND)
     commands = feed.on_trades(trades(range(1, 51)), SECOND, is_snapshot=True)
     assert emitted(commands) == []
-    assert gaps(commands) == [(GapState.FILLED, 51, 50)]
+    assert gaps(commands) == [(GapPhase.FILLED, 51, 50)]
     assert counts["feed.repeats"] == 50
 
 
 def test_a_lost_connection_is_a_gap_at_once_and_its_hole_is_fetched_case_59() -> None:
     feed, _ = begun(1, 2)
-    assert gaps(feed.on_interrupted(LostCause.DISCONNECT, 0)) == [(GapState.OPEN, 3, None)]
+    assert gaps(feed.on_interrupted(LostCause.DISCONNECT, 0)) == [(GapPhase.OPEN, 3, None)]
     assert feed.on_interrupted(LostCause.DISCONNECT, SECOND) == []
-    assert feed.state is FeedState.CONNECTING
+    assert feed.state is FeedPhase.CONNECTING
     feed.on_connected(40 * SECOND)
     feed.on_trades(trades([9]), 40 * SECOND)
     commands = feed.on_tick(41 * SECOND)
-    assert gaps(commands) == [(GapState.OPEN, 3, 8), (GapState.FILLED, 3, 2)]
+    assert gaps(commands) == [(GapPhase.OPEN, 3, 8), (GapPhase.FILLED, 3, 2)]
     assert next(c for c in commands if isinstance(c, EmitGap)).cause is LostCause.DISCONNECT
     assert fills(commands) == [Fill(3, 8, T0 + 2 * SECOND)]
-    assert feed.state is FeedState.UP
+    assert feed.state is FeedPhase.UP
 
 
 def test_a_silent_market_after_a_reconnect_is_looked_at() -> None:
@@ -152,38 +152,38 @@ def test_a_silent_market_after_a_reconnect_is_looked_at() -> None:
     feed.on_interrupted(LostCause.DISCONNECT, 0)
     feed.on_connected(SECOND)
     assert fills(feed.on_tick(2 * SECOND)) == []
-    (look,) = fills(feed.on_tick(3 * SECOND))
-    assert look == Fill(3, None, T0 + 2 * SECOND)
+    (fetch_latest,) = fills(feed.on_tick(3 * SECOND))
+    assert fetch_latest == Fill(3, None, T0 + 2 * SECOND)
     found = feed.on_filled(trades([3, 4]))
     assert emitted(found) == [3, 4]
-    assert gaps(feed.on_fill_done(look)) == [(GapState.FILLED, 3, 4)]
+    assert gaps(feed.on_fill_done(fetch_latest)) == [(GapPhase.FILLED, 3, 4)]
     assert emitted(feed.on_trades(trades([5]), 4 * SECOND)) == [5]
 
 
 def test_a_look_crossed_by_live_trades_loses_and_doubles_nothing() -> None:
     feed, _ = begun(1)
     feed.on_interrupted(LostCause.SILENCE, 0)
-    (look,) = fills(feed.on_tick(0))
+    (fetch_latest,) = fills(feed.on_tick(0))
     commands = feed.on_filled(trades([2]))
     commands += feed.on_trades(trades([5]), SECOND)
     commands += feed.on_tick(SECOND + 50 * MS)
     commands += feed.on_filled(trades([3, 4, 5]))
-    commands += feed.on_fill_done(look)
+    commands += feed.on_fill_done(fetch_latest)
     assert sorted(emitted(commands)) == [2, 3, 4, 5]
-    assert gaps(commands) == [(GapState.OPEN, 3, 4), (GapState.FILLED, 2, 2), (GapState.FILLED, 3, 4)]
+    assert gaps(commands) == [(GapPhase.OPEN, 3, 4), (GapPhase.FILLED, 2, 2), (GapPhase.FILLED, 3, 4)]
 
 
 def test_a_proof_of_newer_trades_declares_the_tail() -> None:
     feed, _ = begun(1)
-    assert feed.on_proof(Proof("X", 3, T0 + 9 * SECOND), 0) == []
+    assert feed.on_latest(LatestTrade("X", 3, T0 + 9 * SECOND), 0) == []
     commands = feed.on_tick(50 * MS)
-    assert gaps(commands) == [(GapState.OPEN, 2, 3)]
+    assert gaps(commands) == [(GapPhase.OPEN, 2, 3)]
     assert fills(commands) == [Fill(2, 3, T0 + SECOND)]
 
 
 def test_a_proof_that_nothing_is_missing_moves_the_time_reached() -> None:
     feed, _ = begun(1)
-    feed.on_proof(Proof("X", 1, T0 + 30 * SECOND), 0)
+    feed.on_latest(LatestTrade("X", 1, T0 + 30 * SECOND), 0)
     assert feed.exchange_time_reached_ns == T0 + 30 * SECOND
 
 
@@ -202,10 +202,10 @@ def test_the_time_reached_never_passes_a_hole_that_is_not_declared() -> None:
 
 def test_a_next_attempt_begins_with_a_gap_and_resumes_behind_the_mark() -> None:
     feed, _ = engine(resume_after=10)
-    assert gaps(feed.start()) == [(GapState.OPEN, 11, None)]
+    assert gaps(feed.start()) == [(GapPhase.OPEN, 11, None)]
     commands = feed.on_trades(trades([9, 10, 11]), 0)
     assert emitted(commands) == [11]
-    assert gaps(commands) == [(GapState.FILLED, 11, 10)]
+    assert gaps(commands) == [(GapPhase.FILLED, 11, 10)]
 
 
 def test_an_end_lets_out_what_was_held_and_opens_a_gap() -> None:
@@ -213,18 +213,18 @@ def test_an_end_lets_out_what_was_held_and_opens_a_gap() -> None:
     feed.on_trades(trades([3]), 0)
     commands = feed.stop(MS)
     assert emitted(commands) == [3]
-    assert gaps(commands) == [(GapState.OPEN, 2, 2), (GapState.OPEN, 4, None)]
+    assert gaps(commands) == [(GapPhase.OPEN, 2, 2), (GapPhase.OPEN, 4, None)]
     assert not fills(commands)
-    assert feed.state is FeedState.DOWN
+    assert feed.state is FeedPhase.DOWN
 
 
 def test_trades_dropped_on_the_way_to_the_log_are_fetched_again() -> None:
     feed, _ = begun(*range(1, 10))
     commands = feed.on_dropped(trade(4), trade(6), SECOND)
-    assert gaps(commands) == [(GapState.OPEN, 4, 6)]
+    assert gaps(commands) == [(GapPhase.OPEN, 4, 6)]
     filled = feed.on_filled(trades([4, 5, 6]))
     assert emitted(filled) == [4, 5, 6]
-    assert gaps(filled)[-1] == (GapState.FILLED, 4, 6)
+    assert gaps(filled)[-1] == (GapPhase.FILLED, 4, 6)
 
 
 def test_a_hole_inside_dropped_trades_is_closed_by_its_own_fetch_only() -> None:
@@ -233,10 +233,10 @@ def test_a_hole_inside_dropped_trades_is_closed_by_its_own_fetch_only() -> None:
     (inner,) = fills(feed.on_tick(50 * MS))
     feed.on_trades(trades(range(14, 20)), SECOND)
     (outer,) = fills(feed.on_dropped(trade(8), trade(18), SECOND))
-    assert gaps(feed.on_fill_done(inner)) == [(GapState.UNFILLABLE, 10, 12)]
+    assert gaps(feed.on_fill_done(inner)) == [(GapPhase.UNFILLABLE, 10, 12)]
     assert feed.open_holes == 1
     closed = gaps(feed.on_filled(trades(range(8, 19))))
-    assert closed == [(GapState.FILLED, 8, 18)]
+    assert closed == [(GapPhase.FILLED, 8, 18)]
     assert feed.on_fill_done(outer) == []
 
 
@@ -246,17 +246,17 @@ def test_a_silent_market_is_looked_at_although_an_older_hole_cannot_be_fetched()
     (hole,) = fills(feed.on_tick(50 * MS))
     feed.on_fill_failed(hole, 50 * MS, is_final=False)
     feed.on_interrupted(LostCause.SILENCE, 60 * MS)
-    (look,) = fills(feed.on_tick(60 * MS))
-    assert (look.first, look.last) == (4, None)
-    assert gaps(feed.on_fill_done(look)) == [(GapState.FILLED, 4, 3)]
+    (fetch_latest,) = fills(feed.on_tick(60 * MS))
+    assert (fetch_latest.first, fetch_latest.last) == (4, None)
+    assert gaps(feed.on_fill_done(fetch_latest)) == [(GapPhase.FILLED, 4, 3)]
     assert feed.open_holes == 1
 
 
 def test_a_flood_behind_a_hole_is_not_held_beyond_the_bound() -> None:
-    feed, _ = engine(held_max=100)
+    feed, _ = engine(buffered_max=100)
     feed.on_trades(trades([1]), 0)
     commands = feed.on_trades(trades(range(3, 104)), 0)
-    assert gaps(commands) == [(GapState.OPEN, 2, 2)]
+    assert gaps(commands) == [(GapPhase.OPEN, 2, 2)]
     assert emitted(commands) == list(range(3, 104))
 
 
@@ -333,7 +333,7 @@ def test_every_id_is_emitted_once_or_said_to_be_unfillable(
     run.settle()
     seen = emitted(run.commands)
     assert len(seen) == len(set(seen))
-    closed = [c for c in run.commands if isinstance(c, EmitGap) and c.state is GapState.UNFILLABLE]
+    closed = [c for c in run.commands if isinstance(c, EmitGap) and c.state is GapPhase.UNFILLABLE]
     lost = {n for c in closed if c.first is not None and c.last is not None for n in range(c.first, c.last + 1)}
     assert set(seen) | lost == set(range(1, count + 1))
     assert lost <= gone
@@ -357,7 +357,7 @@ def test_a_clock_that_jumps_is_not_believed_at_once() -> None:
     feed, _ = engine()
     feed.on_connected(0)
     feed.on_trades(trades([1]), 0)
-    hour, quiet = 3_600 * SECOND, FeedRules().quiet_ns
+    hour, quiet = 3_600 * SECOND, GapFillRules().quiet_ns
     feed.on_alive(T0 + 10 * SECOND, 10 * SECOND)
     feed.on_alive(T0 + 11 * SECOND + hour, 11 * SECOND)
     assert feed.exchange_time_reached_ns == T0 + 13 * SECOND - quiet

@@ -6,7 +6,16 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from ingestors.engine.job_state import CancelJob, ExchangeSlots, Exit, JobKey, JobResult, Send, SetRateLimit, StartJob
+from ingestors.engine.job_state import (
+    CancelJob,
+    ExchangeSlots,
+    Exit,
+    JobKey,
+    JobResult,
+    SendToBroker,
+    SetRateLimit,
+    StartJob,
+)
 from ingestors.engine.log_watermark import Logged
 from ingestors.engine.slots import SlotEngine
 from relay.protocol.periods import NANOSECONDS
@@ -22,7 +31,7 @@ def _engine(slots: int = 2) -> SlotEngine:
 
 
 def _sent(commands: list[Any], kind: type) -> list[Any]:
-    return [c.message for c in commands if isinstance(c, Send) and isinstance(c.message, kind)]
+    return [c.message for c in commands if isinstance(c, SendToBroker) and isinstance(c.message, kind)]
 
 
 def _offers(commands: list[Any]) -> list[Any]:
@@ -78,7 +87,7 @@ def test_a_repeated_request_starts_nothing_twice() -> None:
     assert len(_sent(commands, work_pb2.WorkHeartbeat)) == 1
     engine.on_finished(key, JobResult(True), 2 * S)
     (told_again,) = engine.on_message(_request(offer), 3 * S)
-    assert isinstance(told_again, Send)
+    assert isinstance(told_again, SendToBroker)
     assert isinstance(told_again.message, work_pb2.WorkComplete)
 
 
@@ -101,9 +110,9 @@ def test_heartbeats_go_out_every_five_seconds_with_what_the_log_acknowledged() -
     engine = _engine(1)
     _, key = _started(engine)
     engine.on_progress(key, rows=3, covered=COVERED, last_event_ns=99)
-    (beat,) = _sent(engine.on_tick(5 * S), work_pb2.WorkHeartbeat)
-    assert (beat.progress_rows, beat.last_event_at) == (3, 99)
-    assert [(r.start, r.end) for r in beat.covered] == [(10, 20)]
+    (heartbeat,) = _sent(engine.on_tick(5 * S), work_pb2.WorkHeartbeat)
+    assert (heartbeat.progress_rows, heartbeat.last_event_at) == (3, 99)
+    assert [(r.start, r.end) for r in heartbeat.covered] == [(10, 20)]
     assert _sent(engine.on_tick(9 * S), work_pb2.WorkHeartbeat) == []
 
 
@@ -322,12 +331,12 @@ def test_a_live_job_takes_a_live_slot_only() -> None:
 def test_a_live_heartbeat_says_up_to_which_trade_everything_is_logged() -> None:
     engine = _live_engine()
     key = _live_started(engine, realtime=work_pb2.RealtimeParams(resume_after_trade_id="41", resume_after_time=40))
-    (beat,) = _sent(engine.on_tick(5 * S), work_pb2.WorkHeartbeat)
-    assert (beat.last_logged_trade_id, beat.last_logged_time) == ("41", 40)
+    (heartbeat,) = _sent(engine.on_tick(5 * S), work_pb2.WorkHeartbeat)
+    assert (heartbeat.last_logged_trade_id, heartbeat.last_logged_time) == ("41", 40)
     engine.on_progress(key, rows=9, last_event_ns=77, logged=Logged("50", 70))
-    (beat,) = _sent(engine.on_tick(10 * S), work_pb2.WorkHeartbeat)
-    assert (beat.last_logged_trade_id, beat.last_logged_time) == ("50", 70)
-    assert (beat.progress_rows, beat.last_event_at) == (9, 77)
+    (heartbeat,) = _sent(engine.on_tick(10 * S), work_pb2.WorkHeartbeat)
+    assert (heartbeat.last_logged_trade_id, heartbeat.last_logged_time) == ("50", 70)
+    assert (heartbeat.progress_rows, heartbeat.last_event_at) == (9, 77)
 
 
 def test_a_drain_stops_live_jobs_at_once_and_hands_them_over_behind_their_mark() -> None:
@@ -336,8 +345,8 @@ def test_a_drain_stops_live_jobs_at_once_and_hands_them_over_behind_their_mark()
     assert CancelJob(key, "CANCELLED") in engine.drain(S, within_ns=3 * S)
     engine.on_progress(key, rows=9, last_event_ns=77, logged=Logged("50", 70))
     commands = engine.on_finished(key, JobResult(False, 9, "CANCELLED"), 2 * S)
-    (beat,), (reject,) = _sent(commands, work_pb2.WorkHeartbeat), _sent(commands, work_pb2.WorkReject)
-    assert beat.last_logged_trade_id == "50"
+    (heartbeat,), (reject,) = _sent(commands, work_pb2.WorkHeartbeat), _sent(commands, work_pb2.WorkReject)
+    assert heartbeat.last_logged_trade_id == "50"
     assert reject.reason == work_pb2.WorkReject.SHUTTING_DOWN
     assert any(isinstance(c, Exit) for c in commands)
 

@@ -23,7 +23,7 @@ from relay.protocol.tickers import parse_ticker
 from tests.support.accelerator import accelerator
 from tests.support.binance_sbe import SentMessage, SentTrade, binary_values, drawn_messages, json_texts, trades_of
 from tests.support.live import listing
-from tests.unit.ingestors.live import messages as m
+from tests.unit.ingestors.exchanges import messages as m
 
 accelerator()
 from ingestors.exchanges.binance.sbe import SCHEMA_FILE, BinanceSbeProtocol  # noqa: E402

@@ -9,10 +9,10 @@ import pytest
 
 from ingestors.engine.feed_values import (
     BadTrade,
+    LatestTrade,
     Leave,
     LiveTrade,
     LostCause,
-    Proof,
     Refused,
     Subscribed,
     Trades,
@@ -24,7 +24,7 @@ from ingestors.exchanges.kraken.socket import KrakenProtocol
 from relay.protocol.scaled import from_scaled
 from relay.protocol.times import parse_iso_ns
 from tests.support.live import SECOND_NS, listing
-from tests.unit.ingestors.live import messages as m
+from tests.unit.ingestors.exchanges import messages as m
 
 
 def _only(events: object) -> Trades:
@@ -162,7 +162,7 @@ def test_a_coinbase_match_has_the_makers_side_and_keeps_the_sequence() -> None:
 
 def test_a_coinbase_heartbeat_proves_the_newest_id_and_a_jump_of_its_sequence_means_nothing() -> None:
     protocol = m.coinbase()
-    expected = Proof("BTC/USD.COINBASE", 20, parse_iso_ns("2014-11-07T08:19:28.464459Z"))
+    expected = LatestTrade("BTC/USD.COINBASE", 20, parse_iso_ns("2014-11-07T08:19:28.464459Z"))
     assert protocol.on_message(m.COINBASE_HEARTBEAT, 0) == (expected,)
     assert isinstance(_only(protocol.on_message(m.COINBASE_MATCH.replace(b":50,", b":9000,"), 0)), Trades)
 

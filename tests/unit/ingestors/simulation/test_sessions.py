@@ -19,13 +19,13 @@ from ingestors.simulation.number_text import fixed_text, shortest_text
 from ingestors.simulation.records import Listing, Trade
 from ingestors.simulation.replay import Recording
 from ingestors.simulation.socket_frames import PING, TEXT, frame
-from ingestors.simulation.socket_values import Close, Moment, SocketLimits, SocketSession
+from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits, SocketSession
 from ingestors.simulation.trade_texts import number_writer
 from relay.protocol.tickers import parse_ticker
 from tests.unit.ingestors.simulation.calls import NOW_NS
 
 MOMENT = Moment(NOW_NS, NOW_NS)
-LIMITS = SocketLimits()
+LIMITS = SessionLimits()
 MAKERS: list[Callable[[dict[str, MarketFeed]], SocketSession]] = [
     lambda feeds: BinanceSession(feeds, limits=LIMITS),
     lambda feeds: KrakenSession(feeds, limits=LIMITS),
@@ -71,7 +71,9 @@ def test_whatever_a_client_says_is_answered_or_closed(
     session.opened(MOMENT)
     answers = session.received(message, MOMENT)
     assert answers
-    assert all(isinstance(answer, Close) or json.loads(answer) for answer in answers if not hasattr(answer, "payload"))
+    assert all(
+        isinstance(answer, CloseSession) or json.loads(answer) for answer in answers if not hasattr(answer, "payload")
+    )
 
 
 @given(units=st.integers(0, 10**20), decimals=st.integers(0, 12), places=st.integers(0, 10))

@@ -8,7 +8,7 @@ import pyarrow as pa
 import pytest
 
 from ingestors.engine.feed import FeedEngine
-from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, FeedRules, Fill
+from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, Fill, GapFillRules
 from ingestors.engine.feed_values import LiveTrade, LostCause
 from spark_jobs.bars.engine.gap_book import GapBook
 from spark_jobs.bars.engine.values import GapNotice, GapState
@@ -26,7 +26,7 @@ def live(number: int, seconds: float) -> LiveTrade:
 
 def feed(resume_after: int | None = None, resumed_ns: int = 0) -> FeedEngine:
     return FeedEngine(
-        resume_after=resume_after, resumed_ns=resumed_ns, rules=FeedRules(), count=lambda name, amount: None
+        resume_after=resume_after, resumed_ns=resumed_ns, rules=GapFillRules(), count=lambda name, amount: None
     )
 
 
