@@ -3,6 +3,7 @@
 import json
 import shutil
 import tarfile
+from datetime import datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 
@@ -26,7 +27,10 @@ def platform():
         archive.extractall(parent, filter="data")
     shutil.copy(V1 / "000000000001.spill", folder / "ingestor" / "spill")
     # With another seed, rows that were lost and fetched again differ from the stored ones.
-    running = Platform(folder, "--seed", "8")
+    with pytest.MonkeyPatch.context() as patch:
+        # The trigger that fired must not age out of the job table.
+        patch.setenv("RELAY_MANAGER_RETENTION_DAYS", "3650")
+        running = Platform(folder, "--seed", "8")
     yield running
     running.close()
     shutil.rmtree(folder)
@@ -45,7 +49,10 @@ def texts(*numbers):
 
 @pytest.mark.parametrize("entry", EXPECTED["history"], ids=lambda entry: f"{entry['ticker']} {entry['period']}")
 def test_every_bar_is_there(client, entry):
-    bars = client.history(entry["ticker"], start=entry["start"], end=entry["end"], period=entry["period"])
+    # The bar that was still open when the folder was written is not in it.
+    end = datetime.fromisoformat(entry["rows"][-1][0]) + timedelta(seconds=1)
+    bars = client.history(entry["ticker"], start=entry["start"], end=end, period=entry["period"])
+    assert bars.requests == ()
     assert [[b.start.isoformat(), *texts(b.open, b.high, b.low, b.close, b.volume)] for b in bars] == entry["rows"]
 
 
