@@ -252,6 +252,7 @@ class JobRunner:
             delivered=tuple(from_wire(request.covered)),
             limit=params.limit if params.HasField("limit") and params.limit else None,
             limits=self._limits,
+            settling=exchange.settling,
         )
 
     def _market(self, exchange: Exchange, listing: Listing) -> market_pb2.Market:

@@ -11,11 +11,13 @@ from pydantic_settings import SettingsConfigDict
 from relay.config import ApplicationSettings
 from relay.config.forms import BootstrapServers, Endpoint, TopicPrefix
 from relay.protocol.envelope import LOG_RECORD_BYTES_MAX, LOG_RECORD_ROWS_MAX
+from relay.protocol.settling import SettlingTimes, default_settling
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
 
 __all__ = ["ExchangeName", "IngestorSettings", "SlotCount"]
 
 ExchangeName = Annotated[str, Field(pattern=r"^[A-Z0-9_]{1,32}$")]
+SettlingSeconds = Annotated[int, Field(ge=0, le=86_400)]
 SlotCount = Annotated[int, Field(ge=0, le=10_000)]
 
 
@@ -34,6 +36,10 @@ class IngestorSettings(ApplicationSettings):
     )
     other_historical_slots: SlotCount = 1
     """Of an exchange that ``historical_slots`` does not name."""
+    bar_settling_seconds: dict[ExchangeName, SettlingSeconds] = Field(default_factory=dict)
+    """How long a closed candle stays provisional, by exchange. Default: 300 for BINANCE and KRAKEN, else 600."""
+    trade_settling_seconds: dict[ExchangeName, SettlingSeconds] = Field(default_factory=dict)
+    """How long a trade may be missing from the REST trade pages, by exchange. Default: 60."""
 
     realtime_slots: dict[ExchangeName, SlotCount] = Field(default_factory=dict)
     """Live tickers at once, by exchange; a slot is a ticker, connections are shared."""
@@ -95,6 +101,14 @@ class IngestorSettings(ApplicationSettings):
     def slots_of(self, exchange: str) -> int:
         """Return how many historical jobs of an exchange may run at once."""
         return self.historical_slots.get(exchange, self.other_historical_slots)
+
+    def settling_of(self, exchange: str) -> SettlingTimes:
+        """Return the settling times of an exchange."""
+        default = default_settling(exchange)
+        return SettlingTimes(
+            self.bar_settling_seconds.get(exchange, default.bars_seconds),
+            self.trade_settling_seconds.get(exchange, default.trades_seconds),
+        )
 
     def realtime_slots_of(self, exchange: str) -> int:
         """Return how many tickers of an exchange may be live at once."""

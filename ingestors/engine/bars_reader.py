@@ -97,9 +97,11 @@ class BarsReader:
         leg: what to read.
         capabilities: of the exchange.
         counts: added to.
+        unsettled_ns: buckets that end after this time are within the settling time.
     """
 
-    def __init__(self, leg: Leg, capabilities: Capabilities, *, counts: ReadCounts) -> None:
+    def __init__(self, leg: Leg, capabilities: Capabilities, *, counts: ReadCounts, unsettled_ns: int = 2**63) -> None:
+        self._unsettled_ns = align_down_ns(unsettled_ns, leg.fetch_period_seconds)
         self._capabilities = capabilities
         self._period_seconds = leg.fetch_period_seconds
         self._period_ns = leg.fetch_period_seconds * NANOSECONDS
@@ -256,7 +258,11 @@ class BarsReader:
 
     def _holes(self, stretch: _Stretch) -> list[Range]:
         known = [Range(b, b + self._period_ns) for b in (*stretch.bars, *stretch.bad)]
-        return subtract(stretch.span, [*known, *self._absence.proven])
+        return subtract(stretch.span, [*known, *self._absence.proven, self._trailing_edge(known)])
+
+    def _trailing_edge(self, known: list[Range]) -> Range:
+        """Return the unsettled time after the last row. Asking again proves nothing there, so it is not a gap."""
+        return Range(max([self._unsettled_ns, *(bucket.end_ns for bucket in known)]), 2**63)
 
     def _ask_again(self, stretch: _Stretch) -> bool:
         """Plan the next round; return False when nothing is left to ask."""
@@ -308,6 +314,7 @@ class BarsReader:
     def _count_believed(self, covered: list[Range], stretch: _Stretch) -> None:
         least_ns = self._period_ns * (1 if self._capabilities.sends_empty_buckets else _HOLE_BUCKETS_MIN)
         known = [Range(b, b + self._period_ns) for b in stretch.bars]
+        known.append(self._trailing_edge(known))
         believed = [hole for part in covered for hole in subtract(part, known)]
         self._counts.holes += sum(hole.end_ns - hole.start_ns >= least_ns for hole in believed)
 

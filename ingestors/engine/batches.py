@@ -69,6 +69,8 @@ class BatchWriter:
         self._limits = limits
         self._pending = _Pending()
         self._next_index = 0
+        self._provisional_ns = 2**63
+        self._settling_seconds = 0
         self.rows = 0
         """Bars taken so far, pending ones included."""
         self.problems = 0
@@ -85,6 +87,10 @@ class BatchWriter:
         """Whether anything waits for a batch."""
         return bool(self._pending.bars or self._pending.covered or self._pending.problems)
 
+    def set_settling(self, *, provisional_from_ns: int, seconds: int) -> None:
+        """Write bars from a bucket start on as provisional instead of covered."""
+        self._provisional_ns, self._settling_seconds = provisional_from_ns, seconds
+
     def add(self, settled: Settled) -> None:
         """Take a settled stretch of the wanted period."""
         self._pending.bars.extend(settled.bars)
@@ -97,8 +103,14 @@ class BatchWriter:
 
     def flush(self, now_ns: int) -> list[market_pb2.OHLCBatch]:
         """Return what waits as batches, none of them the last."""
-        batches = [self._batch(part, now_ns) for part in self._cut(self._take())]
-        return [self._numbered(part) for batch in batches for part in self._split(batch)]
+        batches: list[market_pb2.OHLCBatch] = []
+        for pending, is_provisional in self._take():
+            for batch in (half for part in self._cut(pending) for half in self._split(self._batch(part, now_ns))):
+                if is_provisional:
+                    batch.provisional.extend(batch.covered)
+                    del batch.covered[:]
+                batches.append(self._numbered(batch))
+        return batches
 
     def finish(
         self, now_ns: int, *, status: market_pb2.OHLCBatch.Status, code: str = "", message: str = ""
@@ -118,9 +130,21 @@ class BatchWriter:
         last.error_message = message[:_MESSAGE_CHARACTERS_MAX]
         return batches
 
-    def _take(self) -> _Pending:
+    def _take(self) -> list[tuple[_Pending, bool]]:
+        """Return the pending bars, the provisional ones apart: a batch holds only one kind."""
         pending, self._pending = self._pending, _Pending()
-        return pending
+        edge_ns = self._provisional_ns
+        old, young = (
+            _Pending(
+                [bar for bar in pending.bars if span.start_ns <= bar.start_ns < span.end_ns],
+                intersect(span, pending.covered),
+            )
+            for span in (Range(0, edge_ns), Range(edge_ns, 2**63))
+        )
+        if not young.covered:
+            return [(pending, False)]
+        young.problems = pending.problems
+        return [(old, False), (young, True)] if old.covered else [(young, True)]
 
     def _cut(self, pending: _Pending) -> Iterable[_Pending]:
         """Cut so that each part keeps the row bound and one scale at which all its rows are exact."""
@@ -152,6 +176,7 @@ class BatchWriter:
             job_id=job.job_id,
             attempt=job.attempt,
             fetched_at=now_ns,
+            settling_seconds=self._settling_seconds,
             rows=[self._row(bar, price_decimals) for bar in part.bars],
             covered=to_wire(part.covered),
             market=self._scaled_market(part.bars, price_decimals),

@@ -28,6 +28,7 @@ from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, subtract
+from relay.protocol.settling import NO_SETTLING, SettlingTimes
 from relay.protocol.times import format_ns
 from relay.protocol.v1 import market_pb2
 
@@ -52,6 +53,7 @@ class HistoryEngine:
         delivered: ranges of earlier attempts, skipped.
         limit: the first so many bars, then stop.
         limits: bounds of one log record.
+        settling: bars that are younger by the exchange's clock are provisional.
     """
 
     def __init__(
@@ -63,7 +65,10 @@ class HistoryEngine:
         delivered: tuple[Range, ...] = (),
         limit: int | None = None,
         limits: BatchLimits | None = None,
+        settling: SettlingTimes = NO_SETTLING,
     ) -> None:
+        self._settling = settling
+        self._unsettled_ns = 2**63
         self._job = job
         self._capabilities = capabilities
         self._limit = limit
@@ -94,14 +99,14 @@ class HistoryEngine:
     def start(self, now_ns: int) -> list[Command]:
         """Begin: ask for the clock by which bars are closed."""
         self._flushed_ns = now_ns
-        return [FetchClock(self._whole.end_ns)]
+        return [self._fetch_clock()]
 
     def on_clock(self, server_ns: int, now_ns: int) -> list[Command]:
         """Take the exchange's time, plan the legs and ask for the first page."""
         missing_ns = self._whole.end_ns - server_ns
         if 0 < missing_ns <= CLOSING_WAIT_NS and not self._waited:
             self._waited = True
-            return [Wait(missing_ns), FetchClock(self._whole.end_ns)]
+            return [Wait(missing_ns), self._fetch_clock()]
         self._server_ns = server_ns
         closed_ns = min(self._whole.end_ns, align_down_ns(server_ns, self._job.period_seconds))
         self._unclosed = closed_ns < self._whole.end_ns
@@ -111,6 +116,7 @@ class HistoryEngine:
                 self._legs += plan_legs(span, self._job.period_seconds, self._capabilities, server_ns=server_ns)
         except PeerError as error:
             return self.on_failure(error.code, str(error), now_ns)
+        self._apply_settling(server_ns)
         return self._next(now_ns)
 
     def on_bars(self, page: BarsPage, wanted: BarsWanted, now_ns: int) -> list[Command]:
@@ -155,6 +161,19 @@ class HistoryEngine:
         """Return what has been settled but not emitted, for an attempt that is given up."""
         return [EmitBatch(batch) for batch in self._writer.flush(now_ns)] if self._writer.has_pending else []
 
+    def _fetch_clock(self) -> FetchClock:
+        """A cached exchange time will do only if the whole range had settled by then."""
+        longest_seconds = max(self._settling.bars_seconds, self._settling.trades_seconds)
+        return FetchClock(self._whole.end_ns + longest_seconds * NANOSECONDS)
+
+    def _apply_settling(self, server_ns: int) -> None:
+        """The endpoint that serves the newest bars decides how long they are provisional."""
+        is_from_trades = bool(self._legs) and self._legs[-1].kind is LegKind.TRADES
+        seconds = self._settling.trades_seconds if is_from_trades else self._settling.bars_seconds
+        self._unsettled_ns = server_ns - seconds * NANOSECONDS
+        from_ns = align_down_ns(self._unsettled_ns, self._job.period_seconds)
+        self._writer.set_settling(provisional_from_ns=from_ns, seconds=seconds)
+
     def _next(self, now_ns: int) -> list[Command]:
         """Ask for the next page of the current leg, open the next leg, or end."""
         while self._reader is None or self._reader.is_done:
@@ -178,7 +197,7 @@ class HistoryEngine:
         if leg.kind is LegKind.TRADES:
             self._reader, self._roller = TradesReader(leg, counts=self.counts), None
         else:
-            self._reader = BarsReader(leg, self._capabilities, counts=self.counts)
+            self._reader = BarsReader(leg, self._capabilities, counts=self.counts, unsettled_ns=self._unsettled_ns)
             is_native = leg.fetch_period_seconds == self._job.period_seconds
             self._roller = None if is_native else Roller(self._job.period_seconds, start_ns=leg.span.start_ns)
         if self._listed_ns is not None:
@@ -267,6 +286,8 @@ class HistoryEngine:
             return market_pb2.OHLCBatch.PARTIAL, ErrorCode.NOT_CLOSED_YET, text
         if not self._writer.rows and not self._delivered:
             text = "no bars in the range; the answers that hold bars around it agree"
+            if self._whole.end_ns > self._unsettled_ns:
+                text = "no bars in the range yet; it is fetched again once the settling time has passed"
             return market_pb2.OHLCBatch.NOT_FOUND, ErrorCode.NO_DATA, text
         return market_pb2.OHLCBatch.OK, "", ""
 

@@ -13,6 +13,7 @@ from ingestors.exchanges.port import ExchangeAdapter
 from ingestors.exchanges.registry import definition_of
 from ingestors.settings import IngestorSettings
 from relay.observability import Counters
+from relay.protocol.settling import SettlingTimes, default_settling
 
 __all__ = ["Exchange", "open_exchange"]
 
@@ -24,9 +25,13 @@ class Exchange:
         adapter: the port's implementation.
         host: its HTTP client; None when the adapter brings its own.
         clock: time.
+        settling: overrides the exchange's default settling times.
     """
 
-    def __init__(self, adapter: ExchangeAdapter, *, host: HostClient | None, clock: Clock) -> None:
+    def __init__(
+        self, adapter: ExchangeAdapter, *, host: HostClient | None, clock: Clock, settling: SettlingTimes | None = None
+    ) -> None:
+        self.settling = settling or default_settling(adapter.capabilities.exchange)
         self.adapter = adapter
         self.host = host
         self.markets = MarketList(adapter.markets, clock=clock)
@@ -66,4 +71,4 @@ def open_exchange(
     """
     context = AdapterContext(name, settings, clock, jitter, counters, transport)
     adapter, host = definition_of(name, settings).open_rest(context)
-    return Exchange(adapter, host=host, clock=clock)
+    return Exchange(adapter, host=host, clock=clock, settling=settings.settling_of(name))

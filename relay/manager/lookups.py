@@ -21,6 +21,7 @@ from relay.manager.engine.evidence import (
     last_row,
 )
 from relay.manager.engine.model import Job, JobState, Route
+from relay.manager.engine.refetch import provisional_of
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.tables.port import CoverageRow, TableReader
@@ -207,7 +208,7 @@ def _stored_coverage(tables: TableReader, jobs: Iterable[Job]) -> dict[str, Sequ
     """Return what the table holds of the jobs' ranges, whoever fetched it: one scan for each ticker and period."""
     groups: defaultdict[tuple[str, int], list[Job]] = defaultdict(list)
     for job in jobs:
-        if job.fetch:
+        if job.fetch and not job.refresh:
             groups[job.ticker, job.period_seconds].append(job)
     found: dict[str, Sequence[Range]] = {}
     for (ticker, period_seconds), group in groups.items():
@@ -219,8 +220,16 @@ def _stored_coverage(tables: TableReader, jobs: Iterable[Job]) -> dict[str, Sequ
 
 def _look(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> Evidence:
     covered, last = covered_by(job, rows), last_row(job, rows)
+    provisional, settles_ns = provisional_of(rows)
     evidence = Evidence(
-        job.job_id, job.attempt, covered, last, is_miscounted=is_miscounted(job, rows), is_closing=job.closing
+        job.job_id,
+        job.attempt,
+        covered,
+        last,
+        is_miscounted=is_miscounted(job, rows),
+        is_closing=job.closing,
+        provisional=provisional,
+        settles_ns=settles_ns,
     )
     piece = beginning(job, covered)
     if job.limit is not None and piece:

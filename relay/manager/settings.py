@@ -88,6 +88,8 @@ class ManagerSettings(ApplicationSettings):
     """All definitions are told to the triggers job again so often; well inside the log's retention."""
     trigger_expiry_grace_seconds: int = Field(default=600, ge=0, le=7 * 86_400)
     """So long after its expiry a trigger is still wanted: what happened before may come late."""
+    repair_jobs_max: int = Field(default=1_000, ge=0, le=100_000)
+    """Most jobs, of up to 1,000 bars each, that a start schedules for bars that format version 1 stored too early."""
     retention_days: int = Field(default=7, ge=1, le=3650)
     request_rows_max: int = Field(default=REQUEST_ROWS_MAX, ge=1, le=10_000_000)
     unfinished_jobs_max: int = Field(default=100_000, ge=1)

@@ -37,7 +37,7 @@ from relay.manager.job_codec import (
 
 __all__ = ["SCHEMA_VERSION", "SqliteJobStore"]
 
-SCHEMA_VERSION = 3
+SCHEMA_VERSION = 4
 _SCHEMA = """
 CREATE TABLE jobs (
   job_id TEXT PRIMARY KEY, is_ended INTEGER NOT NULL, ended_ns INTEGER NOT NULL, body TEXT NOT NULL
@@ -61,7 +61,9 @@ CREATE TABLE triggers (
   ended_ns INTEGER NOT NULL
 ) WITHOUT ROWID;
 """
-_SCHEMAS = (_SCHEMA, _SCHEMA_2, _SCHEMA_3)
+_SCHEMA_4 = ""
+"""No new table: jobs and requests have fields for refreshes and refetches, which an older manager cannot read."""
+_SCHEMAS = (_SCHEMA, _SCHEMA_2, _SCHEMA_3, _SCHEMA_4)
 """What each version adds to the one before it."""
 
 

@@ -166,4 +166,8 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "coinbase_socket_url": f"{sockets}/coinbase-ws",
             "coinbase_advanced_socket_url": f"{sockets}/coinbase-advanced-ws",
         }
+    if settings.replay_file is not None:
+        # A recording never changes, and its clock stops at its end, so its last bars would never settle.
+        at_once = dict.fromkeys(settings.exchanges, 0)
+        tables["ingestor"] |= {"bar_settling_seconds": at_once, "trade_settling_seconds": at_once}
     return tables

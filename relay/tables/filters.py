@@ -29,6 +29,7 @@ __all__ = [
     "jobs_filter",
     "markets_filter",
     "stored_time",
+    "ticker_bars_filter",
     "tickers_filter",
     "ticks_filter",
     "union",
@@ -50,6 +51,11 @@ def bars_filter(ticker: str, period_seconds: int, within: Range) -> BooleanExpre
 def bars_of_filter(tickers: Iterable[str], period_seconds: int, within: Range) -> BooleanExpression:
     """Bars of some tickers and one period that start in a range."""
     return And(And(tickers_filter(tickers), EqualTo("period_seconds", period_seconds)), _starts_in(within))
+
+
+def ticker_bars_filter(ticker: str, within: Range) -> BooleanExpression:
+    """Bars of a ticker, of any period, that start in a range."""
+    return And(EqualTo("ticker", ticker), _starts_in(within))
 
 
 def coverage_filter(ticker: str, period_seconds: int, within: Range) -> BooleanExpression:

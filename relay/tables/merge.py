@@ -1,14 +1,12 @@
 """Which row of one key wins: pure Arrow, shared by every writer and reader.
 
-Of one bar (ticker, period_seconds, start) the row that is greatest by this order stays, whatever came first::
+Rows of one bar (ticker, period_seconds, start) are first compared within their kind::
 
-    is_fetched          what was fetched from the exchange stands before what was made from live ticks
-    revision            of bars made from ticks only
-    not incomplete      of bars made from ticks only
-    fetched_at_ns       when it was fetched, or made
-    log_partition, log_offset
+    fetched            settled before provisional, then fetched_at_ns, then the log position
+    made from ticks    revision, then complete before incomplete, then when it was made, then the log position
 
-It is a total order, so neither the batching nor a replay changes what stays. ``docs/decisions/0015``.
+Between the two winners: settled fetched > complete from ticks > provisional fetched > incomplete from ticks.
+See ``docs/decisions/0015`` and ``0026``.
 """
 
 from __future__ import annotations
@@ -26,6 +24,7 @@ __all__ = [
     "BAR_NUMBERS",
     "SPAN_HOLE_BARS_MAX",
     "contradictions",
+    "differing_bars",
     "fetched_mask",
     "key_spans",
     "latest_bars",
@@ -71,17 +70,19 @@ def latest_bars(bars: pa.Table) -> pa.Table:
         bars: rows in the columns of ``market.ohlc``.
     """
     is_fetched = fetched_mask(bars)
-    if pc.all(is_fetched, min_count=0).as_py():
+    is_settled = _settled_mask(bars)
+    if pc.all(is_settled, min_count=0).as_py():
         return latest_rows(bars, key=OHLC_KEY, order=_PLACE)
     ranks = {
         "rank_fetched": is_fetched,
         "rank_revision": pc.if_else(is_fetched, pa.scalar(0, pa.int32()), bars["revision"]),
-        "rank_complete": pc.or_(is_fetched, pc.invert(bars["incomplete"])),
+        "rank_reliable": pc.if_else(is_fetched, is_settled, pc.invert(bars["incomplete"])),
     }
     ranked = bars
     for name, rank in ranks.items():
         ranked = ranked.append_column(name, rank)
-    return latest_rows(ranked, key=OHLC_KEY, order=(*ranks, *_PLACE)).select(bars.column_names)
+    of_kind = latest_rows(ranked, key=(*OHLC_KEY, "rank_fetched"), order=("rank_revision", "rank_reliable", *_PLACE))
+    return latest_rows(of_kind, key=OHLC_KEY, order=("rank_reliable", "rank_fetched")).select(bars.column_names)
 
 
 def latest_tick_bars(rows: pa.Table) -> pa.Table:
@@ -92,7 +93,7 @@ def latest_tick_bars(rows: pa.Table) -> pa.Table:
 
 
 def contradictions(existing: pa.Table, incoming: pa.Table) -> pa.Table:
-    """Return the bars made from ticks that yield to a fetched bar with other numbers.
+    """Return the bars made from ticks that yield to a settled fetched bar with other numbers.
 
     Args:
         existing: bars of the table, one of each key.
@@ -104,7 +105,7 @@ def contradictions(existing: pa.Table, incoming: pa.Table) -> pa.Table:
     """
     is_fetched, was_fetched = fetched_mask(incoming), fetched_mask(existing)
     came, stood = incoming.filter(pc.invert(is_fetched)), existing.filter(pc.invert(was_fetched))
-    fetched = pa.concat_tables([existing.filter(was_fetched), incoming.filter(is_fetched)])
+    fetched = pa.concat_tables([rows.filter(_settled_mask(rows)) for rows in (existing, incoming)])
     names = [*OHLC_KEY, *BAR_NUMBERS]
     made = pa.concat_tables(
         [
@@ -114,6 +115,11 @@ def contradictions(existing: pa.Table, incoming: pa.Table) -> pa.Table:
     )
     # Nearly always there is nothing made from ticks: then nothing has to be sorted either.
     fetched = latest_bars(fetched if len(made) else fetched.slice(0, 0)).select(names)
+    return differing_bars(made, fetched)
+
+
+def differing_bars(made: pa.Table, fetched: pa.Table) -> pa.Table:
+    """Join two sets of bars by key and return the pairs whose numbers differ, as ``made_…`` and ``fetched_…``."""
     sides = [_prefixed(made, "made_"), _prefixed(fetched, "fetched_")]
     pairs = sides[0].join(sides[1], keys=list(OHLC_KEY), join_type="inner")
     differs = pa.array([False] * len(pairs), pa.bool_())
@@ -156,6 +162,10 @@ def series_spans(rows: pa.Table) -> list[tuple[list[str], int, Range]]:
     for ticker, period_seconds, within in key_spans(rows):
         tickers[period_seconds, within].append(ticker)
     return [(names, period_seconds, within) for (period_seconds, within), names in tickers.items()]
+
+
+def _settled_mask(bars: pa.Table) -> pa.ChunkedArray:
+    return pc.and_not(fetched_mask(bars), bars["is_provisional"].fill_null(False))
 
 
 def _prefixed(rows: pa.Table, prefix: str) -> pa.Table:

@@ -12,7 +12,7 @@ from relay.protocol.v1 import market_pb2
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["CoverageRow", "TableReader"]
+__all__ = ["CoverageRow", "PrematureRange", "TableReader"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +25,7 @@ class CoverageRow:
         rows: bars in the batch.
         source: exchange and way ("BINANCE rest klines", "KRAKEN rest trades", "… rolled up from 60 s").
         fetched_at_ns: when the exchange answered.
+        provisional: ranges that were fetched within the settling time, and so are not covered.
     """
 
     job_id: str
@@ -41,6 +42,18 @@ class CoverageRow:
     fetched_at_ns: int
     error_code: str
     error_message: str
+    provisional: tuple[Range, ...] = ()
+    settling_seconds: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class PrematureRange:
+    """Whole bars that count as covered although the exchange could still change them when they were fetched."""
+
+    ticker: str
+    period_seconds: int
+    span: Range
+    settles_ns: int
 
 
 class TableReader(Protocol):
@@ -58,6 +71,14 @@ class TableReader(Protocol):
 
     def job_coverage(self, job_ids: Sequence[str]) -> Sequence[CoverageRow]:
         """Return all coverage rows of the jobs, in one scan."""
+
+    def premature_ranges(self, *, settling_seconds: int | None = None) -> Sequence[PrematureRange]:
+        """Return covered ranges that were only ever fetched within the settling time, newest first.
+
+        Args:
+            settling_seconds: judge all rows by this time. By default only rows of format version 1 are judged, each
+                by its exchange's default settling time.
+        """
 
     def log_reached(self, cluster_id: str, topic_id: str) -> Mapping[int, int]:
         """Return up to which offset of each partition of a history log every batch is in ``market.coverage``.

@@ -6,27 +6,38 @@ from collections.abc import Mapping, Sequence
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from pyiceberg.expressions import AlwaysTrue, BooleanExpression
 from pyiceberg.table import Table
 
-from relay.protocol.ranges import Range, intersect
+from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import TableSettings, open_table, storage_errors
 from relay.tables.catalog_file import FollowedCatalog
+from relay.tables.coverage import (
+    PREMATURE_FIELDS,
+    SERIES_FIELDS,
+    SeriesCoverage,
+    coverage_row,
+    premature_ranges,
+    series_coverage,
+)
 from relay.tables.filters import (
     bars_filter,
     bars_of_filter,
     coverage_filter,
     jobs_filter,
     markets_filter,
+    ticker_bars_filter,
     tickers_filter,
     ticks_filter,
     union,
 )
 from relay.tables.markets import market_of_row
-from relay.tables.merge import latest_tick_bars, series_spans
+from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask, latest_tick_bars, series_spans
 from relay.tables.offsets import HISTORY_JOB, SourceOffsets, covered_offsets, stored_offsets
-from relay.tables.port import CoverageRow
+from relay.tables.port import CoverageRow, PrematureRange
 from relay.tables.schema import (
+    COVERAGE_COLUMNS,
     COVERAGE_TABLE,
     GAPS_COLUMNS,
     GAPS_TABLE,
@@ -65,16 +76,15 @@ class LakeTables:
         return self._catalog.changes
 
     def coverage(self, ticker: str, period_seconds: int, *, within: Range) -> Sequence[Range]:
-        """See the port."""
-        with storage_errors("reading market.coverage"):
-            table = open_table(self._catalog.current(), COVERAGE_TABLE)
-            if table is None or not within:
-                return []
-            found = table.scan(
-                row_filter=coverage_filter(ticker, period_seconds, within),
-                selected_fields=("covered",),
-            ).to_arrow()
-        return intersect(within, (r for cell in found["covered"].to_pylist() for r in _ranges(cell)))
+        return list(self.series_coverage(ticker, period_seconds, within=within).covered)
+
+    def series_coverage(self, ticker: str, period_seconds: int, *, within: Range) -> SeriesCoverage:
+        """Return the covered and the provisional parts of a range, from one scan."""
+        rows = self._coverage_rows(coverage_filter(ticker, period_seconds, within), SERIES_FIELDS)
+        return series_coverage(rows, period_seconds, within)
+
+    def premature_ranges(self, *, settling_seconds: int | None = None) -> Sequence[PrematureRange]:
+        return premature_ranges(self._coverage_rows(AlwaysTrue(), PREMATURE_FIELDS), settling_seconds=settling_seconds)
 
     def job_coverage(self, job_ids: Sequence[str]) -> Sequence[CoverageRow]:
         """See the port."""
@@ -83,7 +93,7 @@ class LakeTables:
             if table is None or not job_ids:
                 return []
             found = table.scan(row_filter=jobs_filter(job_ids)).to_arrow()
-        return [_coverage_row(row) for row in found.to_pylist()]
+        return [coverage_row(row) for row in found.to_pylist()]
 
     def log_reached(self, cluster_id: str, topic_id: str) -> Mapping[int, int]:
         """See the port.
@@ -257,6 +267,20 @@ class LakeTables:
             found = table.scan(row_filter=bars_of_filter([ticker], period_seconds, within)).to_arrow()
         return latest_tick_bars(fitted(found, TICK_BARS_COLUMNS))
 
+    def disagreements(self, ticker: str, *, within: Range) -> pa.Table:
+        """Return the complete bars made from ticks, of any period, that differ from the fetched bar that was kept."""
+        matching = ticker_bars_filter(ticker, within)
+        sides = []
+        for name, columns in ((TICK_BARS_TABLE, TICK_BARS_COLUMNS), (OHLC_TABLE, OHLC_COLUMNS)):
+            with storage_errors(f"reading market.{name}"):
+                table = open_table(self._catalog.current(), name)
+                rows = columns.empty_table() if table is None else table.scan(row_filter=matching).to_arrow()
+            sides.append(fitted(rows, columns))
+        made, stored, names = latest_tick_bars(sides[0]), sides[1], [*OHLC_KEY, *BAR_NUMBERS]
+        complete, fetched = made.filter(pc.invert(made["incomplete"])), stored.filter(fetched_mask(stored))
+        pairs = differing_bars(complete.select(names), fetched.select(names))
+        return pairs.sort_by([(name, "ascending") for name in OHLC_KEY])
+
     def offsets(self, name: str, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
         """Return up to where of a topic a job has stored a table; empty when it has stored nothing of this log.
 
@@ -301,6 +325,16 @@ class LakeTables:
         ordered = fitted(found, SYMBOL_COLUMNS).sort_by([(name, "ascending") for name in order])
         return [market_of_row(row) for row in ordered.to_pylist()]
 
+    def _coverage_rows(self, matching: BooleanExpression, fields: tuple[str, ...]) -> pa.Table:
+        columns = pa.schema([COVERAGE_COLUMNS.field(name) for name in fields])
+        with storage_errors("reading market.coverage"):
+            table = open_table(self._catalog.current(), COVERAGE_TABLE)
+            if table is None:
+                return columns.empty_table()
+            # Readers may start before the history job has added the columns of format version 2.
+            present = tuple(field.name for field in table.schema().fields if field.name in fields)
+            return fitted(table.scan(row_filter=matching, selected_fields=present).to_arrow(), columns)
+
     def _starts(self, ticker: str, period_seconds: int, within: Range) -> pa.Array:
         with storage_errors("reading market.ohlc"):
             table = open_table(self._catalog.current(), OHLC_TABLE)
@@ -342,14 +376,3 @@ def _ascending(bars: pa.Table) -> pa.Table:
     if len(bars) < 2 or pc.all(pc.less(starts.slice(0, len(bars) - 1), starts.slice(1))).as_py():
         return bars
     return bars.sort_by("start")
-
-
-def _ranges(cell: list[dict[str, int]]) -> list[Range]:
-    return [Range(item["start_ns"], item["end_ns"]) for item in cell]
-
-
-def _coverage_row(row: dict[str, object]) -> CoverageRow:
-    picked = {name: row[name] for name in CoverageRow.__slots__ if name != "covered"}
-    picked["error_code"] = picked["error_code"] or ""
-    picked["error_message"] = picked["error_message"] or ""
-    return CoverageRow(covered=tuple(_ranges(row["covered"])), **picked)  # type: ignore[arg-type]

@@ -82,10 +82,12 @@ OHLC_COLUMNS = pa.schema(
         _required("log_partition", pa.int32()),
         _required("log_offset", pa.int64()),
         pa.field("is_fetched", pa.bool_()),
+        pa.field("is_provisional", pa.bool_()),
     ]
 )
 """One row a bar. ``is_fetched``: it came in a batch that was fetched from the exchange, so it stands before a bar made
-from live ticks, whose ``fetched_at_ns`` is when it was made. Null, in rows older than the column, means fetched."""
+from live ticks, whose ``fetched_at_ns`` is when it was made. Null, in rows older than the column, means fetched.
+``is_provisional``: it was fetched within the exchange's settling time; null means false."""
 COVERAGE_COLUMNS = pa.schema(
     [
         _required("job_id", pa.string()),
@@ -106,8 +108,12 @@ COVERAGE_COLUMNS = pa.schema(
         pa.field("error_message", pa.string()),
         _required("log_partition", pa.int32()),
         _required("log_offset", pa.int64()),
+        pa.field("provisional", _RANGES),
+        pa.field("settling_seconds", pa.int32()),
     ]
 )
+"""One row a batch. ``covered_from`` and ``covered_to`` bound ``covered`` and ``provisional``. ``settling_seconds`` is
+null in format version 1, which applied no settling time."""
 SYMBOL_COLUMNS = pa.schema(
     [
         _required("ticker", pa.string()),

@@ -103,7 +103,9 @@ def _check_times(batch: market_pb2.OHLCBatch, *, seen_at_us: int) -> None:
         raise ValueError(
             f"expected fetched_at between 1985 and the present, got {batch.fetched_at}; check the ingestor's clock"
         )
-    for covered in batch.covered:
+    if batch.covered and batch.provisional:
+        raise ValueError("expected covered or provisional ranges in a batch, got both")
+    for covered in batch.covered or batch.provisional:
         if not TIME_NS_MIN <= covered.start < covered.end <= TIME_NS_MAX:
             raise ValueError(f"expected a covered range between 1985 and 2100, got [{covered.start}, {covered.end})")
         if covered.end > batch.fetched_at + _CLOCK_SLACK_NS:
@@ -124,7 +126,7 @@ def checked_starts_ns(batch: market_pb2.OHLCBatch, rows: Sequence[market_pb2.OHL
     if steps.any():
         raise ValueError(f"bar start {wanted[int(steps.argmax())]} is not on the grid of {batch.period_seconds} s")
     # Without covered ranges the batch proves nothing, but its bars must still be those that it was asked for.
-    inside = from_wire(batch.covered) or [Range(batch.start_time, batch.end_time)]
+    inside = from_wire(batch.covered or batch.provisional) or [Range(batch.start_time, batch.end_time)]
     begins = np.array([r.start_ns for r in inside], dtype=np.int64)
     ends = np.array([r.end_ns for r in inside], dtype=np.int64)
     index = np.maximum(np.searchsorted(begins, starts, side="right") - 1, 0)

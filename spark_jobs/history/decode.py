@@ -113,11 +113,13 @@ def _bars(batch: market_pb2.OHLCBatch, record: Record) -> pa.Table | None:
         log_partition=pa.repeat(pa.scalar(record.partition, pa.int32()), count),
         log_offset=pa.repeat(pa.scalar(record.offset, pa.int64()), count),
         is_fetched=pa.repeat(pa.scalar(True), count),
+        is_provisional=pa.repeat(pa.scalar(bool(batch.provisional)), count),
     )
 
 
 def _coverage(batch: market_pb2.OHLCBatch, record: Record) -> dict[str, Any]:
-    covered = from_wire(batch.covered)
+    covered, provisional = from_wire(batch.covered), from_wire(batch.provisional)
+    fetched = covered or provisional
     return {
         "job_id": batch.job_id,
         "attempt": batch.attempt,
@@ -127,8 +129,10 @@ def _coverage(batch: market_pb2.OHLCBatch, record: Record) -> dict[str, Any]:
         "ticker": batch.ticker,
         "period_seconds": batch.period_seconds,
         "covered": [{"start_ns": r.start_ns, "end_ns": r.end_ns} for r in covered],
-        "covered_from": covered[0].start_ns // 1000 if covered else None,
-        "covered_to": -(-covered[-1].end_ns // 1000) if covered else None,
+        "covered_from": fetched[0].start_ns // 1000 if fetched else None,
+        "covered_to": -(-fetched[-1].end_ns // 1000) if fetched else None,
+        "provisional": [{"start_ns": r.start_ns, "end_ns": r.end_ns} for r in provisional],
+        "settling_seconds": batch.settling_seconds if batch.HasField("settling_seconds") else None,
         "rows": len(batch.rows),
         "total_rows": batch.total_rows,
         "source": _source(batch),

@@ -56,4 +56,5 @@ def _bars(found: _Found) -> pa.Table:
         log_partition=[record.partition for _, record in found],
         log_offset=[record.offset for _, record in found],
         is_fetched=[False] * len(rows),
+        is_provisional=[False] * len(rows),
     )

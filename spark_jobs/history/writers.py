@@ -97,7 +97,8 @@ class SparkBarsWriter:
                 return False
             # What a merge replaces can be seen only before it, what it refuses only after it.
             if fetched_count:
-                self._note(self._stored(session, first, last, kind="made"), by_key, is_replaced=True)
+                settled = by_key.where("NOT fetched.is_provisional")
+                self._note(self._stored(session, first, last, kind="made"), settled, is_replaced=True)
             self._merge(by_key, reached.summary(batch_id=batch.batch_id), first=first, last=last)
             if made_count:
                 self._note(by_key, self._stored(session, first, last, kind="fetched"), is_replaced=False)
@@ -108,7 +109,8 @@ class SparkBarsWriter:
     def _merge(self, by_key: DataFrame, summary: Mapping[str, str], *, first: datetime, last: datetime) -> None:
         session = by_key.sparkSession
         kept = {f"spark.sql.iceberg.snapshot-property.{key}": value for key, value in summary.items()}
-        by_key.select(*OHLC_KEY, f.coalesce("fetched", "made").alias("bar")).select(
+        winner = f.expr(f"if(fetched IS NULL OR (made IS NOT NULL AND {_beats('made', 'fetched')}), made, fetched)")
+        by_key.select(*OHLC_KEY, winner.alias("bar")).select(
             *[name if name in OHLC_KEY else f"bar.{name}" for name in OHLC_COLUMNS.names]
         ).createOrReplaceTempView(_VIEW)
         try:
@@ -137,13 +139,15 @@ class SparkBarsWriter:
         return f"""
             MERGE INTO {self._table} t USING {_VIEW} s
             ON {keys} AND t.start >= :first AND t.start <= :last
-            WHEN MATCHED AND {_order("s")} > {_order("t")} THEN UPDATE SET *
+            WHEN MATCHED AND {_beats("s", "t")} THEN UPDATE SET *
             WHEN NOT MATCHED THEN INSERT *
         """
 
     def _stored(self, session: SparkSession, first: datetime, last: datetime, *, kind: str) -> DataFrame:
         """Bars of the table between two starts, of one of the two kinds and named as :func:`_by_key` names it."""
-        is_of_kind = "is_fetched = false" if kind == "made" else "coalesce(is_fetched, true)"
+        is_of_kind = (
+            "is_fetched = false" if kind == "made" else "is_fetched IS NOT false AND is_provisional IS NOT true"
+        )
         bars = session.table(self._table).where(f.col("start").between(f.lit(first), f.lit(last))).where(is_of_kind)
         return bars.select(*OHLC_KEY, f.struct(*BAR_NUMBERS).alias(kind))
 
@@ -165,12 +169,21 @@ class SparkBarsWriter:
             )
 
 
-def _order(alias: str) -> str:
-    """The order of :mod:`relay.tables.merge` as a tuple in SQL."""
-    is_fetched = f"coalesce({alias}.is_fetched, true)"
+def _beats(left: str, right: str) -> str:
+    """Return the rule of :mod:`relay.tables.merge` as an SQL condition on two bars."""
+    (kind, within, between), (other_kind, other_within, other_between) = _ranks(left), _ranks(right)
+    return f"if({kind} = {other_kind}, {within} > {other_within}, {between} > {other_between})"
+
+
+def _ranks(bar: str) -> tuple[str, str, str]:
+    """Return SQL for a bar's kind, its rank within that kind, and its rank against the other kind."""
+    is_fetched = f"coalesce({bar}.is_fetched, true)"
+    is_reliable = f"if({is_fetched}, {bar}.is_provisional IS NOT true, NOT {bar}.incomplete)"
+    place = f"{bar}.fetched_at_ns, {bar}.log_partition, {bar}.log_offset"
     return (
-        f"({is_fetched}, if({is_fetched}, 0, {alias}.revision), {is_fetched} OR NOT {alias}.incomplete, "
-        f"{alias}.fetched_at_ns, {alias}.log_partition, {alias}.log_offset)"
+        is_fetched,
+        f"(if({is_fetched}, 0, {bar}.revision), {is_reliable}, {place})",
+        f"({is_reliable}, {is_fetched})",
     )
 
 
@@ -187,8 +200,9 @@ def _by_key(bars: DataFrame) -> DataFrame:
     revision = f.struct(
         f.col("revision").alias("order_revision"), (~f.col("incomplete")).alias("order_complete"), *place
     )
+    is_settled = (~f.col("is_provisional")).alias("order_settled")
     is_made = ~f.col("is_fetched")
     return bars.groupBy(*OHLC_KEY).agg(
-        f.max_by(f.when(~is_made, bar), f.when(~is_made, f.struct(*place))).alias("fetched"),
+        f.max_by(f.when(~is_made, bar), f.when(~is_made, f.struct(is_settled, *place))).alias("fetched"),
         f.max_by(f.when(is_made, bar), f.when(is_made, revision)).alias("made"),
     )

@@ -116,11 +116,17 @@ class Broker:
         client_id: str,
         created_ns: int,
         not_before_ns: int = 0,
+        is_background: bool = False,
     ) -> None:
         """Let a job wait for a slot; ``attempt`` is the number that its next attempt gets."""
         self._queue_of[job_id] = key = (exchange, slot_type)
         self._queues.setdefault(key, FairQueue()).push(
-            job_id, attempt=attempt, client_id=client_id, created_ns=created_ns, not_before_ns=not_before_ns
+            job_id,
+            attempt=attempt,
+            client_id=client_id,
+            created_ns=created_ns,
+            not_before_ns=not_before_ns,
+            is_background=is_background,
         )
 
     def withdraw(self, job_id: str, *, now_ns: int) -> Lease | None:

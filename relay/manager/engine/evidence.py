@@ -45,7 +45,9 @@ _PASSING = frozenset(
         ErrorCode.DEADLINE,
     }
 )
-_NOTHING_THERE = frozenset({ErrorCode.UNKNOWN_SYMBOL, ErrorCode.NO_DATA, ErrorCode.BEFORE_LISTING})
+_NOTHING_THERE = frozenset(
+    {ErrorCode.UNKNOWN_SYMBOL, ErrorCode.NO_DATA, ErrorCode.BEFORE_LISTING, ErrorCode.NOT_CLOSED_YET}
+)
 _STATUS = request_pb2.HistoryReadyNotification
 
 
@@ -99,6 +101,8 @@ class Evidence:
         is_miscounted: the visible rows of the attempt are not as many as its last batch says.
         is_closing: the job was closing when it was looked at, so that bars were counted whatever was covered.
         log_read_ns: whatever the log had acknowledged before this time is in the tables, or is gone; 0 for unknown.
+        provisional: the part of ``covered`` that answers this job only, because it had not settled.
+        settles_ns: when all of that will have settled.
     """
 
     job_id: str
@@ -112,6 +116,8 @@ class Evidence:
     is_miscounted: bool = False
     is_closing: bool = False
     log_read_ns: int = 0
+    provisional: tuple[Range, ...] = ()
+    settles_ns: int = 0
 
 
 def can_pass(error_code: str) -> bool:
@@ -120,8 +126,10 @@ def can_pass(error_code: str) -> bool:
 
 
 def covered_by(job: Job, rows: Iterable[CoverageRow]) -> tuple[Range, ...]:
-    """Return what of the job's range is covered, united over all its attempts."""
-    return tuple(intersect(job.fetch, union((*job.stored, *(r for row in rows for r in row.covered)))))
+    """Return what of the job's range is covered, or was fetched as provisional by one of its attempts."""
+    return tuple(
+        intersect(job.fetch, union((*job.stored, *(r for row in rows for r in (*row.covered, *row.provisional)))))
+    )
 
 
 def last_row(job: Job, rows: Iterable[CoverageRow]) -> CoverageRow | None:

@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 
 __all__ = ["FairQueue", "QueueEntry"]
 
+_BACKGROUND_TAG = 2**63
+
 
 @dataclass(frozen=True, slots=True, order=True)
 class QueueEntry:
@@ -40,9 +42,18 @@ class FairQueue:
     def __contains__(self, job_id: str) -> bool:
         return job_id in self._entries
 
-    def push(self, job_id: str, *, attempt: int, client_id: str, created_ns: int, not_before_ns: int = 0) -> None:
-        """Add a job, or put it back."""
-        tag = self._tags.get(job_id)
+    def push(
+        self,
+        job_id: str,
+        *,
+        attempt: int,
+        client_id: str,
+        created_ns: int,
+        not_before_ns: int = 0,
+        is_background: bool = False,
+    ) -> None:
+        """Add a job, or put it back. Background jobs are served only when no other is due."""
+        tag = _BACKGROUND_TAG if is_background else self._tags.get(job_id)
         if tag is None:
             tag = max(self._served_tag, self._client_tags.get(client_id, 0)) + 1
             self._tags[job_id] = self._client_tags[client_id] = tag
@@ -64,7 +75,8 @@ class FairQueue:
         if entry is not None:
             heapq.heappop(self._ready)
             del self._entries[entry.job_id]
-            self._served_tag = max(self._served_tag, entry.tag)
+            if entry.tag != _BACKGROUND_TAG:
+                self._served_tag = max(self._served_tag, entry.tag)
         return entry
 
     def remove(self, job_id: str) -> bool:

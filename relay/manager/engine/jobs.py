@@ -11,6 +11,7 @@ from relay.manager.engine.evidence import Evidence, Verdict, beginning, judge
 from relay.manager.engine.looks import LookSchedule
 from relay.manager.engine.model import Job, JobKind, JobState, Request
 from relay.manager.engine.outcomes import outcome_of
+from relay.manager.engine.refetch import next_refetch
 from relay.manager.engine.requests import RequestRules, new_history_job
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
@@ -62,6 +63,11 @@ class JobBook:
         """Unfinished jobs by id."""
         return self._jobs
 
+    @property
+    def refetch_count(self) -> int:
+        """How many of the unfinished jobs are refetches; may be read from any thread."""
+        return sum(job.is_refetch for job in list(self._jobs.values()))
+
     def find_request(self, request_id: str) -> Request | None:
         """Return a request that still runs."""
         return self._by_request.get(request_id)
@@ -112,6 +118,14 @@ class JobBook:
             return []
         self._add(job)
         self._enqueue(job)
+        return [AddJob(job)]
+
+    def schedule(self, job: Job) -> list[Command]:
+        """Add a refetch, unless the same one is waiting. It is checked against the tables when it is due."""
+        if job.join_key in self._by_key:
+            return []
+        job = replace(job, deadline_ns=job.not_before_ns + self._rules.deadline_ns)
+        self._add(job)
         return [AddJob(job)]
 
     def mark(self, job_id: str, *, is_urgent: bool = False) -> None:
@@ -291,7 +305,9 @@ class JobBook:
             del self._by_request[request.request_id]
         outcomes = tuple(outcome_of(job, request, evidence, now_ns=now_ns) for request in requests)
         ended = EndJob(replace(job, state=JobState.ENDED, assignment=None), outcomes, now_ns)
-        return [ended, *cancel, *map(Publish, outcomes)]
+        # Committed together with the end, so that a restart cannot lose it.
+        refetch = next_refetch(job, evidence, now_ns=now_ns)
+        return [ended, *(self.schedule(refetch) if refetch else ()), *cancel, *map(Publish, outcomes)]
 
     def _overtake(self, ended: Job, *, now_ns: int) -> list[Command]:
         """A job delivered later was seen in the tables: the history job is neither away nor behind for older ones."""
@@ -330,4 +346,5 @@ class JobBook:
             client_id=job.client_id,
             created_ns=job.created_ns,
             not_before_ns=job.not_before_ns,
+            is_background=job.is_refetch,
         )

@@ -41,7 +41,8 @@ class LookSchedule:
 
     def take(self, jobs: Mapping[str, Job], *, now_ns: int) -> list[Job]:
         """Return all marked small jobs, or when there are none the long one that has waited longest, if due."""
-        marked = [jobs[job_id] for job_id in self._marked if job_id in jobs]
+        marked = [jobs[job_id] for job_id in self._marked if job_id in jobs and not _is_early(jobs[job_id], now_ns)]
+        self._marked = dict.fromkeys(job.job_id for job in marked)
         small = [job for job in marked if job.bars < _LONG_BARS_MIN]
         due = [job for job in marked if self._not_before_ns.get(job.job_id, 0) <= now_ns]
         taken = small or sorted(due, key=lambda job: self._not_before_ns.get(job.job_id, 0))[:1]
@@ -50,6 +51,11 @@ class LookSchedule:
             if job.bars >= _LONG_BARS_MIN:
                 self._not_before_ns[job.job_id] = now_ns + _interval_ns(job)
         return taken
+
+
+def _is_early(job: Job, now_ns: int) -> bool:
+    """A refetch costs no table read until it is due; the periodic reconciliation marks it again."""
+    return job.state is JobState.CHECKING and job.not_before_ns > now_ns
 
 
 def _interval_ns(job: Job) -> int:

@@ -73,6 +73,7 @@ class Request:
     end_ns: int
     limit: int | None
     submitted_ns: int
+    refresh: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +104,8 @@ class Job:
         resume_ns, bars_before: with a limit, where the next attempt starts and how many bars lie before.
         refusals: how often an ingestor gave it back without a ban; the first few do not count as attempts.
         closing: no more attempts; ends by whatever the next look at the table shows.
+        refresh: covered ranges are fetched too.
+        refetch_round: 0 for a client's job; from 1 for one that the manager started to fetch settled data.
     """
 
     job_id: str
@@ -130,6 +133,8 @@ class Job:
     error_message: str = ""
     closing: bool = False
     refusals: int = 0
+    refresh: bool = False
+    refetch_round: int = 0
 
     @property
     def bars(self) -> int:
@@ -142,9 +147,14 @@ class Job:
         return self.kind is not JobKind.HISTORICAL
 
     @property
-    def join_key(self) -> tuple[str, str, int, Range, int | None]:
+    def join_key(self) -> tuple[str, str, int, Range, int | None, bool, bool]:
         """Identical running fetches share one job."""
-        return self.kind, self.ticker, self.period_seconds, self.fetch, self.limit
+        return self.kind, self.ticker, self.period_seconds, self.fetch, self.limit, self.refresh, self.is_refetch
+
+    @property
+    def is_refetch(self) -> bool:
+        """Whether the manager started it. No client waits for it, so it runs at low priority."""
+        return self.refetch_round > 0
 
 
 @dataclass(frozen=True, slots=True)

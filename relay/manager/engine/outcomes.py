@@ -6,7 +6,7 @@ from relay.manager.engine.evidence import Evidence, conclude, missing_of
 from relay.manager.engine.model import Job, Outcome, Request
 from relay.manager.engine.requests import notification_topic, wanted_range
 from relay.protocol.codes import ErrorCode
-from relay.protocol.ranges import to_wire
+from relay.protocol.ranges import intersect, to_wire
 from relay.protocol.v1 import request_pb2
 from relay.tables.schema import NAMESPACE, OHLC_TABLE
 
@@ -26,6 +26,7 @@ def outcome_of(job: Job, request: Request, evidence: Evidence, *, now_ns: int) -
     notification.snapshot_id = evidence.snapshot_id
     notification.completed_at = now_ns
     notification.missing.extend(to_wire(missing_of(job, evidence, wanted_range(request))))
+    notification.provisional.extend(to_wire(intersect(wanted_range(request), evidence.provisional)))
     return Outcome(request.request_id, notification_topic(request), notification.SerializeToString(), now_ns)
 
 
@@ -56,4 +57,5 @@ def _about(request: Request) -> _Notification:
         end_time=request.end_ns,
         namespace=NAMESPACE,
         table=OHLC_TABLE,
+        refresh=request.refresh,
     )

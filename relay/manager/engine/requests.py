@@ -70,6 +70,7 @@ def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, n
         end_ns=check_time_ns(message.end_time, what="end_time"),
         limit=message.limit if message.HasField("limit") else None,
         submitted_ns=now_ns,
+        refresh=message.refresh,
     )
     _check_range(request)
     return request
@@ -141,6 +142,7 @@ def new_history_job(request: Request, *, rules: RequestRules, now_ns: int) -> Jo
         period_seconds=request.period_seconds,
         fetch=fetch_range(request, now_ns=now_ns),
         limit=request.limit,
+        refresh=request.refresh,
         deadline_ns=now_ns + rules.deadline_ns,
     )
 
@@ -149,7 +151,7 @@ def is_same_request(left: Request, right: Request) -> bool:
     """Return whether two requests of one id ask the same."""
 
     def asked(r: Request) -> tuple[object, ...]:
-        return r.client_id, r.ticker, r.period_seconds, r.start_ns, r.end_ns, r.limit
+        return r.client_id, r.ticker, r.period_seconds, r.start_ns, r.end_ns, r.limit, r.refresh
 
     return asked(left) == asked(right)
 

@@ -1,0 +1,30 @@
+"""Default settling times: how long after its end an exchange may still change data or publish it late.
+
+No exchange documents an upper bound. ``docs/decisions/0026-settling-time.md`` gives the source of each value.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+__all__ = ["NO_SETTLING", "SettlingTimes", "default_settling"]
+
+
+@dataclass(frozen=True, slots=True)
+class SettlingTimes:
+    """The settling time of an exchange's candle endpoint and of its trade endpoint."""
+
+    bars_seconds: int
+    trades_seconds: int
+
+
+NO_SETTLING: Final = SettlingTimes(0, 0)
+_DEFAULTS: Final = {"BINANCE": SettlingTimes(300, 60), "KRAKEN": SettlingTimes(300, 60)}
+_SLOWEST: Final = SettlingTimes(600, 60)
+"""Coinbase's, and that of every exchange about which nothing is known."""
+
+
+def default_settling(exchange: str) -> SettlingTimes:
+    """Return the default settling times of an exchange."""
+    return _DEFAULTS.get(exchange, _SLOWEST)

@@ -1,0 +1,124 @@
+"""Interprets rows of ``market.coverage``: what is covered, what is provisional, and what was covered too early."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.intervals import IntervalSet
+from relay.protocol.periods import NANOSECONDS, align_down_ns
+from relay.protocol.ranges import Range, intersect, union
+from relay.protocol.settling import default_settling
+from relay.tables.port import CoverageRow, PrematureRange
+
+__all__ = [
+    "PREMATURE_FIELDS",
+    "SERIES_FIELDS",
+    "ProvisionalFetch",
+    "SeriesCoverage",
+    "coverage_row",
+    "premature_ranges",
+    "series_coverage",
+]
+
+SERIES_FIELDS = ("covered", "provisional", "rows", "fetched_at_ns", "settling_seconds")
+PREMATURE_FIELDS = ("ticker", "period_seconds", "covered", "covered_to", "fetched_at_ns", "settling_seconds")
+
+
+@dataclass(frozen=True, slots=True)
+class ProvisionalFetch:
+    """A provisional range that no settled fetch has covered yet.
+
+    Attributes:
+        has_every_bar: no bucket of the fetch was without a row.
+    """
+
+    span: Range
+    fetched_ns: int
+    settles_ns: int
+    has_every_bar: bool
+
+
+@dataclass(frozen=True, slots=True)
+class SeriesCoverage:
+    """What has been fetched of one ticker and period. Provisional fetches may overlap each other."""
+
+    covered: tuple[Range, ...] = ()
+    provisional: tuple[ProvisionalFetch, ...] = ()
+
+    @property
+    def delivered(self) -> list[Range]:
+        """Covered and provisional ranges together, united and ascending."""
+        return union([*self.covered, *(fetch.span for fetch in self.provisional)])
+
+
+def coverage_row(row: dict[str, Any]) -> CoverageRow:
+    """Return a table row of either format version as a value."""
+    values = {name: row.get(name) for name in CoverageRow.__slots__}
+    filled: dict[str, Any] = values | {
+        "covered": _ranges(row["covered"]),
+        "provisional": _ranges(row.get("provisional")),
+        "settling_seconds": row.get("settling_seconds") or 0,
+        "error_code": row["error_code"] or "",
+        "error_message": row["error_message"] or "",
+    }
+    return CoverageRow(**filled)
+
+
+def series_coverage(rows: pa.Table, period_seconds: int, within: Range) -> SeriesCoverage:
+    """Return the coverage of a range from the :data:`SERIES_FIELDS` of its rows."""
+    covered = intersect(within, (span for cell in rows["covered"].to_pylist() for span in _ranges(cell)))
+    known = IntervalSet((span.start_ns, span.end_ns - 1) for span in covered)
+    fetches = []
+    for row in rows.filter(pc.greater(pc.list_value_length(rows["provisional"]), 0)).to_pylist():
+        spans = _ranges(row["provisional"])
+        is_full = row["rows"] * period_seconds * NANOSECONDS >= sum(span.end_ns - span.start_ns for span in spans)
+        settling_ns = (row["settling_seconds"] or 0) * NANOSECONDS
+        fetches += [
+            ProvisionalFetch(
+                Range(first, last + 1),
+                row["fetched_at_ns"],
+                align_down_ns(last, period_seconds) + period_seconds * NANOSECONDS + settling_ns,
+                is_full,
+            )
+            for span in intersect(within, spans)
+            for first, last in known.absent(span.start_ns, span.end_ns - 1)
+        ]
+    return SeriesCoverage(tuple(covered), tuple(fetches))
+
+
+def premature_ranges(rows: pa.Table, *, settling_seconds: int | None) -> list[PrematureRange]:
+    """Return what only fetches within the settling time cover, from the :data:`PREMATURE_FIELDS` of all rows."""
+    if settling_seconds is None and not rows["settling_seconds"].null_count:
+        return []
+
+    def settling_ns(ticker: str) -> int:
+        default = default_settling(ticker.rpartition(".")[2]).bars_seconds
+        return (default if settling_seconds is None else settling_seconds) * NANOSECONDS
+
+    early: defaultdict[tuple[str, int], IntervalSet] = defaultdict(IntervalSet)
+    settled: defaultdict[tuple[str, int], IntervalSet] = defaultdict(IntervalSet)
+    for batch in rows.sort_by("covered_to").drop_columns("covered_to").to_batches(max_chunksize=10_000):
+        for row in batch.to_pylist():
+            series = row["ticker"], row["period_seconds"]
+            edge_ns = 2**63
+            if settling_seconds is not None or row["settling_seconds"] is None:
+                edge_ns = align_down_ns(row["fetched_at_ns"] - settling_ns(row["ticker"]), row["period_seconds"])
+            for span in _ranges(row["covered"]):
+                settled[series].add_span(span.start_ns, min(span.end_ns, edge_ns) - 1)
+                early[series].add_span(max(span.start_ns, edge_ns), span.end_ns - 1)
+    found = [
+        PrematureRange(ticker, period_seconds, Range(first, last + 1), last + 1 + settling_ns(ticker))
+        for (ticker, period_seconds), spans in early.items()
+        for span in spans.spans
+        for first, last in settled[ticker, period_seconds].absent(*span)
+    ]
+    return sorted(found, key=lambda one: (-one.span.end_ns, one.ticker, one.period_seconds))
+
+
+def _ranges(cell: list[dict[str, int]] | None) -> tuple[Range, ...]:
+    return tuple(Range(item["start_ns"], item["end_ns"]) for item in cell or ())
