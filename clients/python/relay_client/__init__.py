@@ -13,7 +13,6 @@
 
 from relay_client.async_client import AsyncClient
 from relay_client.client import Client
-from relay_client.common.probe import RelayInfo
 from relay_client.common.settings import ClientSettings
 from relay_client.engine.completeness import Completeness, KnownGap, MissingIds
 from relay_client.engine.items import Origin, Tick
@@ -37,8 +36,6 @@ from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.subscription import FeedItem, Subscription
 from relay_client.live.tick_player import TickPlayer
-from relay_client.markets.statistics import ExchangeStatistics, TickerStatistics, UsdRate
-from relay_client.markets.symbols import Symbol, SymbolState
 from relay_client.pattern_builder import (
     CLOSE,
     HIGH,
@@ -53,6 +50,9 @@ from relay_client.pattern_builder import (
 )
 from relay_client.triggers.api import AsyncTriggerEvents, AsyncTriggers, TriggerEvents, Triggers
 from relay_client.triggers.flows import Trigger
+from relay_client.values.relay_info import RelayInfo
+from relay_client.values.statistics import ExchangeStatistics, TickerStatistics, UsdRate
+from relay_client.values.symbols import Symbol, SymbolState
 
 __all__ = [
     "CLOSE",

@@ -12,11 +12,11 @@ from relay.protocol.times import TimeUnit
 from relay_client.client import SYMBOLS_MAX
 from relay_client.common.arguments import items
 from relay_client.common.flow import run_async
-from relay_client.common.probe import RelayInfo
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.common.times import TimeLike
+from relay_client.connection.context import open_flows
 from relay_client.engine.completeness import Completeness
-from relay_client.flows import ClientFlows, OnProgress
+from relay_client.history.flows import ClientFlows, OnProgress
 from relay_client.history.outcome import Outcome, Request, id_of
 from relay_client.history.result import History
 from relay_client.history.stored_ticks import StoredTicks
@@ -24,11 +24,11 @@ from relay_client.history.tick_flows import read_completeness, read_ticks
 from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
-from relay_client.markets.flows import read_statistics, read_symbol_history
-from relay_client.markets.statistics import ExchangeStatistics
-from relay_client.markets.symbols import Symbol, SymbolState
-from relay_client.opening import open_flows
+from relay_client.market_flows import read_statistics, read_symbol_history
 from relay_client.triggers.api import AsyncTriggers
+from relay_client.values.relay_info import RelayInfo
+from relay_client.values.statistics import ExchangeStatistics
+from relay_client.values.symbols import Symbol, SymbolState
 
 __all__ = ["AsyncClient"]
 

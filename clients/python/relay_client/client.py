@@ -10,11 +10,11 @@ from types import TracebackType
 from relay.protocol.times import TimeUnit
 from relay_client.common.arguments import items
 from relay_client.common.flow import run
-from relay_client.common.probe import RelayInfo
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.common.times import TimeLike
+from relay_client.connection.context import open_flows
 from relay_client.engine.completeness import Completeness
-from relay_client.flows import ClientFlows, OnProgress
+from relay_client.history.flows import ClientFlows, OnProgress
 from relay_client.history.outcome import Outcome, Request, id_of
 from relay_client.history.result import History
 from relay_client.history.stored_ticks import StoredTicks
@@ -22,11 +22,11 @@ from relay_client.history.tick_flows import read_completeness, read_ticks
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
 from relay_client.live.subscription import Subscription
 from relay_client.live.tick_player import TickPlayer, open_player
-from relay_client.markets.flows import read_statistics, read_symbol_history
-from relay_client.markets.statistics import ExchangeStatistics
-from relay_client.markets.symbols import Symbol, SymbolState
-from relay_client.opening import open_flows
+from relay_client.market_flows import read_statistics, read_symbol_history
 from relay_client.triggers.api import Triggers
+from relay_client.values.relay_info import RelayInfo
+from relay_client.values.statistics import ExchangeStatistics
+from relay_client.values.symbols import Symbol, SymbolState
 
 __all__ = ["SYMBOLS_MAX", "Client"]
 
@@ -214,11 +214,11 @@ class Client:
         )
 
     def symbol_history(self, ticker: str, *, timeout: float | None = None) -> list[SymbolState]:
-        """Return what a market was and when; see :func:`relay_client.markets.flows.read_symbol_history`."""
+        """Return what a market was and when; see :func:`relay_client.market_flows.read_symbol_history`."""
         return run(read_symbol_history(self._flows, ticker, timeout_s=timeout))
 
     def statistics(self, exchange: str, *, timeout: float | None = None) -> ExchangeStatistics:
-        """Return an exchange's 24 h statistics; see :func:`relay_client.markets.flows.read_statistics`."""
+        """Return an exchange's 24 h statistics; see :func:`relay_client.market_flows.read_statistics`."""
         return run(read_statistics(self._flows, exchange, timeout_s=timeout))
 
     def subscribe(

@@ -19,7 +19,7 @@ from relay.tables.catalog import open_catalog
 from relay.tables.reader import LakeTables, open_tables
 from relay.tables.schema import NAMESPACE, SYMBOL_CHANGES_TABLE, SYMBOL_TABLE
 from relay.tables.writer import IcebergTables, open_writable_tables
-from relay_client.markets.symbols import states_of
+from relay_client.values.symbols import states_of
 from spark_jobs.history.batch import MicroBatch
 from spark_jobs.history.committer import Committed, HistoryCommitter
 from spark_jobs.history.contradictions import ContradictionLog

@@ -15,7 +15,7 @@ from relay.protocol.v1 import request_pb2
 from relay_client.common.flow import run
 from relay_client.common.settings import ClientSettings
 from relay_client.engine.plan import HistoryQuery
-from relay_client.flows import ClientFlows, _Clock, _Watched
+from relay_client.history.flows import ClientFlows, _Clock, _Watched
 
 HOUR_NS = 3_600 * NANOSECONDS
 START_NS = 1_700_000_400 * NANOSECONDS // HOUR_NS * HOUR_NS
@@ -61,12 +61,12 @@ def test_a_long_call_runs_two_requests_at_a_time() -> None:
 
 def test_loading_the_table_libraries_is_not_paid_by_the_deadline_and_a_slow_table_is_told_as_such(monkeypatch) -> None:
     now = [100.0]
-    monkeypatch.setattr("relay_client.flows.time.monotonic", lambda: now[0])
+    monkeypatch.setattr("relay_client.history.flows.time.monotonic", lambda: now[0])
 
     def load() -> None:
         now[0] += 60
 
-    monkeypatch.setattr("relay_client.flows.load_readers", load)
+    monkeypatch.setattr("relay_client.history.flows.load_readers", load)
     waited: list[float] = []
     reply: Future[Any] = Future()
     reply.set_result(request_pb2.ProbeReply(server_time=START_NS))

@@ -11,7 +11,7 @@ import click
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client
-from relay_client.markets.statistics import ROW_COLUMNS, ExchangeStatistics, TickerStatistics
+from relay_client.values.statistics import ROW_COLUMNS, ExchangeStatistics, TickerStatistics
 
 __all__ = ["command"]
 

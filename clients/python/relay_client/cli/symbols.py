@@ -12,7 +12,7 @@ from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client
-from relay_client.markets.symbols import Symbol, SymbolState
+from relay_client.values.symbols import Symbol, SymbolState
 
 __all__ = ["command"]
 

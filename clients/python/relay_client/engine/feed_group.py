@@ -15,8 +15,8 @@ from relay_client.engine.liveness import Liveness
 from relay_client.engine.loss_tracker import FeedCounters
 from relay_client.engine.plain_feed import PlainFeed
 from relay_client.engine.tick_feed import TickFeed
-from relay_client.markets.statistics import ExchangeStatistics, statistics_of
-from relay_client.markets.symbols import Symbol
+from relay_client.values.statistics import ExchangeStatistics, statistics_of
+from relay_client.values.symbols import Symbol
 
 __all__ = ["Feed", "FeedGroup"]
 

@@ -13,14 +13,14 @@ from relay_client.common.arguments import whole
 from relay_client.common.flow import Flow, call
 from relay_client.common.times import TimeLike, parse_range
 from relay_client.engine.completeness import Completeness, KnownGap, fold_gaps, measure, past_of
-from relay_client.flows import checked_ticker
+from relay_client.history.flows import checked_ticker
 from relay_client.history.stored_ticks import StoredTicks
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
     from relay.tables.reader import LakeTables
-    from relay_client.flows import ClientFlows
+    from relay_client.history.flows import ClientFlows
 
 __all__ = ["read_completeness", "read_ticks", "runs_of"]
 

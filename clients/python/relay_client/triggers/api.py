@@ -46,7 +46,7 @@ from relay_client.triggers.flows import (
 )
 
 if TYPE_CHECKING:
-    from relay_client.flows import ClientFlows
+    from relay_client.history.flows import ClientFlows
 
 __all__ = ["AsyncTriggerEvents", "AsyncTriggers", "TriggerEvents", "Triggers"]
 

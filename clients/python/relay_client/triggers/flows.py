@@ -28,7 +28,7 @@ from relay_client.engine.trigger_feed import TriggerGroup
 from relay_client.pattern_builder import Duration, PatternBuilder, milliseconds
 
 if TYPE_CHECKING:
-    from relay_client.flows import ClientFlows
+    from relay_client.history.flows import ClientFlows
 
 __all__ = [
     "PatternLike",

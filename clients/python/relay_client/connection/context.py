@@ -9,7 +9,7 @@ from relay.config import load_settings
 from relay.errors import SettingsError
 from relay_client.common.arguments import text, whole
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
-from relay_client.flows import ClientFlows
+from relay_client.history.flows import ClientFlows
 from relay_client.live.options import check_choice
 
 __all__ = ["open_flows"]

@@ -11,9 +11,9 @@ from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client.common.arguments import seconds
 from relay_client.common.arguments import text as checked_text
 from relay_client.common.flow import Flow, call, result_of
-from relay_client.flows import ClientFlows, checked_ticker
-from relay_client.markets.statistics import ExchangeStatistics, statistics_of
-from relay_client.markets.symbols import SymbolState, states_of
+from relay_client.history.flows import ClientFlows, checked_ticker
+from relay_client.values.statistics import ExchangeStatistics, statistics_of
+from relay_client.values.symbols import SymbolState, states_of
 
 __all__ = ["read_statistics", "read_symbol_history"]
 

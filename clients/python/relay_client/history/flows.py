@@ -21,7 +21,6 @@ from relay_client.common.arguments import callback, flag, seconds, whole
 from relay_client.common.arguments import text as checked_text
 from relay_client.common.flow import Flow, call, result_of, wait, wait_for_one
 from relay_client.common.lake import Lake, load_readers
-from relay_client.common.probe import RelayInfo
 from relay_client.common.settings import ClientSettings
 from relay_client.common.times import TimeLike, parse_range
 from relay_client.connection.session import Pending, Session
@@ -30,8 +29,9 @@ from relay_client.engine.plan import HistoryQuery, plan_requests
 from relay_client.history.outcome import Outcome, Progress, Request
 from relay_client.history.result import History
 from relay_client.history.table_reads import bars_before_gap, read_history
-from relay_client.markets.symbols import Symbol
 from relay_client.triggers.flows import TriggerStream
+from relay_client.values.relay_info import RelayInfo
+from relay_client.values.symbols import Symbol
 
 __all__ = ["ClientFlows", "OnProgress", "checked_period", "checked_ticker"]
 

@@ -1,1 +1,0 @@
-"""Market lists and 24 h statistics."""

@@ -1,0 +1,1 @@
+"""Immutable results that several parts of the SDK return: bars, markets, statistics."""
