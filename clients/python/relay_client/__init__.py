@@ -29,6 +29,7 @@ from relay_client.engine.live_values import (
     StateChanged,
 )
 from relay_client.engine.trigger_feed import MatchedEvent, TriggerEvent, TriggerLoss
+from relay_client.history.checks import Disagreement
 from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
 from relay_client.history.result import Bar, History
 from relay_client.history.stored_ticks import StoredTicks
@@ -71,6 +72,7 @@ __all__ = [
     "Client",
     "ClientSettings",
     "Completeness",
+    "Disagreement",
     "ExchangeStatistics",
     "FeedEvent",
     "FeedItem",

@@ -14,9 +14,9 @@ from relay_client.common.arguments import items
 from relay_client.common.flow import run_async
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.common.times import TimeLike
-from relay_client.connection.context import open_flows
+from relay_client.connection.context import ClientContext, open_context
 from relay_client.engine.completeness import Completeness
-from relay_client.history.flows import ClientFlows, OnProgress
+from relay_client.history.flows import OnProgress, history, history_query, request_status, submit, wait_for_requests
 from relay_client.history.outcome import Outcome, Request, id_of
 from relay_client.history.result import History
 from relay_client.history.stored_ticks import StoredTicks
@@ -24,7 +24,7 @@ from relay_client.history.tick_flows import read_completeness, read_ticks
 from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
-from relay_client.market_flows import read_statistics, read_symbol_history
+from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
 from relay_client.triggers.api import AsyncTriggers
 from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics
@@ -51,7 +51,7 @@ class AsyncClient:
         settings: ClientSettings | None = None,
         config_file: Path | None = None,
     ) -> None:
-        self._flows = open_flows(
+        self._context = open_context(
             host,
             request_port,
             subscribe_port,
@@ -61,17 +61,17 @@ class AsyncClient:
             settings=settings,
             config_file=config_file,
         )
-        self._finalizer = weakref.finalize(self, ClientFlows.close, self._flows)
+        self._finalizer = weakref.finalize(self, ClientContext.close, self._context)
 
     @property
     def client_id(self) -> str:
         """UUID of this client."""
-        return self._flows.session.client_id
+        return self._context.session.client_id
 
     @property
     def triggers(self) -> AsyncTriggers:
         """Triggers; see :attr:`relay_client.Client.triggers`."""
-        return AsyncTriggers(self, self._flows)
+        return AsyncTriggers(self, self._context)
 
     async def history(
         self,
@@ -85,10 +85,21 @@ class AsyncClient:
         unit: TimeUnit | None = None,
         timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, told to the engine
         on_progress: OnProgress | None = None,
+        refresh: bool = False,
     ) -> History:
         """Return bars; see :meth:`relay_client.Client.history`. ``on_progress`` is called in the loop."""
-        query = self._flows.query(ticker, start=start, end=end, last=last, period=period, limit=limit, unit=unit)
-        return await run_async(self._flows.history(query, timeout_s=timeout, on_progress=on_progress))
+        query = history_query(
+            self._context,
+            ticker,
+            start=start,
+            end=end,
+            last=last,
+            period=period,
+            limit=limit,
+            unit=unit,
+            refresh=refresh,
+        )
+        return await run_async(history(self._context, query, timeout_s=timeout, on_progress=on_progress))
 
     async def submit(
         self,
@@ -104,8 +115,10 @@ class AsyncClient:
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> Request:
         """Submit a request; see :meth:`relay_client.Client.submit`."""
-        query = self._flows.query(ticker, start=start, end=end, last=last, period=period, limit=limit, unit=unit)
-        return await run_async(self._flows.submit(query, request_id=request_id, timeout_s=timeout))
+        query = history_query(
+            self._context, ticker, start=start, end=end, last=last, period=period, limit=limit, unit=unit
+        )
+        return await run_async(submit(self._context, query, request_id=request_id, timeout_s=timeout))
 
     async def request_status(
         self,
@@ -114,7 +127,7 @@ class AsyncClient:
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> Outcome:
         """Return the state of a request; see :meth:`relay_client.Client.request_status`."""
-        return await run_async(self._flows.request_status(id_of(request), timeout_s=timeout))
+        return await run_async(request_status(self._context, id_of(request), timeout_s=timeout))
 
     async def wait(
         self,
@@ -135,7 +148,7 @@ class AsyncClient:
     ) -> list[Outcome]:
         """Return how requests ended, once all have; see :meth:`relay_client.Client.wait_all`."""
         ids = [id_of(request) for request in items("requests", requests)]
-        return await run_async(self._flows.wait(ids, timeout_s=timeout, on_progress=on_progress))
+        return await run_async(wait_for_requests(self._context, ids, timeout_s=timeout, on_progress=on_progress))
 
     async def symbols(
         self,
@@ -149,8 +162,14 @@ class AsyncClient:
     ) -> list[Symbol]:
         """Return markets that match; see :meth:`relay_client.Client.symbols`."""
         return await run_async(
-            self._flows.symbols(
-                ticker=ticker, exchange=exchange, text=text, refresh=refresh, limit=limit, timeout_s=timeout
+            find_symbols(
+                self._context,
+                ticker=ticker,
+                exchange=exchange,
+                text=text,
+                refresh=refresh,
+                limit=limit,
+                timeout_s=timeout,
             )
         )
 
@@ -161,7 +180,7 @@ class AsyncClient:
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> list[SymbolState]:
         """Return what a market was and when; see :meth:`relay_client.Client.symbol_history`."""
-        return await run_async(read_symbol_history(self._flows, ticker, timeout_s=timeout))
+        return await run_async(read_symbol_history(self._context, ticker, timeout_s=timeout))
 
     async def statistics(
         self,
@@ -170,7 +189,7 @@ class AsyncClient:
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> ExchangeStatistics:
         """Return an exchange's 24 h statistics; see :meth:`relay_client.Client.statistics`."""
-        return await run_async(read_statistics(self._flows, exchange, timeout_s=timeout))
+        return await run_async(read_statistics(self._context, exchange, timeout_s=timeout))
 
     async def ticks(
         self,
@@ -185,7 +204,9 @@ class AsyncClient:
     ) -> StoredTicks:
         """Return stored ticks; see :meth:`relay_client.Client.ticks`."""
         return await run_async(
-            read_ticks(self._flows, ticker, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
+            read_ticks(
+                self._context, ticker, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout
+            )
         )
 
     async def completeness(
@@ -200,7 +221,7 @@ class AsyncClient:
     ) -> Completeness:
         """Return how complete stored ticks are; see :meth:`relay_client.Client.completeness`."""
         return await run_async(
-            read_completeness(self._flows, ticker, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
+            read_completeness(self._context, ticker, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
         )
 
     def subscribe(
@@ -234,12 +255,12 @@ class AsyncClient:
             policy=policy,
             conflate=conflate,
             repair=repair,
-            settings=self._flows.settings,
+            settings=self._context.settings,
         )
-        return AsyncSubscription(self._flows.session, plan, self._check_tickers, timeout=timeout)
+        return AsyncSubscription(self._context.session, plan, self._check_tickers, timeout=timeout)
 
     async def _check_tickers(self, plan: Plan, timeout: float | None) -> None:  # noqa: ASYNC109
-        await run_async(self._flows.check_tickers(plan.tickers, exchanges=plan.exchanges, timeout_s=timeout))
+        await run_async(check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, timeout_s=timeout))
 
     def replay(
         self,
@@ -268,11 +289,11 @@ class AsyncClient:
 
     async def probe(self, *, timeout: float | None = None) -> RelayInfo:  # noqa: ASYNC109
         """Ask the relay about itself; see :meth:`relay_client.Client.probe`."""
-        return await run_async(self._flows.probe(timeout_s=timeout))
+        return await run_async(self._context.probe(timeout_s=timeout))
 
     def counters(self) -> Mapping[str, int]:
         """Return what this client has counted."""
-        return self._flows.session.counters.snapshot()
+        return self._context.session.counters.snapshot()
 
     async def close(self) -> None:
         """Close sockets and end the thread; harmless when repeated."""

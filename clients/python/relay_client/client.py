@@ -12,9 +12,10 @@ from relay_client.common.arguments import items
 from relay_client.common.flow import run
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.common.times import TimeLike
-from relay_client.connection.context import open_flows
+from relay_client.connection.context import ClientContext, open_context
 from relay_client.engine.completeness import Completeness
-from relay_client.history.flows import ClientFlows, OnProgress
+from relay_client.history.checks import BarChecks
+from relay_client.history.flows import OnProgress, history, history_query, request_status, submit, wait_for_requests
 from relay_client.history.outcome import Outcome, Request, id_of
 from relay_client.history.result import History
 from relay_client.history.stored_ticks import StoredTicks
@@ -22,7 +23,7 @@ from relay_client.history.tick_flows import read_completeness, read_ticks
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
 from relay_client.live.subscription import Subscription
 from relay_client.live.tick_player import TickPlayer, open_player
-from relay_client.market_flows import read_statistics, read_symbol_history
+from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
 from relay_client.triggers.api import Triggers
 from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics
@@ -65,7 +66,7 @@ class Client:
         settings: ClientSettings | None = None,
         config_file: Path | None = None,
     ) -> None:
-        self._flows = open_flows(
+        self._context = open_context(
             host,
             request_port,
             subscribe_port,
@@ -76,17 +77,22 @@ class Client:
             config_file=config_file,
         )
         # Also runs at interpreter exit, so that a program that forgets to close still ends.
-        self._finalizer = weakref.finalize(self, ClientFlows.close, self._flows)
+        self._finalizer = weakref.finalize(self, ClientContext.close, self._context)
 
     @property
     def client_id(self) -> str:
         """UUID of this client; its notifications come on ``RESPONSE:{client_id}``."""
-        return self._flows.session.client_id
+        return self._context.session.client_id
 
     @property
     def triggers(self) -> Triggers:
         """Triggers: ``register``, ``cancel``, ``list``, and ``events`` for what has fired."""
-        return Triggers(self, self._flows)
+        return Triggers(self, self._context)
+
+    @property
+    def checks(self) -> BarChecks:
+        """Read-only checks of stored bars: ``disagreements`` and ``premature``."""
+        return BarChecks(self, self._context)
 
     def history(
         self,
@@ -100,6 +106,7 @@ class Client:
         unit: TimeUnit | None = None,
         timeout: float | None = None,
         on_progress: OnProgress | None = None,
+        refresh: bool = False,
     ) -> History:
         """Return bars: what the tables hold, and what is missing there fetched first.
 
@@ -114,14 +121,25 @@ class Client:
             timeout: seconds for the whole call; else ``history_timeout_seconds``. That no relay answers is told after
                 ``request_timeout_seconds``.
             on_progress: called in this thread about once a second while requests run.
+            refresh: ask the exchange again for stored ranges too; see ``History.rows_changed``.
 
         Raises:
             SettingsError: an argument is wrong.
             PeerError: the request was refused, or ended with an error that trying again does not mend.
             RetryableError: something is away, or the deadline has passed; what was fetched is not fetched twice.
         """
-        query = self._flows.query(ticker, start=start, end=end, last=last, period=period, limit=limit, unit=unit)
-        return run(self._flows.history(query, timeout_s=timeout, on_progress=on_progress))
+        query = history_query(
+            self._context,
+            ticker,
+            start=start,
+            end=end,
+            last=last,
+            period=period,
+            limit=limit,
+            unit=unit,
+            refresh=refresh,
+        )
+        return run(history(self._context, query, timeout_s=timeout, on_progress=on_progress))
 
     def submit(
         self,
@@ -145,8 +163,10 @@ class Client:
         Raises:
             SettingsError, PeerError, RetryableError: as :meth:`history`.
         """
-        query = self._flows.query(ticker, start=start, end=end, last=last, period=period, limit=limit, unit=unit)
-        return run(self._flows.submit(query, request_id=request_id, timeout_s=timeout))
+        query = history_query(
+            self._context, ticker, start=start, end=end, last=last, period=period, limit=limit, unit=unit
+        )
+        return run(submit(self._context, query, request_id=request_id, timeout_s=timeout))
 
     def request_status(self, request: str | Request, *, timeout: float | None = None) -> Outcome:
         """Return the state of a request, PENDING while it runs.
@@ -155,7 +175,7 @@ class Client:
             PeerError: UNKNOWN_REQUEST; never submitted, or ended too long ago.
             RetryableError: relay or manager are away.
         """
-        return run(self._flows.request_status(id_of(request), timeout_s=timeout))
+        return run(request_status(self._context, id_of(request), timeout_s=timeout))
 
     def wait(
         self, request: str | Request, *, timeout: float | None = None, on_progress: OnProgress | None = None
@@ -182,7 +202,7 @@ class Client:
     ) -> list[Outcome]:
         """Return how requests ended, in their order, once all have; see :meth:`wait`."""
         ids = [id_of(request) for request in items("requests", requests)]
-        return run(self._flows.wait(ids, timeout_s=timeout, on_progress=on_progress))
+        return run(wait_for_requests(self._context, ids, timeout_s=timeout, on_progress=on_progress))
 
     def symbols(
         self,
@@ -208,18 +228,24 @@ class Client:
             RetryableError: something is away, or the exchange's list did not come in time.
         """
         return run(
-            self._flows.symbols(
-                ticker=ticker, exchange=exchange, text=text, refresh=refresh, limit=limit, timeout_s=timeout
+            find_symbols(
+                self._context,
+                ticker=ticker,
+                exchange=exchange,
+                text=text,
+                refresh=refresh,
+                limit=limit,
+                timeout_s=timeout,
             )
         )
 
     def symbol_history(self, ticker: str, *, timeout: float | None = None) -> list[SymbolState]:
         """Return what a market was and when; see :func:`relay_client.market_flows.read_symbol_history`."""
-        return run(read_symbol_history(self._flows, ticker, timeout_s=timeout))
+        return run(read_symbol_history(self._context, ticker, timeout_s=timeout))
 
     def statistics(self, exchange: str, *, timeout: float | None = None) -> ExchangeStatistics:
         """Return an exchange's 24 h statistics; see :func:`relay_client.market_flows.read_statistics`."""
-        return run(read_statistics(self._flows, exchange, timeout_s=timeout))
+        return run(read_statistics(self._context, exchange, timeout_s=timeout))
 
     def subscribe(
         self,
@@ -235,11 +261,6 @@ class Client:
         timeout: float | None = None,
     ) -> Subscription:
         """Subscribe live data; history first where ``start`` is given.
-
-        ::
-
-            for tick in client.subscribe("BTC/USDT.BINANCE"):
-                print(tick.price, tick.amount)
 
         Iterating yields data; losses, repairs, gaps and states come by :meth:`Subscription.events`. Each trade comes
         once. What was lost on the way is replayed (``tick.repaired``); what cannot be had is reported as a ``Loss``.
@@ -271,13 +292,13 @@ class Client:
             policy=policy,
             conflate=conflate,
             repair=repair,
-            settings=self._flows.settings,
+            settings=self._context.settings,
         )
         self._check_tickers(plan, timeout)
-        return Subscription(self._flows.session, plan, self._check_tickers)
+        return Subscription(self._context.session, plan, self._check_tickers)
 
     def _check_tickers(self, plan: Plan, timeout: float | None) -> None:
-        run(self._flows.check_tickers(plan.tickers, exchanges=plan.exchanges, timeout_s=timeout))
+        run(check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, timeout_s=timeout))
 
     def ticks(
         self,
@@ -305,7 +326,9 @@ class Client:
             RetryableError: relay, catalog or store are away.
         """
         return run(
-            read_ticks(self._flows, ticker, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
+            read_ticks(
+                self._context, ticker, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout
+            )
         )
 
     def completeness(
@@ -320,10 +343,7 @@ class Client:
     ) -> Completeness:
         """Return how complete the stored ticks of a span are, without reading them: ids missing, gaps, time covered.
 
-        Args:
-            ticker: ``BASE/QUOTE.EXCHANGE``.
-            start, end, last, unit: as :meth:`history` takes them.
-            timeout: seconds for finding the tables; else ``request_timeout_seconds``.
+        The arguments are those of :meth:`ticks`.
 
         Raises:
             SettingsError: an argument is wrong.
@@ -331,7 +351,7 @@ class Client:
             RetryableError: relay, catalog or store are away.
         """
         return run(
-            read_completeness(self._flows, ticker, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
+            read_completeness(self._context, ticker, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
         )
 
     def replay(
@@ -346,11 +366,6 @@ class Client:
         """Play stored ticks and bars as :meth:`subscribe` would give them: a strategy runs unchanged on yesterday.
 
         Ticks are those that are stored; bars that are missing are fetched first, as by :meth:`history`.
-
-        ::
-
-            for tick in client.replay("BTC/USDT.BINANCE", start="2026-01-01T00:00Z", end="2026-01-02T00:00Z"):
-                strategy(tick)
 
         Args:
             topics: one or many of ``TICKER``, ``TICKER|tick``, ``TICKER|ohlc:SECONDS``; merged by the time at which
@@ -376,11 +391,11 @@ class Client:
         Raises:
             RetryableError: it does not answer.
         """
-        return run(self._flows.probe(timeout_s=timeout))
+        return run(self._context.probe(timeout_s=timeout))
 
     def counters(self) -> Mapping[str, int]:
         """Return what this client has counted (reconnects, rejected messages)."""
-        return self._flows.session.counters.snapshot()
+        return self._context.session.counters.snapshot()
 
     def close(self) -> None:
         """Close sockets and end the thread; harmless when repeated."""

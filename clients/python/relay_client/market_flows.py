@@ -1,27 +1,32 @@
-"""Flows that ask about exchanges: their 24 h statistics, and what their markets were."""
+"""Flows about markets: lookups, their change history, and 24 h statistics."""
 
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 
 from relay.errors import PeerError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.tickers import check_exchange
 from relay.protocol.v1 import market_pb2, request_pb2
-from relay_client.common.arguments import seconds
+from relay_client.common.arguments import checked_ticker, flag, seconds, whole
 from relay_client.common.arguments import text as checked_text
-from relay_client.common.flow import Flow, call, result_of
-from relay_client.history.flows import ClientFlows, checked_ticker
+from relay_client.common.flow import Flow, call, result_of, wait
+from relay_client.connection.context import ClientContext, Deadline, answer_of, unexpected
+from relay_client.engine.answers import error_for
 from relay_client.values.statistics import ExchangeStatistics, statistics_of
-from relay_client.values.symbols import SymbolState, states_of
+from relay_client.values.symbols import Symbol, SymbolState, states_of
 
-__all__ = ["read_statistics", "read_symbol_history"]
+_SYMBOLS_REPEAT_S = 10.0
+_SYMBOLS_MAX = 100_000
+
+__all__ = ["check_tickers", "find_symbols", "read_statistics", "read_symbol_history"]
 
 _RESTARTS_MAX = 5
 """New statistics may be fetched while the parts of the last ones are read, but not again and again."""
 
 
-def read_statistics(flows: ClientFlows, exchange: str, *, timeout_s: float | None) -> Flow[ExchangeStatistics]:
+def read_statistics(context: ClientContext, exchange: str, *, timeout_s: float | None) -> Flow[ExchangeStatistics]:
     """Ask for an exchange's statistics, part by part.
 
     Raises:
@@ -29,20 +34,20 @@ def read_statistics(flows: ClientFlows, exchange: str, *, timeout_s: float | Non
         PeerError: UNKNOWN_EXCHANGE.
         RetryableError: relay, manager, ingestor or exchange are away.
     """
-    flows.session.check_usable()
+    context.session.check_usable()
     name = _checked_exchange(exchange)
-    wait_s = seconds("timeout", timeout_s, flows.settings.request_timeout_seconds)
+    wait_s = seconds("timeout", timeout_s, context.settings.request_timeout_seconds)
     deadline_s = time.monotonic() + wait_s
     parts: list[market_pb2.Ticker24h] = []
     for _ in range(_RESTARTS_MAX):
         parts = []
         while not parts or len(parts) < parts[0].part_count:
             query = request_pb2.StatsQuery(exchange=name, part_index=len(parts))
-            pending = flows.session.ask(query, timeout_s=max(0.0, deadline_s - time.monotonic()))
+            pending = context.session.ask(query, timeout_s=max(0.0, deadline_s - time.monotonic()))
             try:
                 answer = yield from result_of(pending.future)
             finally:
-                flows.session.forget(pending)
+                context.session.forget(pending)
             if not isinstance(answer, market_pb2.Ticker24h):
                 raise PeerError(f"expected 24 h statistics, got a {type(answer).__name__}; is the relay older?")
             if parts and answer.generated_at != parts[0].generated_at:
@@ -68,19 +73,74 @@ def _checked_exchange(exchange: object) -> str:
         raise SettingsError(str(error), code=error.code) from error
 
 
-def read_symbol_history(flows: ClientFlows, ticker: str, *, timeout_s: float | None) -> Flow[list[SymbolState]]:
+def read_symbol_history(context: ClientContext, ticker: str, *, timeout_s: float | None) -> Flow[list[SymbolState]]:
     """Read what was known of a market and when, oldest first; empty when nothing ever was.
 
     Raises:
         SettingsError: the ticker is none.
         RetryableError: relay, catalog or store are away.
     """
-    flows.session.check_usable()
+    context.session.check_usable()
     parsed = checked_ticker(ticker)
-    reply = yield from flows.located(timeout_s=timeout_s)
+    reply = yield from context.located(timeout_s=timeout_s)
 
     def read() -> list[SymbolState]:
-        with flows.lake.reader(reply) as tables:
+        with context.lake.reader(reply) as tables:
             return states_of(tables.market_changes(parsed))
 
     return (yield from call(read))
+
+
+def find_symbols(
+    context: ClientContext, *, ticker: str, exchange: str, text: str, refresh: bool, limit: int, timeout_s: float | None
+) -> Flow[list[Symbol]]:
+    """Ask for markets; while they are being fetched, wait for the update and ask again."""
+    deadline = Deadline(seconds("timeout", timeout_s, context.settings.request_timeout_seconds))
+    query = request_pb2.SymbolQuery(
+        ticker=checked_text("ticker", ticker),
+        exchange=checked_text("exchange", exchange),
+        text=checked_text("text", text),
+        refresh=flag("refresh", refresh),
+        limit=whole("limit", limit, low=1, high=_SYMBOLS_MAX, code=ErrorCode.INVALID_LIMIT),
+    )
+    while True:
+        # Awaited before the question: the update may come between the answer and the wait.
+        update = context.session.next_update(timeout_s=deadline.left_s())
+        try:
+            answer = yield from answer_of(context.session.ask(query, timeout_s=deadline.left_s()), context.session)
+            if not isinstance(answer, request_pb2.SymbolReply):
+                raise unexpected(answer)
+            if answer.status != request_pb2.SymbolReply.PENDING:
+                return _symbols(answer)
+            yield from wait(update.future, timeout_s=min(_SYMBOLS_REPEAT_S, deadline.left_s()))
+        finally:
+            context.session.forget(update)
+        if not deadline.left_s():
+            raise RetryableError(f"{answer.error_message}; the deadline has passed", code=ErrorCode.TIMEOUT)
+        query.refresh = False
+
+
+def check_tickers(
+    context: ClientContext, tickers: Sequence[str], *, exchanges: Sequence[str] = (), timeout_s: float | None
+) -> Flow[None]:
+    """Raise for the first ticker or exchange that is unknown: subscribing it would be silence for ever."""
+    for exchange in exchanges:
+        yield from find_symbols(
+            context, ticker="", exchange=exchange, text="", refresh=False, limit=1, timeout_s=timeout_s
+        )
+    for ticker in tickers:
+        found = yield from find_symbols(
+            context, ticker=ticker, exchange="", text="", refresh=False, limit=1, timeout_s=timeout_s
+        )
+        if not found:
+            raise PeerError(
+                f"expected a known ticker, got {ticker}; look it up with symbols() or `relay symbols`",
+                code=ErrorCode.UNKNOWN_SYMBOL,
+            )
+
+
+def _symbols(answer: request_pb2.SymbolReply) -> list[Symbol]:
+    reply = request_pb2.SymbolReply
+    if answer.status == reply.ERROR or answer.error_code == ErrorCode.UNKNOWN_EXCHANGE:
+        raise error_for(answer.error_code, answer.error_message)
+    return [Symbol.of(market) for market in answer.markets]

@@ -18,6 +18,7 @@ from hypothesis import strategies as st
 
 from relay.errors import RelayError, SettingsError
 from relay_client import AsyncClient, Client
+from relay_client.history.flows import history_query
 from tests.support.processes import free_port
 
 NAMES = (
@@ -168,8 +169,15 @@ def test_a_wrong_argument_of_history_is_named_with_what_was_expected(client, nam
 
 @pytest.mark.parametrize("value", [np.int64(60), np.uint8(60), "60", "1m"])
 def test_numpys_integers_are_whole_numbers(client, value):
-    found = client._flows.query(
-        GOOD["ticker"], start="2026-01-01", end="2026-01-02", last=None, period=value, limit=np.int32(5), unit=None
+    found = history_query(
+        client._context,
+        GOOD["ticker"],
+        start="2026-01-01",
+        end="2026-01-02",
+        last=None,
+        period=value,
+        limit=np.int32(5),
+        unit=None,
     )
     assert (found.period_seconds, found.limit, type(found.period_seconds), type(found.limit)) == (60, 5, int, int)
 

@@ -14,8 +14,10 @@ from relay.protocol.ranges import Range
 from relay.protocol.v1 import request_pb2
 from relay_client.common.flow import run
 from relay_client.common.settings import ClientSettings
+from relay_client.connection.context import Deadline
 from relay_client.engine.plan import HistoryQuery
-from relay_client.history.flows import ClientFlows, _Clock, _Watched
+from relay_client.history.flows import _Fetch, history
+from relay_client.history.table_reads import StoredState
 
 HOUR_NS = 3_600 * NANOSECONDS
 START_NS = 1_700_000_400 * NANOSECONDS // HOUR_NS * HOUR_NS
@@ -54,8 +56,8 @@ def test_a_long_call_runs_two_requests_at_a_time() -> None:
     ranges = [Range(START_NS + n * HOUR_NS, START_NS + (n + 1) * HOUR_NS) for n in range(7)]
     query = HistoryQuery("BTC/USDT.BINANCE", 60, ranges[0].start_ns, ranges[-1].end_ns, None)
     reply = request_pb2.ProbeReply(server_time=ranges[-1].end_ns)
-    watched = _Watched(SimpleNamespace(session=session), reply, query, _Clock(60), None)  # type: ignore[arg-type]
-    assert len(run(watched.fetch(ranges, limit=None))) == 7
+    watched = _Fetch(SimpleNamespace(session=session), reply, query, Deadline(60), None)  # type: ignore[arg-type]
+    assert len(run(watched.run(ranges, limit=None))) == 7
     assert session.most == 2
 
 
@@ -75,15 +77,13 @@ def test_loading_the_table_libraries_is_not_paid_by_the_deadline_and_a_slow_tabl
         waited.append(timeout_s)
         return SimpleNamespace(future=reply)
 
-    def look(*_: object) -> tuple[list[Range], int]:
+    def look(*_: object) -> StoredState:
         now[0] += 7
-        return [], 0
+        return StoredState()
 
-    flows = ClientFlows.__new__(ClientFlows)
-    flows.settings = ClientSettings()
-    flows.session = SimpleNamespace(locate=locate, forget=lambda *_: None)  # type: ignore[assignment]
-    monkeypatch.setattr(ClientFlows, "_look", look)
+    context = SimpleNamespace(settings=ClientSettings(), session=SimpleNamespace(locate=locate, forget=lambda *_: None))
+    monkeypatch.setattr("relay_client.history.flows._stored_state", look)
     query = HistoryQuery("BTC/USDT.BINANCE", 60, START_NS - HOUR_NS, START_NS, None)
-    with pytest.raises(RetryableError, match="tables were looked at only after 7 s, and the 5 s of this call are over"):
-        run(flows.history(query, timeout_s=5, on_progress=None))
+    with pytest.raises(RetryableError, match="reading the tables took 7 s, and the 5 s of this call are over"):
+        run(history(context, query, timeout_s=5, on_progress=None))
     assert waited == [5]

@@ -1,6 +1,7 @@
-"""The client's commands of ``relay``: history, symbols, submit, request-status, watch, report, statistics, triggers."""
+"""The SDK's subcommands of ``relay``."""
 
 from relay_client.cli.history import command as history
+from relay_client.cli.repair import command as repair
 from relay_client.cli.report import command as report
 from relay_client.cli.requests import request_status, submit
 from relay_client.cli.statistics import command as statistics
@@ -8,4 +9,4 @@ from relay_client.cli.symbols import command as symbols
 from relay_client.cli.triggers import command as triggers
 from relay_client.cli.watch import command as watch
 
-__all__ = ["history", "report", "request_status", "statistics", "submit", "symbols", "triggers", "watch"]
+__all__ = ["history", "repair", "report", "request_status", "statistics", "submit", "symbols", "triggers", "watch"]

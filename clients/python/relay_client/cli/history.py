@@ -33,6 +33,7 @@ _RANGES_SHOWN = 5
     type=click.Path(path_type=Path, dir_okay=False),
     help="Write to FILE.csv, .parquet, .arrow or .json instead of showing.",
 )
+@click.option("--refresh", is_flag=True, help="Ask the exchange again for stored bars, and report how many changed.")
 @json_option
 @click.option("--chart/--no-chart", default=None, help="[default: only in a terminal]")
 @click.option("--strict", is_flag=True, help=f"End with {EXIT_PARTIAL} when something is missing that could exist.")
@@ -62,7 +63,7 @@ def command(
 
     if output is not None:
         check_format(output)
-    asked = {name: options.pop(name) for name in ("start", "end", "last", "period", "limit")}
+    asked = {name: options.pop(name) for name in ("start", "end", "last", "period", "limit", "refresh")}
     with open_client(**options) as client, _progress() as on_progress:
         bars = client.history(ticker, **asked, timeout=timeout, on_progress=on_progress)
     _check_known(bars)
@@ -136,6 +137,11 @@ def _show(bars: History, *, chart: bool) -> None:
 
 
 def _tell_missing(bars: History) -> None:
+    if bars.query.refresh:
+        click.echo(f"refreshed: {bars.rows_changed} of {len(bars)} rows changed", err=True)
+    if bars.provisional:
+        spans = ", ".join(map(_span, bars.provisional[:_RANGES_SHOWN]))
+        click.echo(f"provisional: {spans} (the exchange may still correct these; they are fetched again)", err=True)
     if bars.missing:
         spans = ", ".join(map(_span, bars.missing[:_RANGES_SHOWN]))
         more = len(bars.missing) - _RANGES_SHOWN

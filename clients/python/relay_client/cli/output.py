@@ -60,6 +60,8 @@ def write_json(bars: History, out: TextIO) -> None:
         "snapshot_id": bars.snapshot_id,
         "coverage": ranges_json(bars.coverage),
         "missing": ranges_json(bars.missing),
+        "provisional": ranges_json(bars.provisional),
+        "rows_changed": bars.rows_changed,
         "requests": [outcome.request_id for outcome in bars.requests],
     }
     out.write(json.dumps(head)[:-1] + ', "bars": [')

@@ -12,10 +12,12 @@ from typing import Any
 import click
 
 from relay.errors import SettingsError
+from relay.protocol.periods import format_period
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns, parse_iso_ns
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.engine.completeness import Completeness
+from relay_client.history.checks import Disagreement
 
 __all__ = ["command"]
 
@@ -41,32 +43,32 @@ def command(
     strict: bool,
     **options: Any,
 ) -> None:
-    """Say how complete the stored ticks of TICKER are on a day: ids expected and stored, gaps and causes, time covered.
+    """Report how complete the stored ticks of TICKER are on a day.
+
+    Lists missing trade ids, gaps with their causes, and bars from ticks that disagree with the exchange's candles.
 
     \b
     relay report BTC/USDT.BINANCE --day 2026-01-31
     relay report BTC/USDT.BINANCE ETH/USDT.BINANCE --html report.html
 
     \b
-    Exit codes: 0 told; 2 wrong arguments; 3 refused (unknown ticker); 4 try again;
+    Exit codes: 0 done; 2 wrong arguments; 3 refused (unknown ticker); 4 try again;
     5 with --strict when ids are missing, a gap is open or will not be filled, or nothing is stored.
 
     Today is measured until now. The time before a ticker's first recording is not covered, but no loss.
     """
     span = _day(day, now_ns=time.time_ns())
     with open_client(**options) as client:
-        found = [
-            client.completeness(ticker, start=span.start_ns, end=span.end_ns, unit="ns", timeout=timeout)
-            for ticker in tickers
-        ]
+        asked: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "unit": "ns", "timeout": timeout}
+        found = [(client.completeness(name, **asked), client.checks.disagreements(name, **asked)) for name in tickers]
     if html_file is not None:
         _write(html_file, _page(found, span))
     if as_json:
-        click.echo(json.dumps([_as_json(report) for report in found]))
+        click.echo(json.dumps([_as_json(report, bars) for report, bars in found]))
     elif html_file is None:
-        for report in found:
-            click.echo(_text(report, span))
-    if strict and not all(report.is_lossless for report in found):
+        for report, bars in found:
+            click.echo(_text(report, bars, span))
+    if strict and not all(report.is_lossless for report, _ in found):
         raise SystemExit(EXIT_LOST)
 
 
@@ -102,7 +104,7 @@ def _rows(report: Completeness) -> list[tuple[str, str]]:
     ]
 
 
-def _details(report: Completeness) -> list[str]:
+def _details(report: Completeness, bars: Sequence[Disagreement]) -> list[str]:
     lines = [f"missing ids {m.first} to {m.last} ({m.count}): {m.cause}" for m in report.missing]
     for gap in report.gaps:
         if gap.is_before_all:
@@ -111,6 +113,9 @@ def _details(report: Completeness) -> list[str]:
         end = format_ns(gap.to_ns) if gap.to_ns else "now"
         ids = f"ids {gap.first if gap.first is not None else '?'} to {gap.last if gap.last is not None else '?'}"
         lines.append(f"gap {gap.state} {gap.cause}: {format_ns(gap.from_ns)} to {end}, {ids}")
+    for bar in bars:
+        values = "; ".join(f"{name} {made:f} from ticks, {kept:f} fetched" for name, (made, kept) in bar.values.items())
+        lines.append(f"bar {format_period(bar.period_seconds)} {bar.start:%Y-%m-%dT%H:%M:%SZ} disagrees: {values}")
     return lines
 
 
@@ -120,17 +125,17 @@ def _measured(report: Completeness, day: Range) -> str:
     return f"{format_ns(report.span.start_ns)} to {format_ns(report.span.end_ns)}{now}"
 
 
-def _text(report: Completeness, day: Range) -> str:
+def _text(report: Completeness, bars: Sequence[Disagreement], day: Range) -> str:
     lines = [f"{report.ticker}  {_measured(report, day)}"]
     lines += [f"  {name:<14}{value}" for name, value in _rows(report)]
-    details = _details(report)
+    details = _details(report, bars)
     lines += [f"  {line}" for line in details[:_SHOWN_MAX]]
     if len(details) > _SHOWN_MAX:
         lines.append(f"  … and {len(details) - _SHOWN_MAX} more (--json tells all)")
     return "\n".join(lines)
 
 
-def _as_json(report: Completeness) -> dict[str, object]:
+def _as_json(report: Completeness, bars: Sequence[Disagreement]) -> dict[str, object]:
     return {
         "ticker": report.ticker,
         "start_ns": report.span.start_ns,
@@ -151,15 +156,24 @@ def _as_json(report: Completeness) -> dict[str, object]:
             }
             for g in report.gaps
         ],
+        "disagreements": [
+            {
+                "period_seconds": bar.period_seconds,
+                "start": f"{bar.start:%Y-%m-%dT%H:%M:%SZ}",
+                "from_ticks": {name: f"{made:f}" for name, (made, _) in bar.values.items()},
+                "fetched": {name: f"{kept:f}" for name, (_, kept) in bar.values.items()},
+            }
+            for bar in bars
+        ],
         "covered_ns": report.covered_ns,
         "is_complete": report.is_complete,
         "is_lossless": report.is_lossless,
     }
 
 
-def _page(reports: Sequence[Completeness], span: Range) -> str:
+def _page(reports: Sequence[tuple[Completeness, Sequence[Disagreement]]], span: Range) -> str:
     """Return a page that stands by itself: no script, no other file."""
-    sections = "".join(_section(report, span) for report in reports)
+    sections = "".join(_section(report, bars, span) for report, bars in reports)
     title = f"Stored ticks, {format_ns(span.start_ns)[:10]}"
     style = (
         "body{font:15px/1.5 system-ui,sans-serif;margin:2rem;max-width:60rem}table{border-collapse:collapse}"
@@ -172,9 +186,9 @@ def _page(reports: Sequence[Completeness], span: Range) -> str:
     )
 
 
-def _section(report: Completeness, day: Range) -> str:
+def _section(report: Completeness, bars: Sequence[Disagreement], day: Range) -> str:
     rows = "".join(f"<tr><th>{escape(name)}</th><td>{escape(value)}</td></tr>" for name, value in _rows(report))
-    details = "".join(f"<li>{escape(line)}</li>" for line in _details(report))
+    details = "".join(f"<li>{escape(line)}</li>" for line in _details(report, bars))
     share = _percent(report.covered_parts_per_million).replace(" ", "")
     return (
         f"<h2>{escape(report.ticker)}</h2><p>{escape(_measured(report, day))}</p><table>{rows}</table>"

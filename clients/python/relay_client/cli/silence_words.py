@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from relay_client.history.result import Bar
+from relay_client.values.bar import Bar
 
 __all__ = ["Silence"]
 

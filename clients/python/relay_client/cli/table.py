@@ -9,7 +9,7 @@ from rich.table import Table
 
 from relay.protocol.periods import format_period
 from relay.protocol.scaled import plain_text
-from relay_client.history.result import Bar
+from relay_client.values.bar import Bar
 
 if TYPE_CHECKING:
     from relay_client.history.result import History

@@ -20,7 +20,7 @@ from relay_client.cli.event_words import event_words
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.cli.silence_words import Silence
 from relay_client.engine.items import Tick
-from relay_client.history.result import Bar
+from relay_client.values.bar import Bar
 
 if TYPE_CHECKING:
     from relay_client.cli.tick_file import TickFile

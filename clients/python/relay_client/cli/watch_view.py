@@ -18,8 +18,8 @@ from rich.text import Text
 from relay_client.cli.event_words import event_words, is_before_all
 from relay_client.engine.items import Origin, Tick
 from relay_client.engine.live_values import Gap, Loss
-from relay_client.history.result import Bar
 from relay_client.live.subscription import Subscription
+from relay_client.values.bar import Bar
 
 __all__ = ["TickerStats", "WatchView"]
 

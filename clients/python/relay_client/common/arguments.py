@@ -10,10 +10,23 @@ from itertools import islice
 from numbers import Real
 from typing import Any, SupportsIndex
 
-from relay.errors import SettingsError
+from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.periods import PERIOD_SECONDS_MAX, parse_period
+from relay.protocol.tickers import parse_ticker
 
-__all__ = ["TIMEOUT_SECONDS_MAX", "callback", "flag", "items", "seconds", "text", "whole"]
+__all__ = [
+    "TIMEOUT_SECONDS_MAX",
+    "callback",
+    "check_choice",
+    "checked_period",
+    "checked_ticker",
+    "flag",
+    "items",
+    "seconds",
+    "text",
+    "whole",
+]
 
 TIMEOUT_SECONDS_MAX = 30 * 86_400
 _SHOWN_MAX = 80
@@ -111,3 +124,39 @@ def _shown(value: Any) -> str:
     except Exception:  # noqa: BLE001 - the text of an error must not be another error
         shown = "something that cannot be shown"
     return f"{type(value).__name__} {shown[:_SHOWN_MAX]}"
+
+
+def checked_ticker(ticker: object) -> str:
+    """Return a ticker in the unified form.
+
+    Raises:
+        SettingsError: INVALID_TICKER.
+    """
+    try:
+        return str(parse_ticker(text("ticker", ticker, code=ErrorCode.INVALID_TICKER)))
+    except PeerError as error:
+        raise SettingsError(str(error), code=error.code) from error
+
+
+def checked_period(period: object) -> int:
+    """Return the seconds of a period.
+
+    Raises:
+        SettingsError: INVALID_PERIOD.
+    """
+    if not isinstance(period, str):
+        return whole("period", period, low=1, high=PERIOD_SECONDS_MAX, code=ErrorCode.INVALID_PERIOD)
+    try:
+        return parse_period(period)
+    except PeerError as error:
+        raise SettingsError(str(error), code=error.code) from error
+
+
+def check_choice(name: str, value: str, choices: tuple[str, ...]) -> None:
+    """Raise when an argument is none of its choices.
+
+    Raises:
+        SettingsError: names them.
+    """
+    if not isinstance(value, str) or value not in choices:
+        raise SettingsError(f"expected {name} to be {' or '.join(map(repr, map(str, choices)))}, got {value!r}")

@@ -13,7 +13,7 @@ from relay.errors import RelayError, RetryableError
 from relay.protocol.codes import ErrorCode
 from relay_client.engine.items import Tick
 from relay_client.engine.live_values import CallbackFailed, Overrun
-from relay_client.history.result import Bar
+from relay_client.values.bar import Bar
 
 __all__ = ["BufferPolicy", "ItemBuffer"]
 

@@ -1,21 +1,97 @@
-"""Opens a client's flows out of arguments, settings and file."""
+"""What every call of a client works with: its settings, its session and its view of the tables."""
 
 from __future__ import annotations
 
+import time
+import uuid
 from pathlib import Path
-from typing import get_args
+from typing import Any, get_args
+
+from google.protobuf.message import Message
 
 from relay.config import load_settings
-from relay.errors import SettingsError
-from relay_client.common.arguments import text, whole
+from relay.errors import PeerError, RelayError, RetryableError, SettingsError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.v1 import request_pb2
+from relay_client.common.arguments import check_choice, seconds, text, whole
+from relay_client.common.flow import Flow, call, result_of
+from relay_client.common.lake import Lake, load_readers
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
-from relay_client.history.flows import ClientFlows
-from relay_client.live.options import check_choice
+from relay_client.connection.session import Pending, Session
+from relay_client.values.relay_info import RelayInfo
 
-__all__ = ["open_flows"]
+__all__ = ["ClientContext", "Deadline", "answer_of", "open_context", "unexpected"]
 
 
-def open_flows(
+class ClientContext:
+    """Shared by the sync and the async client."""
+
+    def __init__(self, settings: ClientSettings) -> None:
+        self.settings = settings
+        self.session = Session(settings)
+        self.lake = Lake(settings)
+        self.trigger_streams: dict[str, Any] = {}
+        """By trigger id, the stream that buffers events from its registration until the user asks for them."""
+
+    def close(self) -> None:
+        """Stop the thread, close sockets and catalogs."""
+        self.session.close()
+        self.lake.close()
+
+    def probe(self, *, timeout_s: float | None) -> Flow[RelayInfo]:
+        """Ask the relay about itself."""
+        answer = yield from answer_of(self.ask(request_pb2.Probe(nonce=str(uuid.uuid4())), timeout_s), self.session)
+        if not isinstance(answer, request_pb2.ProbeReply):
+            raise unexpected(answer)
+        return RelayInfo.of(answer)
+
+    def located(self, *, timeout_s: float | None) -> Flow[request_pb2.ProbeReply]:
+        """Await what the relay tells about itself: where the tables are."""
+        wait_s = seconds("timeout", timeout_s, self.settings.request_timeout_seconds)
+        yield from call(load_readers)
+        reply: request_pb2.ProbeReply = yield from answer_of(self.session.locate(timeout_s=wait_s), self.session)
+        return reply
+
+    def ask(self, message: Message, timeout_s: float | None) -> Pending[Message]:
+        wait_s = seconds("timeout", timeout_s, self.settings.request_timeout_seconds)
+        return self.session.ask(message, timeout_s=wait_s)
+
+
+class Deadline:
+    """A deadline for a whole call."""
+
+    def __init__(self, timeout_s: float) -> None:
+        self._began = time.monotonic()
+        self._timeout_s = timeout_s
+
+    def left_s(self) -> float:
+        return max(0.0, self._began + self._timeout_s - time.monotonic())
+
+    def check(self, what: str) -> None:
+        """Raise when the time is over; ``what`` says which step has used it up."""
+        if not self.left_s():
+            raise RetryableError(
+                f"{what}, and the {self._timeout_s:g} s of this call are over; allow more time",
+                code=ErrorCode.TIMEOUT,
+            )
+
+    def elapsed_s(self) -> int:
+        return int(time.monotonic() - self._began)
+
+
+def answer_of(pending: Pending[Any], session: Session) -> Flow[Any]:
+    """Wait for one answer; whoever stops waiting is forgotten."""
+    try:
+        return (yield from result_of(pending.future))
+    finally:
+        session.forget(pending)
+
+
+def unexpected(answer: Message) -> RelayError:
+    return PeerError(f"the relay answered with a {type(answer).__name__}; is it of another version? Upgrade the older")
+
+
+def open_context(
     host: str | None,
     request_port: int | None,
     subscribe_port: int | None,
@@ -25,14 +101,14 @@ def open_flows(
     encoding: Encoding | None,
     settings: ClientSettings | None,
     config_file: Path | None,
-) -> ClientFlows:
-    """Return the flows of a new client; arguments win over ``settings``, or over environment and file without them."""
+) -> ClientContext:
+    """Return the context of a new client; arguments win over ``settings``, or over environment and file without them."""
     given: dict[str, object] = {} if host is None else {"host": text("host", host)}
     for name, port in (("request_port", request_port), ("subscribe_port", subscribe_port)):
         if port is not None:
             given[name] = whole(name, port, low=1, high=65_535)
-    ways = ("transport", transport, Transport), ("idle", idle, Idle), ("encoding", encoding, Encoding)
-    for name, value, choices in ways:
+    options = ("transport", transport, Transport), ("idle", idle, Idle), ("encoding", encoding, Encoding)
+    for name, value, choices in options:
         if value is not None:
             check_choice(name, value, get_args(choices))
             given[name] = value
@@ -44,7 +120,7 @@ def open_flows(
         except TypeError as error:
             raise SettingsError(f"expected config_file as a path, got {type(config_file).__name__}") from error
     if settings is None:
-        return ClientFlows(load_settings(ClientSettings, overrides=given, config_file=config_file))
+        return ClientContext(load_settings(ClientSettings, overrides=given, config_file=config_file))
     if config_file is not None:
         raise SettingsError("expected either settings or config_file, got both; leave one out")
-    return ClientFlows(settings.model_copy(update=given))
+    return ClientContext(settings.model_copy(update=given))

@@ -9,7 +9,7 @@ from enum import StrEnum
 from relay.protocol.scaled import from_scaled, plain_text
 from relay.protocol.v1 import market_pb2
 from relay_client.common.times import from_ns
-from relay_client.history.result import Bar
+from relay_client.values.bar import Bar
 
 __all__ = ["Origin", "Tick", "bar_of"]
 

@@ -23,6 +23,7 @@ class HistoryQuery:
         period_seconds: of the bars.
         start_ns, end_ns: bars that start in [start, end).
         limit: the first N bars from start; None for all.
+        refresh: stored ranges are fetched again.
     """
 
     ticker: str
@@ -30,6 +31,7 @@ class HistoryQuery:
     start_ns: int
     end_ns: int
     limit: int | None = None
+    refresh: bool = False
 
     @property
     def wanted(self) -> Range:

@@ -52,7 +52,8 @@ class Outcome:
     """State or end of a request.
 
     Attributes:
-        missing: what of its range is not covered.
+        missing: what of its range was not delivered.
+        provisional: what was delivered within the exchange's settling time, and will be fetched again.
         snapshot_id: of the table ``namespace.table``, at which the rows are visible; 0 when there are none.
     """
 
@@ -68,6 +69,7 @@ class Outcome:
     snapshot_id: int
     completed_at_ns: int
     missing: tuple[Range, ...]
+    provisional: tuple[Range, ...] = ()
 
     @classmethod
     def of(cls, message: request_pb2.HistoryReadyNotification) -> Outcome:
@@ -85,6 +87,7 @@ class Outcome:
             snapshot_id=message.snapshot_id,
             completed_at_ns=message.completed_at,
             missing=tuple(from_wire(message.missing)),
+            provisional=tuple(from_wire(message.provisional)),
         )
 
     @property

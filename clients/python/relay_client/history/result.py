@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
-from datetime import datetime
+from dataclasses import dataclass, replace
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Literal
 
 from relay.errors import SettingsError
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, intersect, subtract
 from relay.protocol.scaled import plain_text
 from relay_client.common.extras import extra
 from relay_client.common.times import from_ns
 from relay_client.engine.plan import HistoryQuery
 from relay_client.history.outcome import Outcome, RequestStatus
-from relay_client.history.rollup import Origin, roll_up
+from relay_client.history.rollup import Origin, Rollup
+from relay_client.values.bar import Bar
 
 if TYPE_CHECKING:
     import duckdb
@@ -27,30 +27,6 @@ __all__ = ["Bar", "History", "Numbers"]
 
 Numbers = Literal["exact", "decimal", "float"]
 _ROWS_AT_ONCE = 4_096
-
-
-@dataclass(frozen=True, slots=True)
-class Bar:
-    """One bar of [start, start + period). What the exchange does not send is None, never zero."""
-
-    ticker: str
-    period_seconds: int
-    start: datetime
-    open: Decimal
-    high: Decimal
-    low: Decimal
-    close: Decimal
-    volume: Decimal
-    quote_volume: Decimal | None
-    buy_volume: Decimal | None
-    sell_volume: Decimal | None
-    trades: int | None
-    first_trade_id: str | None
-    last_trade_id: str | None
-    source: str
-    is_final: bool
-    incomplete: bool
-    revision: int
 
 
 BAR_COLUMNS = Bar.__slots__
@@ -69,6 +45,9 @@ class History:
         warning: why something is missing; empty when all is well.
         snapshot_id: of ``market.ohlc``, at which the bars were read; 0 without a table.
         requests: ends of the requests that were needed; empty when everything was there.
+        provisional: ranges that were fetched within the exchange's settling time. Their bars are included but may
+            still change or appear; they are in neither ``coverage`` nor ``missing``.
+        rows_changed: after ``refresh=True``, how many bars are new or have different values.
     """
 
     query: HistoryQuery
@@ -79,6 +58,8 @@ class History:
     snapshot_id: int
     requests: tuple[Outcome, ...]
     _bars: pa.Table
+    provisional: tuple[Range, ...] = ()
+    rows_changed: int = 0
 
     def __len__(self) -> int:
         return int(self._bars.num_rows)
@@ -117,7 +98,24 @@ class History:
         Raises:
             SettingsError: INVALID_PERIOD: period or origin are not allowed.
         """
-        return roll_up(self, period, origin)
+        rollup = Rollup(self.query.period_seconds, period, origin)
+        asked = Range(self.query.start_ns, self.query.end_ns)
+        wanted = rollup.buckets([asked])
+        covered = rollup.buckets(intersect(asked, self.coverage))
+        known = rollup.buckets(intersect(asked, (*self.coverage, *self.provisional)))
+        provisional = tuple(part for span in known for part in subtract(span, covered))
+        bars = rollup.bars(self._bars, buckets=known, provisional=provisional)
+        missing = tuple(subtract(wanted[0], known)) if wanted else self.missing
+        status = RequestStatus.OK if len(bars) else RequestStatus.NOT_FOUND
+        return replace(
+            self,
+            query=replace(self.query, period_seconds=rollup.period_seconds, limit=None),
+            status=RequestStatus.PARTIAL if missing else status,
+            coverage=tuple(covered),
+            provisional=provisional,
+            missing=missing,
+            _bars=bars,
+        )
 
     def to_arrow(self) -> pa.Table:
         """Return the Arrow table: prices and volumes are decimal(38,18), start is a UTC timestamp."""

@@ -3,61 +3,52 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS, format_period, origin_seconds, parse_period
-from relay.protocol.ranges import Range, intersect, subtract, union
-from relay_client.history.outcome import RequestStatus
+from relay.protocol.ranges import Range, union
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay_client.history.result import History
-
-__all__ = ["Origin", "are_traded", "roll_up"]
+__all__ = ["Origin", "Rollup", "are_traded", "starts_inside"]
 
 Origin = str | int | timedelta
 
 
-def roll_up(history: History, period: str | int, origin: Origin | None) -> History:
-    """Return the bars of a longer period that the bars of a history cover whole.
+class Rollup:
+    """The grid of a longer period.
 
     Args:
-        history: short bars with what is known of them.
-        period: a multiple of the history's period.
-        origin: how far its grid is from the usual one, less than the period and a multiple of the history's period.
+        child_seconds: period of the bars to combine.
+        period: a multiple of it.
+        origin: offset from the usual grid; less than the period and a multiple of ``child_seconds``.
 
     Raises:
-        SettingsError: INVALID_PERIOD: period or origin are not allowed.
+        SettingsError: INVALID_PERIOD: the period or the origin is not allowed.
     """
-    period_seconds = _period(period)
-    child_seconds = history.query.period_seconds
-    if period_seconds % child_seconds or period_seconds == child_seconds:
-        raise SettingsError(
-            f"expected a period that is a multiple of {format_period(child_seconds)}, got {period!r}; "
-            "fetch bars of a period that divides it",
-            code=ErrorCode.INVALID_PERIOD,
-        )
-    grid_ns = (origin_seconds(period_seconds) + _offset(origin, period_seconds, child_seconds)) * NANOSECONDS
-    period_ns = period_seconds * NANOSECONDS
-    wanted = _grid(history.query.start_ns, history.query.end_ns, grid_ns, period_ns)
-    whole = [_grid(r.start_ns, r.end_ns, grid_ns, period_ns) for r in intersect(wanted, union(history.coverage))]
-    whole = [r for r in whole if r]
-    bars = _rolled(history.to_arrow(), whole, grid_ns, period_seconds)
-    missing = tuple(subtract(wanted, whole)) if wanted else history.missing
-    status = RequestStatus.OK if len(bars) else RequestStatus.NOT_FOUND
-    return replace(
-        history,
-        query=replace(history.query, period_seconds=period_seconds, limit=None),
-        status=RequestStatus.PARTIAL if missing else status,
-        coverage=tuple(whole),
-        missing=missing,
-        _bars=bars,
-    )
+
+    def __init__(self, child_seconds: int, period: str | int, origin: Origin | None) -> None:
+        self.period_seconds = seconds = _period(period)
+        if seconds % child_seconds or seconds == child_seconds:
+            raise SettingsError(
+                f"expected a period that is a multiple of {format_period(child_seconds)}, got {period!r}; "
+                "fetch bars of a period that divides it",
+                code=ErrorCode.INVALID_PERIOD,
+            )
+        self._grid_ns = (origin_seconds(seconds) + _offset(origin, seconds, child_seconds)) * NANOSECONDS
+
+    def buckets(self, ranges: Iterable[Range]) -> list[Range]:
+        """Return the whole buckets inside the ranges."""
+        period_ns = self.period_seconds * NANOSECONDS
+        return union(_grid(span.start_ns, span.end_ns, self._grid_ns, period_ns) for span in union(ranges))
+
+    def bars(self, children: pa.Table, *, buckets: Sequence[Range], provisional: Sequence[Range]) -> pa.Table:
+        """Return the combined bars of the buckets."""
+        return _rolled(children, buckets, provisional, self._grid_ns, self.period_seconds)
 
 
 def are_traded(bars: pa.Table) -> pa.ChunkedArray:
@@ -100,24 +91,26 @@ def _grid(start_ns: int, end_ns: int, grid_ns: int, period_ns: int) -> Range:
     return Range(first, max(first, last))
 
 
-def _rolled(bars: pa.Table, whole: Sequence[Range], grid_ns: int, period_seconds: int) -> pa.Table:
+def _rolled(
+    bars: pa.Table, whole: Sequence[Range], provisional: Sequence[Range], grid_ns: int, period_seconds: int
+) -> pa.Table:
     import pyarrow as pa
     import pyarrow.compute as pc
 
     schema, starts_us = bars.schema, bars["start"].cast(pa.int64())
-    inside = _inside(starts_us, whole)
+    inside = starts_inside(starts_us, whole)
     bars, starts_us = bars.filter(inside), starts_us.filter(inside)
     period_us, grid_us = period_seconds * 1_000_000, grid_ns // 1_000
     # Nothing lies before 1970 minus the grid, so truncation is the floor.
     bucket = pc.add(pc.multiply(pc.divide(pc.subtract(starts_us, grid_us), period_us), period_us), grid_us)
-    telling = _telling(bars, bucket)
+    sources = _price_sources(bars, bucket)
     prices = {
         "row": pa.array(range(bars.num_rows), pa.int64()),
-        "told_high": bars["high"],
-        "told_low": bars["low"],
+        "traded_high": bars["high"],
+        "traded_low": bars["low"],
     }
     for name, values in prices.items():
-        bars = bars.append_column(name, pc.if_else(telling, values, None))
+        bars = bars.append_column(name, pc.if_else(sources, values, None))
     strict = pc.ScalarAggregateOptions(skip_nulls=False, min_count=0)
     grouped = (
         bars.append_column("bucket", bucket)
@@ -126,8 +119,8 @@ def _rolled(bars: pa.Table, whole: Sequence[Range], grid_ns: int, period_seconds
             [
                 ("row", "min"),
                 ("row", "max"),
-                ("told_high", "max"),
-                ("told_low", "min"),
+                ("traded_high", "max"),
+                ("traded_low", "min"),
                 *((name, "sum", strict) for name in ("volume", "quote_volume", "buy_volume", "sell_volume", "trades")),
                 ("incomplete", "any"),
             ]
@@ -139,8 +132,8 @@ def _rolled(bars: pa.Table, whole: Sequence[Range], grid_ns: int, period_seconds
     columns = {
         **found,
         "open": first["open"],
-        "high": grouped["told_high_max"],
-        "low": grouped["told_low_min"],
+        "high": grouped["traded_high_max"],
+        "low": grouped["traded_low_min"],
         "close": last["close"],
         "first_trade_id": first["first_trade_id"],
         "last_trade_id": last["last_trade_id"],
@@ -149,12 +142,13 @@ def _rolled(bars: pa.Table, whole: Sequence[Range], grid_ns: int, period_seconds
         "start": grouped["bucket"],
         "source": pa.repeat("ROLLUP", count),
         "is_final": pa.repeat(pa.scalar(True), count),
+        "is_provisional": starts_inside(grouped["bucket"], provisional),
         "revision": pa.repeat(0, count),
     }
     return pa.table({field.name: columns[field.name] for field in schema}).cast(schema)
 
 
-def _telling(bars: pa.Table, bucket: pa.ChunkedArray) -> pa.ChunkedArray:
+def _price_sources(bars: pa.Table, bucket: pa.ChunkedArray) -> pa.ChunkedArray:
     """Return which bars make the prices of their bucket: those with trades, or all where none has any."""
     import pyarrow.compute as pc
 
@@ -162,7 +156,8 @@ def _telling(bars: pa.Table, bucket: pa.ChunkedArray) -> pa.ChunkedArray:
     return pc.or_(traded, pc.invert(pc.is_in(bucket, value_set=bucket.filter(traded))))
 
 
-def _inside(starts_us: pa.ChunkedArray, whole: Iterable[Range]) -> pa.ChunkedArray:
+def starts_inside(starts_us: pa.ChunkedArray, whole: Iterable[Range]) -> pa.ChunkedArray:
+    """Return which bar starts, in microseconds, lie in one of the ranges."""
     import pyarrow as pa
     import pyarrow.compute as pc
 

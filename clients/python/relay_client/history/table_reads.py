@@ -4,44 +4,95 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect, subtract
+from relay.protocol.ranges import Range, intersect, subtract, union
 from relay_client.engine.plan import HistoryQuery
 from relay_client.history.outcome import Outcome, RequestStatus
 from relay_client.history.result import BAR_COLUMNS, History
+from relay_client.history.rollup import starts_inside
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
     from relay.tables.reader import LakeTables
 
-__all__ = ["bars_before_gap", "read_history"]
+__all__ = ["StoredState", "count_changes", "read_history", "stored_state"]
 
 _SNAPSHOT_TRIES = 20
 _SNAPSHOT_WAIT_S = 0.1
+_SPARSE_REUSE_S = 2
+"""A provisional fetch that lacked bars may have been ahead of the exchange, so it is repeated sooner."""
 
 
-def bars_before_gap(tables: LakeTables, query: HistoryQuery, covered: Sequence[Range]) -> int:
+@dataclass(frozen=True, slots=True)
+class StoredState:
+    """What the tables hold of a query. Each list of ranges includes the one before it.
+
+    Attributes:
+        covered: settled ranges.
+        reusable: with the provisional ranges that are recent enough to answer the query.
+        delivered: with all provisional ranges.
+        bars_covered, bars_reusable: for a query with a limit, the bars before the first gap in those ranges.
+    """
+
+    covered: Sequence[Range] = ()
+    reusable: Sequence[Range] = ()
+    delivered: Sequence[Range] = ()
+    bars_covered: int = 0
+    bars_reusable: int = 0
+
+
+def stored_state(tables: LakeTables, query: HistoryQuery, *, now_ns: int, reuse_s: int) -> StoredState:
+    """Read the coverage of a query."""
+    found = tables.series_coverage(query.ticker, query.period_seconds, within=query.wanted)
+    recent = []
+    for fetch in found.provisional:
+        keep_s = reuse_s if fetch.has_every_bar else min(reuse_s, _SPARSE_REUSE_S)
+        if keep_s and now_ns < min(fetch.settles_ns, fetch.fetched_ns + keep_s * NANOSECONDS):
+            recent.append(fetch.span)
+    reusable = union([*found.covered, *recent])
+    count = _bars_before_gap(tables, query, found.covered)
+    count_reusable = _bars_before_gap(tables, query, reusable) if recent else count
+    return StoredState(found.covered, reusable, found.delivered, count, count_reusable)
+
+
+def count_changes(before: History, after: History) -> int:
+    """Return how many bars are new or have different values."""
+    import pyarrow.compute as pc
+
+    from relay.tables.merge import differing_bars
+
+    old, new = before.to_arrow(), after.to_arrow()
+    kept: int = pc.sum(pc.is_in(new["start"], value_set=old["start"]), min_count=0).as_py()
+    return len(new) - kept + len(differing_bars(old, new))
+
+
+def _bars_before_gap(tables: LakeTables, query: HistoryQuery, covered: Sequence[Range]) -> int:
     """Return how many bars lie between the start and the first gap."""
-    if not covered or covered[0].start_ns > query.wanted.start_ns:
+    if query.limit is None or not covered or covered[0].start_ns > query.wanted.start_ns:
         return 0
     return tables.count_bars(query.ticker, query.period_seconds, within=covered[0])
 
 
 def read_history(tables: LakeTables, query: HistoryQuery, outcomes: Sequence[Outcome]) -> History:
     """Read bars at a head that descends from every snapshot that was told."""
-    covered = tables.coverage(query.ticker, query.period_seconds, within=query.wanted)
+    found = tables.series_coverage(query.ticker, query.period_seconds, within=query.wanted)
+    covered = found.covered
     bars, snapshot_id, unseen = _bars_at_head(tables, query, [o.snapshot_id for o in outcomes if o.snapshot_id])
     wanted = _answered_range(query, bars)
-    missing = subtract(wanted, covered)
-    warnings = [_warning(o) for o in outcomes if _is_short(o, missing)]
+    bars = _without_withdrawn(bars, covered)
+    missing = subtract(wanted, found.delivered)
+    # Stored bars hide from ``missing`` what a refresh failed to fetch.
+    unfetched = [span for outcome in outcomes for span in outcome.missing] if query.refresh else missing
+    warnings = [_warning(o) for o in outcomes if _is_short(o, unfetched)]
     if unseen:
         warnings.append(f"snapshots {unseen} are no ancestors of the table's head: expired, or it was rolled back")
-    status = RequestStatus.PARTIAL if any(_is_short(o, missing) for o in outcomes) else RequestStatus.OK
-    if not len(bars) and not any(_is_short(o, missing) and o.status is RequestStatus.PARTIAL for o in outcomes):
+    status = RequestStatus.PARTIAL if any(_is_short(o, unfetched) for o in outcomes) else RequestStatus.OK
+    if not len(bars) and not any(_is_short(o, unfetched) and o.status is RequestStatus.PARTIAL for o in outcomes):
         status = RequestStatus.NOT_FOUND
     return History(
         query=query,
@@ -50,9 +101,22 @@ def read_history(tables: LakeTables, query: HistoryQuery, outcomes: Sequence[Out
         missing=tuple(missing),
         warning="; ".join(warnings),
         snapshot_id=snapshot_id,
+        provisional=tuple(intersect(wanted, (fetch.span for fetch in found.provisional))),
         requests=tuple(outcomes),
         _bars=bars.select(BAR_COLUMNS),
     )
+
+
+def _without_withdrawn(bars: pa.Table, covered: Sequence[Range]) -> pa.Table:
+    """Drop provisional bars in covered ranges: the settled answer no longer had them."""
+    import pyarrow.compute as pc
+
+    flags = bars["is_provisional"].fill_null(False)
+    bars = bars.set_column(bars.schema.get_field_index("is_provisional"), "is_provisional", flags)
+    if not pc.any(flags).as_py():
+        return bars
+    withdrawn = pc.and_(flags, starts_inside(bars["start"].cast("int64"), covered))
+    return bars.filter(pc.invert(withdrawn)) if pc.any(withdrawn).as_py() else bars
 
 
 def _bars_at_head(tables: LakeTables, query: HistoryQuery, told: Sequence[int]) -> tuple[pa.Table, int, Sequence[int]]:

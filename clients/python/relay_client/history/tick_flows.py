@@ -9,18 +9,18 @@ from typing import TYPE_CHECKING
 from relay.protocol.codes import ErrorCode
 from relay.protocol.ranges import Range
 from relay.protocol.times import TimeUnit
-from relay_client.common.arguments import whole
+from relay_client.common.arguments import checked_ticker, whole
 from relay_client.common.flow import Flow, call
 from relay_client.common.times import TimeLike, parse_range
 from relay_client.engine.completeness import Completeness, KnownGap, fold_gaps, measure, past_of
-from relay_client.history.flows import checked_ticker
 from relay_client.history.stored_ticks import StoredTicks
+from relay_client.market_flows import check_tickers
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
     from relay.tables.reader import LakeTables
-    from relay_client.history.flows import ClientFlows
+    from relay_client.connection.context import ClientContext
 
 __all__ = ["read_completeness", "read_ticks", "runs_of"]
 
@@ -28,7 +28,7 @@ _LIMIT_MAX = 2**40
 
 
 def read_ticks(
-    flows: ClientFlows,
+    context: ClientContext,
     ticker: str,
     *,
     start: TimeLike | None,
@@ -44,15 +44,15 @@ def read_ticks(
         SettingsError: an argument is wrong.
         RetryableError: relay, catalog or store are away.
     """
-    flows.session.check_usable()
+    context.session.check_usable()
     parsed = checked_ticker(ticker)
     if limit is not None:
         limit = whole("limit", limit, low=1, high=_LIMIT_MAX, code=ErrorCode.INVALID_LIMIT)
     span = _span(start=start, end=end, last=last, unit=unit)
-    reply = yield from flows.located(timeout_s=timeout_s)
+    reply = yield from context.located(timeout_s=timeout_s)
 
     def read() -> StoredTicks:
-        with flows.lake.reader(reply) as tables:
+        with context.lake.reader(reply) as tables:
             gaps = _gaps(tables, parsed)
             rows = tables.read_ticks(parsed, within=span)
         report = measure(parsed, past_of(span, time.time_ns()), runs_of(rows["trade_number"]), gaps)
@@ -62,7 +62,7 @@ def read_ticks(
 
 
 def read_completeness(
-    flows: ClientFlows,
+    context: ClientContext,
     ticker: str,
     *,
     start: TimeLike | None,
@@ -80,13 +80,13 @@ def read_completeness(
         PeerError: UNKNOWN_SYMBOL, UNKNOWN_EXCHANGE: no exchange lists the ticker, and nothing is stored of it.
         RetryableError: relay, catalog or store are away.
     """
-    flows.session.check_usable()
+    context.session.check_usable()
     parsed = checked_ticker(ticker)
     span = _span(start=start, end=end, last=last, unit=unit)
-    reply = yield from flows.located(timeout_s=timeout_s)
+    reply = yield from context.located(timeout_s=timeout_s)
 
     def read() -> tuple[Completeness, bool]:
-        with flows.lake.reader(reply) as tables:
+        with context.lake.reader(reply) as tables:
             gaps = _gaps(tables, parsed)
             numbers = tables.read_tick_numbers(parsed, within=span)
         past = past_of(span, time.time_ns())
@@ -94,7 +94,7 @@ def read_completeness(
 
     report, is_known = yield from call(read)
     if not is_known:
-        yield from flows.check_tickers([parsed], timeout_s=timeout_s)
+        yield from check_tickers(context, [parsed], timeout_s=timeout_s)
     return report
 
 

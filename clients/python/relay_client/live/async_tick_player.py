@@ -10,9 +10,9 @@ from types import TracebackType
 from typing import Any
 
 from relay_client.engine.items import Tick
-from relay_client.history.result import Bar
 from relay_client.live.options import TopicsLike
 from relay_client.live.tick_player import Item, Pace, merged, stored_topics
+from relay_client.values.bar import Bar
 
 __all__ = ["AsyncTickPlayer"]
 

@@ -11,7 +11,7 @@ from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.tickers import check_exchange
 from relay.protocol.topics import MarketTopic, StatisticsTopic, parse_market_topic
-from relay_client.common.arguments import flag, items, whole
+from relay_client.common.arguments import check_choice, flag, items, whole
 from relay_client.common.arguments import text as checked_text
 from relay_client.common.settings import ClientSettings
 from relay_client.common.times import TimeLike, parse_time_ns
@@ -26,7 +26,6 @@ __all__ = [
     "Plan",
     "Policy",
     "TopicsLike",
-    "check_choice",
     "new_plan",
     "plan_of",
     "topics_of",
@@ -165,13 +164,3 @@ def _parsed(text: str) -> LiveTopic:
     if kind == "ticker24h":
         return StatisticsTopic(check_exchange(exchange))
     return parse_market_topic(text if "|" in text else f"{text}|tick")
-
-
-def check_choice(name: str, value: str, choices: tuple[str, ...]) -> None:
-    """Raise when an argument is none of its choices.
-
-    Raises:
-        SettingsError: names them.
-    """
-    if not isinstance(value, str) or value not in choices:
-        raise SettingsError(f"expected {name} to be {' or '.join(map(repr, map(str, choices)))}, got {value!r}")

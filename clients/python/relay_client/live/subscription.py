@@ -23,8 +23,8 @@ from relay_client.engine.feed_group import FeedGroup
 from relay_client.engine.items import Tick
 from relay_client.engine.live_values import CallbackFailed, FeedEvent, Gap
 from relay_client.engine.loss_tracker import FeedCounters
-from relay_client.history.result import Bar
 from relay_client.live.options import Plan, TopicsLike, plan_of, topics_of
+from relay_client.values.bar import Bar
 from relay_client.values.statistics import ExchangeStatistics
 from relay_client.values.symbols import Symbol
 

@@ -46,7 +46,7 @@ from relay_client.triggers.flows import (
 )
 
 if TYPE_CHECKING:
-    from relay_client.history.flows import ClientFlows
+    from relay_client.connection.context import ClientContext
 
 __all__ = ["AsyncTriggerEvents", "AsyncTriggers", "TriggerEvents", "Triggers"]
 
@@ -146,8 +146,8 @@ class AsyncTriggerEvents(_Reading):
 class Triggers:
     """Triggers as one client sees them; see :attr:`relay_client.Client.triggers`."""
 
-    def __init__(self, owner: object, flows: ClientFlows) -> None:
-        self._owner, self._flows = owner, flows
+    def __init__(self, owner: object, flows: ClientContext) -> None:
+        self._owner, self._context = owner, flows
 
     def register(
         self,
@@ -184,7 +184,7 @@ class Triggers:
         request = new_registration(
             pattern, cooldown=cooldown, one_shot=one_shot, expires=expires, unit=unit, trigger_id=trigger_id
         )
-        return run(register(self._flows, request, listen=flag("listen", listen), timeout_s=timeout))
+        return run(register(self._context, request, listen=flag("listen", listen), timeout_s=timeout))
 
     def cancel(self, trigger: str | Trigger, *, timeout: float | None = None) -> bool:
         """Cancel a trigger, whoever registered it; return False when there is none of that id.
@@ -193,7 +193,7 @@ class Triggers:
             SettingsError: the id is none.
             RetryableError: relay or manager are away.
         """
-        return run(cancel(self._flows, id_of(trigger), timeout_s=timeout))
+        return run(cancel(self._context, id_of(trigger), timeout_s=timeout))
 
     def list(self, *, client_id: str = "", timeout: float | None = None) -> list[Trigger]:
         """Return the active triggers, ascending by id: all of them, or those that name a client as their owner.
@@ -201,7 +201,7 @@ class Triggers:
         Raises:
             RetryableError: relay or manager are away.
         """
-        return run(definitions(self._flows, client_id, timeout_s=timeout))
+        return run(definitions(self._context, client_id, timeout_s=timeout))
 
     def events(
         self,
@@ -228,14 +228,14 @@ class Triggers:
         Raises:
             SettingsError: an argument is wrong.
         """
-        return TriggerEvents(open_stream(self._flows, triggers, start, unit, buffer_max), self._owner)
+        return TriggerEvents(open_stream(self._context, triggers, start, unit, buffer_max), self._owner)
 
 
 class AsyncTriggers:
     """The same with calls that are awaited; see :class:`Triggers` for arguments and errors."""
 
-    def __init__(self, owner: object, flows: ClientFlows) -> None:
-        self._owner, self._flows = owner, flows
+    def __init__(self, owner: object, flows: ClientContext) -> None:
+        self._owner, self._context = owner, flows
 
     async def register(
         self,
@@ -253,15 +253,15 @@ class AsyncTriggers:
         request = new_registration(
             pattern, cooldown=cooldown, one_shot=one_shot, expires=expires, unit=unit, trigger_id=trigger_id
         )
-        return await run_async(register(self._flows, request, listen=flag("listen", listen), timeout_s=timeout))
+        return await run_async(register(self._context, request, listen=flag("listen", listen), timeout_s=timeout))
 
     async def cancel(self, trigger: str | Trigger, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109
         """Cancel a trigger; see :meth:`Triggers.cancel`."""
-        return await run_async(cancel(self._flows, id_of(trigger), timeout_s=timeout))
+        return await run_async(cancel(self._context, id_of(trigger), timeout_s=timeout))
 
     async def list(self, *, client_id: str = "", timeout: float | None = None) -> list[Trigger]:  # noqa: ASYNC109
         """Return the active triggers; see :meth:`Triggers.list`."""
-        return await run_async(definitions(self._flows, client_id, timeout_s=timeout))
+        return await run_async(definitions(self._context, client_id, timeout_s=timeout))
 
     def events(
         self,
@@ -272,4 +272,4 @@ class AsyncTriggers:
         buffer_max: int = BUFFER_MAX,
     ) -> AsyncTriggerEvents:
         """Return the firings of triggers, for ``async for``; see :meth:`Triggers.events`."""
-        return AsyncTriggerEvents(open_stream(self._flows, triggers, start, unit, buffer_max), self._owner)
+        return AsyncTriggerEvents(open_stream(self._context, triggers, start, unit, buffer_max), self._owner)

@@ -25,10 +25,11 @@ from relay_client.connection.dispatcher import LiveFeed
 from relay_client.connection.session import Session
 from relay_client.engine.answers import error_for
 from relay_client.engine.trigger_feed import TriggerGroup
+from relay_client.market_flows import check_tickers
 from relay_client.pattern_builder import Duration, PatternBuilder, milliseconds
 
 if TYPE_CHECKING:
-    from relay_client.history.flows import ClientFlows
+    from relay_client.connection.context import ClientContext
 
 __all__ = [
     "PatternLike",
@@ -106,7 +107,7 @@ class TriggerStream:
     """Firings of some triggers on their way from the client's thread to a reader; begun when it is made.
 
     Args:
-        flows: of the client.
+        context: of the client.
         trigger_ids: which.
         start_ns: firings from this exchange time on first, out of the log.
         buffer_max: firings that wait for a slow reader.
@@ -114,16 +115,16 @@ class TriggerStream:
 
     def __init__(
         self,
-        flows: ClientFlows,
+        context: ClientContext,
         trigger_ids: Sequence[str],
         *,
         start_ns: int | None = None,
         buffer_max: int = BUFFER_MAX,
     ) -> None:
-        self._session: Session = flows.session
+        self._session: Session = context.session
         self._topics = [TriggerTopic(trigger_id) for trigger_id in trigger_ids]
         self.buffer = ItemBuffer(buffer_max, BufferPolicy.DROP_OLDEST)
-        before = {t: stream for t in trigger_ids if (stream := flows.trigger_streams.pop(t, None)) is not None}
+        before = {t: stream for t in trigger_ids if (stream := context.trigger_streams.pop(t, None)) is not None}
         group = TriggerGroup(began_ns=time.time_ns(), heirs={t: stream.rest for t, stream in before.items()})
         self._feed = LiveFeed(group, self.buffer)
         self._session.follow(self._feed, self._topics, start_ns=start_ns)
@@ -147,7 +148,7 @@ TriggersLike: TypeAlias = str | Trigger | Iterable[str | Trigger]
 
 
 def open_stream(
-    flows: ClientFlows, triggers: TriggersLike, start: TimeLike | None, unit: TimeUnit | None, buffer_max: int
+    context: ClientContext, triggers: TriggersLike, start: TimeLike | None, unit: TimeUnit | None, buffer_max: int
 ) -> TriggerStream:
     """Begin to receive the firings of triggers.
 
@@ -160,7 +161,7 @@ def open_stream(
         raise SettingsError(f"expected 1 to {_TRIGGERS_BOUND} triggers, got {len(ids)}")
     start_ns = None if start is None else parse_time_ns(start, unit=unit, what="start")
     size = whole("buffer_max", buffer_max, low=1, high=_BUFFER_BOUND)
-    return TriggerStream(flows, ids, start_ns=start_ns, buffer_max=size)
+    return TriggerStream(context, ids, start_ns=start_ns, buffer_max=size)
 
 
 def new_registration(
@@ -196,16 +197,16 @@ def new_registration(
 
 
 def register(
-    flows: ClientFlows, request: trigger_pb2.CEPTriggerRequest, *, listen: bool, timeout_s: float | None
+    context: ClientContext, request: trigger_pb2.CEPTriggerRequest, *, listen: bool, timeout_s: float | None
 ) -> Flow[Trigger]:
     """Subscribe a trigger's firings, then register it; asked again until it is answered, for it is the same trigger."""
     trigger = Trigger.of(request)
-    deadline_s = _deadline_s(flows, timeout_s)
-    yield from flows.check_tickers(trigger.tickers, timeout_s=_left_s(deadline_s))
-    before = flows.trigger_streams.get(trigger.trigger_id)
-    stream = TriggerStream(flows, [trigger.trigger_id]) if listen and before is None else None
+    deadline_s = _deadline_s(context, timeout_s)
+    yield from check_tickers(context, trigger.tickers, timeout_s=_left_s(deadline_s))
+    before = context.trigger_streams.get(trigger.trigger_id)
+    stream = TriggerStream(context, [trigger.trigger_id]) if listen and before is None else None
     try:
-        answer = yield from _ask(flows, request, deadline_s)
+        answer = yield from _ask(context, request, deadline_s)
         if answer.status != _Ack.REGISTERED:
             raise _refusal(answer)
     except BaseException as error:
@@ -216,29 +217,29 @@ def register(
             raise RetryableError(f"{error}; {again}", code=error.code) from error
         raise
     if stream is not None:
-        flows.trigger_streams[trigger.trigger_id] = stream
+        context.trigger_streams[trigger.trigger_id] = stream
     return trigger
 
 
-def cancel(flows: ClientFlows, trigger_id: str, *, timeout_s: float | None) -> Flow[bool]:
+def cancel(context: ClientContext, trigger_id: str, *, timeout_s: float | None) -> Flow[bool]:
     """Cancel a trigger; whether there was one."""
     request = _Request(action=_Request.CANCEL, trigger_id=trigger_id)
-    answer = yield from _ask(flows, request, _deadline_s(flows, timeout_s))
+    answer = yield from _ask(context, request, _deadline_s(context, timeout_s))
     if answer.status not in (_Ack.CANCELLED, _Ack.NOT_FOUND):
         raise _refusal(answer)
-    stream = flows.trigger_streams.pop(trigger_id, None)
+    stream = context.trigger_streams.pop(trigger_id, None)
     if stream is not None:
         stream.close()
     return answer.status == _Ack.CANCELLED
 
 
-def definitions(flows: ClientFlows, client_id: str, *, timeout_s: float | None) -> Flow[list[Trigger]]:
+def definitions(context: ClientContext, client_id: str, *, timeout_s: float | None) -> Flow[list[Trigger]]:
     """Ask for all definitions, answer by answer."""
-    deadline_s = _deadline_s(flows, timeout_s)
+    deadline_s = _deadline_s(context, timeout_s)
     found: list[Trigger] = []
     request = _Request(action=_Request.LIST, client_id=text("client_id", client_id))
     while True:
-        answer = yield from _ask(flows, request, deadline_s)
+        answer = yield from _ask(context, request, deadline_s)
         if answer.status != _Ack.LISTED:
             raise _refusal(answer)
         if not answer.definitions:
@@ -273,21 +274,21 @@ def _expiry_ns(expires: TimeLike | timedelta, unit: TimeUnit | None) -> int:
     return parse_time_ns(expires, unit=unit, what="expires")
 
 
-def _deadline_s(flows: ClientFlows, timeout_s: float | None) -> float:
-    flows.session.check_usable()
-    return time.monotonic() + seconds("timeout", timeout_s, flows.settings.request_timeout_seconds)
+def _deadline_s(context: ClientContext, timeout_s: float | None) -> float:
+    context.session.check_usable()
+    return time.monotonic() + seconds("timeout", timeout_s, context.settings.request_timeout_seconds)
 
 
 def _left_s(deadline_s: float) -> float:
     return max(0.0, deadline_s - time.monotonic())
 
 
-def _ask(flows: ClientFlows, request: Message, deadline_s: float) -> Flow[trigger_pb2.CEPTriggerAck]:
-    pending = flows.session.ask(request, timeout_s=_left_s(deadline_s))
+def _ask(context: ClientContext, request: Message, deadline_s: float) -> Flow[trigger_pb2.CEPTriggerAck]:
+    pending = context.session.ask(request, timeout_s=_left_s(deadline_s))
     try:
         answer = yield from result_of(pending.future)
     finally:
-        flows.session.forget(pending)
+        context.session.forget(pending)
     if not isinstance(answer, _Ack):
         raise PeerError(f"expected a CEPTriggerAck, got a {type(answer).__name__}; is the relay of another version?")
     return answer

@@ -1,0 +1,83 @@
+"""Checks of stored bars: against bars made from ticks, and against the settling time."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
+
+from relay.protocol.ranges import Range
+from relay.protocol.scaled import plain_text
+from relay.protocol.times import TimeUnit
+from relay_client.common.arguments import checked_period, checked_ticker
+from relay_client.common.flow import run
+from relay_client.common.times import TimeLike, parse_range
+from relay_client.connection.context import ClientContext
+
+if TYPE_CHECKING:
+    from relay.tables.port import PrematureRange
+
+__all__ = ["BarChecks", "Disagreement"]
+
+
+@dataclass(frozen=True, slots=True)
+class Disagreement:
+    """A bar made from a complete tick stream that differs from the exchange's settled candle, which was kept.
+
+    Attributes:
+        values: for each field that differs, the value from ticks and the exchange's value.
+    """
+
+    period_seconds: int
+    start: datetime
+    values: dict[str, tuple[Decimal, Decimal]]
+
+
+class BarChecks:
+    """Read-only checks of stored bars, available as ``client.checks``."""
+
+    def __init__(self, owner: object, context: ClientContext) -> None:
+        # A client closes itself when its last reference goes.
+        self._owner, self._context = owner, context
+
+    def disagreements(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: str | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> list[Disagreement]:
+        """Return the disagreements of all periods in a range; the arguments are those of ``Client.history``."""
+        ticker = checked_ticker(ticker)
+        span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
+        with self._context.lake.reader(run(self._context.located(timeout_s=timeout))) as tables:
+            return [_disagreement(row) for row in tables.disagreements(ticker, within=span).to_pylist()]
+
+    def premature(self, *, settling: str | int | None = None, timeout: float | None = None) -> Sequence[PrematureRange]:
+        """Return covered ranges that were only ever fetched within the settling time, newest first.
+
+        Args:
+            settling: judge everything stored by this time (``15m``, or seconds). By default only data of format
+                version 1 is judged, by each exchange's default settling time.
+            timeout: seconds for finding the tables.
+        """
+        seconds = None if settling is None else checked_period(settling)
+        with self._context.lake.reader(run(self._context.located(timeout_s=timeout))) as tables:
+            return tables.premature_ranges(settling_seconds=seconds)
+
+
+def _disagreement(row: dict[str, Any]) -> Disagreement:
+    names = [column.removeprefix("made_") for column in row if column.startswith("made_")]
+    pairs = {name: (row[f"made_{name}"], row[f"fetched_{name}"]) for name in names}
+    values = {
+        name: (Decimal(plain_text(Decimal(made))), Decimal(plain_text(Decimal(fetched))))
+        for name, (made, fetched) in pairs.items()
+        if None not in (made, fetched) and made != fetched
+    }
+    return Disagreement(row["period_seconds"], row["start"], values)
