@@ -43,7 +43,8 @@ class Call:
     @property
     def visible(self) -> Visible:
         """What exists at the exchange's time, that nanosecond included."""
-        return Visible(self.now_ns + 1)
+        lag = self.fault(FaultKind.LAGGING)
+        return Visible(self.now_ns + 1 - (lag.delay_ms * 1_000_000 if lag else 0))
 
     def fault(self, kind: FaultKind) -> Fault | None:
         """Return the fault of a kind that happens to this call."""

@@ -41,6 +41,8 @@ class FaultKind(StrEnum):
     """Candles start 28.115 s late (whole seconds where the exchange sends such)."""
     HOLE = "hole"
     """Rows of [start_ns, end_ns) are missing; without a range, the middle third of the page."""
+    LAGGING = "lagging"
+    """Candles and trades lag ``delay_ms`` behind the clock: the newest bars are unfinished or missing."""
     IGNORE_START = "ignore_start"
     """The start is ignored: the newest page is served."""
 
@@ -70,7 +72,7 @@ class Fault:
         retry_after, retry_after_seconds: header of a 429 or 418.
         status: of an HTML page or an error; 0 takes the usual one.
         code, message: of an error.
-        delay_ms: of a slow answer.
+        delay_ms: of a slow answer, or the lag.
         start_ns, end_ns: range of a hole.
     """
 

@@ -1,16 +1,13 @@
-"""Reads of the tables on one worker thread: they block for tens of milliseconds, which the loop must not."""
+"""Reads of the tables for jobs and symbol queries."""
 
 from __future__ import annotations
 
-import queue
-import threading
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-import structlog
-
 from relay.errors import RelayError
+from relay.manager.engine.commands import Command
 from relay.manager.engine.evidence import (
     Evidence,
     LogEnds,
@@ -22,15 +19,15 @@ from relay.manager.engine.evidence import (
 )
 from relay.manager.engine.model import Job, JobState, Route
 from relay.manager.engine.refetch import provisional_of
+from relay.manager.workers import WorkerPool
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.tables.port import CoverageRow, TableReader
-from relay.transport import Waker
 
 __all__ = ["Answered", "Failed", "JobsQuestion", "SymbolsFound", "SymbolsQuestion", "TableLookups", "look_at_jobs"]
 
+_WAITING_MAX = 10_000
 _MARKETS_MAX = 1_000_000
-_log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,57 +83,40 @@ Result = Answered | SymbolsFound | Failed
 
 
 class TableLookups:
-    """Questions in, results out through a queue and a wake of the loop.
+    """Reads on the worker pool.
 
     Args:
-        open_tables: opens the tables, on the worker thread and again after a failure to open.
-        waker: woken for each result.
+        pool: runs the reads.
+        open_tables: opens the tables on first use, and again after a failure to open them.
+        found: receives each result and the time, in the order of the questions.
     """
 
-    def __init__(self, open_tables: Callable[[], TableReader], waker: Waker) -> None:
-        self._open_tables = open_tables
-        self._waker = waker
-        self._questions: queue.SimpleQueue[Question | None] = queue.SimpleQueue()
-        self._results: queue.SimpleQueue[Result] = queue.SimpleQueue()
+    def __init__(
+        self,
+        pool: WorkerPool,
+        open_tables: Callable[[], TableReader],
+        found: Callable[[Result, int], Iterable[Command]],
+    ) -> None:
+        self._lane = pool.lane("table_read_failed", is_reserved=True)
+        self._open_tables, self._found = open_tables, found
         self._tables: TableReader | None = None
         self._unread: LogEnds | None = None
-        self._thread = threading.Thread(target=self._run, name="table-lookups", daemon=True)
-        self._thread.start()
 
     def ask(self, question: Question) -> None:
-        """Put a question; results come in the order of questions."""
-        self._questions.put(question)
+        """Start a read. Past the bound, a symbol query is dropped and its client retries."""
 
-    def results(self) -> list[Result]:
-        """Return the results that are there."""
-        found: list[Result] = []
-        while True:
-            try:
-                found.append(self._results.get_nowait())
-            except queue.Empty:
-                return found
+        def done(result: Result | RelayError, now_ns: int) -> Iterable[Command]:
+            if isinstance(result, RelayError):
+                result = Failed(question, result.code, str(result))
+            return self._found(result, now_ns)
+
+        if isinstance(question, JobsQuestion) or len(self._lane.tasks) < _WAITING_MAX:
+            self._lane.submit(lambda: self._answer(question), done)
 
     @property
     def catalog_changes(self) -> int:
         """How often the catalog's file was found deleted or replaced."""
         return self._tables.catalog_changes if self._tables is not None else 0
-
-    def close(self) -> None:
-        """Stop after the question in hand; a read that hangs is left behind."""
-        self._questions.put(None)
-        self._thread.join(timeout=2.0)
-
-    def _run(self) -> None:
-        while (question := self._questions.get()) is not None:
-            try:
-                result = self._answer(question)
-            except RelayError as error:
-                result = Failed(question, error.code, str(error))
-            except Exception as error:  # noqa: BLE001 - a dead worker thread would stop every job without a word
-                _log.exception("table_read_failed")
-                result = Failed(question, RelayError.default_code, f"reading the tables failed: {error}")
-            self._results.put(result)
-            self._waker.wake()
 
     def _answer(self, question: Question) -> Result:
         if self._tables is None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import time
 from collections.abc import Callable
@@ -11,17 +10,12 @@ from types import FrameType
 import structlog
 
 from relay.eventlog import EventLog
-from relay.manager.control_teller import ControlTeller
-from relay.manager.firings_reader import FiringsReader
-from relay.manager.log_watch import LogWatch
-from relay.manager.lookups import TableLookups
 from relay.manager.loop import close_sockets, open_sockets, run_loop
-from relay.manager.replays import ReplayDesk
 from relay.manager.service import ManagerService
 from relay.manager.settings import ManagerSettings
-from relay.manager.statistics_reader import StatisticsReader
 from relay.manager.store_sqlite import SqliteJobStore
-from relay.observability import StatusServer, new_counters
+from relay.manager.workers import WorkerPool
+from relay.observability import StatusServer, is_orphaned, new_counters
 from relay.tables.port import TableReader
 from relay.transport import Waker, new_context
 
@@ -49,7 +43,7 @@ class StopFlag:
         signal.signal(signal.SIGINT, self._stop)
 
     def __call__(self) -> bool:
-        return self._is_set or (self._parent_pid is not None and os.getppid() != self._parent_pid)
+        return self._is_set or is_orphaned(self._parent_pid)
 
     def _stop(self, _signal: int, _frame: FrameType | None) -> None:
         self._is_set = True
@@ -81,24 +75,15 @@ def run_manager(
     stop.install()
     store = SqliteJobStore(settings.store_path)
     sockets = open_sockets(context, settings)
-    lookups = TableLookups(open_tables, waker)
-    log_watch = LogWatch(open_log, topic_prefix=settings.topic_prefix)
-    control = ControlTeller(open_log, topic_prefix=settings.topic_prefix)
-    firings = FiringsReader(open_log, topic_prefix=settings.topic_prefix, waker=waker)
-    replays = ReplayDesk(open_log, topic_prefix=settings.topic_prefix, waker=waker)
-    statistics = StatisticsReader(open_log, topic_prefix=settings.topic_prefix, waker=waker)
+    pool = WorkerPool(open_log, waker.wake)
     service = ManagerService(
         settings,
         store=store,
-        lookups=lookups,
-        replays=replays,
-        statistics=statistics,
+        pool=pool,
+        open_tables=open_tables,
         sockets=sockets,
         counters=counters,
         now_ns=time.time_ns(),
-        log_watch=log_watch,
-        control=control,
-        firings=firings,
     )
     status = StatusServer(
         address=settings.status_address, port=settings.status_port, counters=counters, status=service.status
@@ -111,12 +96,7 @@ def run_manager(
         if shared is not None:
             shared.close()
         close_sockets(sockets)
-        lookups.close()
-        replays.close()
-        statistics.close()
-        log_watch.close()
-        control.close()
-        firings.close()
+        pool.close()
         store.close()
         context.term()
         waker.close()

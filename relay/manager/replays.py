@@ -1,27 +1,22 @@
-"""Replays out of the event log on one worker thread: a scan takes its time, which the loop must not."""
+"""Serves replay requests from the event log."""
 
 from __future__ import annotations
 
-import queue
-import threading
 import time
-from collections.abc import Callable
-
-import structlog
+from functools import partial
 
 from relay.errors import RelayError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC, TRIGGER_TOPIC, EventLog
 from relay.manager.engine.commands import Answer
 from relay.manager.engine.model import Route
 from relay.manager.engine.replay import ReplayCollector, ReplayWanted
+from relay.manager.workers import WorkerPool
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import request_pb2
-from relay.transport import Waker
 
 __all__ = ["ReplayDesk", "replay", "unavailable"]
 
-_LOG = structlog.get_logger(__name__)
 _WAITING_MAX = 256
 _TOPIC_OF = {"tick": TICK_TOPIC, "gap": TICK_TOPIC, "ohlc": HISTORY_TOPIC, "trigger": TRIGGER_TOPIC}
 _WINDOWS_NS = (*(seconds * NANOSECONDS for seconds in (5, 20, 60, 200, 600, 2_000, 6_000, 21_600)), None)
@@ -35,77 +30,30 @@ _SCAN_RECORDS_MAX = 500_000
 
 
 class ReplayDesk:
-    """Questions in, answers out through a queue and a wake of the loop.
+    """Scans the log on the worker pool; identical requests share one scan."""
 
-    Args:
-        open_log: opens the event log, on the worker thread; None when the manager was given none.
-        topic_prefix: before the log's topics.
-        waker: woken for each answer.
-    """
-
-    def __init__(self, open_log: Callable[[], EventLog] | None, *, topic_prefix: str, waker: Waker) -> None:
-        self._open_log, self._waker = open_log, waker
-        self._topics = {kind: topic_prefix + topic for kind, topic in _TOPIC_OF.items()}
-        self._questions: queue.SimpleQueue[ReplayWanted | None] = queue.SimpleQueue()
-        self._asking: dict[ReplayWanted, dict[Route, None]] = {}
-        self._asking_lock = threading.Lock()
-        self._answers: queue.SimpleQueue[Answer] = queue.SimpleQueue()
-        self._thread = threading.Thread(target=self._run, name="replays", daemon=True)
-        self._thread.start()
+    def __init__(self, pool: WorkerPool, *, topic_prefix: str) -> None:
+        self._pool, self._lane, self._topic_prefix = pool, pool.lane("replay_failed"), topic_prefix
+        self._waiting: dict[ReplayWanted, dict[Route, None]] = {}
 
     def ask(self, wanted: ReplayWanted, routing: Route) -> Answer | None:
-        """Put a question, or join the same one that waits; return an answer at once when it cannot be taken."""
-        if self._open_log is None:
-            return Answer(routing, unavailable("this manager knows no event log; set log_bootstrap_servers"))
-        overloaded = Answer(routing, unavailable("too many replays wait; ask again later", ErrorCode.OVERLOADED))
-        with self._asking_lock:
-            routes = self._asking.get(wanted)
-            if routes is not None:
-                # Clients ask again after seconds: were each one a scan of its own, a slow log would never catch up.
-                if routing not in routes and len(routes) >= _WAITING_MAX:
-                    return overloaded
-                routes[routing] = None
-                return None
-            if len(self._asking) >= _WAITING_MAX:
-                return overloaded
-            self._asking[wanted] = {routing: None}
-        self._questions.put(wanted)
+        """Start a scan, or join the same one; return an answer at once if the request is refused."""
+        if not self._pool.has_log:
+            return Answer(routing, unavailable("this manager has no event log; set log_bootstrap_servers"))
+        # Clients retry within seconds. If each retry were a scan, a slow log would never catch up.
+        routes = self._waiting.get(wanted, {})
+        if routing not in routes and len(routes or self._waiting) >= _WAITING_MAX:
+            return Answer(routing, unavailable("too many replays are waiting; retry later", ErrorCode.OVERLOADED))
+        if not routes:
+            self._waiting[wanted] = routes
+            topic = self._topic_prefix + _TOPIC_OF[wanted.topic.kind]
+            self._lane.submit(lambda: replay(self._pool.log(), topic, wanted), partial(self._on_read, wanted))
+        routes[routing] = None
         return None
 
-    def answers(self) -> list[Answer]:
-        """Return the answers that are there."""
-        found: list[Answer] = []
-        while True:
-            try:
-                found.append(self._answers.get_nowait())
-            except queue.Empty:
-                return found
-
-    def close(self) -> None:
-        """Stop after the question in hand; a read that hangs is left behind."""
-        self._questions.put(None)
-        self._thread.join(timeout=2.0)
-
-    def _run(self) -> None:
-        log: EventLog | None = None
-        while (wanted := self._questions.get()) is not None:
-            try:
-                if log is None and self._open_log is not None:
-                    log = self._open_log()
-                topic = self._topics[wanted.topic.kind]
-                response = replay(log, topic, wanted) if log is not None else unavailable("no log")
-            except RelayError as error:
-                response = unavailable(str(error), error.code)
-            except Exception as error:  # noqa: BLE001 - a dead thread would leave every later question unanswered
-                _LOG.exception("replay_failed", topic=str(wanted.topic))
-                response = unavailable(f"the replay failed: {error}", ErrorCode.INTERNAL)
-            with self._asking_lock:
-                routes = self._asking.pop(wanted)
-            for routing in routes:
-                self._answers.put(Answer(routing, response))
-            self._waker.wake()
-        if log is not None:
-            log.close()
+    def _on_read(self, wanted: ReplayWanted, result: request_pb2.ReplayResponse | RelayError, _: int) -> list[Answer]:
+        response = unavailable(str(result), result.code) if isinstance(result, RelayError) else result
+        return [Answer(routing, response) for routing in self._waiting.pop(wanted)]
 
 
 def unavailable(text: str, code: str = ErrorCode.UNAVAILABLE) -> request_pb2.ReplayResponse:

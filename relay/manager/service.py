@@ -4,39 +4,44 @@ from __future__ import annotations
 
 import secrets
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 import structlog
 
 from relay.errors import StorageError
-from relay.manager.control_teller import ControlTeller
+from relay.eventlog import TRIGGER_TOPIC
+from relay.manager.control_publisher import ControlPublisher
 from relay.manager.engine.broker import Broker
 from relay.manager.engine.commands import Command, EndJob, Publish
 from relay.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
 from relay.manager.engine.jobs import JobBook
 from relay.manager.engine.model import Job
 from relay.manager.engine.realtime import RealtimeBook
+from relay.manager.engine.refetch import repair_jobs
 from relay.manager.engine.triggers import TriggerBook
 from relay.manager.engine.work import WorkEngine, is_sound
 from relay.manager.executor import CommandExecutor
-from relay.manager.firings_reader import FiringsReader
 from relay.manager.forwarder import NotificationForwarder
 from relay.manager.intake import RequestIntake
 from relay.manager.log_watch import LogWatch
-from relay.manager.lookups import Answered, Failed, JobsQuestion, TableLookups
+from relay.manager.lookups import Answered, Failed, JobsQuestion, Result, TableLookups
 from relay.manager.ports import JobStore
 from relay.manager.publisher import Publisher
 from relay.manager.replays import ReplayDesk
 from relay.manager.settings import ManagerSettings
+from relay.manager.startup_reads import StartupRead, last_trigger_events
 from relay.manager.statistics import StatisticsDesk
 from relay.manager.statistics_reader import StatisticsReader
 from relay.manager.symbols import SymbolDesk
+from relay.manager.workers import WorkerPool
 from relay.observability import Counters
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError, EnvelopeLimits, decode
 from relay.protocol.periods import NANOSECONDS, WANTED_PERIODS_MAX
 from relay.protocol.registry import Channel
+from relay.tables.port import PrematureRange, TableReader
 from relay.transport import Socket
 
 __all__ = ["ManagerService", "ManagerSockets"]
@@ -62,15 +67,11 @@ class ManagerService:
     Args:
         settings: bounds and times.
         store: job table; owned by the loop's thread.
-        lookups: reads of the tables.
-        replays: reads of the event log.
-        statistics: reads of the newest statistics in the event log.
+        pool: runs blocking reads, and owns the event-log client.
+        open_tables: opens the tables; called on a worker.
         sockets: bound ones.
         counters: of the process.
         now_ns: present time.
-        log_watch: tells where the event log ends, so that lost records are fetched again; None to trust the log.
-        control: tells the jobs which bars are subscribed and which triggers are registered; None to tell nobody.
-        firings: reads which triggers fired while the manager was away; None to read nothing.
     """
 
     def __init__(
@@ -78,24 +79,32 @@ class ManagerService:
         settings: ManagerSettings,
         *,
         store: JobStore,
-        lookups: TableLookups,
-        replays: ReplayDesk,
-        statistics: StatisticsReader,
+        pool: WorkerPool,
+        open_tables: Callable[[], TableReader],
         sockets: ManagerSockets,
         counters: Counters,
         now_ns: int,
-        log_watch: LogWatch | None = None,
-        control: ControlTeller | None = None,
-        firings: FiringsReader | None = None,
     ) -> None:
         self._settings = settings
         self._store = store
-        self._lookups = lookups
-        self._log_watch = log_watch
-        self._control = control if control is not None else ControlTeller(None, topic_prefix="")
-        self._firings = firings
-        self._replays = replays
-        self._statistics_log = statistics
+        self._pool = pool
+        self._lookups = TableLookups(pool, open_tables, self._on_lookup)
+        prefix = settings.topic_prefix
+        self._log_watch = LogWatch(pool, topic_prefix=prefix)
+        self._control = ControlPublisher(pool, topic_prefix=prefix)
+        self._replays = ReplayDesk(pool, topic_prefix=prefix)
+        statistics = StatisticsReader(
+            pool, topic_prefix=prefix, found=lambda found, now_ns: self._statistics.found(found, now_ns=now_ns)
+        )
+        self._startup_reads: dict[str, StartupRead[Any]] = {}
+        if settings.repair_jobs_max:
+            # With a reader of its own: it scans the whole coverage table, and requests must not wait for that.
+            self._startup_reads["repair"] = StartupRead(
+                pool.lane("table_read_failed"),
+                lambda: open_tables().premature_ranges(),
+                self._repair,
+                "tables_not_read",
+            )
         self._counters = counters
         self._limits = EnvelopeLimits(settings.message_bytes_max, settings.frames_max)
         self._publisher = Publisher(sockets.publish, epoch=_new_epoch(), counters=counters)
@@ -104,7 +113,7 @@ class ManagerService:
             requests=sockets.requests,
             work=sockets.work,
             publisher=self._publisher,
-            tell_trigger=self._control.tell_trigger,
+            tell_trigger=self._control.publish_trigger,
             counters=counters,
         )
         self._is_looking = False
@@ -115,7 +124,7 @@ class ManagerService:
             settings.statistics_rules(),
             exchanges=self._exchanges,
             new_id=_new_job_id,
-            read=statistics.ask if statistics.has_log else None,
+            read=statistics.ask if pool.has_log else None,
             now_ns=now_ns,
         )
         self._start_engines(now_ns=now_ns)
@@ -134,8 +143,13 @@ class ManagerService:
         self._triggers = TriggerBook(self._settings.trigger_rules(), exchanges=self._exchanges)
         self._triggers.restore(state.triggers)
         since_ns = self._triggers.one_shot_since_ns
-        if self._firings is not None and since_ns is not None:
-            self._firings.ask(since_ns)
+        if self._pool.has_log and since_ns is not None:
+            self._startup_reads["triggers"] = StartupRead(
+                self._pool.lane("firings_reader_failed"),
+                lambda: last_trigger_events(self._pool.log(), self._settings.topic_prefix + TRIGGER_TOPIC, since_ns),
+                self._on_trigger_events,
+                "firings_not_read",
+            )
         self._work = WorkEngine(
             self._broker,
             self._book,
@@ -198,7 +212,7 @@ class ManagerService:
         """Publish to new listeners what is unpublished or may have been missed lately; take over live demand."""
         topics = self._publisher.read_subscriptions()
         if topics:
-            self._control.tell(self._publisher.periods)
+            self._control.set_periods(self._publisher.periods)
         if self._publisher.take_demand_change() | self._triggers.take_demand_change():
             self._execute(self._realtime.demand(self._demand(), now_ns=now_ns), now_ns=now_ns)
         if not any(topic.startswith((b"RESPONSE:", b"HISTORY_READY:")) for topic in topics):
@@ -213,27 +227,31 @@ class ManagerService:
         return self._publisher.demand | self._triggers.tickers
 
     def on_lookups(self, *, now_ns: int) -> None:
-        """Take what the threads that read tables and log have found."""
-        commands: list[Command] = [*self._replays.answers()]
-        for fired in self._firings.results() if self._firings is not None else ():
-            for trigger_id, at_ns in fired.items():
-                self._triggers.mark_fired(trigger_id, at_ns)
-        for found in self._statistics_log.results():
-            commands += self._statistics.found(found, now_ns=now_ns)
-        for result in self._lookups.results():
-            if isinstance(result, Answered):
-                self._is_looking = False
-                for evidence in result.evidence:
-                    self._counters.add("manager.jobs.miscounted", int(evidence.is_miscounted))
-                    commands += self._book.weigh(evidence, now_ns=now_ns)
-            elif isinstance(result, Failed):
-                self._counters.add("manager.lookups.failed")
-                _log.warning("tables_not_read", error_code=result.code, error=result.text)
-                self._is_looking = self._is_looking and not isinstance(result.question, JobsQuestion)
-                commands += self._symbols.fail(result)
-            else:
-                commands += self._symbols.answer(result, now_ns=now_ns)
-        self._execute(commands, now_ns=now_ns)
+        """Handle the results of the worker pool."""
+        self._execute(self._pool.collect(now_ns=now_ns), now_ns=now_ns)
+
+    def _on_lookup(self, result: Result, now_ns: int) -> list[Command]:
+        if isinstance(result, Answered):
+            self._is_looking = False
+            self._counters.add("manager.jobs.miscounted", sum(one.is_miscounted for one in result.evidence))
+            return [command for one in result.evidence for command in self._book.weigh(one, now_ns=now_ns)]
+        if isinstance(result, Failed):
+            self._counters.add("manager.lookups.failed")
+            _log.warning("tables_not_read", error_code=result.code, error=result.text)
+            self._is_looking = self._is_looking and not isinstance(result.question, JobsQuestion)
+            return self._symbols.fail(result)
+        return self._symbols.answer(result, now_ns=now_ns)
+
+    def _on_trigger_events(self, fired: dict[str, int], _now_ns: int) -> None:
+        for trigger_id, at_ns in fired.items():
+            self._triggers.mark_fired(trigger_id, at_ns)
+
+    def _repair(self, ranges: Sequence[PrematureRange], now_ns: int) -> list[Command]:
+        jobs = repair_jobs(ranges, jobs_max=self._settings.repair_jobs_max, new_id=_new_job_id, now_ns=now_ns)
+        self._counters.set("manager.repair.ranges", len(ranges))
+        if jobs:
+            _log.info("repair_scheduled", ranges=len(ranges), jobs=len(jobs))
+        return [command for job in jobs for command in self._book.schedule(job)]
 
     def tick(self, *, now_ns: int) -> None:
         """Do what is due: leases, deadlines, dispatch, look-ups, beats, upkeep."""
@@ -246,16 +264,19 @@ class ManagerService:
         if now_ns >= self._next_reconcile_ns:
             self._next_reconcile_ns = now_ns + self._settings.reconcile_seconds * NANOSECONDS
             self._book.mark_all()
-            if self._log_watch and self._book.waits_for_coverage(delivered_before_ns=now_ns - _SLOW_COVERAGE_NS):
+            if self._book.waits_for_coverage(delivered_before_ns=now_ns - _SLOW_COVERAGE_NS):
                 self._log_watch.ask()
         if not self._is_looking and (jobs := self._book.take_marked(now_ns=now_ns)):
             self._is_looking = True
-            self._lookups.ask(JobsQuestion(tuple(jobs), self._log_watch.latest if self._log_watch else None))
+            self._lookups.ask(JobsQuestion(tuple(jobs), self._log_watch.latest))
         self._keep_up(now_ns=now_ns)
+        self._control.tick(now_ns)
+        for read in self._startup_reads.values():
+            read.tick(now_ns)
 
     def status(self) -> dict[str, object]:
         """Return what ``/status`` shows; called from another thread."""
-        return {"ready": True, "part": "manager", "unfinished_jobs": len(self._book.jobs)}
+        return {"ready": True, "part": "manager", "unfinished_jobs": len(self._book.jobs) - self._book.refetch_count}
 
     def _keep_up(self, *, now_ns: int) -> None:
         if now_ns >= self._next_beat_ns:
@@ -264,12 +285,13 @@ class ManagerService:
             self._execute(self._symbols.tick(served, now_ns=now_ns), now_ns=now_ns)
             self._publisher.beat(now_ns=now_ns)
             self._publisher.tell_demand_again()
-            self._control.tell(self._publisher.periods)
+            self._control.set_periods(self._publisher.periods)
             self._tell_of_refused(self._publisher.periods_refused)
             for ticker in self._realtime.unserved():
                 self._publisher.beat_down(ticker, now_ns=now_ns)
             for name, count in (
-                ("manager.jobs.unfinished", len(self._book.jobs)),
+                ("manager.jobs.unfinished", len(self._book.jobs) - self._book.refetch_count),
+                ("manager.jobs.refetches", self._book.refetch_count),
                 ("manager.jobs.queued", self._broker.queued_count),
                 ("manager.jobs.running", self._broker.running_count),
                 ("manager.slots.known", len(self._broker.slots)),
@@ -277,7 +299,7 @@ class ManagerService:
                 ("manager.realtime.unserved", len(self._realtime.unserved())),
                 ("manager.realtime.refused", self._realtime.refused_count),
                 ("manager.triggers.active", len(self._triggers)),
-                ("manager.triggers.untold", self._control.untold_count),
+                ("manager.triggers.untold", self._control.pending_count),
                 ("manager.periods.untold", self._control.refused_count),
                 ("manager.offers.superseded", self._broker.offers_superseded),
                 ("manager.offers.over_bound", self._broker.offers_over_bound),

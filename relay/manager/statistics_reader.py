@@ -1,9 +1,7 @@
-"""Reads the newest 24 h statistics out of the event log on a thread of its own, which the loop must not wait for."""
+"""Reads the newest 24 h statistics from the event log."""
 
 from __future__ import annotations
 
-import queue
-import threading
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -12,11 +10,11 @@ import structlog
 
 from relay.errors import RelayError
 from relay.eventlog import TICKER_STATS_TOPIC, EventLog, LogRecord
-from relay.protocol.codes import ErrorCode
+from relay.manager.engine.commands import Command
+from relay.manager.workers import WorkerPool
 from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import market_pb2
-from relay.transport import Waker
 
 __all__ = ["StatisticsFound", "StatisticsReader", "newest_statistics"]
 
@@ -44,70 +42,28 @@ class StatisticsFound:
 
 
 class StatisticsReader:
-    """Questions in, results out through a queue and a wake of the loop.
+    """Reads on the worker pool, and hands each result with the time to ``found``."""
 
-    Args:
-        open_log: opens the event log, on the worker thread; None when the manager was given none.
-        topic_prefix: before the log's topics.
-        waker: woken for each result.
-    """
-
-    def __init__(self, open_log: Callable[[], EventLog] | None, *, topic_prefix: str, waker: Waker) -> None:
-        self._open_log, self._topic, self._waker = open_log, topic_prefix + TICKER_STATS_TOPIC, waker
-        self._questions: queue.SimpleQueue[tuple[str, bool] | None] = queue.SimpleQueue()
-        self._results: queue.SimpleQueue[StatisticsFound] = queue.SimpleQueue()
+    def __init__(
+        self, pool: WorkerPool, *, topic_prefix: str, found: Callable[[StatisticsFound, int], Iterable[Command]]
+    ) -> None:
+        self._pool, self._lane, self._found = pool, pool.lane("statistics_read_failed"), found
+        self._topic = topic_prefix + TICKER_STATS_TOPIC
         self._folds: dict[str, _Fold] = {}
-        self._thread: threading.Thread | None = None
-        if open_log is not None:
-            self._thread = threading.Thread(target=self._run, name="statistics-reader", daemon=True)
-            self._thread.start()
-
-    @property
-    def has_log(self) -> bool:
-        """Whether there is a log to read."""
-        return self._open_log is not None
+        self._is_failing = False
 
     def ask(self, exchange: str, is_after_fetch: bool) -> None:
-        """Look for an exchange's newest statistics."""
-        self._questions.put((exchange, is_after_fetch))
+        """Read an exchange's newest statistics."""
 
-    def results(self) -> list[StatisticsFound]:
-        """Return the results that are there."""
-        found: list[StatisticsFound] = []
-        while True:
-            try:
-                found.append(self._results.get_nowait())
-            except queue.Empty:
-                return found
+        def done(result: tuple[market_pb2.Ticker24h, ...] | RelayError, now_ns: int) -> Iterable[Command]:
+            was_failing, self._is_failing = self._is_failing, isinstance(result, RelayError)
+            if not isinstance(result, RelayError):
+                return self._found(StatisticsFound(exchange, is_after_fetch, result), now_ns)
+            if not was_failing:
+                _LOG.warning("statistics_not_read", exchange=exchange, error_code=result.code, error=str(result))
+            return self._found(StatisticsFound(exchange, is_after_fetch, error_code=result.code), now_ns)
 
-    def close(self) -> None:
-        """Stop after the question in hand; a read that hangs is left behind."""
-        self._questions.put(None)
-        if self._thread is not None:
-            self._thread.join(timeout=2.0)
-
-    def _run(self) -> None:
-        log: EventLog | None = None
-        is_away = False
-        while (question := self._questions.get()) is not None:
-            exchange, _ = question
-            try:
-                if log is None and self._open_log is not None:
-                    log = self._open_log()
-                result = StatisticsFound(*question, self._newest(log, exchange) if log is not None else ())
-                is_away = False
-            except RelayError as error:
-                if not is_away:
-                    _LOG.warning("statistics_not_read", exchange=exchange, error_code=error.code, error=str(error))
-                is_away = True
-                result = StatisticsFound(*question, error_code=error.code)
-            except Exception:  # noqa: BLE001 - a dead thread would leave every later question unanswered
-                _LOG.exception("statistics_read_failed", exchange=exchange)
-                result = StatisticsFound(*question, error_code=ErrorCode.INTERNAL)
-            self._results.put(result)
-            self._waker.wake()
-        if log is not None:
-            log.close()
+        self._lane.submit(lambda: self._newest(self._pool.log(), exchange), done)
 
     def _newest(self, log: EventLog, exchange: str) -> tuple[market_pb2.Ticker24h, ...]:
         fold = self._folds.get(exchange)

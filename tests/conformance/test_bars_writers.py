@@ -218,3 +218,17 @@ def test_a_table_from_before_the_column_is_read_and_written_and_its_bars_count_a
     )
     assert prices(table) == [501, 500, 701]
     assert [row["is_fetched"] for row in table.rows()] == [True, None, False]
+
+
+@pytest.mark.parametrize("together", [True, False])
+def test_a_provisional_bar_beats_only_an_incomplete_one_from_ticks(table, together):
+    young = batch(range(5), fetched_at=9, price=100)
+    young.provisional.extend(young.covered)
+    del young.covered[:]
+    others = [tick_bar(0, price=700), tick_bar(1, price=701, incomplete=True), batch(range(2, 3), price=802)]
+    late = [tick_bar(3, price=703), tick_bar(4, price=704, incomplete=True)]
+    for index, messages in enumerate([[*others, young, *late]] if together else [others, [young], late]):
+        table.merge(*map(record, messages), first_offset=10 * index)
+    assert prices(table) == [700, 100, 802, 703, 100]
+    assert [row["is_provisional"] for row in table.rows()] == [False, True, False, False, True]
+    assert table.contradicted() == (0, 0)

@@ -11,6 +11,8 @@ from tests.support.platform import Platform
 
 @pytest.fixture(scope="package")
 def platform(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Platform]:
-    running = Platform(tmp_path_factory.mktemp("platform") / "data")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("RELAY_INGESTOR_BAR_SETTLING_SECONDS", '{"BINANCE": 8}')
+        running = Platform(tmp_path_factory.mktemp("platform") / "data")
     yield running
     running.close()

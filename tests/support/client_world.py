@@ -102,6 +102,7 @@ class Faults:
     unavailable: int = 0
     lose_notifications: int = 0
     repeat_notifications: int = 1
+    ignore_refresh: bool = False
 
 
 @dataclass
@@ -261,6 +262,7 @@ class ScriptedManager:
             completed_at=time.time_ns(),
             snapshot_id=snapshot_id,
             missing=to_wire([]),
+            refresh=message.refresh and not self.faults.ignore_refresh,
         )
         if self.faults.lose_notifications:
             self.faults.lose_notifications -= 1

@@ -15,15 +15,11 @@ import zmq
 from google.protobuf.message import Message
 
 from relay.eventlog import EventLog
-from relay.manager.control_teller import ControlTeller
-from relay.manager.firings_reader import FiringsReader
-from relay.manager.lookups import TableLookups
 from relay.manager.loop import close_sockets, open_sockets, run_loop
 from relay.manager.ports import JobStore
-from relay.manager.replays import ReplayDesk
 from relay.manager.service import ManagerService
 from relay.manager.settings import ManagerSettings
-from relay.manager.statistics_reader import StatisticsReader
+from relay.manager.workers import WorkerPool
 from relay.observability import Counters
 from relay.protocol.envelope import decode, encode
 from relay.protocol.ranges import Range
@@ -129,11 +125,7 @@ class ManagerThread:
         settings = settings_for(self.endpoints, self._path, **self._changes)
         context, store = new_context(), self._open_store()
         sockets = open_sockets(context, settings)
-        lookups = TableLookups(lambda: self._tables, self._waker)
-        replays = ReplayDesk(self._open_log, topic_prefix="", waker=self._waker)
-        statistics = StatisticsReader(self._open_log, topic_prefix="", waker=self._waker)
-        control = ControlTeller(self._open_log, topic_prefix="")
-        firings = FiringsReader(self._open_log, topic_prefix="", waker=self._waker)
+        pool = WorkerPool(self._open_log, self._waker.wake)
         try:
             self.endpoints = Endpoints(
                 *(
@@ -144,24 +136,17 @@ class ManagerThread:
             service = ManagerService(
                 settings,
                 store=store,
-                lookups=lookups,
-                replays=replays,
-                statistics=statistics,
+                pool=pool,
+                open_tables=lambda: self._tables,
                 sockets=sockets,
                 counters=self.counters,
                 now_ns=time.time_ns(),
-                control=control,
-                firings=firings,
             )
             self._is_bound.set()
             run_loop(service, sockets, self._waker, lambda: self._is_stopping)
         finally:
             close_sockets(sockets)
-            lookups.close()
-            replays.close()
-            statistics.close()
-            control.close()
-            firings.close()
+            pool.close()
             store.close()
             context.term()
 

@@ -26,6 +26,7 @@ from relay.supervisor.data_folder import read_state
 from relay.supervisor.settings import Ports
 from relay.tables import TableSettings
 from relay.tables.reader import LakeTables, open_tables
+from relay_client import Client, ClientSettings
 from tests.support.processes import Process, free_port, wait_until
 
 __all__ = ["MINUTE_NS", "RELAY", "Platform"]
@@ -179,6 +180,12 @@ class Platform:
         """The tables, read directly."""
         uri, warehouse = f"sqlite:///{self.folder}/lake/catalog.db", f"file://{self.folder}/lake/warehouse"
         return open_tables(TableSettings(uri, warehouse))
+
+    def client(self) -> Client:
+        """A client of this platform."""
+        return Client(
+            settings=ClientSettings(request_port=self.ports["request"], subscribe_port=self.ports["subscribe"])
+        )
 
     def command(self, *arguments: str, deadline_s: float = 120) -> subprocess.CompletedProcess[str]:
         """Run a `relay` command against this platform."""

@@ -96,6 +96,9 @@ class MemoryTables:
             self.scans += 1
             return [row for row in self._rows if row.job_id in set(job_ids)]
 
+    def premature_ranges(self, *, settling_seconds=None):
+        return []
+
     def log_reached(self, cluster_id: str, topic_id: str) -> Mapping[int, int]:
         self._check()
         return self.reached.get((cluster_id, topic_id), {})

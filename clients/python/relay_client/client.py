@@ -182,10 +182,7 @@ class Client:
     ) -> Outcome:
         """Return how a request ended; ERROR is an outcome here, see :meth:`Outcome.raise_for_status`.
 
-        Args:
-            request: its id, or what :meth:`submit` returned.
-            timeout: seconds; else ``history_timeout_seconds``.
-            on_progress: called about once a second.
+        ``request`` is an id or the result of :meth:`submit`. The other arguments are those of :meth:`history`.
 
         Raises:
             PeerError: UNKNOWN_REQUEST.
@@ -316,9 +313,7 @@ class Client:
         Ticks are stored a few seconds after they happened, and only while somebody was subscribed.
 
         Args:
-            ticker: ``BASE/QUOTE.EXCHANGE``.
-            start, end, last, unit: as :meth:`history` takes them.
-            limit: only the first N.
+            ticker, start, end, last, unit, limit: as in :meth:`history`.
             timeout: seconds for finding the tables; else ``request_timeout_seconds``.
 
         Raises:
@@ -386,11 +381,7 @@ class Client:
         )
 
     def probe(self, *, timeout: float | None = None) -> RelayInfo:
-        """Ask the relay about itself.
-
-        Raises:
-            RetryableError: it does not answer.
-        """
+        """Ask the relay about itself; raises ``RetryableError`` if it does not answer."""
         return run(self._context.probe(timeout_s=timeout))
 
     def counters(self) -> Mapping[str, int]:

@@ -8,13 +8,12 @@ from relay.errors import StorageError
 from relay.eventlog import CONTROL_TOPIC, LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.eventlog.port import RECORD_BYTES_MAX
-from relay.manager.control_teller import ControlTeller
+from relay.manager.control_publisher import ControlPublisher
 from relay.manager.engine.demand import DemandBook
 from relay.protocol.envelope import decode_record
 from relay.protocol.periods import PERIOD_SECONDS_MAX, WANTED_PERIODS_MAX
 from relay.protocol.tickers import TICKER_BYTES_MAX
 from relay.protocol.v1 import trigger_pb2, work_pb2
-from tests.support.processes import wait_until
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 
@@ -59,18 +58,16 @@ def told(log: MemoryEventLog) -> list[tuple[str, list[int]]]:
     return [(r.ticker, list(r.realtime.ohlc_period_seconds)) for r in records if isinstance(r, work_pb2.DataRequest)]
 
 
-def test_a_change_is_told_at_once_and_an_end_is_told_once() -> None:
+def test_a_change_is_told_at_once_and_an_end_is_told_once(new_pool) -> None:
     log = MemoryEventLog()
     log.ensure_topics(platform_topics(prefix="", partitions=2, retention_hours=1))
-    teller = ControlTeller(lambda: log, topic_prefix="")
-    try:
-        teller.tell({BTC: frozenset({60, 5})})
-        wait_until(lambda: told(log) == [(BTC, [5, 60])], what="the periods to be told")
-        teller.tell({})
-        wait_until(lambda: told(log) == [(BTC, [5, 60]), (BTC, [])], what="the end to be told")
-        teller.tell({})
-    finally:
-        teller.close()
+    pool = new_pool(log)
+    control = ControlPublisher(pool, topic_prefix="")
+    control.set_periods({BTC: frozenset({60, 5})})
+    pool.run(control, 0, 1)
+    assert told(log) == [(BTC, [5, 60])]
+    control.set_periods({})
+    pool.run(control, 2, 100)
     assert told(log) == [(BTC, [5, 60]), (BTC, [])]
 
 
@@ -92,28 +89,28 @@ class PickyLog(MemoryEventLog):
         return {m.trigger_id for m in found if isinstance(m, trigger_pb2.CEPTriggerRequest)}
 
 
-def test_a_ticker_and_a_trigger_that_cannot_be_told_keep_nobody_back() -> None:
+def test_a_ticker_and_a_trigger_that_cannot_be_told_keep_nobody_back(new_pool) -> None:
     log = PickyLog({BTC, "a"})
-    teller = ControlTeller(lambda: log, topic_prefix="")
-    try:
-        for trigger_id in ("a", "b"):
-            teller.tell_trigger(trigger_id, b"")
-        teller.tell_trigger("b", None)
-        teller.tell({BTC: frozenset({60}), ETH: frozenset({60})})
-        wait_until(lambda: told(log) == [(ETH, [60])], what="the other ticker to be told")
-        wait_until(lambda: log.triggers() == {"b"}, what="the other trigger to be told")
-        assert teller.refused_count == 1
-        wait_until(lambda: teller.untold_count == 1, what="the refused trigger to be kept")
-        log.refused.clear()
-        teller.tell({ETH: frozenset({60})})
-        wait_until(lambda: (BTC, []) in told(log), what="the end of what was refused")
-        wait_until(lambda: teller.untold_count == 0, what="the refused trigger to be told")
-        assert teller.refused_count == 0
-    finally:
-        teller.close()
+    pool = new_pool(log)
+    control = ControlPublisher(pool, topic_prefix="")
+    for trigger_id in ("a", "b"):
+        control.publish_trigger(trigger_id, b"")
+    control.publish_trigger("b", None)
+    control.set_periods({BTC: frozenset({60}), ETH: frozenset({60})})
+    pool.run(control, 0)
+    assert (told(log), log.triggers()) == ([(ETH, [60])], {"b"})
+    assert (control.refused_count, control.pending_count) == (1, 1)
+    log.refused.clear()
+    control.set_periods({ETH: frozenset({60})})
+    pool.run(control, 1)
+    assert (BTC, []) in told(log)
+    assert (control.refused_count, control.pending_count) == (0, 0)
 
 
-def test_a_manager_without_a_log_tells_nobody() -> None:
-    teller = ControlTeller(None, topic_prefix="")
-    teller.tell({BTC: frozenset({60})})
-    teller.close()
+def test_the_lease_is_renewed_even_after_the_clock_was_set_back(new_pool) -> None:
+    log = PickyLog(set())
+    pool = new_pool(log)
+    control = ControlPublisher(pool, topic_prefix="")
+    control.set_periods({BTC: frozenset({60})})
+    pool.run(control, 1_000, 1_005, 1_010, 7)
+    assert told(log) == [(BTC, [60])] * 3

@@ -12,15 +12,12 @@ import pytest
 from relay.errors import PeerError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC, LogRecord, platform_topics
 from relay.eventlog.memory import MemoryEventLog
-from relay.manager.engine.commands import Answer
 from relay.manager.engine.replay import read_replay
 from relay.manager.replays import ReplayDesk, replay
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import VERSION_FRAME, decode_record, encode
 from relay.protocol.stamps import Stamper
 from relay.protocol.v1 import market_pb2, request_pb2
-from relay.transport import Waker
-from tests.support.processes import wait_until
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 TOPIC = f"{BTC}|tick"
@@ -175,27 +172,26 @@ class SlowLog(MemoryEventLog):
         return super().read(topic, **how)
 
 
-def test_a_question_that_is_asked_again_while_the_log_is_slow_costs_one_scan_and_each_asker_has_one_answer() -> None:
-    log, waker = SlowLog(), Waker()
+def test_a_question_that_is_asked_again_while_the_log_is_slow_costs_one_scan_and_each_asker_has_one_answer(
+    new_pool,
+) -> None:
+    log = SlowLog()
     log.ensure_topics(platform_topics(prefix="", partitions=1, retention_hours=1))
     stamped = Stamper(7).stamp(TOPIC.encode(), encode(market_pb2.Tick(trade_id="1", ticker=BTC))[1], now_ns=T0)
     log.append(TICK_TOPIC, key=BTC.encode(), value=VERSION_FRAME + stamped)
-    desk = ReplayDesk(lambda: log, topic_prefix="", waker=waker)
-    try:
-        asked = request_pb2.ReplayRequest(topic=TOPIC, publisher_epoch=7, from_sequence=1, to_sequence=1)
-        for routing in ((b"one",), (b"one",), (b"two",), (b"one",)):
-            assert desk.ask(read_replay(asked), routing) is None
-        log.go.set()
-        answers: list[Answer] = []
-        wait_until(lambda: answers.extend(desk.answers()) or len(answers) >= 2, what="the answers")
-        assert [answer.routing for answer in answers] == [(b"one",), (b"two",)]
-        assert all(answer.message.status == Status.OK for answer in answers)
-        assert log.reads == 1
-        assert desk.ask(read_replay(asked), (b"one",)) is None
-        wait_until(lambda: log.reads == 2, what="a new scan, for what is asked after an answer")
-    finally:
-        desk.close()
-        waker.close()
+    pool = new_pool(log)
+    replays = ReplayDesk(pool, topic_prefix="")
+    asked = request_pb2.ReplayRequest(topic=TOPIC, publisher_epoch=7, from_sequence=1, to_sequence=1)
+    for routing in ((b"one",), (b"one",), (b"two",), (b"one",)):
+        assert replays.ask(read_replay(asked), routing) is None
+    log.go.set()
+    answers = pool.finish()
+    assert [answer.routing for answer in answers] == [(b"one",), (b"two",)]
+    assert all(answer.message.status == Status.OK for answer in answers)
+    assert log.reads == 1
+    assert replays.ask(read_replay(asked), (b"one",)) is None
+    pool.finish()
+    assert log.reads == 2
 
 
 def test_gaps_by_trade_ids_are_all_found_although_there_are_more_of_them_than_ids() -> None:

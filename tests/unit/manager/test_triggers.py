@@ -12,7 +12,7 @@ import pytest
 from relay.errors import RetryableError
 from relay.eventlog import CONTROL_TOPIC, LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
-from relay.manager.control_teller import ControlTeller
+from relay.manager.control_publisher import ControlPublisher
 from relay.manager.engine.commands import Answer, Command, DropTrigger, SaveTrigger, TellTrigger
 from relay.manager.engine.model import TriggerState
 from relay.manager.engine.triggers import LIST_MAX, TriggerBook, TriggerRules
@@ -21,7 +21,6 @@ from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import trigger_pb2
 from relay_client import when
 from relay_client.triggers.flows import Trigger
-from tests.support.processes import wait_until
 
 Request, Ack = trigger_pb2.CEPTriggerRequest, trigger_pb2.CEPTriggerAck
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
@@ -316,33 +315,28 @@ class SlowLog(MemoryEventLog):
 
 
 @pytest.mark.parametrize("log", [SlowLog(), SlowLog(away=1), SlowLog(unacknowledged=2)])
-def test_what_the_log_does_not_take_is_told_when_it_does(log: SlowLog) -> None:
-    teller = ControlTeller(lambda: log, topic_prefix="")
-    try:
-        teller.tell_trigger(ONE, register(ONE).SerializeToString())
-        teller.tell_trigger(ONE, None)
-        teller.tell_trigger(TWO, register(TWO).SerializeToString())
-        wait_until(lambda: (TWO, Request.REGISTER) in log.told(), what="the definition")
-        wait_until(lambda: (ONE, Request.CANCEL) in log.told(), what="the end")
-        wait_until(lambda: teller.untold_count == 0, what="all to be told")
-    finally:
-        teller.close()
+def test_what_the_log_does_not_take_is_told_when_it_does(log: SlowLog, new_pool) -> None:
+    pool = new_pool(log)
+    control = ControlPublisher(pool, topic_prefix="")
+    control.publish_trigger(ONE, register(ONE).SerializeToString())
+    control.publish_trigger(ONE, None)
+    control.publish_trigger(TWO, register(TWO).SerializeToString())
+    pool.run(control, 0, 1, 2)
+    assert sorted(log.told()) == sorted([(ONE, Request.CANCEL), (TWO, Request.REGISTER)])
+    assert control.pending_count == 0
 
 
-def test_a_cancel_is_told_before_another_definition_and_without_a_log_nothing_piles_up() -> None:
+def test_a_cancel_is_told_before_another_definition_and_without_a_log_nothing_piles_up(new_pool) -> None:
     log = SlowLog(away=1)
-    teller = ControlTeller(lambda: log, topic_prefix="")
-    try:
-        for definition in (register(cooldown_ms=1), None, register(cooldown_ms=2), register(cooldown_ms=2)):
-            teller.tell_trigger(ONE, definition and definition.SerializeToString())
-        wait_until(lambda: log.told() and log.told()[-1] == (ONE, Request.REGISTER), what="the last definition")
-        assert (ONE, Request.CANCEL) in log.told()
-    finally:
-        teller.close()
-    mute = ControlTeller(None, topic_prefix="")
-    mute.tell_trigger(ONE, b"")
-    assert mute.untold_count == 0
-    mute.close()
+    pool = new_pool(log)
+    control = ControlPublisher(pool, topic_prefix="")
+    for definition in (register(cooldown_ms=1), None, register(cooldown_ms=2), register(cooldown_ms=2)):
+        control.publish_trigger(ONE, definition and definition.SerializeToString())
+    pool.run(control, 0, 1)
+    assert log.told() == [(ONE, Request.CANCEL), (ONE, Request.REGISTER)]
+    without_log = ControlPublisher(new_pool(), topic_prefix="")
+    without_log.publish_trigger(ONE, b"")
+    assert without_log.pending_count == 0
 
 
 def test_everything_is_told_again_though_the_clock_was_set_back() -> None:

@@ -102,7 +102,7 @@ def open_context(
     settings: ClientSettings | None,
     config_file: Path | None,
 ) -> ClientContext:
-    """Return the context of a new client; arguments win over ``settings``, or over environment and file without them."""
+    """Return a new client's context. Arguments override ``settings``, or the environment and the file."""
     given: dict[str, object] = {} if host is None else {"host": text("host", host)}
     for name, port in (("request_port", request_port), ("subscribe_port", subscribe_port)):
         if port is not None:

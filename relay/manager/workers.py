@@ -1,0 +1,130 @@
+"""The manager's worker pool: reads of the tables and calls to the event log, which must not block the loop."""
+
+from __future__ import annotations
+
+import queue
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import Any, TypeVar
+
+import structlog
+
+from relay.errors import RelayError, SettingsError
+from relay.eventlog import EventLog
+from relay.manager.engine.commands import Command
+
+__all__ = ["Lane", "WorkerPool"]
+
+T = TypeVar("T")
+_Done = Callable[[T | RelayError, int], Iterable[Command] | None]
+_log = structlog.get_logger(__name__)
+_THREADS = 4
+_CLOSE_S = 2.0
+
+
+class Lane:
+    """Tasks that run one after another, in order. Each user of a lane bounds how many it submits."""
+
+    def __init__(self, crash_event: str, start: Callable[[Lane], None], *, is_reserved: bool) -> None:
+        self.crash_event, self.is_reserved, self._start = crash_event, is_reserved, start
+        self.tasks: deque[tuple[Callable[[], Any], _Done[Any]]] = deque()
+
+    def submit(self, work: Callable[[], T], done: _Done[T]) -> None:
+        """Run ``work`` on a worker, then ``done`` on the loop with the result or the error, and the time."""
+        self.tasks.append((work, done))
+        if len(self.tasks) == 1:
+            self._start(self)
+
+
+class WorkerPool:
+    """A few threads and one event-log client. Only :meth:`log` may be called from outside the loop's thread.
+
+    The threads are daemons: unlike ``ThreadPoolExecutor``, a read that hangs does not keep the process from exiting.
+
+    Args:
+        open_log: opens the event log on first use; None for a manager without one.
+        wake: wakes the loop when a task has finished.
+    """
+
+    def __init__(self, open_log: Callable[[], EventLog] | None, wake: Callable[[], None]) -> None:
+        self._open_log, self._wake = open_log, wake
+        self._log: EventLog | None = None
+        self._log_lock = threading.Lock()
+        self._waiting: deque[Lane] = deque()
+        self._shared_free = _THREADS - 1
+        self._started: queue.SimpleQueue[Lane | None] = queue.SimpleQueue()
+        self._finished: queue.SimpleQueue[tuple[Lane, object]] = queue.SimpleQueue()
+        self._threads = [threading.Thread(target=self._run, name=f"worker-{n}", daemon=True) for n in range(_THREADS)]
+        for thread in self._threads:
+            thread.start()
+
+    @property
+    def has_log(self) -> bool:
+        """Whether an event log is configured."""
+        return self._open_log is not None
+
+    def log(self) -> EventLog:
+        """Return the shared event-log client; for use inside tasks."""
+        with self._log_lock:
+            if self._open_log is None:
+                raise SettingsError("this manager has no event log; set log_bootstrap_servers")
+            if self._log is None:
+                self._log = self._open_log()
+            return self._log
+
+    def lane(self, crash_event: str, *, is_reserved: bool = False) -> Lane:
+        """Return a new lane.
+
+        Args:
+            crash_event: logged with the traceback when a task raises anything but a ``RelayError``.
+            is_reserved: one thread is kept for this lane, so that requests still end while the log is unreachable.
+        """
+        return Lane(crash_event, self._start, is_reserved=is_reserved)
+
+    def collect(self, *, now_ns: int) -> list[Command]:
+        """Call back for the finished tasks, start the next ones, and return the callbacks' commands."""
+        commands: list[Command] = []
+        for _ in range(self._finished.qsize()):
+            lane, result = self._finished.get()
+            _, done = lane.tasks.popleft()
+            self._shared_free += not lane.is_reserved
+            if self._waiting and self._shared_free:
+                self._start(self._waiting.popleft())
+            if lane.tasks:
+                self._start(lane)
+            commands += done(result, now_ns) or ()
+        return commands
+
+    def close(self) -> None:
+        """Stop after the running tasks; one that hangs is abandoned, and the client with it."""
+        deadline = time.monotonic() + _CLOSE_S
+        for _ in self._threads:
+            self._started.put(None)
+        for thread in self._threads:
+            thread.join(max(0.0, deadline - time.monotonic()))
+        if self._log is not None and not any(thread.is_alive() for thread in self._threads):
+            closing = threading.Thread(target=self._log.close, name="log-close", daemon=True)
+            closing.start()
+            closing.join(_CLOSE_S)
+
+    def _start(self, lane: Lane) -> None:
+        if lane.is_reserved or self._shared_free:
+            self._shared_free -= not lane.is_reserved
+            self._started.put(lane)
+        else:
+            self._waiting.append(lane)
+
+    def _run(self) -> None:
+        while (lane := self._started.get()) is not None:
+            work, _ = lane.tasks[0]
+            try:
+                result = work()
+            except RelayError as error:
+                result = error
+            except Exception as error:  # noqa: BLE001 - a dead thread would stall its lane silently
+                _log.exception(lane.crash_event)
+                result = RelayError(f"internal error in the manager: {error}")
+            self._finished.put((lane, result))
+            self._wake()

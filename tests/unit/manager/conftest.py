@@ -1,0 +1,43 @@
+"""A worker pool that the test drives in place of the manager's loop."""
+
+import threading
+
+import pytest
+
+from relay.manager.workers import WorkerPool
+
+
+class DrivenPool(WorkerPool):
+    def __init__(self, log):
+        self._woken, self._lanes = threading.Semaphore(0), []
+        super().__init__(None if log is None else lambda: log, self._woken.release)
+
+    def lane(self, *args, **kwargs):
+        self._lanes.append(super().lane(*args, **kwargs))
+        return self._lanes[-1]
+
+    def finish(self, *lanes, now_ns=0):
+        """Wait for all tasks of the lanes (default: all) and return their commands."""
+        commands = []
+        while any(lane.tasks for lane in lanes or self._lanes):
+            self._woken.acquire()
+            commands += self.collect(now_ns=now_ns)
+        return commands
+
+    def run(self, ticking, *seconds):
+        for second in seconds:
+            ticking.tick(second * 10**9)
+            self.finish(now_ns=second * 10**9)
+
+
+@pytest.fixture
+def new_pool():
+    pools = []
+
+    def new(log=None):
+        pools.append(DrivenPool(log))
+        return pools[-1]
+
+    yield new
+    for pool in pools:
+        pool.close()
