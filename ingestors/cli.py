@@ -125,7 +125,11 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         engine, runner, live=live, exchanges=exchanges, clock=clock, counters=counters, parent_pid=parent_pid
     )
     status = StatusServer(
-        address=settings.status_address, port=settings.status_port, counters=counters, status=worker.status
+        address=settings.status_address,
+        hosts=settings.status_hosts,
+        port=settings.status_port,
+        counters=counters,
+        status=worker.status,
     )
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):

@@ -94,6 +94,8 @@ class IngestorSettings(ApplicationSettings):
 
     drain_seconds: int = Field(default=3, ge=0, le=3_600)
     """How long running jobs may go on after SIGTERM before they are given back."""
+    status_hosts: tuple[str, ...] = ()
+    """Further ``Host`` names that the status endpoint answers to when it is bound to loopback."""
     status_address: str = "127.0.0.1"
     status_port: int = Field(default=9567, ge=0, le=65_535)
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"

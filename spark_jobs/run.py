@@ -157,7 +157,11 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         for name in names:
             opened.callback(lock_checkpoints(settings.checkpoint_folder, job=name).close)
         status = StatusServer(
-            address=settings.status_address, port=settings.status_port, counters=counters, status=lambda: state
+            address=settings.status_address,
+            hosts=settings.status_hosts,
+            port=settings.status_port,
+            counters=counters,
+            status=lambda: state,
         )
         opened.callback(status.close)
         started = time.monotonic()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
+from dataclasses import replace
 
 import structlog
 
@@ -46,6 +47,8 @@ _SUBSCRIPTIONS_BURST = 32
 """Subscriptions, and topics asked about, in one turn: a thousand clients that leave at once hold up no tick."""
 _TICK_MS = 100
 _LOOK_NS = 50_000_000
+_SUBSCRIPTION_BYTES_MAX = 512
+"""libzmq keeps a trie node for each byte of a topic, even a refused one: 128 KiB would cost 6 MiB."""
 _REDIAL_NS = 5_000_000_000
 
 
@@ -72,6 +75,7 @@ class GatewayLoop:
         client = SocketLimits(
             settings.client_queue_max, settings.request_queue_max, 2 * settings.request_bytes_max, beat
         )
+        subscriber = replace(client, frame_bytes_max=_SUBSCRIPTION_BYTES_MAX)
         inner = SocketLimits(settings.client_queue_max, settings.client_queue_max, settings.published_bytes_max, beat)
         manager = SocketLimits(
             settings.request_queue_max, settings.request_queue_max, 2 * settings.published_bytes_max, beat, True
@@ -85,7 +89,7 @@ class GatewayLoop:
             kind, manual = SocketKind, [MANUAL_SUBSCRIPTIONS]
             self.router = keep(open_socket(context, kind.ROUTER, bind=[settings.request_endpoint], limits=client))
             self.xpub = keep(
-                open_socket(context, kind.XPUB, bind=[settings.subscribe_endpoint], limits=client, options=manual)
+                open_socket(context, kind.XPUB, bind=[settings.subscribe_endpoint], limits=subscriber, options=manual)
             )
             self.fast_path = keep(open_socket(context, kind.XSUB, bind=[settings.fast_path_endpoint], limits=inner))
             self.published = keep(

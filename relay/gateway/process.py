@@ -62,6 +62,7 @@ def run_gateway(settings: GatewaySettings, *, parent_pid: int | None = None) -> 
     watch_parent(parent_pid, stop)
     status = StatusServer(
         address=settings.status_address,
+        hosts=settings.status_hosts,
         port=settings.status_port,
         counters=counters,
         status=lambda: {

@@ -60,5 +60,7 @@ class GatewaySettings(ApplicationSettings):
     catalog_name: str = "lake"
     warehouse: str = ""
     object_store_endpoint: str = ""
+    status_hosts: tuple[str, ...] = ()
+    """Further ``Host`` names that the status endpoint answers to when it is bound to loopback."""
     status_address: str = "127.0.0.1"
     status_port: int = Field(9101, ge=0, le=65_535)

@@ -86,7 +86,11 @@ def run_manager(
         now_ns=time.time_ns(),
     )
     status = StatusServer(
-        address=settings.status_address, port=settings.status_port, counters=counters, status=service.status
+        address=settings.status_address,
+        hosts=settings.status_hosts,
+        port=settings.status_port,
+        counters=counters,
+        status=service.status,
     )
     _log.info("manager_started", status_port=status.port, requests=settings.request_endpoint)
     try:

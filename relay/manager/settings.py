@@ -36,6 +36,8 @@ class ManagerSettings(ApplicationSettings):
     work_endpoint: Endpoint = "tcp://127.0.0.1:5567"
     notification_endpoint: Endpoint = "tcp://127.0.0.1:5561"
     publish_endpoint: Endpoint = "tcp://127.0.0.1:5557"
+    status_hosts: tuple[str, ...] = ()
+    """Further ``Host`` names that the status endpoint answers to when it is bound to loopback."""
     status_address: str = "127.0.0.1"
     status_port: int = Field(default=9560, ge=0, le=65_535)
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"

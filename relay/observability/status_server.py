@@ -7,6 +7,8 @@ import re
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from ipaddress import ip_address
+from urllib.parse import urlsplit
 
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import GaugeMetricFamily, Metric
@@ -18,6 +20,7 @@ from relay.observability.counters import Counters, shown_name
 __all__ = ["StatusServer"]
 
 _NOT_IN_A_METRIC = re.compile("[^a-zA-Z0-9_]")
+_WRONG_HOST = b'{"error": "expected a loopback Host header; add other names to the setting status_hosts"}'
 StatusSource = Callable[[], Mapping[str, object]]
 
 
@@ -44,17 +47,26 @@ class StatusServer:
         port: TCP port; 0 takes a free one (see :attr:`port`).
         counters: served under ``/metrics`` and inside ``/status``.
         status: called for each ``/status``; ``{"ready": bool, …}``. ``/health`` answers 200 when ready, else 503.
+        hosts: further names that a server bound to loopback answers to. It refuses every other ``Host``, so that a
+            web page cannot read it through DNS rebinding.
 
     Raises:
         SettingsError: the port is taken.
     """
 
-    def __init__(self, *, address: str, port: int, counters: Counters, status: StatusSource) -> None:
+    def __init__(
+        self, *, address: str, port: int, counters: Counters, status: StatusSource, hosts: Iterable[str] = ()
+    ) -> None:
+        allowed = {_host_name(host) for host in (address, "localhost", *hosts)} - {""}
         registry = CollectorRegistry()
         registry.register(_CounterCollector(counters))
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
+                host = _host_name(self.headers.get("Host", "localhost"))
+                if is_local and host not in allowed and not _is_loopback(host):
+                    self._answer(403, _WRONG_HOST, "application/json")
+                    return
                 if self.path == "/metrics":
                     self._answer(200, generate_latest(registry), "text/plain; version=0.0.4")
                     return
@@ -82,6 +94,7 @@ class StatusServer:
             self._server = ThreadingHTTPServer((address, port), Handler)
         except OSError as error:
             raise SettingsError(f"cannot bind the status endpoint {address}:{port}: {error}") from error
+        is_local = _is_loopback(str(self._server.server_address[0]))
         self._server.daemon_threads = True
         self._thread = threading.Thread(target=self._server.serve_forever, name="status-server", daemon=True)
         self._thread.start()
@@ -96,3 +109,19 @@ class StatusServer:
         self._server.shutdown()
         self._server.server_close()
         self._thread.join()
+
+
+def _host_name(authority: str) -> str:
+    """Return the lower-case host of ``host[:port]``; empty if it is malformed."""
+    try:
+        parts = urlsplit(f"//{authority}")
+    except ValueError:
+        return ""
+    return (parts.hostname or "").removesuffix(".") if parts.netloc == authority and "@" not in authority else ""
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return False

@@ -6,17 +6,21 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import zmq
+from zmq.backend import Socket as _Raw
+
 from relay.errors import RetryableError
 from relay.protocol.envelope import VERSION_FRAME
 from relay.transport.broadcast import ClientBroadcast
-from relay.transport.forwarding import forward
-from relay.transport.sockets import SendOutcome, Socket, send
+from relay.transport.sockets import Socket
+from relay.transport.topic_gate import TopicGate
 
 if TYPE_CHECKING:
     import relay_accel
 
 __all__ = ["Passage", "open_forwarder"]
 
+_LAST, _MORE = int(zmq.NOBLOCK), int(zmq.NOBLOCK | zmq.SNDMORE)
 _MAPS = Path("/proc/self/maps")
 
 
@@ -48,18 +52,19 @@ class Passage:
         is_native: bool = True,
     ) -> None:
         self._source, self._target, self._broadcast = source, target, broadcast
-        self._is_wanted, self._on_misshaped, self._types_of = is_wanted, on_misshaped, types_of
-        self._native = open_forwarder() if is_native else None
+        self._is_wanted, self._on_misshaped = is_wanted, on_misshaped
+        native = open_forwarder() if is_native else None
+        self._gate = None if native is None else TopicGate(native, target, is_wanted, types_of, broadcast)
 
     @property
     def is_native(self) -> bool:
         """Whether known topics pass natively."""
-        return self._native is not None
+        return self._gate is not None
 
     def forget(self, topic: bytes) -> None:
         """Have a topic judged anew: where its messages go has changed."""
-        if self._native is not None:
-            self._native.forget_topic(topic)
+        if self._gate is not None:
+            self._gate.native.forget_topic(topic)
 
     def turn(self, messages_max: int) -> tuple[int, int]:
         """Pass on what is there, up to a bound; return how many messages were received, and how many sent on.
@@ -67,48 +72,56 @@ class Passage:
         Raises:
             RetryableError: a socket refused.
         """
-        if self._native is not None:
-            return self._turn_natively(self._native, messages_max)
-        return forward(
-            self._source,
-            self._target,
-            is_wanted=self._is_wanted,
-            on_misshaped=self._on_misshaped,
-            broadcast=self._broadcast,
-            messages_max=messages_max,
-        )
+        if self._gate is not None:
+            return self._turn_natively(self._gate, messages_max)
+        return self._turn_in_python(messages_max)
 
-    def _turn_natively(self, native: relay_accel.Forwarder, messages_max: int) -> tuple[int, int]:
+    def _turn_natively(self, gate: TopicGate, messages_max: int) -> tuple[int, int]:
         source, target = self._source.underlying, self._target.underlying
         beside = self._broadcast.transmitter if self._broadcast is not None else None
         received = sent = 0
         while received < messages_max:
             try:
-                passed, _, frames = native.forward(source, target, messages_max - received, broadcast=beside)
+                passed, _, frames = gate.native.forward(source, target, messages_max - received, broadcast=beside)
             except OSError as error:
                 raise RetryableError(f"forwarding failed: {error}") from error
             received, sent = received + passed, sent + passed
             if frames is None:
                 break
             received += 1
-            sent += self._judge(native, frames)
+            if len(frames) != 3 or not frames[2]:
+                self._on_misshaped(frames)
+            else:
+                sent += gate.admit(*frames)
         return received, sent
 
-    def _judge(self, native: relay_accel.Forwarder, frames: list[bytes]) -> bool:
-        if len(frames) != 3 or not frames[2]:
-            self._on_misshaped(frames)
-            return False
-        topic, version, body = frames
-        if not self._is_wanted(topic, version, body[0]):
-            return False
-        beside = self._broadcast
-        if beside is not None:
-            beside.offer(topic, body)
-        if send(self._target, frames) is not SendOutcome.SENT:
-            return False
-        if (type_ids := self._types_of(topic)) and not (beside is not None and beside.is_reshaped(topic)):
-            native.pass_topic(topic, type_ids, broadcast=beside is not None and beside.has(topic))
-        return True
+    def _turn_in_python(self, messages_max: int) -> tuple[int, int]:
+        """Frames are passed on uncopied, which halves the cost and makes it independent of their length."""
+        source, target, broadcast = self._source, self._target, self._broadcast
+        receive, send = _Raw.recv, _Raw.send
+        sent = 0
+        for received in range(messages_max):
+            try:
+                frames = [receive(source, _LAST, False, False)]
+            except zmq.Again:
+                return received, sent
+            while frames[-1].more:
+                frames.append(receive(source, _LAST, False, False))
+            if len(frames) != 3 or not len(frames[2]):
+                self._on_misshaped([frame.bytes for frame in frames])
+                continue
+            topic, version, body = frames
+            if self._is_wanted(topic.bytes, version.bytes, body.buffer[0]):
+                if broadcast is not None and broadcast.has(topic.bytes):
+                    broadcast.offer(topic.bytes, body.bytes)
+                try:
+                    send(target, topic, _MORE, False, False)
+                    send(target, version, _MORE, False, False)
+                    send(target, body, _LAST, False, False)
+                except zmq.ZMQError as error:
+                    raise RetryableError(f"send failed: {error}") from error
+                sent += 1
+        return messages_max, sent
 
 
 def open_forwarder() -> relay_accel.Forwarder | None:

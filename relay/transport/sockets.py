@@ -46,7 +46,7 @@ MANUAL_SUBSCRIPTIONS: tuple[int, int] = (zmq.XPUB_MANUAL, 1)
 VERBOSE_SUBSCRIPTIONS: tuple[int, int] = (zmq.XPUB_VERBOSE, 1)
 """Option of an XPUB that shall see every subscription, also repeated ones."""
 
-_LIBZMQ_FLOOR = (4, 3, 2)
+_LIBZMQ_FLOOR = (4, 3, 3)
 _SUBSCRIPTIONS_MAX = 1_000_000
 """Subscriptions queue towards publishers like messages, all at once after a reconnect; what is over the bound is lost
 without a word, so it is out of reach."""
@@ -103,10 +103,10 @@ def new_context(*, io_threads: int = 1, sockets_max: int = 1023) -> Context:
     """Return a ZeroMQ context.
 
     Raises:
-        SettingsError: the linked libzmq is older than 4.3.2, which has known remote faults.
+        SettingsError: the linked libzmq is older than 4.3.3, which fixes CVE-2020-15166.
     """
     if zmq.zmq_version_info() < _LIBZMQ_FLOOR:
-        raise SettingsError(f"expected libzmq of at least 4.3.2, got {zmq.zmq_version()}; upgrade pyzmq")
+        raise SettingsError(f"expected libzmq of at least 4.3.3, got {zmq.zmq_version()}; upgrade pyzmq")
     context = zmq.Context(io_threads)
     context.set(zmq.MAX_SOCKETS, sockets_max)
     return context
@@ -169,12 +169,19 @@ def open_async_socket(
 
 def send(socket: Socket, frames: Sequence[bytes]) -> SendOutcome:
     """Send without blocking; a full queue and an unknown ROUTER peer are outcomes, not errors."""
+    sent = 0
     try:
         # Frame by frame through the binding itself: a quarter of what send_multipart costs.
         for frame in frames[:-1]:
             _Raw.send(socket, frame, _MORE, True, False)
+            sent += 1
         _Raw.send(socket, frames[-1], _LAST, True, False)
     except zmq.Again:
+        if 0 < sent < len(frames) - 1:
+            # The peer left in mid-message. libzmq discards frames up to the next last one, so it must get one here
+            # or it would swallow the next message.
+            with contextlib.suppress(zmq.Again):
+                _Raw.send(socket, b"", _LAST, True, False)
         return SendOutcome.FULL
     except zmq.ZMQError as error:
         if error.errno == zmq.EHOSTUNREACH:

@@ -18,7 +18,8 @@ from relay.protocol.topics import RING_TOPIC
 from relay.transport.broadcast import ClientBroadcast, record_of, split_record
 from relay.transport.forwarder import open_forwarder
 from relay.transport.segments import BEACON_PREFIX, CHANNEL_PREFIX, RING_TERM_BYTES, Places, remove_stale
-from relay.transport.sockets import SendOutcome, Socket, send
+from relay.transport.sockets import Socket
+from relay.transport.topic_gate import TopicGate
 
 if TYPE_CHECKING:
     import relay_accel
@@ -149,7 +150,7 @@ class RingIntake:
         import relay_accel
 
         self._native, self._target, self._broadcast = native, target, broadcast
-        self._is_wanted, self._types_of = is_wanted, types_of
+        self._gate = TopicGate(native, target, is_wanted, types_of, broadcast)
         self._place: Places = {"directory": folder or None}
         self._epoch = f"{relay_epoch:x}"
         self._readers: dict[str, RingReader] = {}
@@ -235,20 +236,7 @@ class RingIntake:
             )
         except OSError as error:
             raise RetryableError(f"forwarding failed: {error}") from error
-        return read, sent + sum(map(self._judge, unknown))
-
-    def _judge(self, record: bytes) -> bool:
-        topic, version, body = split_record(record)
-        if not body or not self._is_wanted(topic, version, body[0]):
-            return False
-        beside = self._broadcast
-        if beside is not None:
-            beside.offer(topic, body)
-        if send(self._target, (topic, version, body)) is not SendOutcome.SENT:
-            return False
-        if (type_ids := self._types_of(topic)) and not (beside is not None and beside.is_reshaped(topic)):
-            self._native.pass_topic(topic, type_ids, broadcast=beside is not None and beside.has(topic))
-        return True
+        return read, sent + sum(self._gate.admit(*split_record(record)) for record in unknown)
 
     def close(self) -> None:
         """Let go of all rings, and take the beacon down."""

@@ -83,6 +83,7 @@ def keep_maintaining(settings: JobSettings, *, stopping: threading.Event) -> int
     lock = lock_checkpoints(settings.checkpoint_folder, job=MAINTENANCE)
     status = StatusServer(
         address=settings.status_address,
+        hosts=settings.status_hosts,
         port=settings.status_port,
         counters=counters,
         status=lambda: {"ready": not stopping.is_set(), "jobs": [MAINTENANCE]},

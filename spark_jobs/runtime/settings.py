@@ -114,6 +114,8 @@ class JobSettings(ApplicationSettings):
     maintenance_orphan_hours: int = Field(
         72, ge=1, le=24 * 365, description="younger files may belong to a commit under way; longer than any takes"
     )
+    status_hosts: tuple[str, ...] = ()
+    """Further ``Host`` names that the status endpoint answers to when it is bound to loopback."""
     status_address: str = "127.0.0.1"
     status_port: int = Field(9105, ge=0, le=65_535)
 

@@ -55,7 +55,9 @@ def _is_free(port: int) -> bool:
     return True
 
 
-def wait_until(condition: Callable[[], object], *, what: str, deadline_s: float = 60.0) -> object:
+def wait_until(
+    condition: Callable[[], object], *, what: str, deadline_s: float = 60.0, every_s: float = 0.02
+) -> object:
     """Return the first truthy value of a condition, or fail with what was waited for."""
     end = time.monotonic() + deadline_s
     while True:
@@ -64,7 +66,7 @@ def wait_until(condition: Callable[[], object], *, what: str, deadline_s: float 
             return value
         if time.monotonic() > end:
             raise AssertionError(f"waited {deadline_s:.0f} s in vain for {what}")
-        time.sleep(0.02)
+        time.sleep(every_s)
 
 
 async def eventually(condition: Callable[[], T], *, what: str, deadline_s: float = 60.0) -> T:
