@@ -24,12 +24,12 @@ from relay.manager.engine.triggers import TriggerBook
 from relay.manager.engine.work import WorkEngine, is_sound
 from relay.manager.executor import CommandExecutor
 from relay.manager.forwarder import NotificationForwarder
-from relay.manager.intake import RequestIntake
 from relay.manager.log_watch import LogWatch
 from relay.manager.lookups import Answered, Failed, JobsQuestion, Result, TableLookups
 from relay.manager.ports import JobStore
 from relay.manager.publisher import Publisher
 from relay.manager.replays import ReplayDesk
+from relay.manager.request_handler import RequestIntake
 from relay.manager.settings import ManagerSettings
 from relay.manager.startup_reads import StartupRead, last_trigger_events
 from relay.manager.statistics import StatisticsDesk

@@ -3,8 +3,8 @@
 from relay.transport.broadcast import BroadcastReader, ClientBroadcast, split_record
 from relay.transport.canary import SubscriptionCanary
 from relay.transport.connection_watch import ConnectionWatch
+from relay.transport.cpu_affinity import pin_loop
 from relay.transport.forwarder import Passage
-from relay.transport.pinning import pin_loop
 from relay.transport.sockets import (
     MANUAL_SUBSCRIPTIONS,
     VERBOSE_SUBSCRIPTIONS,

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from relay.protocol.v1 import market_pb2
-from tests.conformance.test_passage import VERSION, Beside, Way
+from tests.conformance.test_forwarder import VERSION, Beside, Way
 from tests.support.accelerator import accelerator
 
 accelerator()

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from relay.manager.engine.broker import Broker
 from relay.manager.engine.commands import AddJob, AddRequest, Command, EndJob, Publish, SaveJob, SendWork
 from relay.manager.engine.evidence import Evidence, Verdict, beginning, judge
-from relay.manager.engine.looks import LookSchedule
+from relay.manager.engine.lookup_schedule import LookSchedule
 from relay.manager.engine.model import Job, JobKind, JobState, Request
 from relay.manager.engine.outcomes import outcome_of
 from relay.manager.engine.refetch import next_refetch

@@ -12,7 +12,7 @@ from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client
-from relay_client.cli.pattern_words import pattern_words
+from relay_client.cli.pattern_text import pattern_words
 from relay_client.triggers.flows import Trigger
 
 __all__ = ["command"]

@@ -16,9 +16,9 @@ import click
 from relay.errors import SettingsError
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import format_ns
-from relay_client.cli.event_words import event_words
+from relay_client.cli.event_text import event_words
 from relay_client.cli.options import connection_options, json_option, open_client
-from relay_client.cli.silence_words import Silence
+from relay_client.cli.silence_text import Silence
 from relay_client.engine.items import Tick
 from relay_client.values.bar import Bar
 

@@ -15,7 +15,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from relay_client.cli.event_words import event_words, is_before_all
+from relay_client.cli.event_text import event_words, is_before_all
 from relay_client.engine.items import Origin, Tick
 from relay_client.engine.live_values import Gap, Loss
 from relay_client.live.subscription import Subscription

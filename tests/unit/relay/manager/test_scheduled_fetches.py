@@ -14,7 +14,7 @@ from relay.manager.statistics import StatisticsDesk, StatisticsRules
 from relay.manager.statistics_reader import StatisticsFound
 from relay.manager.symbols import SymbolDesk
 from relay.protocol.v1 import market_pb2, request_pb2
-from tests.unit.manager.world import SECOND, World
+from tests.unit.relay.manager.world import SECOND, World
 
 HOUR, DAY = 3_600 * SECOND, 86_400 * SECOND
 

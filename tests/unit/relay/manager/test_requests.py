@@ -16,7 +16,7 @@ from relay.manager.engine.requests import (
     read_request,
 )
 from relay.protocol.v1 import request_pb2
-from tests.unit.manager.world import BTC, MINUTE, NOW, START, minutes, request
+from tests.unit.relay.manager.world import BTC, MINUTE, NOW, START, minutes, request
 
 
 def message(**fields: object) -> request_pb2.SubmitHistoricalRequest:

@@ -12,7 +12,7 @@ from google.protobuf.json_format import MessageToDict, ParseDict
 from relay.protocol.envelope import decode, encode_record
 from relay.protocol.registry import Channel, channel_types
 
-PROTO = Path(__file__).resolve().parents[3] / "proto"
+PROTO = Path(__file__).resolve().parents[4] / "proto"
 GOLDEN = sorted((PROTO / "golden").glob("*.json"))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from relay_client.cli.silence_words import Silence
+from relay_client.cli.silence_text import Silence
 from tests.unit.relay_client.bars import history
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"

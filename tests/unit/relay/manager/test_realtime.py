@@ -9,7 +9,7 @@ from relay.manager.engine.model import RealtimeState
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import work_pb2
-from tests.unit.manager.world import World
+from tests.unit.relay.manager.world import World
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 REALTIME = work_pb2.WorkerReady.REALTIME

@@ -6,7 +6,7 @@ import sys
 
 import relay_client.cli.watch  # noqa: F401
 from relay.protocol.v1 import market_pb2
-from relay_client.cli.event_words import event_words
+from relay_client.cli.event_text import event_words
 from relay_client.engine.items import bar_of
 from relay_client.engine.live_values import FeedState, StateChanged
 

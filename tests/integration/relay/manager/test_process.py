@@ -21,7 +21,7 @@ from tests.support.manager import BTC, Endpoints, Ingestor, ManagerThread, Relay
 from tests.support.processes import Process, free_port, wait_until
 from tests.support.tables import FileTables, MemoryTables, coverage_row
 
-REPOSITORY = Path(__file__).resolve().parents[3]
+REPOSITORY = Path(__file__).resolve().parents[4]
 Submit = request_pb2.SubmitResponse
 Notification = request_pb2.HistoryReadyNotification
 

@@ -13,7 +13,7 @@ from relay.manager.engine.commands import AddJob, AddRequest
 from relay.manager.job_codec import encode_job
 from relay.manager.store_sqlite import SCHEMA_VERSION, SqliteJobStore
 from tests.conformance.test_job_store import JOB
-from tests.unit.manager.world import request
+from tests.unit.relay.manager.world import request
 
 
 @pytest.fixture

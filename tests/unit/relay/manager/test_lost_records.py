@@ -14,7 +14,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.ranges import from_wire, to_wire
 from relay.protocol.v1 import work_pb2
 from tests.support.tables import MemoryTables
-from tests.unit.manager.world import NOW, SECOND, Notification, World, minutes, request
+from tests.unit.relay.manager.world import NOW, SECOND, Notification, World, minutes, request
 
 OLD, NEW = ("cluster", "old"), ("cluster", "new")
 

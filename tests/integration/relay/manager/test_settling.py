@@ -27,7 +27,7 @@ from spark_jobs.history.decode import decode_records
 from tests.support.ingestors import batches, bench
 from tests.support.lake import lake_in
 from tests.support.simulated import APIS, GENEROUS
-from tests.unit.manager.world import MINUTE, SECOND, World, request
+from tests.unit.relay.manager.world import MINUTE, SECOND, World, request
 
 NOON = parse_iso_ns("2024-03-05T12:00:00Z")
 LAST_30 = Range(NOON - 30 * MINUTE, NOON)

@@ -22,7 +22,7 @@ from relay_accel import sbe  # noqa: E402
 from tests.support.market_messages import body_of  # noqa: E402
 from tests.support.market_sbe_oracle import SCHEMA  # noqa: E402
 
-PROTO = Path(__file__).resolve().parents[3] / "proto"
+PROTO = Path(__file__).resolve().parents[4] / "proto"
 GOLDEN = PROTO / "golden" / "market"
 INDEX = json.loads((GOLDEN / "index.json").read_text(encoding="utf-8"))
 RECORDS = [bytes.fromhex(row["record"]) for row in INDEX["records"]]

@@ -11,7 +11,7 @@ from relay.protocol.ranges import Range, from_wire
 from relay.protocol.v1 import common_pb2, work_pb2
 from tests.support.manager import asked_range
 from tests.support.tables import coverage_row
-from tests.unit.manager.world import BTC, MINUTE, NOW, ROUTE, START, Notification, World, minutes, request
+from tests.unit.relay.manager.world import BTC, MINUTE, NOW, ROUTE, START, Notification, World, minutes, request
 
 
 @pytest.fixture
