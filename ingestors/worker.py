@@ -34,8 +34,8 @@ from relay.protocol.envelope import EnvelopeError, decode, encode
 from relay.protocol.ranges import Range
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import work_pb2
-from relay.transport import AsyncSocket, Context, SocketKind, SocketLimits, open_async_socket, redial
-from relay.transport.reconnect import Redial
+from relay.transport import AsyncSocket, Context, SocketKind, SocketLimits, open_async_socket, reconnect
+from relay.transport.reconnect import ReconnectTimer
 
 __all__ = ["Worker"]
 
@@ -95,7 +95,7 @@ class Worker:
         self._outbox: asyncio.Queue[Message] = asyncio.Queue()
         self._jobs: dict[JobKey, asyncio.Task[None]] = {}
         self._is_over = False
-        self._redial = Redial(_SILENCE_NS)
+        self._redial = ReconnectTimer(_SILENCE_NS)
 
     def stop(self, *, within_ns: int) -> None:
         """Take no more jobs, end within this time, then return from :meth:`run`; call from the loop's thread."""
@@ -231,7 +231,7 @@ class Worker:
         """Offers and heartbeats are always answered: after a long silence the connection is made anew."""
         if self._redial.failed(self._clock.monotonic_ns()):
             self._counters.add("broker.redialled")
-            redial(socket, endpoint)
+            reconnect(socket, endpoint)
 
     async def _receive(self, socket: AsyncSocket) -> None:
         while True:

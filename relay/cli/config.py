@@ -24,7 +24,7 @@ def command(application: str, config: Path | None, as_json: bool) -> None:
     """Show an application's settings as they are in force, with the variable that sets each.
 
     Order: command line, environment, settings file (--config or RELAY_CONFIG), defaults.
-    Secrets are masked. Exit code 2 when a setting does not fit.
+    Secrets are masked. Exit code 2 when a setting is invalid.
     """
     from relay.config import ApplicationSettings, load_settings
 

@@ -33,7 +33,7 @@ class _Finding(NamedTuple):
 @click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML); else RELAY_CONFIG.")
 @click.option("--json", "as_json", is_flag=True, help="For machines.")
 def command(fetch: bool, config: Path | None, as_json: bool) -> None:
-    """Check Python, ZeroMQ, Java, jars, packages, memory, disk and settings; say what to do about what is missing.
+    """Check Python, ZeroMQ, Java, jars, packages, memory, disk and settings; explain how to fix what is missing.
 
     Exit codes: 0 everything for `relay up` is there, 1 something is missing or wrong.
     """

@@ -19,7 +19,7 @@ def command(config: Path | None, log_level: str, parent_pid: int | None) -> None
     \b
     ROUTER 5559   client requests          XPUB 5558   market data and notifications
     XSUB   5556   ingestors' fast path     it owns no state: kill it any time
-    Ends with 0 on SIGTERM or Ctrl-C (after replies in flight), 2 for wrong settings or a taken port.
+    Exits with 0 on SIGTERM or Ctrl-C (after replies in flight), 2 for wrong settings or a taken port.
     """
     from relay.config import load_settings
     from relay.gateway.process import run_gateway

@@ -52,7 +52,7 @@ def root() -> None:
 
     \b
     Exit codes: 0 done, 1 failed, 2 wrong arguments or settings, 3 the request was refused,
-    4 try again (something is away), 130 Ctrl-C.
+    4 try again (a service is unavailable), 130 Ctrl-C.
     Completion: eval "$(_RELAY_COMPLETE=bash_source relay)"   (or zsh_source, fish_source)
     """
 

@@ -20,7 +20,7 @@ _SCHEMA = click.argument("schema", type=click.Path(path_type=Path, dir_okay=Fals
 
 @click.group("sbe")
 def command() -> None:
-    """Look at Simple Binary Encoding schemas, and write typed modules for them.
+    """Inspect Simple Binary Encoding schemas, and write typed modules for them.
 
     A schema that is refused: exit code 2, and a line for every fault.
     """

@@ -27,7 +27,7 @@ Values = Mapping[str, int]
 @click.option("--url", "urls", multiple=True, help="Status endpoint of a part elsewhere (http://HOST:PORT/status).")
 @click.option("--part", "wanted", multiple=True, help="Only these parts.")
 @click.option("--match", help="Only counters whose name has this in it.")
-@click.option("--watch", is_flag=True, help="Go on until Ctrl-C, with rates.")
+@click.option("--watch", is_flag=True, help="Refresh until Ctrl-C, with rates.")
 @click.option(
     "--interval", type=click.FloatRange(0.1, 3_600), default=1.0, show_default=True, help="Seconds of --watch."
 )
@@ -47,16 +47,16 @@ def command(
     Parts of this machine are read out of shared memory where the accelerator is installed, clients among them; others
     by their status endpoints.
 
-    A job that was started alone is no part of `relay up`: ask it by the --url of its own status port.
+    A job that was started alone is not part of `relay up`: pass its status port with --url.
 
     Exit codes: 0 shown, 1 nothing answers, or there is no such part.
     """
     source = _Source(data_folder, urls, wanted, match)
     found = source.read()
-    for words in source.unknown():
-        click.echo(words, err=True)
+    for text in source.unknown():
+        click.echo(text, err=True)
     if not watch:
-        click.echo(json.dumps(found)) if as_json else _show(found, match, is_told=bool(source.unknown()))
+        click.echo(json.dumps(found)) if as_json else _show(found, match, is_reported=bool(source.unknown()))
         raise SystemExit(0 if found else 1)
     try:
         _watch(source, found, interval, as_json=as_json)
@@ -64,12 +64,12 @@ def command(
         raise SystemExit(0) from None
 
 
-def _show(found: Mapping[str, Values], match: str | None, *, is_told: bool) -> None:
+def _show(found: Mapping[str, Values], match: str | None, *, is_reported: bool) -> None:
     if any(found.values()):
         table_console().print(_table(found, {}, 0.0))
     elif found:
         click.echo(f"no counter's name has {match!r} in it" if match else "no part has counted anything yet", err=True)
-    elif not is_told:
+    elif not is_reported:
         from relay.supervisor.own_command import own_command
 
         click.echo(f"nothing answers; start it with: {own_command()} up, or name a part's --url", err=True)

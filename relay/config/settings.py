@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, ClassVar, TypeVar, cast
 
-from pydantic import Field, ValidationError, field_validator
+from pydantic import Field, ValidationError, field_validator, model_validator
 from pydantic_core import ErrorDetails
 from pydantic_settings import (
     BaseSettings,
@@ -18,6 +18,7 @@ from pydantic_settings import (
 
 from relay.config.environment import EnvironmentSource, is_secret
 from relay.config.known import CONFIG_FILE_VARIABLE, check_variables, nearest, read_tables
+from relay.config.released import RELEASED_SETTINGS
 from relay.errors import SettingsError
 
 __all__ = ["ApplicationSettings", "load_settings"]
@@ -42,6 +43,14 @@ class ApplicationSettings(BaseSettings):
     shared_memory: str = Field(
         "", description="folder for shared memory; empty: this user's own below /dev/shm; off: none"
     )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _apply_released_names(cls, values: dict[str, object]) -> dict[str, object]:
+        for current, released in RELEASED_SETTINGS.get(cls.application, {}).items():
+            if given := [values[name] for name in (current, released) if name in values]:
+                values = values | dict.fromkeys((current, released), given[0])
+        return values
 
     @field_validator("shared_memory")
     @classmethod
@@ -104,7 +113,7 @@ def load_settings(
     except ValidationError as error:
         lines = [_wrong(model, found) for found in error.errors(include_url=False)]
         # Not chained where a value could be shown that must not be.
-        raise SettingsError("settings do not fit: " + "; ".join(lines)) from None
+        raise SettingsError("invalid settings: " + "; ".join(lines)) from None
     except ValueError as error:
         raise SettingsError(f"settings of {model.application} cannot be read: {error}") from error
     return cast(SettingsT, model.model_construct(_fields_set=values.model_fields_set, **dict(values)))

@@ -19,11 +19,11 @@ from relay.transport import (
     MANUAL_SUBSCRIPTIONS,
     ClientBroadcast,
     Context,
-    Passage,
     Poller,
-    RingIntake,
+    RingReceiver,
     SendOutcome,
     Socket,
+    SocketForwarder,
     SocketKind,
     SocketLimits,
     SubscriptionCanary,
@@ -32,12 +32,12 @@ from relay.transport import (
     open_socket,
     pin_loop,
     receive,
-    redial,
+    reconnect,
     send,
     subscribe,
     unsubscribe,
 )
-from relay.transport.reconnect import Redial
+from relay.transport.reconnect import ReconnectTimer
 
 __all__ = ["GatewayLoop"]
 
@@ -46,10 +46,10 @@ _BURST = 256
 _SUBSCRIPTIONS_BURST = 32
 """Subscriptions, and topics asked about, in one turn: a thousand clients that leave at once hold up no tick."""
 _TICK_MS = 100
-_LOOK_NS = 50_000_000
+_POLL_NS = 50_000_000
 _SUBSCRIPTION_BYTES_MAX = 512
 """libzmq keeps a trie node for each byte of a topic, even a refused one: 128 KiB would cost 6 MiB."""
-_REDIAL_NS = 5_000_000_000
+_RECONNECT_NS = 5_000_000_000
 
 
 class GatewayLoop:
@@ -70,15 +70,17 @@ class GatewayLoop:
     ) -> None:
         self._settings, self._engine, self._counters = settings, engine, counters
         self._broadcast = broadcast
-        beat = settings.heartbeat_ms
+        heartbeat = settings.heartbeat_ms
         # libzmq cuts off a peer at twice the limit; up to the limit the engine answers with a reason.
         client = SocketLimits(
-            settings.client_queue_max, settings.request_queue_max, 2 * settings.request_bytes_max, beat
+            settings.client_queue_max, settings.request_queue_max, 2 * settings.request_bytes_max, heartbeat
         )
         subscriber = replace(client, frame_bytes_max=_SUBSCRIPTION_BYTES_MAX)
-        inner = SocketLimits(settings.client_queue_max, settings.client_queue_max, settings.published_bytes_max, beat)
+        inner = SocketLimits(
+            settings.client_queue_max, settings.client_queue_max, settings.published_bytes_max, heartbeat
+        )
         manager = SocketLimits(
-            settings.request_queue_max, settings.request_queue_max, 2 * settings.published_bytes_max, beat, True
+            settings.request_queue_max, settings.request_queue_max, 2 * settings.published_bytes_max, heartbeat, True
         )
         with ExitStack() as opened:
 
@@ -101,36 +103,36 @@ class GatewayLoop:
             self._canary = SubscriptionCanary(context, self.xpub)
             opened.callback(self._canary.close)
             self._opened = opened.pop_all()
-        self._fast_passage = Passage(
+        self._fast_forwarder = SocketForwarder(
             self.fast_path,
             self.xpub,
             is_wanted=engine.passes_fast_path,
-            on_misshaped=engine.on_misshaped,
+            on_malformed=engine.on_malformed,
             types_of=engine.fast_path_types,
             broadcast=broadcast,
             is_native=settings.native_forwarding,
         )
-        self._published_passage = Passage(
+        self._published_forwarder = SocketForwarder(
             self.published,
             self.xpub,
             is_wanted=lambda *message: engine.passes_published(*message, now_ns=time.time_ns()),
-            on_misshaped=engine.on_misshaped,
+            on_malformed=engine.on_malformed,
             types_of=engine.published_types,
             broadcast=broadcast,
             is_native=settings.native_forwarding,
         )
         self._unsure: set[bytes] = set()
-        self._look_due_ns = 0
-        self._requests, self._beats = Redial(_REDIAL_NS), Redial(_REDIAL_NS)
+        self._poll_due_ns = 0
+        self._requests, self._heartbeats = ReconnectTimer(_RECONNECT_NS), ReconnectTimer(_RECONNECT_NS)
 
-        self._rings, self._ring_trouble = self._open_rings(), ""
+        self._rings, self._ring_error = self._open_rings(), ""
 
-    def _open_rings(self) -> RingIntake | None:
+    def _open_rings(self) -> RingReceiver | None:
         settings = self._settings
         if not settings.tick_rings or settings.shared_memory == SHARED_MEMORY_OFF:
             return None
         try:
-            return RingIntake(
+            return RingReceiver(
                 self._engine.relay_epoch,
                 self.xpub,
                 folder=settings.shared_memory,
@@ -145,7 +147,7 @@ class GatewayLoop:
     @property
     def is_native(self) -> bool:
         """Whether market data pass through the accelerator."""
-        return self._fast_passage.is_native
+        return self._fast_forwarder.is_native
 
     def run(self, stopping: Callable[[], bool], waker: Waker) -> None:
         """Run until ``stopping``; then let replies in flight go out, up to the drain time."""
@@ -167,15 +169,15 @@ class GatewayLoop:
             if self._rings is not None:
                 self._counters.add("fast_path.by_ring", self._rings.turn_all(_BURST))
             if self.fast_path in ready:
-                _, sent = self._fast_passage.turn(_BURST)
+                _, sent = self._fast_forwarder.turn(_BURST)
                 self._counters.add("fast_path.forwarded", sent)
             if self.published in ready:
                 self._forward_published()
             for socket, handle in handlers:
                 if socket in ready:
                     self._drain(socket, handle)
-            if time.monotonic_ns() >= self._look_due_ns:
-                self._look(now_ns(), poller)
+            if time.monotonic_ns() >= self._poll_due_ns:
+                self._poll(now_ns(), poller)
             if drain_until is None and stopping():
                 drain_until = time.monotonic() + self._settings.drain_ms / 1000
                 handlers.pop()
@@ -205,48 +207,50 @@ class GatewayLoop:
 
     def _forward_published(self) -> None:
         """Pass on a bounded burst of the manager's messages, untouched."""
-        received, sent = self._published_passage.turn(_BURST)
+        received, sent = self._published_forwarder.turn(_BURST)
         self._counters.add("published.forwarded", sent)
         if received:
-            # Beats may be late, but what comes at all shows that the connection is alive: it is not cut off.
-            self._beats.worked()
+            # Heartbeats may be late, but what comes at all shows that the connection is alive: it is not cut off.
+            self._heartbeats.worked()
 
-    def _look(self, now_ns: int, poller: Poller) -> None:
+    def _poll(self, now_ns: int, poller: Poller) -> None:
         """Do what is due; not at every turn, of which a stream of ticks makes thousands a second."""
         if self._rings is not None:
-            self._look_at_rings(self._rings, poller)
-        self._look_due_ns = time.monotonic_ns() + _LOOK_NS
+            self._poll_rings(self._rings, poller)
+        self._poll_due_ns = time.monotonic_ns() + _POLL_NS
         self._execute(self._engine.on_tick(now_ns))
-        self._watch_beats(now_ns)
+        self._watch_heartbeats(now_ns)
         self._counters.set("topics.upstream", self._engine.topics_upstream)
         if self._broadcast is not None:
             self._counters.set("broadcast.topics", self._broadcast.topics)
             self._counters.set("broadcast.written", self._broadcast.records())
-            self._counters.set("broadcast.unfit", self._broadcast.unfit)
+            self._counters.set("broadcast.unencodable", self._broadcast.unencodable)
             self._counters.set("broadcast.refused", self._broadcast.refused)
 
-    def _look_at_rings(self, rings: RingIntake, poller: Poller) -> None:
-        begun, ended = rings.look(time.monotonic_ns())
-        for reader in begun:
+    def _poll_rings(self, rings: RingReceiver, poller: Poller) -> None:
+        started, ended = rings.poll(time.monotonic_ns())
+        for reader in started:
             poller.add(reader.descriptor)
         for reader in ended:
             poller.remove(reader.descriptor)
             reader.close()
-        if rings.trouble != self._ring_trouble:
+        if rings.last_error != self._ring_error:
             # Rings that are open go on; a new ingestor uses the socket meanwhile.
-            self._ring_trouble = rings.trouble
-            _LOG.warning("tick_rings_not_seen" if rings.trouble else "tick_rings_seen_again", reason=rings.trouble)
-        if begun or ended:
-            _LOG.info("tick_rings_changed", begun=len(begun), ended=len(ended), open=len(rings.readers))
+            self._ring_error = rings.last_error
+            _LOG.warning(
+                "tick_rings_not_seen" if rings.last_error else "tick_rings_seen_again", reason=rings.last_error
+            )
+        if started or ended:
+            _LOG.info("tick_rings_changed", begun=len(started), ended=len(ended), open=len(rings.readers))
             self._counters.set("fast_path.rings", len(rings.readers))
 
-    def _watch_beats(self, now_ns: int) -> None:
+    def _watch_heartbeats(self, now_ns: int) -> None:
         """Connect to the manager's publisher anew after a long silence; libzmq sends the subscriptions again."""
         if self._engine.manager_available(now_ns):
-            self._beats.worked()
-        elif self._beats.failed(time.monotonic_ns()):
-            self._counters.add("publisher.redialled")
-            redial(self.published, self._settings.manager_publish_endpoint)
+            self._heartbeats.worked()
+        elif self._heartbeats.failed(time.monotonic_ns()):
+            self._counters.add("publisher.reconnects")
+            reconnect(self.published, self._settings.manager_publish_endpoint)
 
     def _on_subscription(self, frames: list[bytes]) -> Iterable[Command]:
         if self._canary.is_mark(frames):
@@ -265,10 +269,12 @@ class GatewayLoop:
             self._canary.ask()
         commands: list[Command] = []
         for topic in unsure:
-            is_demanded = self._canary.is_held(DEMAND_PREFIX + topic)
-            is_sbe = self._canary.is_held(SBE_DEMAND_PREFIX + topic)
-            is_held = is_demanded or is_sbe or self._canary.is_held(topic)
-            commands += self._engine.on_held(topic, is_held=is_held, is_demanded=is_demanded, is_sbe=is_sbe)
+            is_demanded = self._canary.is_subscribed(DEMAND_PREFIX + topic)
+            is_sbe = self._canary.is_subscribed(SBE_DEMAND_PREFIX + topic)
+            is_subscribed = is_demanded or is_sbe or self._canary.is_subscribed(topic)
+            commands += self._engine.on_subscription_checked(
+                topic, is_subscribed=is_subscribed, is_demanded=is_demanded, is_sbe=is_sbe
+            )
         return commands
 
     def _switch(self, topic: bytes, *, on: bool, is_sbe: bool) -> None:
@@ -276,9 +282,9 @@ class GatewayLoop:
         if self._broadcast is None:
             return
         self._broadcast.want(topic, on=on, is_sbe=is_sbe)
-        for way in (self._fast_passage, self._published_passage, self._rings):
-            if way is not None:
-                way.forget(topic)
+        for transport in (self._fast_forwarder, self._published_forwarder, self._rings):
+            if transport is not None:
+                transport.forget(topic)
 
     def _execute(self, commands: Iterable[Command]) -> None:
         for command in commands:
@@ -296,8 +302,8 @@ class GatewayLoop:
                     self._engine.in_flight -= 1
                     self._execute([otherwise])
                     if self._requests.failed(time.monotonic_ns()):
-                        self._counters.add("manager.redialled")
-                        redial(self.manager, self._settings.manager_request_endpoint)
+                        self._counters.add("manager.reconnects")
+                        reconnect(self.manager, self._settings.manager_request_endpoint)
                 case Recheck(topic):
                     self._unsure.add(topic)
                     self._canary.ask()

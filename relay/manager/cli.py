@@ -32,7 +32,7 @@ def command(
     warehouse: str | None,
     parent_pid: int | None,
 ) -> None:
-    """Run the manager: takes requests, gives jobs to ingestors, tells clients when history is ready.
+    """Run the manager: accepts requests, assigns jobs to ingestors, notifies clients when history is ready.
 
     Settings come from options, then RELAY_MANAGER_… variables, then [manager] in the settings file.
     Stops on SIGTERM with exit code 0; exit code 2 means that settings or arguments must be fixed.

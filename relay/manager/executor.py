@@ -7,13 +7,13 @@ from collections.abc import Callable, Sequence
 from google.protobuf.message import Message
 
 from relay.manager.engine.commands import (
-    Answer,
     Command,
     MarkPublished,
-    Publish,
     PublishMarket,
+    PublishOutcome,
+    PublishTrigger,
+    SendReply,
     SendWork,
-    TellTrigger,
 )
 from relay.manager.ports import JobStore
 from relay.manager.publisher import Publisher
@@ -37,7 +37,7 @@ class CommandExecutor:
         requests: ROUTER towards relays.
         work: ROUTER towards ingestors.
         publisher: of outcomes.
-        tell_trigger: passes what the triggers job must know to the event log; never waits.
+        publish_trigger: passes what the triggers job must know to the event log; never waits.
         counters: of the process.
     """
 
@@ -48,14 +48,14 @@ class CommandExecutor:
         requests: Socket,
         work: Socket,
         publisher: Publisher,
-        tell_trigger: Callable[[str, bytes | None], None],
+        publish_trigger: Callable[[str, bytes | None], None],
         counters: Counters,
     ) -> None:
         self._store = store
         self._requests = requests
         self._work = work
         self._publisher = publisher
-        self._tell_trigger = tell_trigger
+        self._publish_trigger = publish_trigger
         self._counters = counters
         self._published: list[str] = []
 
@@ -65,19 +65,23 @@ class CommandExecutor:
         Raises:
             StorageError: nothing was committed and nothing was sent.
         """
-        changes = [c for c in commands if not isinstance(c, Answer | SendWork | Publish | PublishMarket | TellTrigger)]
+        changes = [
+            c
+            for c in commands
+            if not isinstance(c, SendReply | SendWork | PublishOutcome | PublishMarket | PublishTrigger)
+        ]
         if changes:
             self._store.commit(changes)
         failed: list[SendWork] = []
         for command in commands:
-            if isinstance(command, Answer):
+            if isinstance(command, SendReply):
                 self.answer(command)
-            elif isinstance(command, Publish):
+            elif isinstance(command, PublishOutcome):
                 self.publish(command, now_ns=now_ns)
             elif isinstance(command, PublishMarket):
                 self._publisher.publish(command.topic.encode(), encode(command.message)[1], now_ns=now_ns)
-            elif isinstance(command, TellTrigger):
-                self._tell_trigger(command.trigger_id, command.definition)
+            elif isinstance(command, PublishTrigger):
+                self._publish_trigger(command.trigger_id, command.definition)
             elif isinstance(command, SendWork) and not self._send_work(command) and command.attempt:
                 failed.append(command)
         return failed
@@ -85,19 +89,19 @@ class CommandExecutor:
     def refuse(self, commands: Sequence[Command]) -> None:
         """Answer after a failed commit: what would have said that something is stored says that it is not."""
         for command in commands:
-            if isinstance(command, Answer):
-                self.answer(Answer(command.routing, _refusal(command.message)))
+            if isinstance(command, SendReply):
+                self.answer(SendReply(command.routing, _refusal(command.message)))
 
-    def answer(self, answer: Answer) -> None:
+    def answer(self, answer: SendReply) -> None:
         """Send a reply; a relay that is gone is counted, its client asks again."""
         outcome = send(self._requests, [*answer.routing, *encode(answer.message)])
         self._counters.add("manager.replies.sent" if outcome is SendOutcome.SENT else "manager.replies.dropped")
 
-    def publish(self, command: Publish, *, now_ns: int) -> None:
+    def publish(self, command: PublishOutcome, *, now_ns: int) -> None:
         """Publish an outcome when somebody listens; else it waits in the outbox for a subscription."""
         outcome = command.outcome
-        if not self._publisher.is_heard(outcome.topic):
-            self._counters.add("manager.outcomes.unheard")
+        if not self._publisher.has_subscriber(outcome.topic):
+            self._counters.add("manager.outcomes.no_subscriber")
             return
         message = request_pb2.HistoryReadyNotification()
         self._publisher.publish_notification(outcome.topic, outcome.notification, message, now_ns=now_ns)

@@ -55,7 +55,7 @@ class NotificationForwarder:
             self._counters.add(f"manager.notifications.rejected.{error.reason}")
             return
         if isinstance(envelope.message, request_pb2.HistoryReadyNotification):
-            self._counters.add("manager.hints.received")
+            self._counters.add("manager.commit_notifications.received")
             self._mark(envelope.message.job_id or topic[len(_OUTCOME) :].decode("ascii", "replace"))
             return
         if isinstance(envelope.message, trigger_pb2.CEPTriggerEvent):

@@ -10,12 +10,12 @@ from google.protobuf.message import DecodeError
 
 from relay.manager.engine.model import (
     Assignment,
+    HistoryRequest,
     Job,
     JobKind,
     JobState,
     RealtimeJob,
     RealtimeState,
-    Request,
     StoredTrigger,
     TriggerState,
 )
@@ -59,14 +59,14 @@ def decode_job(text: str) -> Job:
     )
 
 
-def encode_request(request: Request) -> str:
+def encode_request(request: HistoryRequest) -> str:
     """Return a request as text."""
     return json.dumps(asdict(request), separators=(",", ":"))
 
 
-def decode_request(text: str) -> Request:
+def decode_request(text: str) -> HistoryRequest:
     """Return the request of a text."""
-    return _sound(Request(**json.loads(text)))
+    return _sound(HistoryRequest(**json.loads(text)))
 
 
 def encode_realtime(job: RealtimeJob) -> str:

@@ -24,7 +24,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.tables.port import CoverageRow, TableReader
 
-__all__ = ["Answered", "Failed", "JobsQuestion", "SymbolsFound", "SymbolsQuestion", "TableLookups", "look_at_jobs"]
+__all__ = ["Answered", "Failed", "JobsQuestion", "SymbolsFound", "SymbolsQuestion", "TableLookups", "gather_evidence"]
 
 _WAITING_MAX = 10_000
 _MARKETS_MAX = 1_000_000
@@ -122,14 +122,14 @@ class TableLookups:
         if self._tables is None:
             self._tables = self._open_tables()
         if isinstance(question, JobsQuestion):
-            return self._look(self._tables, question)
+            return self._evaluate(self._tables, question)
         return _find_symbols(self._tables, question)
 
-    def _look(self, tables: TableReader, question: JobsQuestion) -> Answered:
+    def _evaluate(self, tables: TableReader, question: JobsQuestion) -> Answered:
         """Look, and keep ends that the tables have not reached: where bars never cease, the newest never are."""
         newest, oldest = question.log_ends, self._unread
         ends = tuple(one for one in (newest, oldest) if one is not None)
-        evidence = tuple(look_at_jobs(tables, question.jobs, log_ends=ends))
+        evidence = tuple(gather_evidence(tables, question.jobs, log_ends=ends))
         read_ns = max((one.log_read_ns for one in evidence), default=0)
         is_same_log = oldest is not None and newest is not None and oldest.topic_id == newest.topic_id
         if not is_same_log or (oldest is not None and oldest.asked_ns <= read_ns):
@@ -151,7 +151,7 @@ def _find_symbols(tables: TableReader, question: SymbolsQuestion) -> SymbolsFoun
     return SymbolsFound(question, tuple(markets), snapshot_id, stored)
 
 
-def look_at_jobs(tables: TableReader, jobs: Sequence[Job], *, log_ends: Sequence[LogEnds] = ()) -> list[Evidence]:
+def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Sequence[LogEnds] = ()) -> list[Evidence]:
     """Return the evidence for jobs: one scan for their coverage rows, then bars where a job may end.
 
     How far the log has been read is asked first: a row that is not seen after that does not come out of it any more.
@@ -171,10 +171,11 @@ def look_at_jobs(tables: TableReader, jobs: Sequence[Job], *, log_ends: Sequence
         rows[row.job_id].append(row)
     stored = _stored_coverage(tables, [job for job in jobs if job.state is JobState.CHECKING or job.closing])
     bars = _BarCounts(tables)
-    looks = [
-        _look(bars, replace(job, stored=(*job.stored, *stored.get(job.job_id, ()))), rows[job.job_id]) for job in jobs
+    found = [
+        _evaluate(bars, replace(job, stored=(*job.stored, *stored.get(job.job_id, ()))), rows[job.job_id])
+        for job in jobs
     ]
-    return [replace(evidence, log_read_ns=log_read_ns) for evidence in looks]
+    return [replace(evidence, log_read_ns=log_read_ns) for evidence in found]
 
 
 def _log_read_ns(tables: TableReader, log_ends: Sequence[LogEnds]) -> int:
@@ -198,7 +199,7 @@ def _stored_coverage(tables: TableReader, jobs: Iterable[Job]) -> dict[str, Sequ
     return found
 
 
-def _look(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> Evidence:
+def _evaluate(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> Evidence:
     covered, last = covered_by(job, rows), last_row(job, rows)
     provisional, settles_ns = provisional_of(rows)
     evidence = Evidence(

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from relay.manager.engine.commands import Change
-from relay.manager.engine.model import Outcome, StoredRequest, StoredState
+from relay.manager.engine.model import StoredOutcome, StoredRequest, StoredState
 
 __all__ = ["JobStore"]
 
@@ -28,7 +28,7 @@ class JobStore(Protocol):
                 does not exist, a request id that is there already, a job that ends twice.
         """
 
-    def outbox(self, *, published_since_ns: int) -> Sequence[Outcome]:
+    def outbox(self, *, published_since_ns: int) -> Sequence[StoredOutcome]:
         """Return outcomes that were not published, or last published at or after a time; oldest first."""
 
     def prune(self, *, ended_before_ns: int) -> int:

@@ -1,10 +1,10 @@
-"""The publish side: stamps, beats, and who listens to what."""
+"""The publish side: stamps, heartbeats, and who listens to what."""
 
 from __future__ import annotations
 
 from google.protobuf.message import Message
 
-from relay.manager.engine.demand import DemandBook
+from relay.manager.engine.demand import DemandTracker
 from relay.observability import Counters
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import VERSION_FRAME
@@ -32,7 +32,7 @@ class Publisher:
         self._stamper = Stamper(epoch)
         self._counters = counters
         self._subscriptions: set[bytes] = set()
-        self._demand = DemandBook()
+        self._demand = DemandTracker()
         self._has_demand_changed = False
 
     @property
@@ -55,7 +55,7 @@ class Publisher:
         changed, self._has_demand_changed = self._has_demand_changed, False
         return changed
 
-    def tell_demand_again(self) -> None:
+    def invalidate_demand(self) -> None:
         """Let the next turn take over all wanted tickers: engines that began anew, after a failed commit, know none."""
         self._has_demand_changed = True
 
@@ -75,7 +75,7 @@ class Publisher:
                 self._has_demand_changed |= self._demand.changed(topic, on=False)
         return subscribed
 
-    def is_heard(self, topic: str) -> bool:
+    def has_subscriber(self, topic: str) -> bool:
         """Return whether somebody is subscribed to a topic or to a prefix of it."""
         wanted = topic.encode()
         return any(wanted[:length] in self._subscriptions for length in range(len(wanted) + 1))
@@ -96,17 +96,17 @@ class Publisher:
         """Publish a stored notification."""
         self.publish(topic.encode(), bytes([type_id_of(message)]) + notification, now_ns=now_ns)
 
-    def beat(self, *, now_ns: int) -> None:
-        """Publish the manager's own beat."""
-        self._beat(MANAGER_HEARTBEAT, market_pb2.Heartbeat.UP, None, now_ns=now_ns)
+    def heartbeat(self, *, now_ns: int) -> None:
+        """Publish the manager's own heartbeat."""
+        self._heartbeat(MANAGER_HEARTBEAT, market_pb2.Heartbeat.UP, None, now_ns=now_ns)
 
-    def beat_down(self, ticker: str, *, now_ns: int) -> None:
+    def heartbeat_down(self, ticker: str, *, now_ns: int) -> None:
         """Say that a wanted ticker has no ingestor now."""
         topic = market_topic(ticker, "heartbeat").encode()
-        self._beat(topic, market_pb2.Heartbeat.DOWN, ticker, now_ns=now_ns)
+        self._heartbeat(topic, market_pb2.Heartbeat.DOWN, ticker, now_ns=now_ns)
 
-    def _beat(self, topic: bytes, state: market_pb2.Heartbeat.State, ticker: str | None, *, now_ns: int) -> None:
-        beat = market_pb2.Heartbeat(
+    def _heartbeat(self, topic: bytes, state: market_pb2.Heartbeat.State, ticker: str | None, *, now_ns: int) -> None:
+        heartbeat = market_pb2.Heartbeat(
             source=market_pb2.Heartbeat.MANAGER,
             source_id="manager",
             epoch=self._epoch,
@@ -114,4 +114,4 @@ class Publisher:
             state=state,
             ticker=ticker,
         )
-        self.publish(topic, bytes([type_id_of(beat)]) + beat.SerializeToString(), now_ns=now_ns)
+        self.publish(topic, bytes([type_id_of(heartbeat)]) + heartbeat.SerializeToString(), now_ns=now_ns)

@@ -7,7 +7,7 @@ from functools import partial
 
 from relay.errors import RelayError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC, TRIGGER_TOPIC, EventLog
-from relay.manager.engine.commands import Answer
+from relay.manager.engine.commands import SendReply
 from relay.manager.engine.model import Route
 from relay.manager.engine.replay import ReplayCollector, ReplayWanted
 from relay.manager.workers import WorkerPool
@@ -15,7 +15,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import request_pb2
 
-__all__ = ["ReplayDesk", "replay", "unavailable"]
+__all__ = ["ReplayService", "replay", "unavailable"]
 
 _WAITING_MAX = 256
 _TOPIC_OF = {"tick": TICK_TOPIC, "gap": TICK_TOPIC, "ohlc": HISTORY_TOPIC, "trigger": TRIGGER_TOPIC}
@@ -29,21 +29,21 @@ _STEP_RECORDS = 20_000
 _SCAN_RECORDS_MAX = 500_000
 
 
-class ReplayDesk:
+class ReplayService:
     """Scans the log on the worker pool; identical requests share one scan."""
 
     def __init__(self, pool: WorkerPool, *, topic_prefix: str) -> None:
         self._pool, self._lane, self._topic_prefix = pool, pool.lane("replay_failed"), topic_prefix
         self._waiting: dict[ReplayWanted, dict[Route, None]] = {}
 
-    def ask(self, wanted: ReplayWanted, routing: Route) -> Answer | None:
+    def ask(self, wanted: ReplayWanted, routing: Route) -> SendReply | None:
         """Start a scan, or join the same one; return an answer at once if the request is refused."""
         if not self._pool.has_log:
-            return Answer(routing, unavailable("this manager has no event log; set log_bootstrap_servers"))
+            return SendReply(routing, unavailable("this manager has no event log; set log_bootstrap_servers"))
         # Clients retry within seconds. If each retry were a scan, a slow log would never catch up.
         routes = self._waiting.get(wanted, {})
         if routing not in routes and len(routes or self._waiting) >= _WAITING_MAX:
-            return Answer(routing, unavailable("too many replays are waiting; retry later", ErrorCode.OVERLOADED))
+            return SendReply(routing, unavailable("too many replays are waiting; retry later", ErrorCode.OVERLOADED))
         if not routes:
             self._waiting[wanted] = routes
             topic = self._topic_prefix + _TOPIC_OF[wanted.topic.kind]
@@ -51,9 +51,11 @@ class ReplayDesk:
         routes[routing] = None
         return None
 
-    def _on_read(self, wanted: ReplayWanted, result: request_pb2.ReplayResponse | RelayError, _: int) -> list[Answer]:
+    def _on_read(
+        self, wanted: ReplayWanted, result: request_pb2.ReplayResponse | RelayError, _: int
+    ) -> list[SendReply]:
         response = unavailable(str(result), result.code) if isinstance(result, RelayError) else result
-        return [Answer(routing, response) for routing in self._waiting.pop(wanted)]
+        return [SendReply(routing, response) for routing in self._waiting.pop(wanted)]
 
 
 def unavailable(text: str, code: str = ErrorCode.UNAVAILABLE) -> request_pb2.ReplayResponse:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from relay.errors import PeerError, StorageError
-from relay.manager.engine.commands import Answer, Command, Publish
-from relay.manager.engine.jobs import JobBook
-from relay.manager.engine.model import Request, Route, StoredRequest
+from relay.manager.engine.commands import Command, PublishOutcome, SendReply
+from relay.manager.engine.jobs import JobTable
+from relay.manager.engine.model import HistoryRequest, Route, StoredRequest
 from relay.manager.engine.outcomes import pending, unknown_request
 from relay.manager.engine.replay import ReplayWanted, read_replay
 from relay.manager.engine.requests import (
@@ -17,29 +17,29 @@ from relay.manager.engine.requests import (
     notification_topic,
     read_request,
 )
-from relay.manager.engine.triggers import TriggerBook
+from relay.manager.engine.triggers import TriggerRegistry
 from relay.manager.lookups import SymbolsQuestion
 from relay.manager.ports import JobStore
-from relay.manager.statistics import StatisticsDesk
-from relay.manager.symbols import SymbolDesk
+from relay.manager.statistics import StatisticsService
+from relay.manager.symbols import SymbolService
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode, RejectReason
 from relay.protocol.envelope import Envelope, EnvelopeError, EnvelopeLimits, decode
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import request_pb2, trigger_pb2
 
-__all__ = ["RequestIntake"]
+__all__ = ["RequestHandler"]
 
 _Status = request_pb2.SubmitResponse
 _LATER = "this manager does not serve it; upgrade the manager"
 
 
-class RequestIntake:
+class RequestHandler:
     """Handles the messages of the request socket.
 
     Args:
         store: where finished requests are looked up.
-        book: unfinished jobs.
+        table: unfinished jobs.
         symbols: symbol queries.
         statistics: statistics queries.
         triggers: registered ones.
@@ -57,12 +57,12 @@ class RequestIntake:
         self,
         *,
         store: JobStore,
-        book: JobBook,
-        symbols: SymbolDesk,
-        statistics: StatisticsDesk,
-        triggers: TriggerBook,
+        table: JobTable,
+        symbols: SymbolService,
+        statistics: StatisticsService,
+        triggers: TriggerRegistry,
         ask: Callable[[SymbolsQuestion], None],
-        replay: Callable[[ReplayWanted, Route], Answer | None],
+        replay: Callable[[ReplayWanted, Route], SendReply | None],
         exchanges: set[str],
         rules: RequestRules,
         jobs_max: int,
@@ -71,7 +71,7 @@ class RequestIntake:
         counters: Counters,
     ) -> None:
         self._store = store
-        self._book = book
+        self._table = table
         self._symbols = symbols
         self._statistics = statistics
         self._triggers = triggers
@@ -113,7 +113,7 @@ class RequestIntake:
                 commands = [self._status(message.request_id, routing)]
             case request_pb2.SymbolQuery():
                 question = self._symbols.ask(message, routing)
-                if isinstance(question, Answer):
+                if isinstance(question, SendReply):
                     commands = [question]
                 else:
                     self._ask(question)
@@ -137,7 +137,7 @@ class RequestIntake:
             invalid = request_pb2.ReplayResponse(
                 status=request_pb2.ReplayResponse.INVALID, error_code=error.code, error_message=str(error)
             )
-            return [Answer(routing, invalid)]
+            return [SendReply(routing, invalid)]
         self._counters.add("manager.replays.asked")
         return [] if refused is None else [refused]
 
@@ -151,14 +151,14 @@ class RequestIntake:
         except PeerError as error:
             self._counters.add("manager.requests.invalid")
             return [_submit_response(routing, message.request_id[:80], _Status.INVALID, error.code, str(error))]
-        if len(self._book.jobs) >= self._jobs_max:
+        if len(self._table.jobs) >= self._jobs_max:
             text = f"{self._jobs_max} jobs are unfinished already; submit again later with the same request_id"
             return [_submit_response(routing, request.request_id, _Status.UNAVAILABLE, ErrorCode.OVERLOADED, text)]
         self._counters.add("manager.requests.queued")
         queued = _submit_response(routing, request.request_id, _Status.QUEUED, topic=notification_topic(request))
-        return [*self._book.submit(request, now_ns=now_ns), queued]
+        return [*self._table.submit(request, now_ns=now_ns), queued]
 
-    def _repeated(self, request: Request, known: StoredRequest, routing: Route) -> list[Command]:
+    def _repeated(self, request: HistoryRequest, known: StoredRequest, routing: Route) -> list[Command]:
         """The id is known: the same answer again, or a conflict."""
         if not is_same_request(request, known.request):
             raise PeerError(
@@ -169,21 +169,21 @@ class RequestIntake:
         topic = notification_topic(known.request)
         duplicate = _submit_response(routing, request.request_id, _Status.DUPLICATE, topic=topic)
         if known.outcome is None:
-            self._book.mark(known.request.job_id)
+            self._table.mark(known.request.job_id)
             return [duplicate]
-        return [duplicate, Publish(known.outcome)]
+        return [duplicate, PublishOutcome(known.outcome)]
 
-    def _status(self, request_id: str, routing: Route) -> Answer:
+    def _status(self, request_id: str, routing: Route) -> SendReply:
         known = self._find(request_id)
         if known is None:
-            return Answer(routing, unknown_request(request_id))
+            return SendReply(routing, unknown_request(request_id))
         if known.outcome is None:
-            self._book.mark(known.request.job_id)
-            return Answer(routing, pending(known.request))
-        return Answer(routing, request_pb2.HistoryReadyNotification.FromString(known.outcome.notification))
+            self._table.mark(known.request.job_id)
+            return SendReply(routing, pending(known.request))
+        return SendReply(routing, request_pb2.HistoryReadyNotification.FromString(known.outcome.notification))
 
     def _find(self, request_id: str) -> StoredRequest | None:
-        running = self._book.find_request(request_id)
+        running = self._table.find_request(request_id)
         return StoredRequest(running, None) if running is not None else self._store.find(request_id)
 
 
@@ -195,8 +195,8 @@ def _submit_response(
     text: str = "",
     *,
     topic: str = "",
-) -> Answer:
-    return Answer(
+) -> SendReply:
+    return SendReply(
         routing,
         request_pb2.SubmitResponse(
             request_id=request_id, status=status, error_code=code, error_message=text, notification_topic=topic

@@ -14,13 +14,13 @@ from relay.errors import StorageError
 from relay.eventlog import TRIGGER_TOPIC
 from relay.manager.control_publisher import ControlPublisher
 from relay.manager.engine.broker import Broker
-from relay.manager.engine.commands import Command, EndJob, Publish
+from relay.manager.engine.commands import Command, EndJob, PublishOutcome
 from relay.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
-from relay.manager.engine.jobs import JobBook
+from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Job
-from relay.manager.engine.realtime import RealtimeBook
+from relay.manager.engine.realtime import RealtimeTable
 from relay.manager.engine.refetch import repair_jobs
-from relay.manager.engine.triggers import TriggerBook
+from relay.manager.engine.triggers import TriggerRegistry
 from relay.manager.engine.work import WorkEngine, is_sound
 from relay.manager.executor import CommandExecutor
 from relay.manager.forwarder import NotificationForwarder
@@ -28,13 +28,13 @@ from relay.manager.log_watch import LogWatch
 from relay.manager.lookups import Answered, Failed, JobsQuestion, Result, TableLookups
 from relay.manager.ports import JobStore
 from relay.manager.publisher import Publisher
-from relay.manager.replays import ReplayDesk
-from relay.manager.request_handler import RequestIntake
+from relay.manager.replays import ReplayService
+from relay.manager.request_handler import RequestHandler
 from relay.manager.settings import ManagerSettings
 from relay.manager.startup_reads import StartupRead, last_trigger_events
-from relay.manager.statistics import StatisticsDesk
+from relay.manager.statistics import StatisticsService
 from relay.manager.statistics_reader import StatisticsReader
-from relay.manager.symbols import SymbolDesk
+from relay.manager.symbols import SymbolService
 from relay.manager.workers import WorkerPool
 from relay.observability import Counters
 from relay.protocol.codes import RejectReason
@@ -92,7 +92,7 @@ class ManagerService:
         prefix = settings.topic_prefix
         self._log_watch = LogWatch(pool, topic_prefix=prefix)
         self._control = ControlPublisher(pool, topic_prefix=prefix)
-        self._replays = ReplayDesk(pool, topic_prefix=prefix)
+        self._replays = ReplayService(pool, topic_prefix=prefix)
         statistics = StatisticsReader(
             pool, topic_prefix=prefix, found=lambda found, now_ns: self._statistics.found(found, now_ns=now_ns)
         )
@@ -113,14 +113,14 @@ class ManagerService:
             requests=sockets.requests,
             work=sockets.work,
             publisher=self._publisher,
-            tell_trigger=self._control.publish_trigger,
+            publish_trigger=self._control.publish_trigger,
             counters=counters,
         )
-        self._is_looking = False
-        self._next_reconcile_ns = self._next_beat_ns = self._next_prune_ns = 0
+        self._is_reading_tables = False
+        self._next_reconcile_ns = self._next_heartbeat_ns = self._next_prune_ns = 0
         self._exchanges = set(settings.exchanges)
         self._symbol_schedule = ExchangeSchedule(settings.symbols_every_seconds * NANOSECONDS, now_ns=now_ns)
-        self._statistics = StatisticsDesk(
+        self._statistics = StatisticsService(
             settings.statistics_rules(),
             exchanges=self._exchanges,
             new_id=_new_job_id,
@@ -134,13 +134,13 @@ class ManagerService:
         state = self._store.load()
         self._exchanges |= state.exchanges
         self._broker = Broker(self._settings.broker_limits())
-        self._book = JobBook(self._broker, self._settings.job_rules())
-        self._book.restore(state.jobs, state.requests, now_ns=now_ns)
-        self._realtime = RealtimeBook(
+        self._table = JobTable(self._broker, self._settings.job_rules())
+        self._table.restore(state.jobs, state.requests, now_ns=now_ns)
+        self._realtime = RealtimeTable(
             self._broker, self._settings.realtime_rules(), exchanges=self._exchanges, new_id=_new_job_id
         )
         self._realtime.restore(state.realtime, now_ns=now_ns)
-        self._triggers = TriggerBook(self._settings.trigger_rules(), exchanges=self._exchanges)
+        self._triggers = TriggerRegistry(self._settings.trigger_rules(), exchanges=self._exchanges)
         self._triggers.restore(state.triggers)
         since_ns = self._triggers.one_shot_since_ns
         if self._pool.has_log and since_ns is not None:
@@ -152,17 +152,17 @@ class ManagerService:
             )
         self._work = WorkEngine(
             self._broker,
-            self._book,
+            self._table,
             self._realtime,
             epoch=_new_epoch(),
             lease_ms=self._settings.lease_seconds * 1000,
             exchanges=self._exchanges,
         )
-        self._statistics.begin(self._book, self._broker)
-        self._symbols = SymbolDesk(self._book, self._exchanges, _new_job_id, self._symbol_schedule)
-        self._intake = RequestIntake(
+        self._statistics.begin(self._table, self._broker)
+        self._symbols = SymbolService(self._table, self._exchanges, _new_job_id, self._symbol_schedule)
+        self._handler = RequestHandler(
             store=self._store,
-            book=self._book,
+            table=self._table,
             symbols=self._symbols,
             statistics=self._statistics,
             triggers=self._triggers,
@@ -177,7 +177,7 @@ class ManagerService:
         )
         self._forwarder = NotificationForwarder(
             publisher=self._publisher,
-            mark=self._book.mark,
+            mark=self._table.mark,
             fired=self._triggers.mark_fired,
             limits=self._limits,
             counters=self._counters,
@@ -186,7 +186,7 @@ class ManagerService:
 
     def on_requests(self, messages: Sequence[Sequence[bytes]], *, now_ns: int) -> None:
         """Handle messages of relays; all of them are stored by one commit."""
-        self._execute([c for frames in messages for c in self._intake.handle(frames, now_ns=now_ns)], now_ns=now_ns)
+        self._execute([c for frames in messages for c in self._handler.handle(frames, now_ns=now_ns)], now_ns=now_ns)
 
     def on_work(self, messages: Sequence[Sequence[bytes]], *, now_ns: int) -> None:
         """Handle messages of ingestors."""
@@ -220,7 +220,7 @@ class ManagerService:
         since_ns = now_ns - self._settings.republish_seconds * NANOSECONDS
         outbox = self._store.outbox(published_since_ns=since_ns)
         due = [outcome for outcome in outbox if outcome.topic.encode().startswith(tuple(topics))]
-        self._execute([Publish(outcome) for outcome in due], now_ns=now_ns)
+        self._execute([PublishOutcome(outcome) for outcome in due], now_ns=now_ns)
 
     def _demand(self) -> frozenset[str]:
         """Return the tickers that are wanted live: by subscribers, or by triggers though nobody listens."""
@@ -232,13 +232,13 @@ class ManagerService:
 
     def _on_lookup(self, result: Result, now_ns: int) -> list[Command]:
         if isinstance(result, Answered):
-            self._is_looking = False
+            self._is_reading_tables = False
             self._counters.add("manager.jobs.miscounted", sum(one.is_miscounted for one in result.evidence))
-            return [command for one in result.evidence for command in self._book.weigh(one, now_ns=now_ns)]
+            return [command for one in result.evidence for command in self._table.evaluate(one, now_ns=now_ns)]
         if isinstance(result, Failed):
             self._counters.add("manager.lookups.failed")
             _log.warning("tables_not_read", error_code=result.code, error=result.text)
-            self._is_looking = self._is_looking and not isinstance(result.question, JobsQuestion)
+            self._is_reading_tables = self._is_reading_tables and not isinstance(result.question, JobsQuestion)
             return self._symbols.fail(result)
         return self._symbols.answer(result, now_ns=now_ns)
 
@@ -251,11 +251,11 @@ class ManagerService:
         self._counters.set("manager.repair.ranges", len(ranges))
         if jobs:
             _log.info("repair_scheduled", ranges=len(ranges), jobs=len(jobs))
-        return [command for job in jobs for command in self._book.schedule(job)]
+        return [command for job in jobs for command in self._table.schedule(job)]
 
     def tick(self, *, now_ns: int) -> None:
-        """Do what is due: leases, deadlines, dispatch, look-ups, beats, upkeep."""
-        due = [*self._work.expire(now_ns), *self._book.check_deadlines(now_ns), *self._realtime.on_tick(now_ns)]
+        """Do what is due: leases, deadlines, dispatch, look-ups, heartbeats, upkeep."""
+        due = [*self._work.expire(now_ns), *self._table.check_deadlines(now_ns), *self._realtime.on_tick(now_ns)]
         due += [*self._statistics.tick(now_ns), *self._triggers.on_tick(now_ns)]
         self._execute(due, now_ns=now_ns)
         while commands := self._work.assign(now_ns):
@@ -263,35 +263,35 @@ class ManagerService:
         self._execute(self._executor.take_published(now_ns=now_ns), now_ns=now_ns)
         if now_ns >= self._next_reconcile_ns:
             self._next_reconcile_ns = now_ns + self._settings.reconcile_seconds * NANOSECONDS
-            self._book.mark_all()
-            if self._book.waits_for_coverage(delivered_before_ns=now_ns - _SLOW_COVERAGE_NS):
+            self._table.mark_all()
+            if self._table.waits_for_coverage(delivered_before_ns=now_ns - _SLOW_COVERAGE_NS):
                 self._log_watch.ask()
-        if not self._is_looking and (jobs := self._book.take_marked(now_ns=now_ns)):
-            self._is_looking = True
+        if not self._is_reading_tables and (jobs := self._table.take_marked(now_ns=now_ns)):
+            self._is_reading_tables = True
             self._lookups.ask(JobsQuestion(tuple(jobs), self._log_watch.latest))
-        self._keep_up(now_ns=now_ns)
+        self._run_periodic(now_ns=now_ns)
         self._control.tick(now_ns)
         for read in self._startup_reads.values():
             read.tick(now_ns)
 
     def status(self) -> dict[str, object]:
         """Return what ``/status`` shows; called from another thread."""
-        return {"ready": True, "part": "manager", "unfinished_jobs": len(self._book.jobs) - self._book.refetch_count}
+        return {"ready": True, "part": "manager", "unfinished_jobs": len(self._table.jobs) - self._table.refetch_count}
 
-    def _keep_up(self, *, now_ns: int) -> None:
-        if now_ns >= self._next_beat_ns:
-            self._next_beat_ns = now_ns + self._settings.heartbeat_seconds * NANOSECONDS
+    def _run_periodic(self, *, now_ns: int) -> None:
+        if now_ns >= self._next_heartbeat_ns:
+            self._next_heartbeat_ns = now_ns + self._settings.heartbeat_seconds * NANOSECONDS
             served = served_exchanges(self._broker.slots, now_ns=now_ns)
             self._execute(self._symbols.tick(served, now_ns=now_ns), now_ns=now_ns)
-            self._publisher.beat(now_ns=now_ns)
-            self._publisher.tell_demand_again()
+            self._publisher.heartbeat(now_ns=now_ns)
+            self._publisher.invalidate_demand()
             self._control.set_periods(self._publisher.periods)
-            self._tell_of_refused(self._publisher.periods_refused)
+            self._report_refused(self._publisher.periods_refused)
             for ticker in self._realtime.unserved():
-                self._publisher.beat_down(ticker, now_ns=now_ns)
+                self._publisher.heartbeat_down(ticker, now_ns=now_ns)
             for name, count in (
-                ("manager.jobs.unfinished", len(self._book.jobs) - self._book.refetch_count),
-                ("manager.jobs.refetches", self._book.refetch_count),
+                ("manager.jobs.unfinished", len(self._table.jobs) - self._table.refetch_count),
+                ("manager.jobs.refetches", self._table.refetch_count),
                 ("manager.jobs.queued", self._broker.queued_count),
                 ("manager.jobs.running", self._broker.running_count),
                 ("manager.slots.known", len(self._broker.slots)),
@@ -299,8 +299,8 @@ class ManagerService:
                 ("manager.realtime.unserved", len(self._realtime.unserved())),
                 ("manager.realtime.refused", self._realtime.refused_count),
                 ("manager.triggers.active", len(self._triggers)),
-                ("manager.triggers.untold", self._control.pending_count),
-                ("manager.periods.untold", self._control.refused_count),
+                ("manager.triggers.unpublished", self._control.pending_count),
+                ("manager.periods.unpublished", self._control.refused_count),
                 ("manager.offers.superseded", self._broker.offers_superseded),
                 ("manager.offers.over_bound", self._broker.offers_over_bound),
                 ("manager.catalog.changed", self._lookups.catalog_changes),
@@ -311,7 +311,7 @@ class ManagerService:
             self._prune(now_ns=now_ns)
             self._execute(self._realtime.prune(now_ns), now_ns=now_ns)
 
-    def _tell_of_refused(self, periods: Mapping[str, int]) -> None:
+    def _report_refused(self, periods: Mapping[str, int]) -> None:
         """Count periods over the bound; said once while there are any: a flood must not fill the log file too."""
         count = sum(periods.values())
         if count and not self._counters.get("manager.periods.refused"):

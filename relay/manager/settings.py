@@ -86,8 +86,10 @@ class ManagerSettings(ApplicationSettings):
     """A query waits so long for statistics that are being fetched."""
     triggers_max: int = Field(default=TRIGGERS_MAX, ge=1, le=1_000_000)
     """Registered at a time."""
-    triggers_tell_seconds: Seconds = 3_600
-    """All definitions are told to the triggers job again so often; well inside the log's retention."""
+    triggers_republish_seconds: Seconds = 3_600
+    """How often all definitions are republished to the triggers job; keep it well below the log's retention."""
+    triggers_tell_seconds: int = 3_600
+    """Alias of ``triggers_republish_seconds``."""
     trigger_expiry_grace_seconds: int = Field(default=600, ge=0, le=7 * 86_400)
     """So long after its expiry a trigger is still wanted: what happened before may come late."""
     repair_jobs_max: int = Field(default=1_000, ge=0, le=100_000)
@@ -150,7 +152,7 @@ class ManagerSettings(ApplicationSettings):
         """Return the bounds of triggers."""
         return TriggerRules(
             triggers_max=self.triggers_max,
-            tell_ns=self.triggers_tell_seconds * NANOSECONDS,
+            republish_ns=self.triggers_republish_seconds * NANOSECONDS,
             grace_ns=self.trigger_expiry_grace_seconds * NANOSECONDS,
             keep_ns=self.retention_days * 86_400 * NANOSECONDS,
         )

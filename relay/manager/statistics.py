@@ -13,9 +13,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from relay.manager.engine.broker import Broker
-from relay.manager.engine.commands import Answer, Command, PublishMarket
+from relay.manager.engine.commands import Command, PublishMarket, SendReply
 from relay.manager.engine.exchange_schedule import ExchangeSchedule, is_due, served_exchanges
-from relay.manager.engine.jobs import JobBook
+from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Job, JobKind, Route
 from relay.manager.statistics_reader import StatisticsFound
 from relay.protocol.codes import ErrorCode
@@ -23,11 +23,11 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.topics import statistics_topic
 from relay.protocol.v1 import market_pb2, request_pb2
 
-__all__ = ["StatisticsDesk", "StatisticsRules"]
+__all__ = ["StatisticsRules", "StatisticsService"]
 
 _Response = request_pb2.SubmitResponse
 _WAITING_MAX = 1_000
-_LOOK_NS = NANOSECONDS
+_POLL_NS = NANOSECONDS
 _NO_LOG = "this manager knows no event log; set log_bootstrap_servers"
 
 
@@ -59,7 +59,7 @@ class _Waiting:
     until_ns: int
 
 
-class StatisticsDesk:
+class StatisticsService:
     """Answers statistics queries; one fetch of an exchange at a time, whoever asks.
 
     Args:
@@ -90,11 +90,11 @@ class StatisticsDesk:
         self._asked_log: set[str] = set()
         self._unread: dict[str, int] = {}
         self._fetched: set[str] = set()
-        self._next_look_ns = 0
+        self._next_poll_ns = 0
 
-    def begin(self, book: JobBook, broker: Broker) -> None:
+    def begin(self, table: JobTable, broker: Broker) -> None:
         """Take over the engines of a new broker epoch."""
-        self._book, self._broker = book, broker
+        self._table, self._broker = table, broker
 
     def ask(self, query: request_pb2.StatsQuery, routing: Route, *, now_ns: int) -> list[Command]:
         """Answer a query, or let it wait for a fetch."""
@@ -131,7 +131,7 @@ class StatisticsDesk:
         """The log was read: publish what is new, and answer."""
         exchange = found.exchange
         if found.error_code:
-            self._unread[exchange] = now_ns + _LOOK_NS
+            self._unread[exchange] = now_ns + _POLL_NS
             return []
         is_fetched = found.is_after_fetch
         if is_fetched:
@@ -166,10 +166,10 @@ class StatisticsDesk:
             )
             for w in late
         ]
-        if self._read is None or not is_due(self._next_look_ns, now_ns=now_ns, most_ns=_LOOK_NS):
+        if self._read is None or not is_due(self._next_poll_ns, now_ns=now_ns, most_ns=_POLL_NS):
             return commands
-        self._next_look_ns = now_ns + _LOOK_NS
-        for exchange in [name for name, t in self._unread.items() if is_due(t, now_ns=now_ns, most_ns=_LOOK_NS)]:
+        self._next_poll_ns = now_ns + _POLL_NS
+        for exchange in [name for name, t in self._unread.items() if is_due(t, now_ns=now_ns, most_ns=_POLL_NS)]:
             self._look_up(exchange)
         served = served_exchanges(self._broker.slots, now_ns=now_ns)
         for exchange in served - self._asked_log:
@@ -182,7 +182,7 @@ class StatisticsDesk:
         if exchange in self._fetched:
             return []
         self._schedule.asked(exchange, at_ns=now_ns)
-        return self._book.start_of_exchange(JobKind.STATISTICS, exchange, job_id=self._new_id(), now_ns=now_ns)
+        return self._table.start_of_exchange(JobKind.STATISTICS, exchange, job_id=self._new_id(), now_ns=now_ns)
 
     def _look_up(self, exchange: str) -> None:
         self._asked_log.add(exchange)
@@ -210,12 +210,12 @@ class StatisticsDesk:
         return [_refusal(waiting.routing, status, code, text) for waiting in self._take_waiting(exchange)]
 
 
-def _part(newest: _Newest, index: int, routing: Route) -> Answer:
+def _part(newest: _Newest, index: int, routing: Route) -> SendReply:
     if index < len(newest.parts):
-        return Answer(routing, newest.parts[index])
+        return SendReply(routing, newest.parts[index])
     text = f"expected part_index below {len(newest.parts)}, got {index}"
     return _refusal(routing, _Response.INVALID, ErrorCode.INVALID_REQUEST, text)
 
 
-def _refusal(routing: Route, status: _Response.Status, code: str, text: str) -> Answer:
-    return Answer(routing, _Response(status=status, error_code=code, error_message=text[:500]))
+def _refusal(routing: Route, status: _Response.Status, code: str, text: str) -> SendReply:
+    return SendReply(routing, _Response(status=status, error_code=code, error_message=text[:500]))

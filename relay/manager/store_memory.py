@@ -22,11 +22,11 @@ from relay.manager.engine.commands import (
     TriggerChange,
 )
 from relay.manager.engine.model import (
+    HistoryRequest,
     Job,
     JobState,
-    Outcome,
     RealtimeJob,
-    Request,
+    StoredOutcome,
     StoredRequest,
     StoredState,
     StoredTrigger,
@@ -39,8 +39,8 @@ __all__ = ["MemoryJobStore"]
 class _Tables:
     jobs: dict[str, Job] = field(default_factory=dict)
     ended_ns: dict[str, int] = field(default_factory=dict)
-    requests: dict[str, Request] = field(default_factory=dict)
-    outcomes: dict[str, Outcome] = field(default_factory=dict)
+    requests: dict[str, HistoryRequest] = field(default_factory=dict)
+    outcomes: dict[str, StoredOutcome] = field(default_factory=dict)
     exchanges: set[str] = field(default_factory=set)
     realtime: dict[str, RealtimeJob] = field(default_factory=dict)
     triggers: dict[str, StoredTrigger] = field(default_factory=dict)
@@ -64,7 +64,6 @@ class MemoryJobStore:
         self._tables = _Tables()
 
     def load(self) -> StoredState:
-        """See the port."""
         tables = self._tables
         jobs = [job for job in tables.jobs.values() if job.state is not JobState.ENDED]
         unfinished = {job.job_id for job in jobs}
@@ -78,24 +77,20 @@ class MemoryJobStore:
         )
 
     def find(self, request_id: str) -> StoredRequest | None:
-        """See the port."""
         request = self._tables.requests.get(request_id)
         return StoredRequest(request, self._tables.outcomes.get(request_id)) if request is not None else None
 
     def commit(self, changes: Sequence[Change]) -> None:
-        """See the port."""
         tables = self._tables.copy()
         for change in changes:
             _apply(tables, change)
         self._tables = tables
 
-    def outbox(self, *, published_since_ns: int) -> Sequence[Outcome]:
-        """See the port."""
+    def outbox(self, *, published_since_ns: int) -> Sequence[StoredOutcome]:
         due = [o for o in self._tables.outcomes.values() if not o.published_ns or o.published_ns >= published_since_ns]
         return sorted(due, key=lambda o: (o.completed_ns, o.request_id))
 
     def prune(self, *, ended_before_ns: int) -> int:
-        """See the port."""
         tables = self._tables.copy()
         waiting = {tables.requests[r].job_id for r, outcome in tables.outcomes.items() if not outcome.published_ns}
         old = {job_id for job_id, ended in tables.ended_ns.items() if ended < ended_before_ns} - waiting

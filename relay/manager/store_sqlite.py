@@ -24,7 +24,7 @@ from relay.manager.engine.commands import (
     SaveRealtime,
     SaveTrigger,
 )
-from relay.manager.engine.model import Job, JobState, Outcome, StoredRequest, StoredState
+from relay.manager.engine.model import Job, JobState, StoredOutcome, StoredRequest, StoredState
 from relay.manager.job_codec import (
     decode_job,
     decode_realtime,
@@ -121,7 +121,7 @@ class SqliteJobStore:
             raise SettingsError(
                 f"expected an empty file or a job table of schema version 1 to {SCHEMA_VERSION} at {self._path}, got "
                 f"version {version} with the tables {', '.join(sorted(tables)) or '(none)'}; it is another program's "
-                "or damaged: put a copy back, or move it away to begin with an empty one"
+                "or damaged: restore a backup, or move it aside to start with an empty one"
             )
 
     def load(self) -> StoredState:
@@ -164,7 +164,6 @@ class SqliteJobStore:
         )
 
     def find(self, request_id: str) -> StoredRequest | None:
-        """See the port."""
         with self._storage_errors("reading"):
             row = self._connection.execute(
                 "SELECT r.body, o.topic, o.notification, o.completed_ns, o.published_ns FROM requests r "
@@ -175,10 +174,9 @@ class SqliteJobStore:
             return None
         body, *outcome = row
         request = self._decoded(decode_request, "requests", request_id, body)
-        return StoredRequest(request, Outcome(request_id, *outcome) if outcome[0] is not None else None)
+        return StoredRequest(request, StoredOutcome(request_id, *outcome) if outcome[0] is not None else None)
 
     def commit(self, changes: Sequence[Change]) -> None:
-        """See the port."""
         with self._storage_errors("writing"):
             self._connection.execute("BEGIN IMMEDIATE")
             try:
@@ -190,18 +188,16 @@ class SqliteJobStore:
                     self._connection.execute("ROLLBACK")
                 raise
 
-    def outbox(self, *, published_since_ns: int) -> Sequence[Outcome]:
-        """See the port."""
+    def outbox(self, *, published_since_ns: int) -> Sequence[StoredOutcome]:
         with self._storage_errors("reading"):
             rows = self._connection.execute(
                 "SELECT request_id, topic, notification, completed_ns, published_ns FROM outcomes "
                 "WHERE published_ns = 0 OR published_ns >= ? ORDER BY completed_ns, request_id",
                 (published_since_ns,),
             ).fetchall()
-        return [Outcome(*row) for row in rows]
+        return [StoredOutcome(*row) for row in rows]
 
     def prune(self, *, ended_before_ns: int) -> int:
-        """See the port."""
         old = (
             "SELECT job_id FROM jobs WHERE is_ended = 1 AND ended_ns < ? AND NOT EXISTS (SELECT 1 FROM requests r "
             "JOIN outcomes o ON o.request_id = r.request_id WHERE r.job_id = jobs.job_id AND o.published_ns = 0)"
@@ -226,7 +222,6 @@ class SqliteJobStore:
         return len(job_ids)
 
     def close(self) -> None:
-        """See the port."""
         self._connection.close()
 
     def _apply(self, change: Change) -> None:
@@ -319,5 +314,5 @@ def _advice(error: str) -> str:
     if "unable to open" in error or "readonly" in error:
         return "check the path and its rights"
     if "full" in error or "disk I/O" in error:
-        return "free some space or mend the disk"
+        return "free some space or repair the disk"
     return "put a copy of the file back, or give the manager another file"

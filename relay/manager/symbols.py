@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from relay.errors import PeerError
-from relay.manager.engine.commands import Answer, Command
+from relay.manager.engine.commands import Command, SendReply
 from relay.manager.engine.exchange_schedule import ExchangeSchedule
-from relay.manager.engine.jobs import JobBook
+from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Job, JobKind, Route
 from relay.manager.lookups import Failed, SymbolsFound, SymbolsQuestion
 from relay.protocol.codes import ErrorCode
@@ -15,7 +15,7 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import request_pb2
 
-__all__ = ["SymbolDesk"]
+__all__ = ["SymbolService"]
 
 _Reply = request_pb2.SymbolReply
 _REFETCH_NS = 30 * NANOSECONDS
@@ -23,20 +23,20 @@ _ARRIVAL_NS = 600 * NANOSECONDS
 """How long markets may take from the fetch into the table; some may never come, so not for ever."""
 
 
-class SymbolDesk:
+class SymbolService:
     """Answers symbol queries.
 
     Args:
-        book: where SYMBOLS jobs live.
+        table: where SYMBOLS jobs live.
         exchanges: known ones.
         new_id: makes job ids.
         schedule: when symbols are fetched although nobody asks.
     """
 
     def __init__(
-        self, book: JobBook, exchanges: set[str], new_id: Callable[[], str], schedule: ExchangeSchedule
+        self, table: JobTable, exchanges: set[str], new_id: Callable[[], str], schedule: ExchangeSchedule
     ) -> None:
-        self._book = book
+        self._table = table
         self._schedule = schedule
         self._exchanges = exchanges
         self._new_id = new_id
@@ -72,7 +72,7 @@ class SymbolDesk:
         else:
             self.fetched(job.exchange, job.progress_rows)
 
-    def ask(self, query: request_pb2.SymbolQuery, routing: Route) -> SymbolsQuestion | Answer:
+    def ask(self, query: request_pb2.SymbolQuery, routing: Route) -> SymbolsQuestion | SendReply:
         """Return the question for the tables, or the answer when the query makes no sense."""
         asked = request_pb2.SymbolQuery()
         asked.CopyFrom(query)
@@ -115,7 +115,7 @@ class SymbolDesk:
             return []
         return [_reply(failed.question.routing, _Reply.ERROR, failed.code, failed.text)]
 
-    def _found(self, found: SymbolsFound) -> Answer:
+    def _found(self, found: SymbolsFound) -> SendReply:
         if not found.markets:
             asked = found.question.query.ticker or found.question.query.text or found.question.exchange
             return _reply(
@@ -126,17 +126,17 @@ class SymbolDesk:
                 snapshot_id=found.snapshot_id,
             )
         reply = _Reply(status=_Reply.OK, markets=found.markets, snapshot_id=found.snapshot_id)
-        return Answer(found.question.routing, reply)
+        return SendReply(found.question.routing, reply)
 
     def _is_arriving(self, found: SymbolsFound, exchanges: list[str], *, now_ns: int) -> bool:
         """Return whether what was not found may be among markets that are on their way into the table."""
         if found.markets:
             return False
         # All are looked at: looking is also how an exchange becomes known.
-        waits = [self._is_on_its_way(e, found.stored.get(e, 0), now_ns=now_ns) for e in exchanges]
+        waits = [self._is_pending(e, found.stored.get(e, 0), now_ns=now_ns) for e in exchanges]
         return any(waits)
 
-    def _is_on_its_way(self, exchange: str, stored_count: int, *, now_ns: int) -> bool:
+    def _is_pending(self, exchange: str, stored_count: int, *, now_ns: int) -> bool:
         """Return whether markets of an exchange may be missing from the table that a fetch has found or will find.
 
         Where an earlier fetch is stored whole, its successor by schedule lets nobody wait; a client's own does.
@@ -158,14 +158,14 @@ class SymbolDesk:
         return known_ns is not None and now_ns - known_ns < self._schedule.every_ns + _ARRIVAL_NS
 
     def _is_running(self, exchange: str) -> bool:
-        return any(j.kind is JobKind.SYMBOLS and j.exchange == exchange for j in self._book.jobs.values())
+        return any(j.kind is JobKind.SYMBOLS and j.exchange == exchange for j in self._table.jobs.values())
 
     def _fetch(self, exchange: str, *, now_ns: int) -> list[Command]:
         if not self._is_due(exchange, now_ns=now_ns):
             return []
         self._started_ns[exchange] = now_ns
         self._schedule.asked(exchange, at_ns=now_ns)
-        return self._book.start_of_exchange(JobKind.SYMBOLS, exchange, job_id=self._new_id(), now_ns=now_ns)
+        return self._table.start_of_exchange(JobKind.SYMBOLS, exchange, job_id=self._new_id(), now_ns=now_ns)
 
     def _is_due(self, exchange: str, *, now_ns: int) -> bool:
         """A fetch that has just ended is not visible yet, so that asking again at once must not repeat it."""
@@ -177,5 +177,5 @@ class SymbolDesk:
 
 def _reply(
     routing: Route, status: request_pb2.SymbolReply.Status, code: str, text: str, *, snapshot_id: int = 0
-) -> Answer:
-    return Answer(routing, _Reply(status=status, error_code=code, error_message=text, snapshot_id=snapshot_id))
+) -> SendReply:
+    return SendReply(routing, _Reply(status=status, error_code=code, error_message=text, snapshot_id=snapshot_id))

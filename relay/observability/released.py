@@ -8,7 +8,14 @@ __all__ = ["RELEASED_METRICS", "released_name"]
 
 RELEASED_METRICS: Final[dict[str, str]] = {
     # Gateway and manager
+    "broadcast.unencodable": "broadcast.unfit",
+    "live.publish.reconnects": "live.publish.redialled",
+    "manager.commit_notifications.received": "manager.hints.received",
+    "manager.outcomes.no_subscriber": "manager.outcomes.unheard",
+    "manager.periods.unpublished": "manager.periods.untold",
+    "manager.triggers.unpublished": "manager.triggers.untold",
     "manager.reconnects": "manager.redialled",
+    "publisher.reconnects": "publisher.redialled",
     #
     # Ingestor
     #

@@ -136,5 +136,5 @@ def read_definition(record: bytes) -> SymbolDefinition | None:
 
 
 def _refusal(error: DecodeError | EncodeError) -> EnvelopeError:
-    is_unfit = isinstance(error, EncodeError)
-    return EnvelopeError(RejectReason.INVALID_FIELD if is_unfit else RejectReason.UNDECODABLE, str(error))
+    is_unencodable = isinstance(error, EncodeError)
+    return EnvelopeError(RejectReason.INVALID_FIELD if is_unencodable else RejectReason.UNDECODABLE, str(error))

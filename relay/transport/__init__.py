@@ -4,7 +4,7 @@ from relay.transport.broadcast import BroadcastReader, ClientBroadcast, split_re
 from relay.transport.canary import SubscriptionCanary
 from relay.transport.connection_watch import ConnectionWatch
 from relay.transport.cpu_affinity import pin_loop
-from relay.transport.forwarder import Passage
+from relay.transport.forwarder import SocketForwarder
 from relay.transport.sockets import (
     MANUAL_SUBSCRIPTIONS,
     VERBOSE_SUBSCRIPTIONS,
@@ -20,12 +20,12 @@ from relay.transport.sockets import (
     open_async_socket,
     open_socket,
     receive,
-    redial,
+    reconnect,
     send,
     subscribe,
     unsubscribe,
 )
-from relay.transport.tick_ring import RingIntake, RingReader, RingWriter
+from relay.transport.tick_ring import RingReader, RingReceiver, RingWriter
 from relay.transport.waker import Waker
 
 __all__ = [
@@ -36,13 +36,13 @@ __all__ = [
     "ClientBroadcast",
     "ConnectionWatch",
     "Context",
-    "Passage",
     "Poller",
-    "RingIntake",
     "RingReader",
+    "RingReceiver",
     "RingWriter",
     "SendOutcome",
     "Socket",
+    "SocketForwarder",
     "SocketKind",
     "SocketLimits",
     "SubscriptionCanary",
@@ -53,7 +53,7 @@ __all__ = [
     "open_socket",
     "pin_loop",
     "receive",
-    "redial",
+    "reconnect",
     "send",
     "split_record",
     "subscribe",

@@ -82,9 +82,9 @@ class ClientBroadcast:
         return len(self._topics) + len(self._sbe)
 
     @property
-    def unfit(self) -> int:
+    def unencodable(self) -> int:
         """How many messages were wanted in SBE and have no form in it."""
-        return self._sbe.unfit
+        return self._sbe.unencodable
 
     @property
     def length(self) -> int:
@@ -104,7 +104,7 @@ class ClientBroadcast:
         """Return whether a topic's messages go here."""
         return topic in self._topics or topic in self._sbe
 
-    def is_reshaped(self, topic: bytes) -> bool:
+    def is_converted(self, topic: bytes) -> bool:
         """Return whether a topic's messages have to be offered one by one: SBE is not written natively."""
         return topic in self._sbe
 

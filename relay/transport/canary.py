@@ -37,7 +37,7 @@ class SubscriptionCanary:
             self._peer.send(b"\x01" + _MARK)
 
     def is_mark(self, frames: list[bytes]) -> bool:
-        """Return whether a message of the XPUB is the canary's; then :meth:`is_held` may be called at once."""
+        """Return whether a message of the XPUB is the canary's; then :meth:`is_subscribed` may be called at once."""
         if len(frames) != 1 or frames[0][1:] != _MARK:
             return False
         if frames[0][:1] == b"\x01":
@@ -49,7 +49,7 @@ class SubscriptionCanary:
         """Return whether a message is the end of a mark, which means nothing."""
         return len(frames) == 1 and frames[0] == b"\x00" + _MARK
 
-    def is_held(self, topic: bytes) -> bool:
+    def is_subscribed(self, topic: bytes) -> bool:
         """Return whether another peer holds a topic; only while the mark is the message read last."""
         before = self._xpub.getsockopt(zmq.TOPICS_COUNT)
         self._xpub.setsockopt(zmq.SUBSCRIBE, topic)

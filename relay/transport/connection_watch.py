@@ -9,8 +9,8 @@ from __future__ import annotations
 import zmq
 from zmq.utils.monitor import recv_monitor_message
 
-from relay.transport.reconnect import Redial
-from relay.transport.sockets import Socket, connect_socket, redial
+from relay.transport.reconnect import ReconnectTimer
+from relay.transport.sockets import Socket, connect_socket, reconnect
 
 __all__ = ["ConnectionWatch"]
 
@@ -22,7 +22,7 @@ _ENDED = frozenset(
         zmq.EVENT_HANDSHAKE_FAILED_AUTH,
     )
 )
-_REDIAL_NS = 5_000_000_000
+_RECONNECT_NS = 5_000_000_000
 """More than libzmq lets pass between two attempts of its own."""
 
 
@@ -38,9 +38,9 @@ class ConnectionWatch:
         SettingsError: the endpoint makes no sense.
     """
 
-    def __init__(self, socket: Socket, endpoint: str, *, after_ns: int = _REDIAL_NS) -> None:
+    def __init__(self, socket: Socket, endpoint: str, *, after_ns: int = _RECONNECT_NS) -> None:
         self._socket, self._endpoint = socket, endpoint
-        self._redial = Redial(after_ns)
+        self._reconnect = ReconnectTimer(after_ns)
         self._has_ended = False
         self._monitor: Socket = socket.get_monitor_socket(zmq.EVENT_ALL)
         try:
@@ -59,12 +59,12 @@ class ConnectionWatch:
             # An end that libzmq means to mend is followed by the next attempt.
             self._has_ended = recv_monitor_message(self._monitor)["event"] in _ENDED
         if not self._has_ended:
-            self._redial.worked()
+            self._reconnect.worked()
             return False
-        if not self._redial.failed(now_ns):
+        if not self._reconnect.failed(now_ns):
             return False
         self._has_ended = False
-        redial(self._socket, self._endpoint)
+        reconnect(self._socket, self._endpoint)
         return True
 
     def close(self) -> None:

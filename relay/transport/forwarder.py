@@ -18,13 +18,13 @@ from relay.transport.topic_gate import TopicGate
 if TYPE_CHECKING:
     import relay_accel
 
-__all__ = ["Passage", "open_forwarder"]
+__all__ = ["SocketForwarder", "open_forwarder"]
 
 _LAST, _MORE = int(zmq.NOBLOCK), int(zmq.NOBLOCK | zmq.SNDMORE)
 _MAPS = Path("/proc/self/maps")
 
 
-class Passage:
+class SocketForwarder:
     """Passes published messages from one socket to a publisher, untouched and without blocking.
 
     A topic is judged in Python once; its next messages go on natively, with every check that counts for them: three
@@ -34,7 +34,7 @@ class Passage:
         source: received from.
         target: a publisher, whose sends never block.
         is_wanted: asked with topic, version frame and type id of a message of three frames.
-        on_misshaped: given every other message, which goes no further.
+        on_malformed: given every other message, which goes no further.
         types_of: type ids that pass on a topic from now on without being asked about; empty for none.
         broadcast: what passes on topics that are wanted there is written into it first.
         is_native: use the accelerator where it is installed and speaks to the libzmq that pyzmq has loaded.
@@ -46,13 +46,13 @@ class Passage:
         target: Socket,
         *,
         is_wanted: Callable[[bytes, bytes, int], bool],
-        on_misshaped: Callable[[list[bytes]], None],
+        on_malformed: Callable[[list[bytes]], None],
         types_of: Callable[[bytes], bytes],
         broadcast: ClientBroadcast | None = None,
         is_native: bool = True,
     ) -> None:
         self._source, self._target, self._broadcast = source, target, broadcast
-        self._is_wanted, self._on_misshaped = is_wanted, on_misshaped
+        self._is_wanted, self._on_malformed = is_wanted, on_malformed
         native = open_forwarder() if is_native else None
         self._gate = None if native is None else TopicGate(native, target, is_wanted, types_of, broadcast)
 
@@ -90,7 +90,7 @@ class Passage:
                 break
             received += 1
             if len(frames) != 3 or not frames[2]:
-                self._on_misshaped(frames)
+                self._on_malformed(frames)
             else:
                 sent += gate.admit(*frames)
         return received, sent
@@ -108,7 +108,7 @@ class Passage:
             while frames[-1].more:
                 frames.append(receive(source, _LAST, False, False))
             if len(frames) != 3 or not len(frames[2]):
-                self._on_misshaped([frame.bytes for frame in frames])
+                self._on_malformed([frame.bytes for frame in frames])
                 continue
             topic, version, body = frames
             if self._is_wanted(topic.bytes, version.bytes, body.buffer[0]):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-__all__ = ["Redial"]
+__all__ = ["ReconnectTimer"]
 
 
-class Redial:
+class ReconnectTimer:
     """Watches one connection: it fails although the other side is said to live.
 
     Args:

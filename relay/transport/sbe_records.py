@@ -21,13 +21,13 @@ class SbeRecords:
         epoch: of the relay's start, under which tickers are numbered.
 
     Attributes:
-        unfit: how many messages had no form in SBE; their readers miss the stamps and ask for a replay.
+        unencodable: how many messages had no form in SBE; their readers miss the stamps and ask for a replay.
     """
 
     def __init__(self, epoch: int) -> None:
         self._encoder = SbeMarketEncoder(epoch)
         self._due: dict[bytes, int] = {}
-        self.unfit = 0
+        self.unencodable = 0
 
     def __contains__(self, topic: object) -> bool:
         return topic in self._due
@@ -51,7 +51,7 @@ class SbeRecords:
         try:
             records = [*self._encoder.encode(body)]
         except (KeyError, EnvelopeError):
-            self.unfit += 1
+            self.unencodable += 1
             return []
         self._due[topic] -= 1
         if self._due[topic] > 0:

@@ -24,7 +24,7 @@ from relay.transport import (
 
 __all__ = ["PublisherSink", "TickSink"]
 
-_LOOK_NS = 1_000_000_000
+_POLL_NS = 1_000_000_000
 _OFFERED_MAX = 8
 """Rings that one relay's connection offers: one, and those of earlier starts that it has not taken back yet."""
 _LOG = structlog.get_logger(__name__)
@@ -74,7 +74,7 @@ class PublisherSink:
     ) -> None:
         self._counters = counters
         self._links: list[_Link] = []
-        self._look_due_ns = 0
+        self._poll_due_ns = 0
         limits = SocketLimits(send_queue_max=queue_max, receive_queue_max=queue_max)
         try:
             for number, endpoint in enumerate(endpoints):
@@ -86,21 +86,18 @@ class PublisherSink:
             raise
 
     def publish(self, topic: bytes, body: bytes) -> None:
-        """See the port."""
         for link in self._links:
             link.publish(topic, body)
 
     def turn(self, now_ns: int) -> None:
-        """See the port."""
-        is_due = now_ns >= self._look_due_ns
+        is_due = now_ns >= self._poll_due_ns
         if is_due:
-            self._look_due_ns = now_ns + _LOOK_NS
+            self._poll_due_ns = now_ns + _POLL_NS
         for link in self._links:
             link.turn(now_ns, is_due=is_due)
         self._counters.set("live.rings", sum(link.has_ring for link in self._links))
 
     def close(self) -> None:
-        """See the port."""
         for link in self._links:
             link.close()
 
@@ -145,11 +142,11 @@ class _Link:
         """Take what the relay subscribes, and look after both ways."""
         while (frames := receive(self._socket)) is not None:
             if len(frames) == 1 and frames[0][1:].startswith(RING_TOPIC):
-                self._told(frames[0][1:], is_on=frames[0][:1] == b"\x01")
-        if self._ring is not None and (is_due or not self._ring.is_read) and not self._ring.look():
+                self._announced(frames[0][1:], is_on=frames[0][:1] == b"\x01")
+        if self._ring is not None and (is_due or not self._ring.is_read) and not self._ring.poll():
             self._forget(self._ring_topic)
         if is_due and self._watch.turn(now_ns):
-            self._counters.add("live.publish.redialled")
+            self._counters.add("live.publish.reconnects")
 
     def close(self) -> None:
         """Close both ways."""
@@ -157,7 +154,7 @@ class _Link:
         self._watch.close()
         self._socket.close(200)
 
-    def _told(self, topic: bytes, *, is_on: bool) -> None:
+    def _announced(self, topic: bytes, *, is_on: bool) -> None:
         if not is_on:
             self._forget(topic)
         elif self._shared_memory is not None and topic not in self._offered and len(self._offered) < _OFFERED_MAX:

@@ -31,7 +31,7 @@ __all__ = [
     "open_async_socket",
     "open_socket",
     "receive",
-    "redial",
+    "reconnect",
     "send",
     "subscribe",
     "unsubscribe",
@@ -213,7 +213,7 @@ def connect_socket(socket: zmq.Socket[bytes] | AsyncSocket, endpoint: str) -> No
         raise SettingsError(f"cannot connect to {endpoint}: {error}; expected tcp://HOST:PORT") from error
 
 
-def redial(socket: Socket | AsyncSocket, endpoint: str) -> None:
+def reconnect(socket: Socket | AsyncSocket, endpoint: str) -> None:
     """Drop a connection, if there is still one, and make it anew; subscriptions of the socket go with it.
 
     libzmq tries again after every network error, but gives up for good when a peer speaks another protocol: a foreign

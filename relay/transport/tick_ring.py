@@ -24,12 +24,14 @@ from relay.transport.topic_gate import TopicGate
 if TYPE_CHECKING:
     import relay_accel
 
-__all__ = ["RingIntake", "RingReader", "RingWriter"]
+__all__ = ["RingReader", "RingReceiver", "RingWriter"]
 
 _NUMBERS = itertools.count()
 _SLEEP_MS = {0: 0, 2: 1}
 _GONE_NS = 10_000_000_000
-"""A writer whose process cannot be looked up (it lives in another container) is gone after so long without a beat."""
+"""A writer whose process cannot be looked up (it lives in another container) is gone after so long without a
+heartbeat.
+"""
 _LOCK_WAIT_S = 0.02
 """For a process that changes the folder. Its work takes microseconds; loops that carry ticks do not wait longer."""
 
@@ -71,7 +73,7 @@ class RingWriter:
         """Write a message; False when the relay does not read yet, or is too far behind."""
         return self._is_read and self._producer.offer(record_of(topic, body)) == 0
 
-    def look(self) -> bool:
+    def poll(self) -> bool:
         """Note that this side lives, and look at the other; False when the ring is of no use any more."""
         self._producer.beat()
         state, _ = self._producer.consumer_state()
@@ -94,7 +96,7 @@ class RingReader:
     def __init__(self, channel: relay_accel.Channel) -> None:
         self._channel, self.consumer = channel, channel.consumer()
         self.descriptor = self.consumer.fileno()
-        self._seen_beat, self._beat_seen_ns = 0, 0
+        self._seen_heartbeat, self._heartbeat_seen_ns = 0, 0
 
     def is_over(self, now_ns: int) -> bool:
         """Return whether its writer is gone and everything was read.
@@ -103,10 +105,10 @@ class RingReader:
             now_ns: monotonic time.
         """
         state, _ = self._channel.producer_state()
-        beat, _ = self._channel.beats_ns()
-        if beat != self._seen_beat or not self._beat_seen_ns:
-            self._seen_beat, self._beat_seen_ns = beat, now_ns
-        is_gone = state in ("left", "dead") or (state == "unknown" and now_ns - self._beat_seen_ns > _GONE_NS)
+        heartbeat, _ = self._channel.beats_ns()
+        if heartbeat != self._seen_heartbeat or not self._heartbeat_seen_ns:
+            self._seen_heartbeat, self._heartbeat_seen_ns = heartbeat, now_ns
+        is_gone = state in ("left", "dead") or (state == "unknown" and now_ns - self._heartbeat_seen_ns > _GONE_NS)
         return self.consumer.stop == "corrupt" or (is_gone and self.consumer.arm() != 0)
 
     def close(self) -> None:
@@ -118,7 +120,7 @@ class RingReader:
             self._channel.unlink(timeout=_LOCK_WAIT_S)
 
 
-class RingIntake:
+class RingReceiver:
     """All rings that are written for one relay.
 
     Args:
@@ -128,7 +130,7 @@ class RingIntake:
         is_wanted, types_of, broadcast: as of :class:`~relay.transport.forwarder.Passage`.
 
     Attributes:
-        trouble: what hinders a look into the folder; empty when nothing does.
+        last_error: what hinders a look into the folder; empty when nothing does.
 
     Raises:
         LookupError: memory cannot be shared; the text says why.
@@ -154,7 +156,7 @@ class RingIntake:
         self._place: Places = {"directory": folder or None}
         self._epoch = f"{relay_epoch:x}"
         self._readers: dict[str, RingReader] = {}
-        self.trouble = ""
+        self.last_error = ""
         try:
             remove_stale(self._place)
             self._beacon = relay_accel.Counters.create(BEACON_PREFIX + self._epoch, 1, pre_fault=False, **self._place)
@@ -171,7 +173,7 @@ class RingIntake:
         """The rings that are read."""
         return list(self._readers.values())
 
-    def look(self, now_ns: int) -> tuple[list[RingReader], list[RingReader]]:
+    def poll(self, now_ns: int) -> tuple[list[RingReader], list[RingReader]]:
         """Find new rings and end those whose writers are gone.
 
         Returns:
@@ -179,7 +181,7 @@ class RingIntake:
         """
         import relay_accel
 
-        begun, ended = [], []
+        started, ended = [], []
         for name, reader in list(self._readers.items()):
             if reader.is_over(now_ns):
                 ended.append(self._readers.pop(name))
@@ -193,17 +195,17 @@ class RingIntake:
                         reader.close()
                         continue
                     self._readers[name] = reader
-                    begun.append(reader)
-        return begun, ended
+                    started.append(reader)
+        return started, ended
 
     def _names(self) -> list[str]:
         """Return the names in the folder; none while it cannot be read: rings that are open go on, new ones wait."""
         import relay_accel
 
         try:
-            names, self.trouble = relay_accel.segment_names(**self._place), ""
+            names, self.last_error = relay_accel.segment_names(**self._place), ""
         except relay_accel.AccelError as error:
-            names, self.trouble = [], f"{error} ({error.code})"
+            names, self.last_error = [], f"{error} ({error.code})"
         return names
 
     def forget(self, topic: bytes) -> None:

@@ -59,7 +59,7 @@ def test_a_topic_is_written_in_the_forms_that_are_demanded(way: Way, beside: Bes
 
     def want(*, on: bool, is_sbe: bool) -> None:
         beside.broadcast.want(T, on=on, is_sbe=is_sbe)
-        way.passage.forget(T)
+        way.forwarder.forget(T)
 
     want(on=True, is_sbe=True)
     assert heard() == [], "a ticker that nothing was said of has no number"
@@ -75,7 +75,7 @@ def test_a_topic_is_written_in_the_forms_that_are_demanded(way: Way, beside: Bes
     assert heard() == [body(5), body(6), body(7)]
     asked = len(way.asked)
     pass_on(way, range(8, 10))
-    assert len(way.asked) == asked + (0 if way.passage.is_native else 2), "natively again"
+    assert len(way.asked) == asked + (0 if way.forwarder.is_native else 2), "natively again"
     want(on=False, is_sbe=False)
     heard()
     pass_on(way, range(10, 12))
@@ -85,10 +85,10 @@ def test_a_topic_is_written_in_the_forms_that_are_demanded(way: Way, beside: Bes
 def test_what_has_no_form_in_sbe_is_counted_and_passes_by_the_socket(way: Way, beside: Beside) -> None:
     beside.broadcast.want(T, on=True, is_sbe=True)
     beside.records()
-    unfit = [(T, VERSION, b"\x04\xff\xff"), (T, VERSION, b"\xff"), (T, VERSION, b"\x05" + b"\x98\x01\x80")]
-    assert len(way.pass_on(unfit)) == len(unfit)
+    unencodable = [(T, VERSION, b"\x04\xff\xff"), (T, VERSION, b"\xff"), (T, VERSION, b"\x05" + b"\x98\x01\x80")]
+    assert len(way.pass_on(unencodable)) == len(unencodable)
     assert beside.records() == []
-    assert beside.broadcast.unfit == len(unfit)
+    assert beside.broadcast.unencodable == len(unencodable)
     pass_on(way, range(1))
     assert len(beside.records()) == 2, "the definition, and the message"
 
@@ -120,7 +120,7 @@ def test_who_only_asks_for_tickers_uses_up_no_numbers_and_each_topic_defines_its
         outcomes = [reader.decode(record) for record in records.of(topic, message)]
         assert outcomes[0] is SbeOutcome.DEFINITION
         assert outcomes[1].ticker == "t"
-    assert records.unfit == 0
+    assert records.unencodable == 0
 
 
 def test_a_topic_whose_ticker_is_no_text_gets_no_number_and_its_messages_none_either() -> None:

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.transport.broadcast import BroadcastReader, ClientBroadcast, split_record
-from relay.transport.forwarder import Passage
+from relay.transport.forwarder import SocketForwarder
 from tests.support.accelerator import accelerator
 
 VERSION = b"\x01"
@@ -45,12 +45,12 @@ class Way:
         self.subscriber.send(b"\x01")
         assert self.publisher.recv() == self.target.recv() == b"\x01"
         self.asked: list[tuple[bytes, bytes, int]] = []
-        self.misshaped: list[list[bytes]] = []
-        self.passage = Passage(
+        self.malformed: list[list[bytes]] = []
+        self.forwarder = SocketForwarder(
             self.source,
             self.target,
             is_wanted=self._is_wanted,
-            on_misshaped=self.misshaped.append,
+            on_malformed=self.malformed.append,
             types_of=lambda topic: b"\x04\x05\xff" if topic == b"t" else b"",
             broadcast=broadcast,
             is_native=is_native,
@@ -64,7 +64,7 @@ class Way:
         for message in messages:
             self.publisher.send_multipart(message)
         received = sent = 0
-        while (turn := self.passage.turn(burst))[0]:
+        while (turn := self.forwarder.turn(burst))[0]:
             assert turn[0] <= burst
             received, sent = received + turn[0], sent + turn[1]
         assert received == len(messages)
@@ -80,7 +80,7 @@ def way(request: pytest.FixtureRequest) -> Iterator[Way]:
     if request.param == "native":
         accelerator()
     made = Way(is_native=request.param == "native")
-    assert made.passage.is_native == (request.param == "native")
+    assert made.forwarder.is_native == (request.param == "native")
     yield made
     made.context.destroy(0)
 
@@ -88,7 +88,7 @@ def way(request: pytest.FixtureRequest) -> Iterator[Way]:
 def test_a_known_topic_is_not_asked_about_again_natively_and_passes_in_order(way: Way) -> None:
     messages = [(b"t", VERSION, bytes([4 + n % 2]) + str(n).encode()) for n in range(50)]
     assert way.pass_on(messages, burst=7) == [list(message) for message in messages]
-    assert len(way.asked) == (1 if way.passage.is_native else 50)
+    assert len(way.asked) == (1 if way.forwarder.is_native else 50)
 
 
 @pytest.mark.parametrize("message", [
@@ -106,13 +106,13 @@ def test_another_version_type_or_topic_is_judged_each_time_and_stays_out(way: Wa
 def test_a_message_of_another_shape_goes_no_further_and_takes_nothing_with_it(way: Way, message: tuple) -> None:
     good = (b"t", VERSION, b"\x04good")
     assert way.pass_on([good, message, good]) == [list(good)] * 2
-    assert way.misshaped == [list(message)]
+    assert way.malformed == [list(message)]
 
 
 def test_a_message_of_very_many_frames_is_read_to_its_end(way: Way) -> None:
     good, many = (b"t", VERSION, b"\x04good"), (b"t", VERSION, *[b"x"] * 500)
     assert way.pass_on([good, many, good]) == [list(good)] * 2
-    assert len(way.misshaped) == 1
+    assert len(way.malformed) == 1
 
 
 def test_a_large_body_passes_whole(way: Way) -> None:
@@ -128,7 +128,7 @@ def test_whatever_comes_both_ways_let_the_same_through(messages: list[tuple[byte
         passed = [way.pass_on(messages, burst=burst) for way in ways]
         assert passed[0] == passed[1]
         # Natively, of a message of many frames only the first eight are kept.
-        assert [shape[:8] for shape in ways[0].misshaped] == ways[1].misshaped
+        assert [shape[:8] for shape in ways[0].malformed] == ways[1].malformed
     finally:
         for way in ways:
             way.context.destroy(0)
@@ -154,7 +154,7 @@ class Beside:
 def test_what_is_wanted_by_broadcast_is_there_in_order_beside_the_socket_and_nothing_else(
     way: Way, tmp_path: Path
 ) -> None:
-    is_native = way.passage.is_native
+    is_native = way.forwarder.is_native
     accelerator()
     beside = Beside(tmp_path, b"t")
     ringing = Way(is_native=is_native, broadcast=beside.broadcast)
@@ -163,18 +163,18 @@ def test_what_is_wanted_by_broadcast_is_there_in_order_beside_the_socket_and_not
     assert ringing.pass_on([*wanted[:10], *other, *wanted[10:]], burst=6)
     assert beside.records() == [list(message) for message in wanted]
     beside.broadcast.want(b"t", on=False)
-    ringing.passage.forget(b"t")
+    ringing.forwarder.forget(b"t")
     assert ringing.pass_on(wanted[:3]) == [list(message) for message in wanted[:3]]
     assert beside.records() == []
     beside.broadcast.want(b"t", on=True)
-    ringing.passage.forget(b"t")
+    ringing.forwarder.forget(b"t")
     ringing.pass_on(wanted[:3])
     assert beside.records() == [list(message) for message in wanted[:3]]
     ringing.context.destroy(0)
 
 
 def test_the_longest_message_that_a_relay_takes_fits_into_its_broadcast(way: Way, tmp_path: Path) -> None:
-    is_native = way.passage.is_native
+    is_native = way.forwarder.is_native
     accelerator()
     topic, body = b"t" * 200, b"\x04" + bytes(100_000)
     beside = Beside(tmp_path, topic, body_bytes_max=len(body))

@@ -22,11 +22,11 @@ from relay.manager.engine.commands import (
 )
 from relay.manager.engine.model import (
     Assignment,
+    HistoryRequest,
     Job,
     JobKind,
     JobState,
-    Outcome,
-    Request,
+    StoredOutcome,
     StoredTrigger,
     TriggerState,
 )
@@ -55,15 +55,15 @@ JOB = Job(
 )
 
 
-def request(request_id: str = "request", job_id: str = "job") -> Request:
-    return Request(request_id, job_id, None, "BTC/USDT.BINANCE", 60, BIG, BIG + 60, 3, BIG)
+def request(request_id: str = "request", job_id: str = "job") -> HistoryRequest:
+    return HistoryRequest(request_id, job_id, None, "BTC/USDT.BINANCE", 60, BIG, BIG + 60, 3, BIG)
 
 
-def outcome(request_id: str = "request", completed_ns: int = 10) -> Outcome:
-    return Outcome(request_id, f"HISTORY_READY:{request_id}", b"\x00\xff", completed_ns)
+def outcome(request_id: str = "request", completed_ns: int = 10) -> StoredOutcome:
+    return StoredOutcome(request_id, f"HISTORY_READY:{request_id}", b"\x00\xff", completed_ns)
 
 
-def end(job: Job = JOB, *outcomes: Outcome, ended_ns: int = 10) -> EndJob:
+def end(job: Job = JOB, *outcomes: StoredOutcome, ended_ns: int = 10) -> EndJob:
     return EndJob(replace(job, state=JobState.ENDED), outcomes, ended_ns)
 
 

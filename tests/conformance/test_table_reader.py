@@ -9,7 +9,7 @@ import pyarrow as pa
 import pytest
 
 from relay.manager.engine.model import Job, JobKind, JobState
-from relay.manager.lookups import look_at_jobs
+from relay.manager.lookups import gather_evidence
 from relay.protocol.ranges import Range
 from relay.tables.catalog import TableSettings
 from relay.tables.offsets import SourceOffsets
@@ -82,7 +82,7 @@ def test_a_job_is_judged_alike(tables: tuple[TableReader, Show]) -> None:
     reader, show = tables
     show(coverage_row("a", minutes(0, 6)))
     job = Job("a", JobKind.HISTORICAL, BTC, "BINANCE", 1, period_seconds=60, fetch=minutes(0, 10), attempt=1)
-    [delivered, limited] = look_at_jobs(
+    [delivered, limited] = gather_evidence(
         reader,
         [
             Job(**_fields(job) | {"state": JobState.DELIVERED}),

@@ -165,12 +165,12 @@ class ScriptedManager:
         router, publisher = context.socket(zmq.ROUTER), context.socket(zmq.XPUB)
         router.bind(f"tcp://127.0.0.1:{self.request_port}")
         publisher.bind(f"tcp://127.0.0.1:{self.publish_port}")
-        self._publisher, beat_due = publisher, 0.0
+        self._publisher, heartbeat_due = publisher, 0.0
         try:
             while not self._stopping.is_set():
-                if time.monotonic() >= beat_due:
+                if time.monotonic() >= heartbeat_due:
                     publisher.send_multipart([b"HEARTBEAT:MANAGER", *encode(market_pb2.Heartbeat())])
-                    beat_due = time.monotonic() + 0.3
+                    heartbeat_due = time.monotonic() + 0.3
                 while publisher.poll(0):
                     said = publisher.recv()
                     (self._subscribed.add if said[:1] == b"\x01" else self._subscribed.discard)(said[1:])
@@ -222,7 +222,7 @@ class ScriptedManager:
         if not known:
             self._open.append(message)
         elif message.request_id in self._ends:
-            self._tell(self._ends[message.request_id])
+            self._emit(self._ends[message.request_id])
         if faults.lose_submit_replies:
             faults.lose_submit_replies -= 1
             return None
@@ -268,9 +268,9 @@ class ScriptedManager:
             self.faults.lose_notifications -= 1
             return
         for _ in range(self.faults.repeat_notifications):
-            self._tell(self._ends[message.request_id])
+            self._emit(self._ends[message.request_id])
 
-    def _tell(self, notification: request_pb2.HistoryReadyNotification) -> None:
+    def _emit(self, notification: request_pb2.HistoryReadyNotification) -> None:
         self._publisher.send_multipart([f"RESPONSE:{notification.client_id}".encode(), *encode(notification)])
 
 

@@ -58,7 +58,7 @@ class Gateway:
         req.send_multipart(encode(message))
         return decode(req.recv_multipart(), Channel.CLIENT_REPLY).message
 
-    def beat(self) -> bool:
+    def heartbeat(self) -> bool:
         self.manager_pub.send_multipart([b"HEARTBEAT:MANAGER", *encode(market_pb2.Heartbeat())])
         return bool(self.ask(request_pb2.Probe(nonce=str(uuid.uuid4()))).manager_available)
 

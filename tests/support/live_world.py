@@ -39,7 +39,7 @@ def tick(number: int, *, ticker: str = BTC, is_backfill: bool = False) -> market
 
 
 def gap(state: str, first: int | None, last: int | None, *, ticker: str = BTC) -> market_pb2.Gap:
-    """What the ingestor says about a hole."""
+    """What the ingestor says about a gap."""
     return market_pb2.Gap(
         ticker=ticker,
         state=state,
@@ -122,12 +122,12 @@ class LiveWorld:
         """Publish trades."""
         self.publish(*map(tick, numbers), **how)
 
-    def beat(self, last: int | None = None, state: str = "UP", *, attempt: int | None = None) -> None:
-        """Publish the ticker's beat."""
-        beat = market_pb2.Heartbeat(source="INGESTOR", ticker=BTC, state=state, attempt=attempt or self.attempt)
+    def heartbeat(self, last: int | None = None, state: str = "UP", *, attempt: int | None = None) -> None:
+        """Publish the ticker's heartbeat."""
+        heartbeat = market_pb2.Heartbeat(source="INGESTOR", ticker=BTC, state=state, attempt=attempt or self.attempt)
         if last is not None:
-            beat.last_trade_id = str(last)
-        self.publish(beat, is_logged=False)
+            heartbeat.last_trade_id = str(last)
+        self.publish(heartbeat, is_logged=False)
 
     def close(self) -> None:
         self._context.destroy(0)

@@ -299,7 +299,7 @@ class Ingestor:
         self.offer()
         return self.receive(work_pb2.DataRequest)
 
-    def beat(self, data: work_pb2.DataRequest, **fields: object) -> None:
+    def heartbeat(self, data: work_pb2.DataRequest, **fields: object) -> None:
         """Send a heartbeat."""
         self.send(work_pb2.WorkHeartbeat(job_id=data.job_id, attempt=data.attempt, **fields))  # type: ignore[arg-type]
 

@@ -49,6 +49,7 @@ from relay_client.pattern_builder import (
     n_of,
     when,
 )
+from relay_client.released import install_aliases
 from relay_client.triggers.api import AsyncTriggerEvents, AsyncTriggers, TriggerEvents, Triggers
 from relay_client.triggers.flows import Trigger
 from relay_client.values.relay_info import RelayInfo
@@ -112,3 +113,5 @@ __all__ = [
     "n_of",
     "when",
 ]
+
+install_aliases()

@@ -126,7 +126,7 @@ class Client:
         Raises:
             SettingsError: an argument is wrong.
             PeerError: the request was refused, or ended with an error that trying again does not mend.
-            RetryableError: something is away, or the deadline has passed; what was fetched is not fetched twice.
+            RetryableError: a service is unavailable, or the deadline has passed; what was fetched is not fetched twice.
         """
         query = history_query(
             self._context,
@@ -222,7 +222,7 @@ class Client:
 
         Raises:
             PeerError: UNKNOWN_EXCHANGE.
-            RetryableError: something is away, or the exchange's list did not come in time.
+            RetryableError: a service is unavailable, or the exchange's list did not come in time.
         """
         return run(
             find_symbols(
@@ -371,7 +371,7 @@ class Client:
 
         Raises:
             SettingsError: an argument is wrong.
-            RetryableError: something is away.
+            RetryableError: a service is unavailable.
         """
         return open_player(
             topics,

@@ -52,7 +52,9 @@ class Broadcast:
 
 @dataclass(frozen=True, slots=True)
 class Recheck:
-    """Ask the client XPUB whether anybody holds a topic, as it is, by ``@`` or by ``@@``; tell it by ``on_held``."""
+    """Ask the client XPUB whether anybody holds a topic, as it is, by ``@`` or by ``@@``; tell it by
+    ``on_subscription_checked``.
+    """
 
     topic: bytes
 

@@ -32,8 +32,8 @@ from relay.protocol.validation import check_request
 
 __all__ = ["GatewayEngine", "GatewayFacts"]
 
-BEAT_NS = 1_000_000_000
-MANAGER_BEATS_MISSED_MAX = 3
+HEARTBEAT_NS = 1_000_000_000
+MANAGER_HEARTBEATS_MISSED_MAX = 3
 _NEVER_FORWARDED = (*NOTIFICATION_PREFIXES, b"PROBE:", HEARTBEAT)
 _NEVER_PUBLISHED = (DEMAND_PREFIX, b"OUTCOME:", b"PROBE:")
 _NEVER_OF_INGESTORS = (*_NEVER_FORWARDED, *_NEVER_PUBLISHED)
@@ -51,7 +51,7 @@ class GatewayFacts:
 
     Attributes:
         relay_epoch: random for each start.
-        source_id: name in its beats.
+        source_id: name in its heartbeats.
         catalog_uri, catalog_name, warehouse, object_store_endpoint: where clients find the tables; never secrets.
         address: of the TCP transport, as a client reaches it.
         broadcast_name, host_id: of the transport by shared memory; empty where there is none.
@@ -69,12 +69,12 @@ class GatewayFacts:
 
     def transports(self) -> list[common_pb2.Transport]:
         """Return the ways to market data, the one that is always there first."""
-        ways = [common_pb2.Transport(kind=common_pb2.Transport.TCP, address=self.address)]
+        transports = [common_pb2.Transport(kind=common_pb2.Transport.TCP, address=self.address)]
         if self.broadcast_name:
             shared = common_pb2.Transport(kind=common_pb2.Transport.SHM, host_id=self.host_id)
             shared.address, shared.record_versions[:] = self.broadcast_name, [VERSION, SBE_VERSION]
-            ways.append(shared)
-        return ways
+            transports.append(shared)
+        return transports
 
 
 class GatewayEngine:
@@ -89,8 +89,8 @@ class GatewayEngine:
     def __init__(self, facts: GatewayFacts, limits: EnvelopeLimits, count: Callable[[str], None]) -> None:
         self._facts, self._limits, self._count = facts, limits, count
         self._stamper = Stamper(facts.relay_epoch)
-        self._manager_heard_ns: int | None = None
-        self._beat_due_ns = 0
+        self._manager_seen_ns: int | None = None
+        self._heartbeat_due_ns = 0
         self._upstream = UpstreamTopics()
         self._passed: dict[bytes, int] = {}
         self._fast_passed: dict[bytes, int] = {}
@@ -112,8 +112,8 @@ class GatewayEngine:
 
     def manager_available(self, now_ns: int) -> bool:
         """Return whether the manager has beaten within three intervals."""
-        heard_ns = self._manager_heard_ns
-        return heard_ns is not None and now_ns - heard_ns <= MANAGER_BEATS_MISSED_MAX * BEAT_NS
+        last_seen_ns = self._manager_seen_ns
+        return last_seen_ns is not None and now_ns - last_seen_ns <= MANAGER_HEARTBEATS_MISSED_MAX * HEARTBEAT_NS
 
     def on_request(self, frames: list[bytes], now_ns: int) -> list[Command]:
         """Handle one message of a client: routing frames, version, body."""
@@ -150,12 +150,14 @@ class GatewayEngine:
         return [SendToClient(tuple(frames))]
 
     def passes_published(self, topic: bytes, version: bytes, type_id: int, *, now_ns: int) -> bool:
-        """Judge one message of the manager's publisher, and hear its beats; return whether it goes to subscribers."""
+        """Judge one message of the manager's publisher, and hear its heartbeats; return whether it goes to
+        subscribers.
+        """
         if topic in self._passed and version == VERSION_FRAME and type_id in _MARKET_IDS:
             return True
         reason = _published_fault(version, type_id, _MARKET_IDS)
         if reason is None and topic == MANAGER_HEARTBEAT:
-            self._manager_heard_ns = now_ns
+            self._manager_seen_ns = now_ns
             return False
         is_forbidden = topic.startswith(_NEVER_PUBLISHED) or topic == HEARTBEAT or len(topic) > TOPIC_BYTES_MAX
         if reason is None and is_forbidden:
@@ -168,7 +170,9 @@ class GatewayEngine:
         return True
 
     def passes_fast_path(self, topic: bytes, version: bytes, type_id: int) -> bool:
-        """Judge one message of an ingestor's publisher: only ticks, gaps and beats of a ticker go to subscribers."""
+        """Judge one message of an ingestor's publisher: only ticks, gaps and heartbeats of a ticker go to
+        subscribers.
+        """
         if self._fast_passed.get(topic) == type_id and version == VERSION_FRAME:
             return True
         reason = _published_fault(version, type_id, _FAST_PATH_IDS)
@@ -189,11 +193,11 @@ class GatewayEngine:
         return _MARKET_ID_BYTES if topic in self._passed else b""
 
     def fast_path_types(self, topic: bytes) -> bytes:
-        """Return the same for a topic of the fast path: ticks, gaps or beats."""
+        """Return the same for a topic of the fast path: ticks, gaps or heartbeats."""
         type_id = self._fast_passed.get(topic)
         return b"" if type_id is None else bytes((type_id,))
 
-    def on_misshaped(self, frames: list[bytes]) -> None:
+    def on_malformed(self, frames: list[bytes]) -> None:
         """Count a published message that is not topic, version and a body."""
         if len(frames) != 3:
             reason = RejectReason.TOO_FEW_FRAMES if len(frames) < 3 else RejectReason.TOO_MANY_FRAMES
@@ -222,9 +226,11 @@ class GatewayEngine:
             return True, topic, self._upstream.subscribed(topic) if is_market else []
         return False, topic, self._upstream.unsubscribed(topic) if is_market else []
 
-    def on_held(self, topic: bytes, *, is_held: bool, is_demanded: bool = False, is_sbe: bool = False) -> list[Command]:
+    def on_subscription_checked(
+        self, topic: bytes, *, is_subscribed: bool, is_demanded: bool = False, is_sbe: bool = False
+    ) -> list[Command]:
         """Take the answer to :class:`Recheck`: whether anybody holds a topic, and whether by ``@`` and by ``@@``."""
-        return self._upstream.answered(topic, is_held=is_held, is_demanded=is_demanded, is_sbe=is_sbe)
+        return self._upstream.answered(topic, is_subscribed=is_subscribed, is_demanded=is_demanded, is_sbe=is_sbe)
 
     @property
     def topics_upstream(self) -> int:
@@ -232,18 +238,18 @@ class GatewayEngine:
         return len(self._upstream)
 
     def on_tick(self, now_ns: int) -> list[Command]:
-        """Return the relay's beat when it is due."""
-        if now_ns < self._beat_due_ns:
+        """Return the relay's heartbeat when it is due."""
+        if now_ns < self._heartbeat_due_ns:
             return []
-        self._beat_due_ns = now_ns + BEAT_NS
-        beat = market_pb2.Heartbeat(
+        self._heartbeat_due_ns = now_ns + HEARTBEAT_NS
+        heartbeat = market_pb2.Heartbeat(
             source=market_pb2.Heartbeat.RELAY,
             source_id=self._facts.source_id,
             epoch=self._facts.relay_epoch,
             sent_at=now_ns,
             state=market_pb2.Heartbeat.UP,
         )
-        version, body = encode(beat)
+        version, body = encode(heartbeat)
         return [Publish((HEARTBEAT, version, self._stamper.stamp(HEARTBEAT, body, now_ns=now_ns)))]
 
     def _probe(self, routing: Sequence[bytes], probe: request_pb2.Probe, now_ns: int) -> list[Command]:

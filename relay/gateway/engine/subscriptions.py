@@ -65,10 +65,10 @@ class UpstreamTopics:
             return [Recheck(wanted)]
         self._counts[topic] = max(0, self._counts.get(topic, 0) - 1)
         plain, by_demand, by_sbe = (self._counts.get(name, 0) > 0 for name in _names(wanted))
-        return self.answered(wanted, is_held=plain or by_demand or by_sbe, is_demanded=by_demand, is_sbe=by_sbe)
+        return self.answered(wanted, is_subscribed=plain or by_demand or by_sbe, is_demanded=by_demand, is_sbe=by_sbe)
 
     def answered(
-        self, topic: bytes, *, is_held: bool, is_demanded: bool = False, is_sbe: bool = False
+        self, topic: bytes, *, is_subscribed: bool, is_demanded: bool = False, is_sbe: bool = False
     ) -> list[Command]:
         """The socket said whether anybody holds a topic, and whether somebody does by ``@`` and by ``@@``."""
         commands: list[Command] = []
@@ -78,7 +78,7 @@ class UpstreamTopics:
         if not is_demanded and topic in self._broadcast:
             self._broadcast.discard(topic)
             commands.append(Broadcast(topic, on=False))
-        if not is_held and topic in self._forwarded:
+        if not is_subscribed and topic in self._forwarded:
             self._forwarded.discard(topic)
             for name in _names(topic):
                 self._counts.pop(name, None)

@@ -176,24 +176,26 @@ class Broker:
             del self._leases[slot.job_id]
             self._slots.put(fresh)
             return OfferResult(lost=((slot.job_id, slot.attempt),))
-        if fresh.heard_ns - slot.dispatched_ns < self._limits.repeat_ns:
+        if fresh.last_seen_ns - slot.dispatched_ns < self._limits.repeat_ns:
             return OfferResult()
         if slot.resends >= self._limits.resends_max:
             # It hears none of them, or is mute: without a bound it would keep the job until its deadline.
-            self._lapse(self._leases[slot.job_id], now_ns=fresh.heard_ns)
-            self._slots.park_slot(slot.key, until_ns=fresh.heard_ns + self._limits.mute_park_ns)
+            self._lapse(self._leases[slot.job_id], now_ns=fresh.last_seen_ns)
+            self._slots.park_slot(slot.key, until_ns=fresh.last_seen_ns + self._limits.mute_park_ns)
             return OfferResult(lost=((slot.job_id, slot.attempt),))
-        lease = replace(self._leases[slot.job_id], route=fresh.route, expires_ns=fresh.heard_ns + self._limits.lease_ns)
+        lease = replace(
+            self._leases[slot.job_id], route=fresh.route, expires_ns=fresh.last_seen_ns + self._limits.lease_ns
+        )
         self._leases[slot.job_id] = lease
-        again = replace(slot, route=fresh.route, dispatched_ns=fresh.heard_ns, heard_ns=fresh.heard_ns)
+        again = replace(slot, route=fresh.route, dispatched_ns=fresh.last_seen_ns, last_seen_ns=fresh.last_seen_ns)
         self._slots.put(replace(again, resends=slot.resends + 1))
         return OfferResult(resend=lease)
 
     def _supersede(self, offer: Assignment) -> tuple[Attempt, ...]:
         """A new process of that ingestor: the one before it, its slots and its attempts are gone.
 
-        Epochs are random, so the newest is the one seen first last; whatever a superseded process still says,
-        or said before it died, is dropped.
+        Epochs are random and cannot be compared: the last new one to appear is the running process. Offers from a
+        superseded epoch are refused.
         """
         before = self._epochs.pop(offer.ingestor_id, None)
         self._epochs[offer.ingestor_id] = offer.ingestor_epoch
@@ -212,7 +214,7 @@ class Broker:
             self._slots.drop(slot.key)
         return lost
 
-    def heard(self, job_id: str, attempt: int, route: Route, *, now_ns: int) -> bool:
+    def on_heartbeat(self, job_id: str, attempt: int, route: Route, *, now_ns: int) -> bool:
         """A heartbeat arrived; return False when that attempt holds no lease."""
         lease = self._leases.get(job_id)
         if lease is None or lease.attempt != attempt:

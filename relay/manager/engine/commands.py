@@ -6,27 +6,27 @@ from dataclasses import dataclass
 
 from google.protobuf.message import Message
 
-from relay.manager.engine.model import Job, Outcome, RealtimeJob, Request, Route, StoredTrigger
+from relay.manager.engine.model import HistoryRequest, Job, RealtimeJob, Route, StoredOutcome, StoredTrigger
 
 __all__ = [
     "AddJob",
     "AddRequest",
-    "Answer",
     "Change",
     "Command",
     "DropRealtime",
     "DropTrigger",
     "EndJob",
     "MarkPublished",
-    "Publish",
     "PublishMarket",
+    "PublishOutcome",
+    "PublishTrigger",
     "RealtimeChange",
     "RememberExchange",
     "SaveJob",
     "SaveRealtime",
     "SaveTrigger",
+    "SendReply",
     "SendWork",
-    "TellTrigger",
     "TriggerChange",
 ]
 
@@ -42,7 +42,7 @@ class AddJob:
 class AddRequest:
     """A new request, attached to an unfinished job."""
 
-    request: Request
+    request: HistoryRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class EndJob:
     """A job's end, with the outcome of each of its requests."""
 
     job: Job
-    outcomes: tuple[Outcome, ...]
+    outcomes: tuple[StoredOutcome, ...]
     ended_ns: int
 
 
@@ -110,7 +110,7 @@ Change = AddJob | AddRequest | SaveJob | EndJob | MarkPublished | RememberExchan
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class SendReply:
     """Reply on the request socket, behind the frames that came with the request."""
 
     routing: Route
@@ -128,10 +128,10 @@ class SendWork:
 
 
 @dataclass(frozen=True, slots=True)
-class Publish:
+class PublishOutcome:
     """An outcome to publish on its topic."""
 
-    outcome: Outcome
+    outcome: StoredOutcome
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,12 +143,12 @@ class PublishMarket:
 
 
 @dataclass(frozen=True, slots=True)
-class TellTrigger:
+class PublishTrigger:
     """What the triggers job learns of a trigger, through the log; a serialised REGISTER, or None for CANCEL."""
 
     trigger_id: str
     definition: bytes | None
 
 
-Command = Change | Answer | SendWork | Publish | PublishMarket | TellTrigger
+Command = Change | SendReply | SendWork | PublishOutcome | PublishMarket | PublishTrigger
 """Changes are committed together before anything is sent: what was said can always be read back."""

@@ -8,12 +8,12 @@ from relay.errors import PeerError
 from relay.protocol.periods import WANTED_PERIODS_MAX
 from relay.protocol.topics import MarketTopic, parse_market_topic
 
-__all__ = ["DemandBook"]
+__all__ = ["DemandTracker"]
 
 _WANTED_KINDS = frozenset({"tick", "ohlc", "gap"})
 
 
-class DemandBook:
+class DemandTracker:
     """Topics held by at least one relay, by ticker; prefixes and private topics make no demand.
 
     Each period is work at every trade of its ticker, so only so many are wanted at once; the others wait.

@@ -13,7 +13,7 @@ __all__ = ["ExchangeSchedule", "is_due", "served_exchanges"]
 _SETTLE_NS = 30 * NANOSECONDS
 """After a start the requests of clients go first."""
 _RETRY_NS = 300 * NANOSECONDS
-_HEARD_NS = 60 * NANOSECONDS
+_OFFER_AGE_NS = 60 * NANOSECONDS
 _HELD = (SlotState.FREE, SlotState.BUSY)
 
 
@@ -71,5 +71,5 @@ def served_exchanges(slots: Iterable[Slot], *, now_ns: int) -> frozenset[str]:
         slot.assignment.exchange
         for slot in slots
         if slot.assignment.slot_type != work_pb2.WorkerReady.REALTIME
-        and (slot.state in _HELD or now_ns - slot.heard_ns < _HEARD_NS)
+        and (slot.state in _HELD or now_ns - slot.last_seen_ns < _OFFER_AGE_NS)
     )

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from relay.manager.engine.broker import Broker
-from relay.manager.engine.commands import AddJob, AddRequest, Command, EndJob, Publish, SaveJob, SendWork
+from relay.manager.engine.commands import AddJob, AddRequest, Command, EndJob, PublishOutcome, SaveJob, SendWork
 from relay.manager.engine.evidence import Evidence, Verdict, beginning, judge
-from relay.manager.engine.lookup_schedule import LookSchedule
-from relay.manager.engine.model import Job, JobKind, JobState, Request
+from relay.manager.engine.lookup_schedule import LookupSchedule
+from relay.manager.engine.model import HistoryRequest, Job, JobKind, JobState
 from relay.manager.engine.outcomes import outcome_of
 from relay.manager.engine.refetch import next_refetch
 from relay.manager.engine.requests import RequestRules, new_history_job
@@ -18,9 +18,9 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, union
 from relay.protocol.v1 import work_pb2
 
-__all__ = ["JobBook", "JobRules"]
+__all__ = ["JobRules", "JobTable"]
 
-_LOST = "the event log does not hold any more what it had acknowledged; look whether its data was deleted"
+_LOST = "the event log no longer holds records that it acknowledged; check whether its data was deleted"
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class JobRules:
     requests: RequestRules = field(default_factory=RequestRules)
 
 
-class JobBook:
+class JobTable:
     """Unfinished jobs and their requests; what a job needs of slots goes to the broker.
 
     Args:
@@ -54,9 +54,9 @@ class JobBook:
         self._rules = rules
         self._jobs: dict[str, Job] = {}
         self._by_key: dict[object, str] = {}
-        self._requests: dict[str, list[Request]] = {}
-        self._by_request: dict[str, Request] = {}
-        self._looks = LookSchedule()
+        self._requests: dict[str, list[HistoryRequest]] = {}
+        self._by_request: dict[str, HistoryRequest] = {}
+        self._lookups = LookupSchedule()
 
     @property
     def jobs(self) -> Mapping[str, Job]:
@@ -68,15 +68,15 @@ class JobBook:
         """How many of the unfinished jobs are refetches; may be read from any thread."""
         return sum(job.is_refetch for job in list(self._jobs.values()))
 
-    def find_request(self, request_id: str) -> Request | None:
+    def find_request(self, request_id: str) -> HistoryRequest | None:
         """Return a request that still runs."""
         return self._by_request.get(request_id)
 
-    def requests_of(self, job_id: str) -> list[Request]:
+    def requests_of(self, job_id: str) -> list[HistoryRequest]:
         """Return the requests that a job answers."""
         return self._requests.get(job_id, [])
 
-    def restore(self, jobs: Iterable[Job], requests: Iterable[Request], *, now_ns: int) -> None:
+    def restore(self, jobs: Iterable[Job], requests: Iterable[HistoryRequest], *, now_ns: int) -> None:
         """Take over what was stored: running attempts are trusted for one lease, the rest waits again."""
         for request in requests:
             self._requests.setdefault(request.job_id, []).append(request)
@@ -89,7 +89,7 @@ class JobBook:
                 self._enqueue(job)
         self.mark_all()
 
-    def submit(self, request: Request, *, now_ns: int) -> list[Command]:
+    def submit(self, request: HistoryRequest, *, now_ns: int) -> list[Command]:
         """Attach a new request to the running job that fetches the same, or to a new one."""
         job = new_history_job(request, rules=self._rules.requests, now_ns=now_ns)
         running = self._by_key.get(job.join_key)
@@ -132,7 +132,7 @@ class JobBook:
         """Look at the tables for this job soon; at once when what is known of it has changed."""
         job = self._jobs.get(job_id)
         if job is not None and job.kind is JobKind.HISTORICAL:
-            self._looks.mark(job_id, is_urgent=is_urgent)
+            self._lookups.mark(job_id, is_urgent=is_urgent)
 
     def mark_all(self) -> None:
         """Look at the tables for every unfinished job."""
@@ -145,7 +145,7 @@ class JobBook:
 
     def take_marked(self, *, now_ns: int) -> list[Job]:
         """Return the jobs to look at now, and forget their marks."""
-        return self._looks.take(self._jobs, now_ns=now_ns)
+        return self._lookups.take(self._jobs, now_ns=now_ns)
 
     def save(self, job: Job) -> SaveJob:
         """Take over a job's new state."""
@@ -243,7 +243,7 @@ class JobBook:
             is_counted=is_counted or refusals > self._rules.refusals_max,
         )
 
-    def weigh(self, evidence: Evidence, *, now_ns: int) -> list[Command]:
+    def evaluate(self, evidence: Evidence, *, now_ns: int) -> list[Command]:
         """Decide by a look at the tables."""
         job = self._jobs.get(evidence.job_id)
         if job is None:
@@ -299,7 +299,7 @@ class JobBook:
         cancel = self._withdraw(job, now_ns=now_ns)
         del self._jobs[job.job_id]
         self._leave_key(job)
-        self._looks.forget(job.job_id)
+        self._lookups.forget(job.job_id)
         requests = self._requests.pop(job.job_id, [])
         for request in requests:
             del self._by_request[request.request_id]
@@ -307,7 +307,7 @@ class JobBook:
         ended = EndJob(replace(job, state=JobState.ENDED, assignment=None), outcomes, now_ns)
         # Committed together with the end, so that a restart cannot lose it.
         refetch = next_refetch(job, evidence, now_ns=now_ns)
-        return [ended, *(self.schedule(refetch) if refetch else ()), *cancel, *map(Publish, outcomes)]
+        return [ended, *(self.schedule(refetch) if refetch else ()), *cancel, *map(PublishOutcome, outcomes)]
 
     def _overtake(self, ended: Job, *, now_ns: int) -> list[Command]:
         """A job delivered later was seen in the tables: the history job is neither away nor behind for older ones."""

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from relay.manager.engine.model import Job, JobState
 from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["LookSchedule"]
+__all__ = ["LookupSchedule"]
 
 _LONG_BARS_MIN = 20_000
 """Some twenty pages."""
@@ -21,7 +21,7 @@ _DELIVERED_INTERVAL_NS_MAX = 5 * NANOSECONDS
 """All is in the log: the next look may be the last, so it comes sooner."""
 
 
-class LookSchedule:
+class LookupSchedule:
     """Marks of jobs, and when a long job is due again."""
 
     def __init__(self) -> None:

@@ -11,14 +11,14 @@ from relay.protocol.ranges import Range
 __all__ = [
     "NOTHING",
     "Assignment",
+    "HistoryRequest",
     "Job",
     "JobKind",
     "JobState",
-    "Outcome",
     "RealtimeJob",
     "RealtimeState",
-    "Request",
     "Route",
+    "StoredOutcome",
     "StoredRequest",
     "StoredState",
     "StoredTrigger",
@@ -57,7 +57,7 @@ class JobState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class HistoryRequest:
     """One client's request as it was submitted; ``job_id`` is the job that answers it.
 
     Attributes:
@@ -158,7 +158,7 @@ class Job:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class StoredOutcome:
     """The end of one request, kept until published and for duplicates afterwards.
 
     Attributes:
@@ -178,8 +178,8 @@ class Outcome:
 class StoredRequest:
     """A request with its outcome, None while it runs."""
 
-    request: Request
-    outcome: Outcome | None
+    request: HistoryRequest
+    outcome: StoredOutcome | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,7 +187,7 @@ class StoredState:
     """What a manager needs at start: unfinished jobs, their requests, live jobs, triggers, exchanges ever offered."""
 
     jobs: tuple[Job, ...]
-    requests: tuple[Request, ...]
+    requests: tuple[HistoryRequest, ...]
     exchanges: frozenset[str]
     realtime: tuple[RealtimeJob, ...] = ()
     triggers: tuple[StoredTrigger, ...] = ()
@@ -213,10 +213,10 @@ class RealtimeJob:
     """The one live job of a ticker.
 
     Attributes:
-        attempt: of the newest dispatch; grows for ever, so that an older one's beats are known as such.
+        attempt: of the newest dispatch; grows for ever, so that an older one's heartbeats are known as such.
         resume_after: highest trade id up to which everything is in the log or given up; empty before the first.
         resume_after_ns: exchange time of that trade, or of one before it; 0 where it is not known.
-        failures: attempts in a row that ended without a beat of progress.
+        failures: attempts in a row that ended without a heartbeat of progress.
         not_before_ns: the next attempt starts no earlier.
     """
 

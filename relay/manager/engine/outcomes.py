@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from relay.manager.engine.evidence import Evidence, conclude, missing_of
-from relay.manager.engine.model import Job, Outcome, Request
+from relay.manager.engine.model import HistoryRequest, Job, StoredOutcome
 from relay.manager.engine.requests import notification_topic, wanted_range
 from relay.protocol.codes import ErrorCode
 from relay.protocol.ranges import intersect, to_wire
@@ -15,7 +15,7 @@ __all__ = ["outcome_of", "pending", "unknown_request"]
 _Notification = request_pb2.HistoryReadyNotification
 
 
-def outcome_of(job: Job, request: Request, evidence: Evidence, *, now_ns: int) -> Outcome:
+def outcome_of(job: Job, request: HistoryRequest, evidence: Evidence, *, now_ns: int) -> StoredOutcome:
     """Return a request's outcome; requests of one job may differ in what of the future they asked for."""
     status, code, text = conclude(job, evidence)
     notification = _about(request)
@@ -27,10 +27,10 @@ def outcome_of(job: Job, request: Request, evidence: Evidence, *, now_ns: int) -
     notification.completed_at = now_ns
     notification.missing.extend(to_wire(missing_of(job, evidence, wanted_range(request))))
     notification.provisional.extend(to_wire(intersect(wanted_range(request), evidence.provisional)))
-    return Outcome(request.request_id, notification_topic(request), notification.SerializeToString(), now_ns)
+    return StoredOutcome(request.request_id, notification_topic(request), notification.SerializeToString(), now_ns)
 
 
-def pending(request: Request) -> _Notification:
+def pending(request: HistoryRequest) -> _Notification:
     """Return the answer to a status query while the request runs."""
     notification = _about(request)
     notification.status = _Notification.PENDING
@@ -47,7 +47,7 @@ def unknown_request(request_id: str) -> _Notification:
     )
 
 
-def _about(request: Request) -> _Notification:
+def _about(request: HistoryRequest) -> _Notification:
     return _Notification(
         request_id=request.request_id,
         client_id=request.client_id or "",

@@ -12,7 +12,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import work_pb2
 
-__all__ = ["RealtimeBook", "RealtimeRules"]
+__all__ = ["RealtimeRules", "RealtimeTable"]
 
 _State = RealtimeState
 _NO_DEMAND = "nobody has subscribed to it for a while"
@@ -36,7 +36,7 @@ class RealtimeRules:
     jobs_max: int = 10_000
 
 
-class RealtimeBook:
+class RealtimeTable:
     """Live jobs by ticker.
 
     Args:
@@ -148,10 +148,10 @@ class RealtimeBook:
             message.realtime.resume_after_time = job.resume_after_ns
         return SendWork(lease.route, message, job.job_id, lease.attempt)
 
-    def heard(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
-        """A worker's beat: its lease is renewed, and how far the log has come is stored."""
+    def on_heartbeat(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
+        """A worker's heartbeat: its lease is renewed, and how far the log has come is stored."""
         job = self._jobs[message.job_id]
-        if not self._broker.heard(job.job_id, message.attempt, route, now_ns=now_ns):
+        if not self._broker.on_heartbeat(job.job_id, message.attempt, route, now_ns=now_ns):
             if message.attempt >= job.attempt and job.state is _State.RUNNING:
                 return []
             return [SendWork(route, work_pb2.WorkStop(job_id=job.job_id, reason="another attempt has this job"))]

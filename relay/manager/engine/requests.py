@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from relay.errors import PeerError
-from relay.manager.engine.model import Job, JobKind, Request
+from relay.manager.engine.model import HistoryRequest, Job, JobKind
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, bar_count, check_period
 from relay.protocol.ranges import Range
@@ -38,7 +38,7 @@ class RequestRules:
     deadline_ns: int = 900 * NANOSECONDS
 
 
-def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, now_ns: int) -> Request:
+def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, now_ns: int) -> HistoryRequest:
     """Return the request that a message asks for, with the ticker in its new form.
 
     Args:
@@ -60,7 +60,7 @@ def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, n
             f"expected client_id as a lower-case UUID of 36 characters, got {client_id[:80]!r}; or leave it out",
             code=ErrorCode.INVALID_CLIENT_ID,
         )
-    request = Request(
+    request = HistoryRequest(
         request_id=message.request_id,
         job_id=job_id,
         client_id=client_id,
@@ -76,7 +76,7 @@ def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, n
     return request
 
 
-def _check_range(request: Request) -> None:
+def _check_range(request: HistoryRequest) -> None:
     if request.end_ns <= request.start_ns:
         raise PeerError(
             f"expected start_time before end_time, got {request.start_ns} and {request.end_ns}",
@@ -94,7 +94,7 @@ def _check_range(request: Request) -> None:
         )
 
 
-def check_admission(request: Request, *, exchanges: Collection[str], rules: RequestRules, now_ns: int) -> None:
+def check_admission(request: HistoryRequest, *, exchanges: Collection[str], rules: RequestRules, now_ns: int) -> None:
     """Raise when a new request cannot be served.
 
     Raises:
@@ -118,19 +118,19 @@ def check_admission(request: Request, *, exchanges: Collection[str], rules: Requ
         )
 
 
-def wanted_range(request: Request) -> Range:
+def wanted_range(request: HistoryRequest) -> Range:
     """Return what the client asked for: from the first bar start that is in the range to its end as submitted."""
     return Range(align_up_ns(request.start_ns, request.period_seconds), request.end_ns)
 
 
-def fetch_range(request: Request, *, now_ns: int) -> Range:
+def fetch_range(request: HistoryRequest, *, now_ns: int) -> Range:
     """Return the whole bars to fetch: ends on the grid, clipped to bars that are closed now."""
     start_ns = align_up_ns(request.start_ns, request.period_seconds)
     end_ns = min(align_up_ns(request.end_ns, request.period_seconds), align_down_ns(now_ns, request.period_seconds))
     return Range(start_ns, max(start_ns, end_ns))
 
 
-def new_history_job(request: Request, *, rules: RequestRules, now_ns: int) -> Job:
+def new_history_job(request: HistoryRequest, *, rules: RequestRules, now_ns: int) -> Job:
     """Return the job of a request that nothing running answers."""
     return Job(
         job_id=request.job_id,
@@ -147,15 +147,15 @@ def new_history_job(request: Request, *, rules: RequestRules, now_ns: int) -> Jo
     )
 
 
-def is_same_request(left: Request, right: Request) -> bool:
+def is_same_request(left: HistoryRequest, right: HistoryRequest) -> bool:
     """Return whether two requests of one id ask the same."""
 
-    def asked(r: Request) -> tuple[object, ...]:
+    def asked(r: HistoryRequest) -> tuple[object, ...]:
         return r.client_id, r.ticker, r.period_seconds, r.start_ns, r.end_ns, r.limit, r.refresh
 
     return asked(left) == asked(right)
 
 
-def notification_topic(request: Request) -> str:
+def notification_topic(request: HistoryRequest) -> str:
     """Return where the outcome is published: the client's topic, or the request's own when it gave no client_id."""
     return response_topic(request.client_id) if request.client_id else request_topic(request.request_id)

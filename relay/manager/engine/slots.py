@@ -62,7 +62,7 @@ class Slot:
     Attributes:
         route: frames through which it was last heard; empty after a restart until it speaks.
         since_ns: when the present state began.
-        heard_ns: last offer.
+        last_seen_ns: last offer.
         dispatched_ns: when the offer was consumed, or its DataRequest sent again.
         job_id, attempt: who consumed the offer, while BUSY.
         resends: how often its DataRequest was sent again.
@@ -72,7 +72,7 @@ class Slot:
     route: Route
     state: SlotState
     since_ns: int
-    heard_ns: int
+    last_seen_ns: int
     dispatched_ns: int = 0
     job_id: str = ""
     attempt: int = 0
@@ -150,7 +150,7 @@ class SlotBoard:
         """Drop slots that were not offered for long and parkings that are over; return the dropped slots."""
         self._parked = {key: until for key, until in self._parked.items() if until > now_ns}
         ttl = {SlotState.FREE: free_ttl_ns, SlotState.SPENT: spent_ttl_ns, SlotState.LAPSED: spent_ttl_ns}
-        silent = [s for s in self if s.state in ttl and now_ns - max(s.heard_ns, s.since_ns) > ttl[s.state]]
+        silent = [s for s in self if s.state in ttl and now_ns - max(s.last_seen_ns, s.since_ns) > ttl[s.state]]
         for slot in silent:
             self.drop(slot.key)
         return silent

@@ -21,7 +21,7 @@ from itertools import islice
 from google.protobuf.message import DecodeError
 
 from relay.errors import PeerError
-from relay.manager.engine.commands import Answer, Command, DropTrigger, SaveTrigger, TellTrigger
+from relay.manager.engine.commands import Command, DropTrigger, PublishTrigger, SaveTrigger, SendReply
 from relay.manager.engine.exchange_schedule import is_due
 from relay.manager.engine.model import Route, StoredTrigger, TriggerState
 from relay.patterns.compile import PatternError, check_registration
@@ -31,7 +31,7 @@ from relay.protocol.tickers import parse_ticker
 from relay.protocol.topics import is_uuid_text, trigger_topic
 from relay.protocol.v1 import trigger_pb2
 
-__all__ = ["LIST_MAX", "TRIGGERS_MAX", "TriggerBook", "TriggerRules"]
+__all__ = ["LIST_MAX", "TRIGGERS_MAX", "TriggerRegistry", "TriggerRules"]
 
 TRIGGERS_MAX = 20_000
 LIST_MAX = 1_000
@@ -49,13 +49,13 @@ class TriggerRules:
 
     Attributes:
         triggers_max: active at once; as many ended ones are remembered.
-        tell_ns: how often everything is told again; the log forgets.
+        republish_ns: how often everything is told again; the log forgets.
         grace_ns: so long after its expiry a trigger is still wanted and told: what happened before may come late.
         keep_ns: how long an ended one is remembered.
     """
 
     triggers_max: int = TRIGGERS_MAX
-    tell_ns: int = 3_600 * NANOSECONDS
+    republish_ns: int = 3_600 * NANOSECONDS
     grace_ns: int = 600 * NANOSECONDS
     keep_ns: int = 7 * 86_400 * NANOSECONDS
 
@@ -71,7 +71,7 @@ class _Active:
     tickers: tuple[str, ...]
 
 
-class TriggerBook:
+class TriggerRegistry:
     """All triggers of one manager.
 
     Args:
@@ -84,11 +84,11 @@ class TriggerBook:
         self._active: dict[str, _Active] = {}
         self._ids: list[str] = []
         self._ended: dict[str, StoredTrigger] = {}
-        self._holders: dict[str, int] = {}
+        self._users: dict[str, int] = {}
         self._tickers: frozenset[str] | None = frozenset()
         self._expiries: list[tuple[int, str]] = []
         self._fired: set[str] = set()
-        self._tell_due_ns = 0
+        self._republish_due_ns = 0
         self._has_demand_changed = False
 
     def __len__(self) -> int:
@@ -98,7 +98,7 @@ class TriggerBook:
     def tickers(self) -> frozenset[str]:
         """Tickers that active triggers need live, sorted out of all their patterns."""
         if self._tickers is None:
-            self._tickers = frozenset(self._holders)
+            self._tickers = frozenset(self._users)
         return self._tickers
 
     def take_demand_change(self) -> bool:
@@ -123,12 +123,12 @@ class TriggerBook:
                 case _Request.CANCEL:
                     return self._cancel(message, routing, now_ns=now_ns)
                 case _Request.LIST:
-                    return [Answer(routing, self._list(message))]
+                    return [SendReply(routing, self._list(message))]
             raise PeerError(f"expected action 0 REGISTER, 1 CANCEL or 2 LIST, got {message.action}")
         except PeerError as error:
             text = f"{error.code}: {error}"
             refused = _Ack(trigger_id=message.trigger_id[:80], status=_Ack.INVALID, error_message=text)
-            return [Answer(routing, refused)]
+            return [SendReply(routing, refused)]
 
     @property
     def one_shot_since_ns(self) -> int | None:
@@ -158,11 +158,11 @@ class TriggerBook:
             active = self._active.get(trigger_id)
             if active is not None and active.expires_ns + self._rules.grace_ns == due_ns:
                 commands += self._end(trigger_id, _State.EXPIRED, now_ns=now_ns)
-        if is_due(self._tell_due_ns, now_ns=now_ns, most_ns=self._rules.tell_ns):
-            self._tell_due_ns = now_ns + self._rules.tell_ns
+        if is_due(self._republish_due_ns, now_ns=now_ns, most_ns=self._rules.republish_ns):
+            self._republish_due_ns = now_ns + self._rules.republish_ns
             commands += self._forget(now_ns)
-            commands += [TellTrigger(t, None) for t, ended in self._ended.items() if ended.state is _State.CANCELLED]
-            commands += [TellTrigger(t, active.stored.definition) for t, active in self._active.items()]
+            commands += [PublishTrigger(t, None) for t, ended in self._ended.items() if ended.state is _State.CANCELLED]
+            commands += [PublishTrigger(t, active.stored.definition) for t, active in self._active.items()]
         return commands
 
     def _register(self, message: trigger_pb2.CEPTriggerRequest, routing: Route, *, now_ns: int) -> list[Command]:
@@ -170,7 +170,7 @@ class TriggerBook:
         if message.client_id:
             _checked_id("client_id", message.client_id, ErrorCode.INVALID_CLIENT_ID)
         definition = _definition(message)
-        registered = Answer(
+        registered = SendReply(
             routing, _Ack(trigger_id=trigger_id, status=_Ack.REGISTERED, topic=trigger_topic(trigger_id))
         )
         active, ended = self._active.get(trigger_id), self._ended.get(trigger_id)
@@ -182,7 +182,7 @@ class TriggerBook:
         self._check_admission(message, now_ns=now_ns)
         self._ended.pop(trigger_id, None)
         self._activate(trigger, message)
-        return [SaveTrigger(trigger), TellTrigger(trigger_id, definition), registered]
+        return [SaveTrigger(trigger), PublishTrigger(trigger_id, definition), registered]
 
     def _check_admission(self, message: trigger_pb2.CEPTriggerRequest, *, now_ns: int) -> None:
         for ticker in check_registration(message).tickers:
@@ -201,13 +201,13 @@ class TriggerBook:
     def _cancel(self, message: trigger_pb2.CEPTriggerRequest, routing: Route, *, now_ns: int) -> list[Command]:
         trigger_id = _checked_id("trigger_id", message.trigger_id, ErrorCode.INVALID_REQUEST_ID)
         ended = self._ended.get(trigger_id)
-        cancelled = Answer(routing, _Ack(trigger_id=trigger_id, status=_Ack.CANCELLED))
+        cancelled = SendReply(routing, _Ack(trigger_id=trigger_id, status=_Ack.CANCELLED))
         if trigger_id in self._active or (ended is not None and ended.state is not _State.CANCELLED):
             return [*self._end(trigger_id, _State.CANCELLED, now_ns=now_ns), cancelled]
         if ended is not None:
             return [cancelled]
         text = f"no trigger {trigger_id} is registered; LIST names those that are"
-        return [Answer(routing, _Ack(trigger_id=trigger_id, status=_Ack.NOT_FOUND, error_message=text))]
+        return [SendReply(routing, _Ack(trigger_id=trigger_id, status=_Ack.NOT_FOUND, error_message=text))]
 
     def _list(self, message: trigger_pb2.CEPTriggerRequest) -> trigger_pb2.CEPTriggerAck:
         """Answer what comes after ``trigger_id``, ascending by id; the asker goes on until an answer is empty."""
@@ -261,7 +261,7 @@ class TriggerBook:
         # The job ends the others by itself, by event time: a CANCEL would cut off what is still on its way.
         commands: list[Command] = [SaveTrigger(ended)]
         if state is _State.CANCELLED:
-            commands.append(TellTrigger(trigger_id, None))
+            commands.append(PublishTrigger(trigger_id, None))
         if len(self._ended) > self._rules.triggers_max:
             oldest = next(iter(self._ended))
             del self._ended[oldest]
@@ -276,11 +276,11 @@ class TriggerBook:
 
     def _hold(self, tickers: Iterable[str], count: int) -> None:
         for ticker in tickers:
-            held = self._holders.get(ticker, 0) + count
+            held = self._users.get(ticker, 0) + count
             if held > 0:
-                self._holders[ticker] = held
+                self._users[ticker] = held
             else:
-                self._holders.pop(ticker, None)
+                self._users.pop(ticker, None)
             if held == 0 or (held == 1 and count == 1):
                 self._tickers, self._has_demand_changed = None, True
 

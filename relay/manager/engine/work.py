@@ -10,9 +10,9 @@ from google.protobuf.message import Message
 from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, RememberExchange, SendWork
 from relay.manager.engine.evidence import can_pass
-from relay.manager.engine.jobs import JobBook
+from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Assignment, Job, JobKind, JobState, Route
-from relay.manager.engine.realtime import RealtimeBook
+from relay.manager.engine.realtime import RealtimeTable
 from relay.manager.engine.slots import offer_of
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
@@ -37,7 +37,7 @@ class WorkEngine:
 
     Args:
         broker: slots and leases.
-        book: jobs.
+        table: jobs.
         realtime: live jobs.
         epoch: of this broker, random for each start; told in every BrokerPing.
         lease_ms: lease of an attempt, told in every DataRequest.
@@ -47,15 +47,15 @@ class WorkEngine:
     def __init__(
         self,
         broker: Broker,
-        book: JobBook,
-        realtime: RealtimeBook,
+        table: JobTable,
+        realtime: RealtimeTable,
         *,
         epoch: int,
         lease_ms: int,
         exchanges: set[str],
     ) -> None:
         self._broker = broker
-        self._book = book
+        self._table = table
         self._realtime = realtime
         self._epoch = epoch
         self._lease_ms = lease_ms
@@ -66,7 +66,7 @@ class WorkEngine:
         if isinstance(message, work_pb2.WorkerReady):
             return [*self._offered(message, route, now_ns=now_ns), self._ping(route, now_ns=now_ns)]
         if isinstance(message, work_pb2.WorkHeartbeat):
-            return [*self._heard(message, route, now_ns=now_ns), self._ping(route, now_ns=now_ns)]
+            return [*self._on_heartbeat(message, route, now_ns=now_ns), self._ping(route, now_ns=now_ns)]
         if isinstance(message, work_pb2.WorkComplete):
             return self._completed(message, now_ns=now_ns)
         if isinstance(message, work_pb2.WorkReject):
@@ -78,10 +78,10 @@ class WorkEngine:
         lease = self._broker.unreachable(job_id, attempt, now_ns=now_ns)
         if lease is not None and self._realtime.owns(job_id):
             return self._realtime.lost(job_id, now_ns=now_ns)
-        job = self._book.jobs.get(job_id)
+        job = self._table.jobs.get(job_id)
         if lease is None or job is None:
             return []
-        return self._book.try_again(
+        return self._table.try_again(
             job, code=ErrorCode.LEASE_LOST, text="the ingestor was gone", now_ns=now_ns, is_counted=False
         )
 
@@ -100,16 +100,16 @@ class WorkEngine:
                 commands += self._realtime.assigned(lease, slot, lease_ms=self._lease_ms, now_ns=now_ns)
                 continue
             job = replace(
-                self._book.jobs[lease.job_id],
+                self._table.jobs[lease.job_id],
                 state=JobState.DISPATCHED,
                 error_code="",
                 error_message="",
                 attempt=lease.attempt,
-                attempts_counted=self._book.jobs[lease.job_id].attempts_counted + 1,
+                attempts_counted=self._table.jobs[lease.job_id].attempts_counted + 1,
                 progress_rows=0,
                 assignment=slot,
             )
-            commands += [self._book.save(job), self._data_request(job, slot, lease)]
+            commands += [self._table.save(job), self._data_request(job, slot, lease)]
         return commands
 
     def _offered(self, message: work_pb2.WorkerReady, route: Route, *, now_ns: int) -> list[Command]:
@@ -120,7 +120,7 @@ class WorkEngine:
             self._exchanges.add(offer.exchange)
             commands.append(RememberExchange(offer.exchange))
         for job_id, _ in result.lost:
-            commands += self._lost(job_id, "its ingestor offered the slot anew without WorkComplete", now_ns=now_ns)
+            commands += self._lost(job_id, "its ingestor offered the slot again without WorkComplete", now_ns=now_ns)
         if result.resend is not None:
             commands += self._sent_again(result.resend)
         return commands
@@ -130,17 +130,17 @@ class WorkEngine:
         live = self._realtime.jobs.get(lease.job_id)
         if live is not None and live.assignment is not None:
             return [self._realtime.data_request(live, live.assignment, lease, lease_ms=self._lease_ms)]
-        job = self._book.jobs.get(lease.job_id)
+        job = self._table.jobs.get(lease.job_id)
         if job is None or job.assignment is None:
             return []
         return [self._data_request(job, job.assignment, lease)]
 
-    def _heard(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
+    def _on_heartbeat(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
         if self._realtime.owns(message.job_id):
-            return self._realtime.heard(message, route, now_ns=now_ns)
-        job = self._book.jobs.get(message.job_id)
-        if job is not None and self._broker.heard(message.job_id, message.attempt, route, now_ns=now_ns):
-            return self._book.progressed(
+            return self._realtime.on_heartbeat(message, route, now_ns=now_ns)
+        job = self._table.jobs.get(message.job_id)
+        if job is not None and self._broker.on_heartbeat(message.job_id, message.attempt, route, now_ns=now_ns):
+            return self._table.progressed(
                 job, rows=message.progress_rows, covered=from_wire(message.covered), now_ns=now_ns
             )
         lease = self._broker.lease_of(job.job_id, job.attempt) if job is not None else None
@@ -153,19 +153,19 @@ class WorkEngine:
         if self._realtime.owns(message.job_id):
             return self._realtime.completed(message, now_ns=now_ns)
         lease = self._broker.complete(message.job_id, message.attempt, now_ns=now_ns)
-        job = self._book.jobs.get(message.job_id)
+        job = self._table.jobs.get(message.job_id)
         if lease is None or job is None:
             return []
         if message.success:
-            return self._book.delivered(job, rows=message.rows, now_ns=now_ns)
+            return self._table.delivered(job, rows=message.rows, now_ns=now_ns)
         code = message.error_code or ErrorCode.INTERNAL
         if can_pass(code):
-            return self._book.try_again(job, code=code, text=message.error_message, now_ns=now_ns, is_reported=True)
-        return self._book.failed_for_good(job, code=code, text=message.error_message, now_ns=now_ns)
+            return self._table.try_again(job, code=code, text=message.error_message, now_ns=now_ns, is_reported=True)
+        return self._table.failed_for_good(job, code=code, text=message.error_message, now_ns=now_ns)
 
     def _rejected(self, message: work_pb2.WorkReject, *, now_ns: int) -> list[Command]:
         lease = self._broker.reject(message.job_id, message.attempt, now_ns=now_ns)
-        live, job = self._realtime.jobs.get(message.job_id), self._book.jobs.get(message.job_id)
+        live, job = self._realtime.jobs.get(message.job_id), self._table.jobs.get(message.job_id)
         found = live or job
         if lease is None or found is None:
             return []
@@ -176,9 +176,9 @@ class WorkEngine:
             return self._realtime.rejected(live.job_id, code=code, is_failure=is_failure, now_ns=now_ns)
         if job is None:
             return []
-        progress = self._book.progressed(job, rows=0, covered=from_wire(message.covered), now_ns=now_ns)
-        return progress + self._book.given_back(
-            self._book.jobs[job.job_id],
+        progress = self._table.progressed(job, rows=0, covered=from_wire(message.covered), now_ns=now_ns)
+        return progress + self._table.given_back(
+            self._table.jobs[job.job_id],
             code=code,
             is_counted=message.reason == _Reject.UNSUPPORTED_EXCHANGE,
             is_ban=message.reason == _Reject.RATE_LIMITED,
@@ -200,13 +200,13 @@ class WorkEngine:
     def _lost(self, job_id: str, why: str, *, now_ns: int) -> list[Command]:
         if self._realtime.owns(job_id):
             return self._realtime.lost(job_id, now_ns=now_ns)
-        job = self._book.jobs.get(job_id)
+        job = self._table.jobs.get(job_id)
         if job is None:
             return []
-        return self._book.try_again(job, code=ErrorCode.LEASE_LOST, text=why, now_ns=now_ns)
+        return self._table.try_again(job, code=ErrorCode.LEASE_LOST, text=why, now_ns=now_ns)
 
     def _data_request(self, job: Job, slot: Assignment, lease: Lease) -> SendWork:
-        requests = self._book.requests_of(job.job_id)
+        requests = self._table.requests_of(job.job_id)
         message = work_pb2.DataRequest(
             request_id=requests[0].request_id if requests else job.job_id,
             type=_TYPES[job.kind],

@@ -89,8 +89,8 @@ class GapBook(msgspec.Struct):
         return (min(gap.from_ns for gap in ended), max(gap.to_ns for gap in ended)) if ended else None
 
     def _closed_by(self, ids: GapIds) -> list[_OpenGap]:
-        is_of_hole = any(ids.is_part_of(gap.ids) for gap in self.open)
-        return [gap for gap in self.open if ids.closes(gap.ids, is_of_hole=is_of_hole)]
+        is_of_open_gap = any(ids.is_part_of(gap.ids) for gap in self.open)
+        return [gap for gap in self.open if ids.closes(gap.ids, is_of_open_gap=is_of_open_gap)]
 
     def is_open(self, start_ns: int, end_ns: int) -> bool:
         """Return whether trades of [start, end) may still be missing."""

@@ -96,12 +96,12 @@ def test_what_nobody_demands_is_not_written_and_the_last_one_who_leaves_ends_it(
 def test_private_messages_never_reach_the_memory(gateway: Gateway) -> None:
     reader = open_reader(gateway)
     private = b"RESPONSE:" + str(uuid.uuid4()).encode()
-    hearing = subscriber(gateway, private, b"@" + private, b"@" + BTC)
+    receiver = subscriber(gateway, private, b"@" + private, b"@" + BTC)
     notice = encode(request_pb2.HistoryReadyNotification(request_id="x"))[1]
 
     def reaches() -> bool:
         gateway.manager_pub.send_multipart([private, b"\x01", notice])
-        return bool(hearing.poll(50))
+        return bool(receiver.poll(50))
 
     wait_until(reaches, what="the notice by the socket")
     fast = publisher(gateway, BTC)

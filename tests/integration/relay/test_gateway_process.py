@@ -26,7 +26,7 @@ def submit() -> request_pb2.SubmitHistoricalRequest:
 
 
 def test_what_was_subscribed_before_the_barrier_is_in_force_after_it_case_83(gateway):
-    wait_until(gateway.beat, what="the manager to be heard")
+    wait_until(gateway.heartbeat, what="the manager to be heard")
     sub = gateway.socket(zmq.SUB, connect="subscribe")
     topic = f"RESPONSE:{uuid.uuid4()}".encode()
     sub.subscribe(topic)
@@ -36,7 +36,7 @@ def test_what_was_subscribed_before_the_barrier_is_in_force_after_it_case_83(gat
 
 
 def test_req_and_dealer_with_and_without_delimiter_all_get_their_reply(gateway):
-    wait_until(gateway.beat, what="the manager to be heard")
+    wait_until(gateway.heartbeat, what="the manager to be heard")
     request = submit()
     dealer, bare = gateway.socket(zmq.DEALER, connect="request"), gateway.socket(zmq.DEALER, connect="request")
     req = gateway.socket(zmq.REQ, connect="request")
@@ -71,7 +71,7 @@ def test_a_frame_over_the_hard_limit_costs_only_its_sender_the_connection_case_1
 
 
 def test_nobody_overhears_private_topics_through_prefixes_case_105(gateway):
-    wait_until(gateway.beat, what="the manager to be heard")
+    wait_until(gateway.heartbeat, what="the manager to be heard")
     spy = gateway.socket(zmq.SUB, connect="subscribe")
     for prefix in (b"", b"R", b"RESPONSE:", b"HISTORY_READY:"):
         spy.subscribe(prefix)
@@ -88,14 +88,14 @@ def test_nobody_overhears_private_topics_through_prefixes_case_105(gateway):
 
 
 def test_a_killed_gateway_comes_back_and_subscriptions_and_requests_with_it_case_78(gateway):
-    wait_until(gateway.beat, what="the manager to be heard")
+    wait_until(gateway.heartbeat, what="the manager to be heard")
     sub = gateway.socket(zmq.SUB, connect="subscribe")
     sub.subscribe(b"METADATA_UPDATE")
     sub.subscribe(b"HEARTBEAT")
     gateway.barrier(sub)
     gateway.process.kill()
     gateway.process = gateway.start()
-    wait_until(gateway.beat, what="the manager to be heard again")
+    wait_until(gateway.heartbeat, what="the manager to be heard again")
     gateway.barrier(sub)
     gateway.manager_pub.send_multipart([b"METADATA_UPDATE", *encode(market_pb2.SymbolMetadataUpdated())])
     seen = set()
@@ -104,7 +104,7 @@ def test_a_killed_gateway_comes_back_and_subscriptions_and_requests_with_it_case
 
 
 def test_sigterm_lets_the_reply_in_flight_out_and_ends_with_zero(gateway):
-    wait_until(gateway.beat, what="the manager to be heard")
+    wait_until(gateway.heartbeat, what="the manager to be heard")
     req = gateway.socket(zmq.REQ, connect="request")
     request = submit()
     req.send_multipart(encode(request))

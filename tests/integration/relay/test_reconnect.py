@@ -42,7 +42,7 @@ def is_redialled(gateway: Gateway, side: str) -> bool:
 
 def is_served(gateway: Gateway, router: zmq.Socket) -> bool:
     """Whether a request comes through to the manager's socket."""
-    gateway.beat()
+    gateway.heartbeat()
     return ask(gateway, router)
 
 
@@ -52,7 +52,7 @@ def test_requests_find_the_manager_again_after_a_foreign_peer_held_its_port(gate
 
         def is_given_up() -> bool:
             # Only requests of which none goes through show the gateway that the connection is dead.
-            gateway.beat()
+            gateway.heartbeat()
             ask(gateway)
             return is_redialled(gateway, "manager")
 
@@ -63,17 +63,17 @@ def test_requests_find_the_manager_again_after_a_foreign_peer_held_its_port(gate
 
 
 def test_beats_are_heard_again_after_a_foreign_peer_held_the_publishers_port(gateway: Gateway) -> None:
-    wait_until(gateway.beat, what="the manager to be heard")
+    wait_until(gateway.heartbeat, what="the manager to be heard")
     with usurped(gateway, "manager_publish", gateway.manager_pub, zmq.ROUTER):
         wait_until(lambda: is_redialled(gateway, "publisher"), what="the gateway to dial anew")
     gateway.manager_pub = gateway.socket(zmq.XPUB)
     wait_until(lambda: not _fails(gateway.manager_pub, gateway.address("manager_publish")), what="the port to be free")
 
-    def is_heard() -> bool:
+    def has_subscriber() -> bool:
         gateway.manager_pub.send_multipart([b"HEARTBEAT:MANAGER", *encode(market_pb2.Heartbeat())])
         return bool(gateway.ask(request_pb2.Probe(nonce=str(uuid.uuid4()))).manager_available)
 
-    wait_until(is_heard, what="the manager to be heard again")
+    wait_until(has_subscriber, what="the manager to be heard again")
 
 
 def _fails(socket: zmq.Socket, address: str) -> bool:

@@ -145,14 +145,14 @@ def test_questions_in_a_row_do_not_wait_for_each_other_case_94(world):
 
 
 def test_silence_is_noticed_though_no_connection_broke_case_98(tmp_path):
-    """A stopped process keeps its connections; only the missing beats tell."""
+    """A stopped process keeps its connections; only the missing heartbeats tell."""
     import os
     import signal
 
     world = GatewayWorld(tmp_path)
     try:
         world.until_ready()
-        with world.client(beat_timeout_ms=1_500, **QUICK) as client:
+        with world.client(heartbeat_timeout_ms=1_500, **QUICK) as client:
             assert len(ten_minutes(client)) == 10
             os.kill(world.gateway.pid, signal.SIGSTOP)
             wait_until(lambda: client.counters().get("reconnected", 0) >= 1, what="the client to notice")

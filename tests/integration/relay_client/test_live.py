@@ -98,7 +98,7 @@ def test_what_the_log_does_not_have_is_reported_as_lost(world, live):
 def test_cases_78_and_84_after_a_killed_relay_all_topics_go_on_and_nothing_is_missing(world, live):
     live.known.add(ETH)
     topics = [BTC_TICK, f"{ETH}|tick"]
-    with world.client(beat_timeout_ms=1_000) as client, client.subscribe(topics) as subscription:
+    with world.client(heartbeat_timeout_ms=1_000) as client, client.subscribe(topics) as subscription:
         live.until_subscribed(*topics)
         live.trade([1, 2])
         assert numbers(subscription, 2) == [1, 2]
@@ -113,7 +113,7 @@ def test_cases_78_and_84_after_a_killed_relay_all_topics_go_on_and_nothing_is_mi
 
 
 def test_a_tail_lost_while_the_relay_was_away_comes_without_a_further_trade(world, live):
-    with world.client(beat_timeout_ms=1_000) as client, client.subscribe(BTC) as subscription:
+    with world.client(heartbeat_timeout_ms=1_000) as client, client.subscribe(BTC) as subscription:
         live.until_subscribed(*WITH_TICKS)
         live.trade([1])
         assert numbers(subscription, 1) == [1]
@@ -189,7 +189,7 @@ def test_gaps_and_states_are_events_beside_the_ticks(world, live):
     with world.client() as client, client.subscribe(BTC) as subscription:
         live.until_subscribed(*WITH_TICKS)
         live.publish(gap("OPEN", 1, 2))
-        live.beat(2)
+        live.heartbeat(2)
         live.trade([3])
         assert numbers(subscription, 1) == [3]
         told = subscription.events()

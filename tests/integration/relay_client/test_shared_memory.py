@@ -70,8 +70,8 @@ class Witness:
             count -= self._socket.recv_multipart()[0] == topic.encode()
 
     def until_there(self, live: LiveWorld) -> None:
-        """Wait until the subscription is in force; the beats that show it mean nothing."""
-        wait_until(lambda: live.beat() or self._socket.poll(20), what="the witness to hear")
+        """Wait until the subscription is in force; the heartbeats that show it mean nothing."""
+        wait_until(lambda: live.heartbeat() or self._socket.poll(20), what="the witness to hear")
 
     def close(self) -> None:
         self._context.destroy(0)
@@ -118,7 +118,7 @@ def test_what_overtook_a_client_is_repaired_and_after_some_times_it_goes_back_to
 def test_case_84_after_a_killed_relay_the_memory_of_the_new_one_is_joined_and_nothing_is_missing(
     world: GatewayWorld, live: LiveWorld
 ) -> None:
-    with world.client(beat_timeout_ms=1_000) as client, client.subscribe(BTC) as subscription:
+    with world.client(heartbeat_timeout_ms=1_000) as client, client.subscribe(BTC) as subscription:
         live.until_subscribed(*WITH_TICKS)
         until_shared(subscription)
         live.trade([1, 2])
@@ -170,7 +170,7 @@ def test_case_84_a_relay_that_is_killed_again_and_again_in_the_midst_of_a_stream
             live.trade(range(sent[0] + 1, sent[0] + 6))
             sent[0] += 5
 
-    with world.client(beat_timeout_ms=1_500) as client, client.subscribe(BTC) as subscription:
+    with world.client(heartbeat_timeout_ms=1_500) as client, client.subscribe(BTC) as subscription:
         live.until_subscribed(*WITH_TICKS)
         live.trade([1])
         sent[0] = 1
@@ -185,7 +185,7 @@ def test_case_84_a_relay_that_is_killed_again_and_again_in_the_midst_of_a_stream
         finally:
             stop.set()
             thread.join()
-        live.beat(sent[0])
+        live.heartbeat(sent[0])
         wait_until(lambda: subscription.counters()["received"] >= sent[0], what="all trades, by whatever way")
         counted = subscription.counters()
         assert (counted["received"], counted["lost"]) == (sent[0], 0)
@@ -250,7 +250,7 @@ def test_a_client_of_sbe_takes_protobuf_of_a_relay_that_does_not_announce_it_and
                 assert int(next(subscription).trade_id) == number
             wait_until(lambda: BTC_TICK.encode() not in live.subscribed(), what="the relay to let go")
     (said,) = [record.getMessage() for record in caplog.records if "SBE" in record.getMessage()]
-    assert "does not announce it; market data come in protobuf" in said
+    assert "does not announce it; market data arrives as protobuf" in said
 
 
 def test_without_the_accelerator_data_come_by_tcp_and_the_reason_is_said(

@@ -18,7 +18,7 @@ import pytest
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
 from relay.manager.engine.commands import Answer
 from relay.manager.engine.replay import ReplayCollector, read_replay
-from relay.manager.engine.triggers import TriggerBook, TriggerRules
+from relay.manager.engine.triggers import TriggerRegistry, TriggerRules
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
 from relay_client import AsyncClient, Client, PatternError, Trigger, TriggerEvent, TriggerLoss, when
@@ -41,7 +41,7 @@ class Desk:
 
     def __init__(self, world: GatewayWorld) -> None:
         self.world = world
-        self.book = TriggerBook(TriggerRules(), exchanges={"BINANCE"})
+        self.book = TriggerRegistry(TriggerRules(), exchanges={"BINANCE"})
         self.asked: list[trigger_pb2.CEPTriggerRequest] = []
         self.records: list[bytes] = []
         self.lose = 0

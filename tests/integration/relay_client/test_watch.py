@@ -87,7 +87,7 @@ def test_bars_that_do_not_come_are_told_of_at_the_end(world, live):
 def test_the_table_shows_price_size_rate_latency_and_state(world, live):
     with world.client() as client, client.subscribe(BTC) as subscription:
         live.until_subscribed(BTC_TICK)
-        live.beat()
+        live.heartbeat()
         live.trade([1])
         item = next(subscription)
         view = WatchView(subscription)

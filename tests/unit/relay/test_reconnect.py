@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from relay.transport.reconnect import Redial
+from relay.transport.reconnect import ReconnectTimer
 
 
 def test_only_a_failure_that_lasts_makes_it_anew_and_then_again_after_the_same_time() -> None:
-    watch = Redial(after_ns=100)
+    watch = ReconnectTimer(after_ns=100)
     assert not watch.failed(0)
     assert not watch.failed(99)
     assert watch.failed(100)
@@ -15,7 +15,7 @@ def test_only_a_failure_that_lasts_makes_it_anew_and_then_again_after_the_same_t
 
 
 def test_whatever_goes_through_begins_the_time_anew() -> None:
-    watch = Redial(after_ns=100)
+    watch = ReconnectTimer(after_ns=100)
     watch.failed(0)
     watch.worked()
     assert not watch.failed(150)

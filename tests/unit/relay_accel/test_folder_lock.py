@@ -13,7 +13,7 @@ import pytest
 
 from relay.observability.shared_counters import new_counters, read_shared_counters
 from relay.transport.segments import BEACON_PREFIX, LOCK_WAIT_S, remove_stale
-from relay.transport.tick_ring import RING_TOPIC, RingIntake, RingWriter
+from relay.transport.tick_ring import RING_TOPIC, RingReceiver, RingWriter
 from tests.support.accelerator import accelerator
 
 ra = accelerator()
@@ -174,18 +174,18 @@ class Publisher:
 
 
 def test_a_relay_and_an_ingestor_survive_a_held_folder_and_clean_up_when_it_is_free(folder, held):
-    intake = RingIntake(7, Publisher(), folder=folder, is_wanted=lambda *_: False, types_of=lambda _: b"")
+    intake = RingReceiver(7, Publisher(), folder=folder, is_wanted=lambda *_: False, types_of=lambda _: b"")
     writer = RingWriter(RING_TOPIC + b"7", writer_epoch=1, folder=folder)
-    begun, ended = intake.look(1)
+    begun, ended = intake.poll(1)
     assert (len(begun), ended) == (1, [])
     writer.close()
-    begun, ended = intake.look(2)
+    begun, ended = intake.poll(2)
     assert (begun, len(ended)) == ([], 1)
     ended[0].close()
-    assert intake.look(3) == ([], []), "the ring that was read is not begun anew"
+    assert intake.poll(3) == ([], []), "the ring that was read is not begun anew"
     assert len(ra.segment_names(directory=folder)) == 2
     let_go(held)
-    assert intake.look(4) == ([], [])
+    assert intake.poll(4) == ([], [])
     assert ra.segment_names(directory=folder) == [f"{BEACON_PREFIX}7"]
     intake.close()
     assert ra.segment_names(directory=folder) == []

@@ -73,7 +73,7 @@ class FeedModel:
                 self.feed.take(message, self.now_ns)
 
     def backfill(self, *numbers: int) -> None:
-        """The ingestor publishes what it has fetched after a hole."""
+        """The ingestor publishes what it has fetched after a gap."""
         for number in numbers:
             message = self.stamped(number, is_logged=False)
             message.backfill = True
@@ -93,8 +93,8 @@ class FeedModel:
         """Another publisher takes over."""
         self.epoch, self.sequence = self.epoch + 1, 0
 
-    def beat(self, last: int) -> None:
-        self.feed.on_beat(market_pb2.Heartbeat(last_trade_id=str(last)), self.now_ns)
+    def heartbeat(self, last: int) -> None:
+        self.feed.on_heartbeat(market_pb2.Heartbeat(last_trade_id=str(last)), self.now_ns)
 
     def gap(self, state: str, first: int, last: int) -> None:
         message = market_pb2.Gap(state=state, from_trade_id=str(first), to_trade_id=str(last))

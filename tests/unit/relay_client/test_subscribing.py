@@ -149,27 +149,27 @@ def test_a_batch_holds_decimals_or_integers_and_never_floats():
     assert exact.column("time").cast("int64").to_pylist() == [t.time_ns for t in ticks(1, 2)]
 
 
-def beat(state: str, *, attempt: int = 1, source: str = "INGESTOR") -> market_pb2.Heartbeat:
+def heartbeat(state: str, *, attempt: int = 1, source: str = "INGESTOR") -> market_pb2.Heartbeat:
     return market_pb2.Heartbeat(source=source, state=state, attempt=attempt)
 
 
 def test_a_silent_market_is_up_as_long_as_it_beats_and_a_dead_feed_is_not():
     line = Liveness(BTC, silence_ns=3 * SECOND_NS, now_ns=0)
     for second in range(100):
-        line.on_beat(beat("UP"), second * SECOND_NS)
+        line.on_heartbeat(heartbeat("UP"), second * SECOND_NS)
         assert line.on_tick(second * SECOND_NS + SECOND_NS // 2) is None
     assert line.state is FeedState.UP
     change = line.on_tick(110 * SECOND_NS)
     assert (change.state, change.before) == (FeedState.NO_BEATS, FeedState.UP)
-    assert line.on_beat(beat("MUTE"), 111 * SECOND_NS).state is FeedState.MUTE
+    assert line.on_heartbeat(heartbeat("MUTE"), 111 * SECOND_NS).state is FeedState.MUTE
 
 
 def test_beats_of_a_replaced_attempt_do_not_count_until_the_other_has_gone():
     line = Liveness(BTC, silence_ns=3 * SECOND_NS, now_ns=0)
-    assert line.accepts(beat("UP", attempt=2), SECOND_NS)
-    assert not line.accepts(beat("DOWN", attempt=1), 2 * SECOND_NS)
-    assert line.accepts(beat("DOWN", source="MANAGER"), 2 * SECOND_NS)
-    assert line.accepts(beat("UP", attempt=1), 9 * SECOND_NS)
+    assert line.accepts(heartbeat("UP", attempt=2), SECOND_NS)
+    assert not line.accepts(heartbeat("DOWN", attempt=1), 2 * SECOND_NS)
+    assert line.accepts(heartbeat("DOWN", source="MANAGER"), 2 * SECOND_NS)
+    assert line.accepts(heartbeat("UP", attempt=1), 9 * SECOND_NS)
 
 
 @given(st.lists(st.tuples(st.booleans(), st.integers(0, 30), st.integers(0, 5))))

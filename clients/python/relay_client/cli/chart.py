@@ -17,14 +17,14 @@ from relay_client.history.rollup import are_traded
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["Candle", "draw_candles", "draw_chart"]
+__all__ = ["ChartCandle", "draw_candles", "draw_chart"]
 
 _UP, _DOWN, _WICK = "█", "░", "│"
 _COLUMNS_MIN = 10
 
 
 @dataclass(frozen=True, slots=True)
-class Candle:
+class ChartCandle:
     """One column: one bar, or several that share it."""
 
     open: Decimal
@@ -53,7 +53,7 @@ def draw_chart(bars: pa.Table, *, width: int, height: int) -> str:
     return "\n".join([*drawn, f"{'':>{gutter}}{first}" + (f"{'':>{space}}{last}" if space > 1 else "")])
 
 
-def draw_candles(candles: Sequence[Candle], *, height: int) -> list[str]:
+def draw_candles(candles: Sequence[ChartCandle], *, height: int) -> list[str]:
     """Return lines from the top; a filled body rose, a shaded one fell."""
     top, bottom = max(c.high for c in candles), min(c.low for c in candles)
     lines = [[" "] * len(candles) for _ in range(height)]
@@ -72,7 +72,7 @@ def _row(price: Decimal, top: Decimal, bottom: Decimal, height: int) -> int:
     return int((top - price) * (height - 1) / (top - bottom) + Decimal("0.5"))
 
 
-def _gathered(bars: pa.Table, columns: int) -> list[Candle]:
+def _gathered(bars: pa.Table, columns: int) -> list[ChartCandle]:
     """Put neighbouring bars into one candle where there are more bars than columns."""
     import pyarrow.compute as pc
 
@@ -82,8 +82,8 @@ def _gathered(bars: pa.Table, columns: int) -> list[Candle]:
     candles = []
     for begin, end in pairwise(edges):
         part = bars.slice(begin, end - begin)
-        told = part.filter(traded.slice(begin, end - begin))
-        part = told if len(told) else part
+        with_trades = part.filter(traded.slice(begin, end - begin))
+        part = with_trades if len(with_trades) else part
         high, low = pc.max(part["high"]).as_py(), pc.min(part["low"]).as_py()
-        candles.append(Candle(part["open"][0].as_py(), high, low, part["close"][len(part) - 1].as_py()))
+        candles.append(ChartCandle(part["open"][0].as_py(), high, low, part["close"][len(part) - 1].as_py()))
     return candles

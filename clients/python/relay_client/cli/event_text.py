@@ -7,7 +7,7 @@ from dataclasses import fields
 from relay.protocol.times import format_ns
 from relay_client.engine.live_values import FeedEvent, Gap
 
-__all__ = ["event_words", "is_before_all"]
+__all__ = ["event_text", "is_before_all"]
 
 
 def is_before_all(event: object) -> bool:
@@ -15,7 +15,7 @@ def is_before_all(event: object) -> bool:
     return isinstance(event, Gap) and event.cause == "DISCONNECT" and not event.from_trade_id
 
 
-def event_words(event: FeedEvent) -> str:
+def event_text(event: FeedEvent) -> str:
     """Return a line; empty for what the next event says better.
 
     The time before the first recording is told as OPEN, then as UNFILLABLE at once: one plain line is enough.
@@ -30,9 +30,9 @@ def event_words(event: FeedEvent) -> str:
 def _line(event: FeedEvent) -> str:
     """Return what it is, then each of its values that says something."""
     values = [(one.name, getattr(event, one.name)) for one in fields(event)]
-    told = [f"{name} {_shown(name, value)}" for name, value in values if value not in ("", None) and name != "text"]
+    reported = [f"{name} {_shown(name, value)}" for name, value in values if value not in ("", None) and name != "text"]
     text = getattr(event, "text", "")
-    return "  ".join([type(event).__name__, *told, *([text] if text else [])])
+    return "  ".join([type(event).__name__, *reported, *([text] if text else [])])
 
 
 def _shown(name: str, value: object) -> str:

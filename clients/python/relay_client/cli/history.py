@@ -36,7 +36,7 @@ _RANGES_SHOWN = 5
 @click.option("--refresh", is_flag=True, help="Ask the exchange again for stored bars, and report how many changed.")
 @json_option
 @click.option("--chart/--no-chart", default=None, help="[default: only in a terminal]")
-@click.option("--strict", is_flag=True, help=f"End with {EXIT_PARTIAL} when something is missing that could exist.")
+@click.option("--strict", is_flag=True, help=f"Exit with {EXIT_PARTIAL} when something is missing that could exist.")
 @connection_options
 def command(
     ticker: str,
@@ -55,8 +55,8 @@ def command(
     relay history BTC/USDT.BINANCE --start 2026-01-01 --end 2026-02-01 --period 1h --output january.parquet
 
     \b
-    Exit codes: 0 bars, also when some are missing (said on standard error) or there are none; 2 wrong arguments;
-    3 refused (unknown ticker); 4 try again (something is away, or the deadline passed); 5 with --strict when
+    Exit codes: 0 bars, also when some are missing (reported on standard error) or there are none; 2 wrong arguments;
+    3 refused (unknown ticker); 4 try again (a service is unavailable, or the deadline passed); 5 with --strict when
     something is missing.
     """
     from relay_client.cli.output import check_format, write_file, write_json
@@ -74,7 +74,7 @@ def command(
         write_json(bars, sys.stdout)
     elif output is None:
         _show(bars, chart=sys.stdout.isatty() if chart is None else chart)
-    _tell_missing(bars)
+    _print_notes(bars)
     if strict and bars.status == "PARTIAL":
         raise SystemExit(EXIT_PARTIAL)
 
@@ -136,7 +136,7 @@ def _show(bars: History, *, chart: bool) -> None:
         )
 
 
-def _tell_missing(bars: History) -> None:
+def _print_notes(bars: History) -> None:
     if bars.query.refresh:
         click.echo(f"refreshed: {bars.rows_changed} of {len(bars)} rows changed", err=True)
     if bars.provisional:

@@ -62,13 +62,13 @@ def open_client(
     """
     client = Client(host, request_port=request_port, subscribe_port=subscribe_port, config_file=config)
     if sys.stderr.isatty():
-        timer = threading.Timer(_PATIENCE_S, _tell_waiting, [weakref.ref(client)])
+        timer = threading.Timer(_PATIENCE_S, _print_waiting, [weakref.ref(client)])
         timer.daemon = True
         timer.start()
     return client
 
 
-def _tell_waiting(known: Callable[[], Client | None]) -> None:
+def _print_waiting(known: Callable[[], Client | None]) -> None:
     """Say that the relay has not answered yet; nothing of a client that has heard of it or is gone."""
     client = known()
     if client is not None and not client.counters().get("barrier_passed"):

@@ -8,7 +8,7 @@ from typing import Any
 from relay.protocol.periods import format_period
 from relay.protocol.v1 import trigger_pb2
 
-__all__ = ["pattern_words"]
+__all__ = ["pattern_text"]
 
 _Step = trigger_pb2.PatternStep
 _Bar = trigger_pb2.BarCondition
@@ -33,17 +33,17 @@ _SIGNS: Mapping[int, str] = {
 _FIELDS: Mapping[int, str] = {number: name.lower() for name, number in _Bar.Field.items()}
 
 
-def pattern_words(pattern: trigger_pb2.Pattern) -> str:
+def pattern_text(pattern: trigger_pb2.Pattern) -> str:
     """Return a pattern in words, such as ``X crosses above 50, then Y falls 2.5 % in 10m within 5m``."""
-    words = ""
+    text = ""
     for index, step in enumerate(pattern.steps):
         joined = f", {_name(_JOINED, step.contiguity)} " if index else ""
-        words += joined + _condition(step) + (f" within {_time(step.within_ms)}" if step.within_ms else "")
+        text += joined + _condition(step) + (f" within {_time(step.within_ms)}" if step.within_ms else "")
     if pattern.within_ms:
-        words += f"; all within {_time(pattern.within_ms)}"
+        text += f"; all within {_time(pattern.within_ms)}"
     if pattern.after_match == trigger_pb2.Pattern.SKIP_PAST_LAST_EVENT:
-        words += "; a match ends those that run"
-    return words
+        text += "; a match ends those that run"
+    return text
 
 
 def _condition(step: trigger_pb2.PatternStep | trigger_pb2.PatternCondition) -> str:
@@ -67,12 +67,12 @@ def _volume(volume: trigger_pb2.VolumeCondition) -> str:
 
 
 def _bar(bar: trigger_pb2.BarCondition) -> str:
-    told = [
+    reported = [
         f"{_name(_FIELDS, c.left)} {_name(_SIGNS, c.operator)} "
         f"{_name(_FIELDS, c.field) if c.WhichOneof('right') == 'field' else c.number}"
         for c in bar.comparisons
     ]
-    return f"{bar.ticker} {format_period(bar.period_seconds)} bar with {' and '.join(told)}"
+    return f"{bar.ticker} {format_period(bar.period_seconds)} bar with {' and '.join(reported)}"
 
 
 def _silence(silence: trigger_pb2.SilenceCondition) -> str:

@@ -31,7 +31,7 @@ _SHOWN_MAX = 20
 @click.option("--day", metavar="DATE", help="UTC day, such as 2026-01-31. [default: today]")
 @click.option("--html", "html_file", type=click.Path(path_type=Path, dir_okay=False), help="Write a page to FILE.")
 @json_option
-@click.option("--strict", is_flag=True, help=f"End with {EXIT_LOST} when anything was lost.")
+@click.option("--strict", is_flag=True, help=f"Exit with {EXIT_LOST} when anything was lost.")
 @connection_options
 def command(
     tickers: tuple[str, ...],
@@ -131,7 +131,7 @@ def _text(report: Completeness, bars: Sequence[Disagreement], day: Range) -> str
     details = _details(report, bars)
     lines += [f"  {line}" for line in details[:_SHOWN_MAX]]
     if len(details) > _SHOWN_MAX:
-        lines.append(f"  … and {len(details) - _SHOWN_MAX} more (--json tells all)")
+        lines.append(f"  … and {len(details) - _SHOWN_MAX} more (--json lists all)")
     return "\n".join(lines)
 
 

@@ -38,7 +38,7 @@ def submit(ticker: str, request_id: str | None, timeout: int | None, *, as_json:
     if not as_json:
         click.echo(request.request_id)
         return
-    told = {
+    reported = {
         "request_id": request.request_id,
         "was_known": request.was_known,
         "ticker": request.ticker,
@@ -48,7 +48,7 @@ def submit(ticker: str, request_id: str | None, timeout: int | None, *, as_json:
         "limit": request.limit,
         "topic": request.topic,
     }
-    click.echo(json.dumps(told))
+    click.echo(json.dumps(reported))
 
 
 @click.command("request-status")
@@ -60,11 +60,11 @@ def request_status(request_id: str, timeout: int | None, *, wait: bool, as_json:
     """Show how the request REQUEST_ID stands, or how it ended.
 
     \b
-    Exit codes: 0 told (also that it failed), 2 wrong arguments, 3 unknown request, 4 try again.
+    Exit codes: 0 done (even if the request failed), 2 wrong arguments, 3 unknown request, 4 try again.
     """
     with open_client(**options) as client:
-        look = client.wait if wait else client.request_status
-        outcome = look(request_id, timeout=timeout)
+        poll = client.wait if wait else client.request_status
+        outcome = poll(request_id, timeout=timeout)
     click.echo(json.dumps(_as_json(outcome)) if as_json else _as_text(outcome))
 
 

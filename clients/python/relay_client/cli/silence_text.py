@@ -7,12 +7,12 @@ from typing import Any
 
 from relay_client.values.bar import Bar
 
-__all__ = ["Silence"]
+__all__ = ["SilenceNotice"]
 
 _PATIENCE_S = 30.0
 
 
-class Silence:
+class SilenceNotice:
     """Says once of each bar topic that nothing came, and what may be missing.
 
     Args:
@@ -27,7 +27,7 @@ class Silence:
         if isinstance(item, Bar):
             self._awaited.discard(f"{item.ticker}|ohlc:{item.period_seconds}")
 
-    def words(self, elapsed_s: float) -> list[str]:
+    def messages(self, elapsed_s: float) -> list[str]:
         """Return lines, none before some patience is over.
 
         Args:
@@ -37,7 +37,7 @@ class Silence:
             return []
         silent, self._awaited = sorted(self._awaited), set[str]()
         return [
-            f"{topic}: no bar has come. The bars job makes them of trades as they come: is it running (`relay status` "
+            f"{topic}: no bar has arrived. The bars job builds them from live trades: is it running (`relay status` "
             "shows the jobs of `relay up`, `relay job bars` starts one), and does the ticker trade (watch the ticker)?"
             for topic in silent
         ]

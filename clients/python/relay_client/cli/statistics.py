@@ -32,7 +32,7 @@ def command(exchange: str, quote: str, limit: int, timeout: int | None, *, as_js
     in USD.
 
     \b
-    Exit codes: 0 told, 2 wrong arguments, 3 unknown exchange, 4 try again.
+    Exit codes: 0 done, 2 wrong arguments, 3 unknown exchange, 4 try again.
     """
     with open_client(**options) as client:
         found = client.statistics(exchange, timeout=timeout)

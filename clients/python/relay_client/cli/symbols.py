@@ -48,13 +48,13 @@ def command(
     relay symbols --ticker BTC/USDT.BINANCE --history
 
     \b
-    Exit codes: 0 told (also that there are none), 2 wrong arguments, 3 unknown exchange (with --history
+    Exit codes: 0 done (even with no match), 2 wrong arguments, 3 unknown exchange (with --history
     also an unknown ticker), 4 try again.
     """
     if search:
         exchange, text = exchange or text.upper(), search
     if is_history and not ticker:
-        raise click.UsageError("expected --ticker with --history: it is told of one market")
+        raise click.UsageError("expected --ticker with --history: it applies to one market")
     with open_client(**options) as client:
         if is_history:
             states = client.symbol_history(ticker, timeout=timeout)
@@ -85,7 +85,7 @@ def _check_known(ticker: str, found: list[Symbol]) -> None:
         raise PeerError(
             f"expected a known ticker, got {ticker}; look it up with `relay symbols`", code=ErrorCode.UNKNOWN_SYMBOL
         )
-    click.echo(f"nothing is stored yet of what {ticker} was; `relay symbols --ticker` says what it is", err=True)
+    click.echo(f"no changes of {ticker} are stored yet; `relay symbols --ticker` shows its state", err=True)
 
 
 def _show_history(states: list[SymbolState], *, as_json: bool) -> None:

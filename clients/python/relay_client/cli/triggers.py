@@ -12,7 +12,7 @@ from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client
-from relay_client.cli.pattern_text import pattern_words
+from relay_client.cli.pattern_text import pattern_text
 from relay_client.triggers.flows import Trigger
 
 __all__ = ["command"]
@@ -36,7 +36,7 @@ def list_triggers(client_id: str, timeout: int | None, *, as_json: bool, **optio
     """Show the active triggers, ascending by id: what each waits for, and its rules.
 
     \b
-    Exit codes: 0 told, 2 wrong arguments, 4 try again.
+    Exit codes: 0 done, 2 wrong arguments, 4 try again.
     """
     with open_client(**options) as client:
         found = client.triggers.list(client_id=client_id, timeout=timeout)
@@ -79,11 +79,11 @@ def _as_json(trigger: Trigger) -> dict[str, object]:
 
 
 def _as_text(trigger: Trigger) -> str:
-    told = [trigger.trigger_id, pattern_words(trigger.pattern())]
+    reported = [trigger.trigger_id, pattern_text(trigger.pattern())]
     if trigger.cooldown_ms:
-        told.append(f"cooldown {trigger.cooldown_ms} ms")
+        reported.append(f"cooldown {trigger.cooldown_ms} ms")
     if trigger.one_shot:
-        told.append("one-shot")
+        reported.append("one-shot")
     if trigger.expires_at_ns is not None:
-        told.append(f"until {format_ns(trigger.expires_at_ns)}")
-    return "  ".join(told)
+        reported.append(f"until {format_ns(trigger.expires_at_ns)}")
+    return "  ".join(reported)

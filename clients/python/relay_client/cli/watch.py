@@ -16,9 +16,9 @@ import click
 from relay.errors import SettingsError
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import format_ns
-from relay_client.cli.event_text import event_words
+from relay_client.cli.event_text import event_text
 from relay_client.cli.options import connection_options, json_option, open_client
-from relay_client.cli.silence_text import Silence
+from relay_client.cli.silence_text import SilenceNotice
 from relay_client.engine.items import Tick
 from relay_client.values.bar import Bar
 
@@ -64,7 +64,7 @@ def command(
     relay watch BTC/USDT.BINANCE --output ticks.parquet --seconds 3600
 
     \b
-    Losses, gaps and states are said on standard error. Ctrl-C ends it; a file is whole then, too.
+    Losses, gaps and states are reported on standard error. Ctrl-C stops it and completes the output file.
     Exit codes: 0 done, 2 wrong arguments, 3 refused (unknown ticker), 4 try again, 130 Ctrl-C.
     """
     asked = [*tickers, *(topic for text in topics for topic in text.split(",") if topic)]
@@ -78,9 +78,9 @@ def command(
         _file(output) as file,
         _view(subscription, is_shown=not as_json and sys.stdout.isatty()) as view,
     ):
-        is_told = as_json or (view is None and file is None)
-        items = _noted(_taken(subscription, count, seconds), Silence(asked), view)
-        _watch(items, subscription, view, file, is_told=is_told, as_json=as_json)
+        is_reported = as_json or (view is None and file is None)
+        items = _noted(_taken(subscription, count, seconds), SilenceNotice(asked), view)
+        _watch(items, subscription, view, file, is_reported=is_reported, as_json=as_json)
 
 
 def _taken(subscription: Subscription, count: int | None, seconds: int | None) -> Iterator[Any]:
@@ -95,19 +95,19 @@ def _taken(subscription: Subscription, count: int | None, seconds: int | None) -
         yield item
 
 
-def _noted(items: Iterator[Any], silence: Silence, view: WatchView | None) -> Iterator[Any]:
+def _noted(items: Iterator[Any], silence: SilenceNotice, view: WatchView | None) -> Iterator[Any]:
     """Pass items on, and say what does not come: while it is missing, else at the end."""
     began = time.monotonic()
     for item in items:
         silence.take(item)
-        for words in silence.words(time.monotonic() - began):
+        for text in silence.messages(time.monotonic() - began):
             if view is not None:
-                view.say(words)
+                view.report(text)
             else:
-                click.echo(words, err=True)
+                click.echo(text, err=True)
         yield item
-    for words in silence.words(math.inf):
-        click.echo(words, err=True)
+    for text in silence.messages(math.inf):
+        click.echo(text, err=True)
 
 
 def _watch(
@@ -116,20 +116,20 @@ def _watch(
     view: WatchView | None,
     file: TickFile | None,
     *,
-    is_told: bool,
+    is_reported: bool,
     as_json: bool,
 ) -> None:
     for item in items:
         if item is not None and file is not None and isinstance(item, Tick):
             file.append(item)
-        if item is not None and is_told:
+        if item is not None and is_reported:
             click.echo(json.dumps(_as_json(item)) if as_json else _as_text(item))
         events = subscription.events()
         if view is not None:
             view.update(item, events)
             continue
-        for words in filter(None, map(event_words, events)):
-            click.echo(words, err=True)
+        for text in filter(None, map(event_text, events)):
+            click.echo(text, err=True)
     counted = ", ".join(f"{name} {number}" for name, number in subscription.counters().items() if number)
     click.echo(counted or "nothing received", err=True)
 

@@ -37,7 +37,7 @@ class ClientSettings(ApplicationSettings):
         "auto", description="of market data: auto (shared memory where the relay is on this host, else tcp), tcp, shm"
     )
     encoding: Encoding = Field(
-        "protobuf", description="of ticks, bars, gaps and beats that come by shared memory: protobuf or sbe"
+        "protobuf", description="of ticks, bars, gaps and heartbeats in shared memory: protobuf or sbe"
     )
     idle: Idle = Field("sleep", description="waiting for shared memory: sleep, or spin, which keeps a processor busy")
 
@@ -49,22 +49,27 @@ class ClientSettings(ApplicationSettings):
     history_timeout_seconds: int = Field(900, ge=1, le=86_400, description="until a history request must have ended")
     request_timeout_seconds: int = Field(30, ge=1, le=86_400, description="until a question must be answered")
     reply_timeout_ms: int = Field(2_000, ge=50, le=600_000, description="until a message is sent again")
-    beat_timeout_ms: int = Field(3_000, ge=100, le=600_000, description="silence after which the client reconnects")
+    heartbeat_timeout_ms: int = Field(
+        3_000, ge=100, le=600_000, description="silence after which the client reconnects"
+    )
+    beat_timeout_ms: int = Field(3_000, description="alias of heartbeat_timeout_ms")
     status_query_ms: int = Field(10_000, ge=100, le=600_000, description="how often a waiting client asks the status")
     receive_queue_max: int = Field(10_000, ge=1, le=10_000_000)
     published_bytes_max: int = Field(1024 * 1024, ge=1024, le=64 * 1024 * 1024)
     repair_timeout_ms: int = Field(15_000, ge=0, le=600_000, description="after which a loss is reported; 0: at once")
     order_wait_ms: int = Field(60_000, ge=0, le=3_600_000, description="how long strict order waits for a trade")
-    feed_silence_ms: int = Field(3_000, ge=500, le=600_000, description="without a beat: the feed is NO_BEATS")
+    feed_silence_ms: int = Field(
+        3_000, ge=500, le=600_000, description="time without a heartbeat until the feed is NO_BEATS"
+    )
     provisional_reuse_seconds: int = Field(default=60, ge=0, le=86_400)
     """How long stored provisional bars answer a history call without a new request to the exchange."""
     requests_max: int = Field(8, ge=1, le=1_000, description="requests for one history; closest gaps are merged")
     rows_per_request_max: int = Field(1_000_000, ge=1, le=10_000_000)
 
-    catalog_uri: str = Field("", repr=False, description="empty: as the relay says; may hold a password")
-    catalog_name: str = Field("", description="empty: as the relay says")
-    warehouse: str = Field("", description="empty: as the relay says")
-    object_store_endpoint: str = Field("", description="empty: as the relay says")
+    catalog_uri: str = Field("", repr=False, description="empty: the gateway's value; may hold a password")
+    catalog_name: str = Field("", description="empty: the gateway's value")
+    warehouse: str = Field("", description="empty: the gateway's value")
+    object_store_endpoint: str = Field("", description="empty: the gateway's value")
     catalog_user: str = Field("", description="put into an SQL catalog's address that has no user")
     catalog_password: SecretStr = SecretStr("")
     catalog_properties: dict[str, SecretStr] = Field(

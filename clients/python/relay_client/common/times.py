@@ -111,9 +111,7 @@ def from_ns(time_ns: int) -> datetime:
 
 def _of_text(text: str, what: str) -> int:
     if number := _DIGITS.fullmatch(text.strip()):
-        raise _refused(
-            f"{what}: {text[:_SHOWN_MAX]!a} does not say its unit; {_with_unit(*number.groups())}, or ISO text"
-        )
+        raise _refused(f"{what}: {text[:_SHOWN_MAX]!a} has no unit; {_with_unit(*number.groups())}, or ISO text")
     return parse_iso_ns(text)
 
 
@@ -146,7 +144,7 @@ def _of_integer(value: object, unit: TimeUnit | None, what: str) -> int:
             f"got {type(value).__name__} {value!r}"
         )
     if unit is None:
-        raise _refused(f"{what}: the integer {value!r} does not say its unit; add unit='s', 'ms', 'us' or 'ns'")
+        raise _refused(f"{what}: the integer {value!r} has no unit; add unit='s', 'ms', 'us' or 'ns'")
     if not isinstance(unit, str) or unit not in _UNITS:
         raise _refused(f"expected unit 's', 'ms', 'us' or 'ns', got {unit!r}")
     try:

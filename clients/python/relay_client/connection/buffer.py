@@ -78,7 +78,7 @@ class ItemBuffer:
             over = len(self._items) - self._items_max
             if over > 0:
                 self._drop(over)
-            self._tell()
+            self._emit()
 
     def take(self, *, timeout_s: float | None = None, items_max: int = _CHUNK) -> Sequence[Any] | None:
         """Return the next items, waiting for the first; empty after the time, None when closed and empty.
@@ -90,8 +90,8 @@ class ItemBuffer:
         # Before the lock: the thread that held it at the fork is not in this process.
         if self._pid != os.getpid():
             raise RelayError(
-                f"this subscription was made in process {self._pid} and is used in {os.getpid()}: what comes to it "
-                "comes there; make a client of this process's own"
+                f"this subscription was made in process {self._pid} and is used in {os.getpid()}: its data "
+                "arrives only in the first; create a new client in each process"
             )
         with self._changed:
             if not (self._items or self._newest or self._dropped or self._is_closed):
@@ -121,7 +121,7 @@ class ItemBuffer:
                 self._is_closed, self._error = True, error
                 if self._direct is not None and error is not None:
                     self._direct([CallbackFailed(str(error))])
-            self._tell()
+            self._emit()
 
     def clear(self) -> None:
         """Drop what is buffered."""
@@ -178,7 +178,7 @@ class ItemBuffer:
             else:
                 self._items.append(item)
 
-    def _tell(self) -> None:
+    def _emit(self) -> None:
         self._changed.notify_all()
         if self._on_change is not None:
             self._on_change()

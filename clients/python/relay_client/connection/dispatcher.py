@@ -203,7 +203,7 @@ class LiveFeeds:
                 continue
             try:
                 if route.is_sbe or record[body_at : body_at + 2] != route.head:
-                    message = self._reshaped(route, record, body_at)
+                    message = self._converted(route, record, body_at)
                     if message is None:
                         continue
                 else:
@@ -295,7 +295,7 @@ class LiveFeeds:
                 self._count("rejected.undecodable")
         return found
 
-    def _reshaped(self, route: _Route, record: bytes, body_at: int) -> Any:
+    def _converted(self, route: _Route, record: bytes, body_at: int) -> Any:
         """Read a record of version 0x02; None for what is no message, or for clients that take another form."""
         version = record[body_at : body_at + 1]
         if route.is_sbe and self._sbe is not None and version == SBE_VERSION_FRAME:

@@ -17,19 +17,19 @@ from relay_client.engine.commands import OpenBroadcast
 if TYPE_CHECKING:
     from relay_client.connection.sbe_decoder import SbeReader
 
-__all__ = ["Heard", "Hearing"]
+__all__ = ["Received", "Receiver"]
 
 _LOG = logging.getLogger(__name__)
 
 _MS = 1_000_000
 _SOCKETS_NS = 1_000_000
 """While records come without a pause, or it spins, the thread looks at its sockets so often."""
-_LOOK_NS = 1_000_000_000
+_POLL_NS = 1_000_000_000
 _LEFT_MAX = 1_000
 """Turns at most that reading what is left takes: a relay that writes all the time must not hold up the end."""
 
 
-class Heard(Enum):
+class Received(Enum):
     """What became of the broadcast in one turn."""
 
     FINE = "fine"
@@ -38,7 +38,7 @@ class Heard(Enum):
     GONE = "the relay that wrote it is gone"
 
 
-class Hearing:
+class Receiver:
     """The poller of the client's thread, and the reader of the relay's broadcast.
 
     Args:
@@ -54,9 +54,9 @@ class Hearing:
         self._settings, self._live, self._count = settings, live, count
         self.poller = Poller()
         self._reader: BroadcastReader | None = None
-        self._is_reading = self._is_told = False
-        self._sockets_due_ns = self._look_due_ns = 0
-        self._heard_count = 0
+        self._is_reading = self._is_reported = False
+        self._sockets_due_ns = self._poll_due_ns = 0
+        self._received_count = 0
 
     @property
     def is_reading(self) -> bool:
@@ -82,11 +82,11 @@ class Hearing:
         )
         self._reader = reader
         self._live.use_sbe(self._sbe_reader() if offered.is_sbe else None)
-        if settings.encoding == "sbe" and not offered.is_sbe and not self._is_told:
-            self._is_told = True
+        if settings.encoding == "sbe" and not offered.is_sbe and not self._is_reported:
+            self._is_reported = True
             _LOG.warning(
                 "expected a relay that writes market data in SBE, as asked for, but the relay %x does not announce it; "
-                "market data come in protobuf: update the relay, or ask for encoding protobuf",
+                "market data arrives as protobuf: update the relay, or ask for encoding protobuf",
                 offered.relay_epoch,
             )
         self._live.expect_doubles(on=True)
@@ -113,7 +113,7 @@ class Hearing:
             self.poller.remove(reader.descriptor)
         if self._is_reading and is_draining:
             for _ in range(_LEFT_MAX):
-                if self.hear() is not Heard.FINE or not self._heard_count:
+                if self.receive() is not Received.FINE or not self._received_count:
                     break
         self._live.expect_doubles(on=False)
         reader.close()
@@ -137,20 +137,20 @@ class Hearing:
         self._sockets_due_ns = now_ns + _SOCKETS_NS
         return True
 
-    def hear(self) -> Heard:
+    def receive(self) -> Received:
         """Pass on what the broadcast holds, up to a bound."""
         reader, now_ns = self._reader, time.monotonic_ns()
         if reader is None or not self._is_reading:
-            return Heard.FINE
+            return Received.FINE
         records = reader.take()
-        self._heard_count = len(records)
+        self._received_count = len(records)
         if records:
             self._live.take_records(records, now_ns)
             self._live.flush()
         if reader.is_corrupt:
-            return Heard.CORRUPT
-        if now_ns >= self._look_due_ns:
-            self._look_due_ns = now_ns + _LOOK_NS
+            return Received.CORRUPT
+        if now_ns >= self._poll_due_ns:
+            self._poll_due_ns = now_ns + _POLL_NS
             if not records and reader.is_writer_gone():
-                return Heard.GONE
-        return Heard.LAPPED if reader.is_lapped else Heard.FINE
+                return Received.GONE
+        return Received.LAPPED if reader.is_lapped else Received.FINE

@@ -37,7 +37,7 @@ from relay.transport import (
 )
 from relay_client.common.settings import ClientSettings
 from relay_client.connection.dispatcher import LiveFeed, LiveFeeds, Topic
-from relay_client.connection.receiver import Heard, Hearing
+from relay_client.connection.receiver import Received, Receiver
 from relay_client.engine.commands import (
     CloseBroadcast,
     Command,
@@ -65,7 +65,7 @@ _HEARTBEAT_MS = 1_000
 _JOIN_S = 10.0
 _MS = 1_000_000
 _REPLAY_NS = 5_000 * _MS
-Wish = Callable[[int], Iterable[Command]]
+SessionTask = Callable[[int], Iterable[Command]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ class Session:
         self._pid = os.getpid()
         times = SessionTimes(
             reply_ns=settings.reply_timeout_ms * _MS,
-            beat_ns=settings.beat_timeout_ms * _MS,
+            heartbeat_ns=settings.heartbeat_timeout_ms * _MS,
             status_ns=settings.status_query_ms * _MS,
         )
         self._engine = SessionEngine(
@@ -102,11 +102,11 @@ class Session:
             is_sbe=settings.encoding == "sbe",
         )
         self._live = LiveFeeds(self._ask_live, self.counters.add)
-        self._hearing = Hearing(settings, self._live, self.counters.add)
+        self._receiver = Receiver(settings, self._live, self.counters.add)
         self._keys = itertools.count(1)
         self._futures: dict[int, Future[Any]] = {}
         self._followed: set[LiveFeed] = set()
-        self._wishes: deque[Wish] = deque()
+        self._tasks: deque[SessionTask] = deque()
         self._lock = threading.Lock()
         self._closed = False
         self._waker = Waker()
@@ -129,7 +129,7 @@ class Session:
 
     @property
     def encoding(self) -> str:
-        """In which form ticks, bars, gaps and beats come now: ``protobuf`` or ``sbe``."""
+        """In which form ticks, bars, gaps and heartbeats come now: ``protobuf`` or ``sbe``."""
         return self._engine.route.encoding
 
     def ask(self, message: Message, *, timeout_s: float) -> Pending[Message]:
@@ -156,7 +156,7 @@ class Session:
     def follow(self, feed: LiveFeed, topics: Iterable[Topic], *, start_ns: int | None = None) -> None:
         """Begin topics of a subscription; what comes goes into its buffer."""
 
-        def wish(now_ns: int) -> Iterable[Command]:
+        def task(now_ns: int) -> Iterable[Command]:
             names = [name for topic in topics for name in self._live.add(feed, topic, start_ns, now_ns)]
             return self._engine.hold(names, now_ns)
 
@@ -164,14 +164,14 @@ class Session:
         with self._lock:
             self.check_usable()
             self._followed.add(feed)
-            self._wishes.append(wish)
+            self._tasks.append(task)
         self._waker.wake()
 
     def unfollow(self, feed: LiveFeed, topics: Iterable[Topic]) -> None:
         """End topics of a subscription; harmless when repeated and on a closed client."""
         gone = list(topics)
         if not self._closed and self._pid == os.getpid():
-            self._wishes.append(lambda _: self._engine.release(self._live.remove(feed, gone)))
+            self._tasks.append(lambda _: self._engine.release(self._live.remove(feed, gone)))
             self._waker.wake()
 
     def leave(self, feed: LiveFeed) -> None:
@@ -185,7 +185,7 @@ class Session:
         """Stop waiting; harmless for what has come already."""
         keys = [pending.key for pending in waited if self._futures.pop(pending.key, None) is not None]
         if keys and not self._closed and self._pid == os.getpid():
-            self._wishes.append(lambda now: [c for key in keys for c in self._engine.forget(key, now)])
+            self._tasks.append(lambda now: [c for key in keys for c in self._engine.forget(key, now)])
             self._waker.wake()
 
     def check_usable(self) -> None:
@@ -214,14 +214,14 @@ class Session:
         if self._shared is not None:
             self._shared.close()
 
-    def _post(self, wish: Callable[[int, int, int], Iterable[Command]], timeout_s: float) -> Pending[Any]:
+    def _post(self, task: Callable[[int, int, int], Iterable[Command]], timeout_s: float) -> Pending[Any]:
         self.check_usable()
         pending: Pending[Any] = Pending(next(self._keys), Future())
         deadline_ns = time.monotonic_ns() + int(timeout_s * 1_000) * _MS
         with self._lock:
             self.check_usable()
             self._futures[pending.key] = pending.future
-            self._wishes.append(lambda now: wish(pending.key, now, deadline_ns))
+            self._tasks.append(lambda now: task(pending.key, now, deadline_ns))
         self._waker.wake()
         return pending
 
@@ -244,7 +244,7 @@ class Session:
                 self._closed = True
             for socket in (self._dealer, self._sub):
                 socket.close(0)
-            self._hearing.close(is_draining=False)
+            self._receiver.close(is_draining=False)
             self._context.term()
             self._waker.close()
             for key in list(self._futures):
@@ -255,21 +255,21 @@ class Session:
     def _loop(self) -> None:
         if pin_loop(self._settings.processors):
             self.counters.add("thread.not_pinned")
-        poller = self._hearing.poller
+        poller = self._receiver.poller
         for source in (self._dealer, self._sub, self._waker.fileno()):
             poller.add(source)
         self._execute(self._engine.start(time.monotonic_ns()))
         while not self._closed:
             due_ns = min(self._engine.due_ns(), self._live.due_ns())
-            is_due = self._hearing.wait(min(due_ns - time.monotonic_ns(), _IDLE_NS))
-            if self._hearing.is_reading:
-                self._hear_broadcast()
+            is_due = self._receiver.wait(min(due_ns - time.monotonic_ns(), _IDLE_NS))
+            if self._receiver.is_reading:
+                self._receive_broadcast()
             if not is_due:
                 continue
             self._waker.drain()
-            while self._wishes:
-                self._execute(self._wishes.popleft()(time.monotonic_ns()))
-            self._hear()
+            while self._tasks:
+                self._execute(self._tasks.popleft()(time.monotonic_ns()))
+            self._receive_all()
             for _ in range(_BURST):
                 frames = receive(self._dealer)
                 if frames is None:
@@ -278,18 +278,18 @@ class Session:
             self._execute(self._engine.on_tick(time.monotonic_ns()))
             self._live.on_tick(time.monotonic_ns())
 
-    def _hear_broadcast(self) -> None:
-        heard = self._hearing.hear()
-        if heard is Heard.FINE:
+    def _receive_broadcast(self) -> None:
+        received = self._receiver.receive()
+        if received is Received.FINE:
             return
         now_ns = time.monotonic_ns()
-        if heard is Heard.LAPPED:
+        if received is Received.LAPPED:
             self._live.on_lapped()
             self._execute(self._engine.on_broadcast_lapped(now_ns))
         else:
-            self._execute(self._engine.on_broadcast_lost(heard.value, now_ns, is_gone=heard is Heard.GONE))
+            self._execute(self._engine.on_broadcast_lost(received.value, now_ns, is_gone=received is Received.GONE))
 
-    def _hear(self) -> None:
+    def _receive_all(self) -> None:
         """Take a burst of published messages; those of live feeds, which may be many, by the shortest way."""
         live, sub, now_ns, is_muted = self._live, self._sub, time.monotonic_ns(), self._engine.route.is_muted
         is_live = False
@@ -302,7 +302,7 @@ class Session:
             else:
                 self._execute(self._engine.on_published(frames, time.monotonic_ns()))
         if is_live:
-            self._engine.on_heard(now_ns)
+            self._engine.on_received(now_ns)
             live.flush()
 
     def _execute(self, commands: Iterable[Command]) -> None:
@@ -334,15 +334,15 @@ class Session:
             case OpenBroadcast():
                 self._open_broadcast(command)
             case ReadBroadcast():
-                self._hearing.read()
+                self._receiver.read()
             case CloseBroadcast():
-                self._hearing.close()
+                self._receiver.close()
             case EndFeeds(error):
                 self._live.end(error)
 
     def _open_broadcast(self, offered: OpenBroadcast) -> None:
         try:
-            self._hearing.open(offered)
+            self._receiver.open(offered)
         except LookupError as error:
             self._execute(self._engine.on_broadcast_refused(str(error)))
         else:
@@ -360,24 +360,24 @@ class Session:
 
     def _reopen(self) -> None:
         for socket in (self._dealer, self._sub):
-            self._hearing.poller.remove(socket)
+            self._receiver.poller.remove(socket)
             socket.close(0)
         self._dealer, self._sub = self._open()
         for socket in (self._dealer, self._sub):
-            self._hearing.poller.add(socket)
+            self._receiver.poller.add(socket)
 
     def _open(self) -> tuple[Socket, Socket]:
         settings = self._settings
         # IMMEDIATE: nothing is queued for a relay that is away, to arrive when nobody waits for it any more.
         asking = SocketLimits(frame_bytes_max=settings.published_bytes_max, heartbeat_ms=_HEARTBEAT_MS, immediate=True)
-        hearing = SocketLimits(
+        receiver = SocketLimits(
             receive_queue_max=settings.receive_queue_max,
             frame_bytes_max=settings.published_bytes_max,
             heartbeat_ms=_HEARTBEAT_MS,
         )
         dealer = open_socket(self._context, SocketKind.DEALER, connect=[settings.requests_at], limits=asking)
         try:
-            sub = open_socket(self._context, SocketKind.SUB, connect=[settings.published_at], limits=hearing)
+            sub = open_socket(self._context, SocketKind.SUB, connect=[settings.published_at], limits=receiver)
         except BaseException:
             dealer.close(0)
             raise

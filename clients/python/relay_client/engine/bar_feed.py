@@ -75,7 +75,7 @@ class BarFeed:
                 self._lost(0, since_ns, now_ns)
             self._since_ns = published_ns
         self._first_start_ns = min(message.timestamp, self._first_start_ns or message.timestamp)
-        if not self._is_news(message):
+        if not self._is_new(message):
             self._counters.repeated += 1
             return
         self._deliver(message)
@@ -100,7 +100,7 @@ class BarFeed:
         """Take the answer to a replay: final bars as they lie in the log, whose stamps count nothing here."""
         for message in messages:
             # Buckets from before the subscription's first are nobody's loss.
-            if message.timestamp >= (self._first_start_ns or 0) and self._is_news(message):
+            if message.timestamp >= (self._first_start_ns or 0) and self._is_new(message):
                 self._counters.repaired += 1
                 self._found += 1
                 self._deliver(message)
@@ -130,10 +130,10 @@ class BarFeed:
         self._out.append(Loss(self.topic, self._missing, 0, 0, 0, "", "", text))
         self._missing = 0
 
-    def _is_news(self, message: market_pb2.OHLC) -> bool:
+    def _is_new(self, message: market_pb2.OHLC) -> bool:
         """Return whether a bar says more than the last final one of its bucket; note a final one."""
-        said = self._seen.get(message.timestamp)
-        if said is not None and message.revision <= said:
+        reported = self._seen.get(message.timestamp)
+        if reported is not None and message.revision <= reported:
             return False
         if message.is_final:
             self._seen[message.timestamp] = message.revision

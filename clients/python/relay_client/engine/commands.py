@@ -138,14 +138,14 @@ class SessionTimes:
 
     Attributes:
         reply_ns: after it an unanswered message is taken for lost.
-        beat_ns: silence after which the connection is made anew.
+        heartbeat_ns: silence after which the connection is made anew.
         status_ns: how often the status of an awaited request is asked.
         backoff_ns, backoff_max_ns: wait after "try again", doubled each time.
         unsent_ns: wait after a message that could not go out (not connected yet).
     """
 
     reply_ns: int = 2_000 * _MS
-    beat_ns: int = 3_000 * _MS
+    heartbeat_ns: int = 3_000 * _MS
     status_ns: int = 10_000 * _MS
     backoff_ns: int = 250 * _MS
     backoff_max_ns: int = 5_000 * _MS

@@ -100,21 +100,21 @@ class Completeness:
         return self.covered_ns * 1_000_000 // length if length else 0
 
 
-def fold_gaps(said: Iterable[KnownGap]) -> list[KnownGap]:
+def fold_gaps(reported: Iterable[KnownGap]) -> list[KnownGap]:
     """Return the gaps that are still open or will never be filled, from everything that was said in its order."""
     open_gaps: list[KnownGap] = []
     for_ever: list[KnownGap] = []
-    for word in said:
-        if word.state == "OPEN":
-            if word.last is None:
-                open_gaps = _interrupted(open_gaps, word)
-            elif word not in open_gaps:
-                open_gaps.append(word)
+    for message in reported:
+        if message.state == "OPEN":
+            if message.last is None:
+                open_gaps = _interrupted(open_gaps, message)
+            elif message not in open_gaps:
+                open_gaps.append(message)
             continue
-        is_of_hole = any(word.ids.is_part_of(gap.ids) for gap in open_gaps)
-        open_gaps = [gap for gap in open_gaps if not word.ids.closes(gap.ids, is_of_hole=is_of_hole)]
-        if word.state == "UNFILLABLE":
-            for_ever.append(word)
+        is_of_open_gap = any(message.ids.is_part_of(gap.ids) for gap in open_gaps)
+        open_gaps = [gap for gap in open_gaps if not message.ids.closes(gap.ids, is_of_open_gap=is_of_open_gap)]
+        if message.state == "UNFILLABLE":
+            for_ever.append(message)
     return [*for_ever, *open_gaps]
 
 
@@ -129,7 +129,7 @@ def measure(ticker: str, span: Range, runs: Sequence[tuple[int, int]], gaps: Ite
     Args:
         ticker: of all rows.
         span: exchange times that have passed, as :func:`past_of` returns them.
-        runs: stored ids of the span, first and last of each run without a hole, ascending.
+        runs: stored ids of the span, first and last of each run without a gap, ascending.
         gaps: from :func:`fold_gaps`.
     """
     known = list(gaps)
@@ -153,11 +153,11 @@ def measure(ticker: str, span: Range, runs: Sequence[tuple[int, int]], gaps: Ite
     )
 
 
-def _interrupted(open_gaps: list[KnownGap], word: KnownGap) -> list[KnownGap]:
+def _interrupted(open_gaps: list[KnownGap], message: KnownGap) -> list[KnownGap]:
     """An interruption replaces what reaches to its first id or behind."""
-    behind = [gap.from_ns for gap in open_gaps if gap.ids.first >= word.ids.first]
-    begun = replace(word, from_ns=min([word.from_ns or max(behind, default=0), *behind]))
-    return [*(gap for gap in open_gaps if not word.ids.replaces(gap.ids)), begun]
+    behind = [gap.from_ns for gap in open_gaps if gap.ids.first >= message.ids.first]
+    started = replace(message, from_ns=min([message.from_ns or max(behind, default=0), *behind]))
+    return [*(gap for gap in open_gaps if not message.ids.replaces(gap.ids)), started]
 
 
 def _began_ns(span: Range, runs: Sequence[tuple[int, int]], gaps: Sequence[KnownGap]) -> int:

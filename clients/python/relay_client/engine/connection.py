@@ -1,4 +1,4 @@
-"""One connection to the relay: the subscription barrier, the watch over its beats, and its epoch."""
+"""One connection to the relay: the subscription barrier, the watch over its heartbeats, and its epoch."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Connection:
         start ──► probing ──(echo)──► in force
                     ▲                    │ new relay epoch
                     ├────────────────────┘
-                    └── reconnect ◄── no beat for three intervals (from any state)
+                    └── reconnect ◄── no heartbeat for three intervals (from any state)
 
     Args:
         topics: subscribed from the start, always by the socket.
@@ -50,7 +50,7 @@ class Connection:
         self._nonce = ""
         self._probe_due_ns = 0
         self._probe_wait_ns = _PROBE_NS
-        self._heard_ns = 0
+        self._last_seen_ns = 0
         self._epoch: int | None = None
         self.in_force = False
         self._was_cut = False
@@ -59,7 +59,7 @@ class Connection:
 
     def start(self, now_ns: int) -> list[Command]:
         """Subscribe everything on fresh sockets and begin the barrier."""
-        self._heard_ns = now_ns
+        self._last_seen_ns = now_ns
         self._nonce = ""
         closing = self._route.on_fresh_sockets()
         return [*closing, *map(Subscribe, [*self._topics, *self._route.names]), *self._begin_barrier(now_ns)]
@@ -82,12 +82,12 @@ class Connection:
 
     def due_ns(self) -> int:
         """Return when the next tick matters."""
-        silent_ns = self._heard_ns + self._times.beat_ns
+        silent_ns = self._last_seen_ns + self._times.heartbeat_ns
         return silent_ns if self.in_force else min(self._probe_due_ns, silent_ns)
 
-    def on_heard(self, now_ns: int) -> None:
+    def on_received(self, now_ns: int) -> None:
         """Note that the relay lives."""
-        self._heard_ns = now_ns
+        self._last_seen_ns = now_ns
 
     def on_epoch(self, epoch: int, now_ns: int) -> list[Command]:
         """Note the relay's epoch: another one has forgotten nothing but frames in flight, so pass the barrier anew."""
@@ -101,17 +101,17 @@ class Connection:
         """Take what the relay tells about itself."""
         self._reply, self._reply_ns = reply, now_ns
         commands = self.on_epoch(reply.relay_epoch, now_ns)
-        self._route.told(reply.relay_epoch, reply.transports)
+        self._route.on_offer(reply.relay_epoch, reply.transports)
         return [*commands, *self._route.join()] if self.in_force else commands
 
-    def told(self, now_ns: int) -> request_pb2.ProbeReply | None:
+    def reported(self, now_ns: int) -> request_pb2.ProbeReply | None:
         """Return what the relay told last, its server time moved on to the present; None before the first answer."""
         if self._reply is None:
             return None
-        told = request_pb2.ProbeReply()
-        told.CopyFrom(self._reply)
-        told.server_time += now_ns - self._reply_ns
-        return told
+        reported = request_pb2.ProbeReply()
+        reported.CopyFrom(self._reply)
+        reported.server_time += now_ns - self._reply_ns
+        return reported
 
     def on_echo(self, topic: bytes) -> list[Command]:
         """Handle a probe that came back on the subscribe socket; an old nonce proves nothing."""
@@ -129,7 +129,7 @@ class Connection:
 
     def on_tick(self, now_ns: int) -> list[Command]:
         """Reconnect after silence; repeat the probe while its echo is awaited."""
-        if now_ns - self._heard_ns >= self._times.beat_ns:
+        if now_ns - self._last_seen_ns >= self._times.heartbeat_ns:
             self._was_cut = True
             return [RelayAway(), Reconnect(), *self.start(now_ns)]
         if self.in_force or now_ns < self._probe_due_ns:

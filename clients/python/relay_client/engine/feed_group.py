@@ -26,7 +26,7 @@ Handler = Callable[[Any, int], None]
 
 @dataclass(slots=True)
 class _Line:
-    """Everything about one ticker: its beats and gaps come with whatever topic is asked for."""
+    """Everything about one ticker: its heartbeats and gaps come with whatever topic is asked for."""
 
     ticker: str
     liveness: Liveness
@@ -114,7 +114,7 @@ class FeedGroup:
                 deliver=self._deliverer(counters),
             )
             self.handlers[text.encode()] = plain.take
-        # Data before beats: what a first beat names was published before anything that is missed.
+        # Data before heartbeats: what a first heartbeat names was published before anything that is missed.
         return sorted(set(self.handlers) - before, key=lambda name: name.endswith(b"|heartbeat"))
 
     def remove(self, topic: MarketTopic | StatisticsTopic) -> list[bytes]:
@@ -139,7 +139,7 @@ class FeedGroup:
     def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
         """The subscriptions are in force; after a cut, what was published meanwhile is looked for."""
         for line in self._lines.values():
-            self._tell(line.liveness.on_relay_back(now_ns))
+            self._emit(line.liveness.on_relay_back(now_ns))
             for feed in (line.gaps, *line.feeds.values()):
                 feed.on_in_force(now_ns, was_cut=was_cut)
         for feed in self._statistics.values():
@@ -148,7 +148,7 @@ class FeedGroup:
     def on_relay_away(self) -> None:
         """The relay is silent."""
         for line in self._lines.values():
-            self._tell(line.liveness.on_relay_away())
+            self._emit(line.liveness.on_relay_away())
             for feed in (line.gaps, *line.feeds.values()):
                 feed.on_relay_away()
         for feed in self._statistics.values():
@@ -161,7 +161,7 @@ class FeedGroup:
             if received != line.received:
                 line.received = received
                 line.liveness.on_data(now_ns)
-            self._tell(line.liveness.on_tick(now_ns))
+            self._emit(line.liveness.on_tick(now_ns))
             for feed in (line.gaps, *line.feeds.values()):
                 if feed.is_busy:
                     feed.on_tick(now_ns)
@@ -177,7 +177,7 @@ class FeedGroup:
                     yield feed, question
 
     def _add_statistics(self, text: str) -> list[bytes]:
-        """Statistics belong to no ticker, so no beats come with them."""
+        """Statistics belong to no ticker, so no heartbeats come with them."""
         counters = self._counters.setdefault(text, FeedCounters())
 
         def deliver(whole: ExchangeStatistics) -> None:
@@ -208,15 +208,15 @@ class FeedGroup:
         liveness = Liveness(ticker, silence_ns=self._rules.silence_ns, now_ns=now_ns)
         line = self._lines[ticker] = _Line(ticker, liveness, gaps)
         self.handlers[gap_topic.encode()] = gaps.take
-        self.handlers[market_topic(ticker, "heartbeat").encode()] = lambda m, now: self._on_beat(line, m, now)
+        self.handlers[market_topic(ticker, "heartbeat").encode()] = lambda m, now: self._on_heartbeat(line, m, now)
         return line
 
-    def _on_beat(self, line: _Line, beat: market_pb2.Heartbeat, now_ns: int) -> None:
-        if not line.liveness.accepts(beat, now_ns):
+    def _on_heartbeat(self, line: _Line, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
+        if not line.liveness.accepts(heartbeat, now_ns):
             return
-        self._tell(line.liveness.on_beat(beat, now_ns))
-        if line.ticks is not None and beat.source == market_pb2.Heartbeat.INGESTOR:
-            line.ticks.on_beat(beat, now_ns)
+        self._emit(line.liveness.on_heartbeat(heartbeat, now_ns))
+        if line.ticks is not None and heartbeat.source == market_pb2.Heartbeat.INGESTOR:
+            line.ticks.on_heartbeat(heartbeat, now_ns)
 
     def _deliver_bar(self, counters: FeedCounters, message: market_pb2.OHLC) -> None:
         counters.received += 1
@@ -230,7 +230,7 @@ class FeedGroup:
 
         return deliver
 
-    def _tell(self, change: StateChanged | None) -> None:
+    def _emit(self, change: StateChanged | None) -> None:
         event: FeedEvent | None = change
         if event is not None:
             self.out.append(event)

@@ -29,7 +29,7 @@ class Join:
     """What one ticker's history is up to; live ticks are held meanwhile.
 
     History goes on while live ticks come, so its last page may overtake them: trades behind a held one are held, too.
-    What the ingestor fetched after a hole comes live with an id of long ago, and says nothing of how far history is.
+    What the ingestor fetched after a gap comes live with an id of long ago, and says nothing of how far history is.
 
     Args:
         topic: of the ticks.
@@ -39,7 +39,7 @@ class Join:
     Attributes:
         held: ticks, as they came, with their numbers; :meth:`in_order` puts them in order.
         newest: highest id of history before those that are held; None before.
-        beat: last id that a beat named.
+        heartbeat: last id that a heartbeat named.
         is_to_reread: whether what is left of a page has to wait: it is read again.
         text: why history is not complete; empty while it is.
     """
@@ -57,7 +57,7 @@ class Join:
         self._texts: set[str] = set()
         self._has_met = self._is_mixed = self.is_to_reread = False
         self.newest: int | None = None
-        self.beat: int | None = None
+        self.heartbeat: int | None = None
         self.overflowed: tuple[int, int] | None = None
         self.text = ""
 
@@ -138,7 +138,7 @@ class Join:
 
     def bounds(self, now_ns: int) -> tuple[int, int] | None:
         """While CLOSING: return the ids between history and live; (1, 0) for none, None while not known yet."""
-        last = self._lowest - 1 if self._lowest is not None else self.beat
+        last = self._lowest - 1 if self._lowest is not None else self.heartbeat
         if self.newest is None or (last is None and self._texts):
             return (1, 0)
         if last is not None:

@@ -91,7 +91,7 @@ class Tick:
 
     @property
     def backfill(self) -> bool:
-        """Whether the ingestor fetched it after a hole; later than its neighbours, then."""
+        """Whether the ingestor fetched it after a gap; later than its neighbours, then."""
         return self._message.backfill
 
     @property

@@ -37,6 +37,7 @@ class FeedState(StrEnum):
     MUTE = "MUTE"
     DOWN = "DOWN"
     NO_BEATS = "NO_BEATS"
+    NO_HEARTBEATS = NO_BEATS
     RELAY_AWAY = "RELAY_AWAY"
 
 
@@ -197,11 +198,11 @@ class FeedRules:
         backoff_ns, backoff_max_ns: wait after a replay that brought nothing, doubled each time.
         repair_ns: so long after its discovery a loss is reported.
         repair_max: a bigger loss is reported at once, not repaired.
-        tail_ns: so long may a beat name a newer trade than the newest received.
-        silence_ns: without a beat for so long a feed is NO_BEATS.
+        tail_ns: so long may a heartbeat name a newer trade than the newest received.
+        silence_ns: without a heartbeat for so long a feed is NO_BEATS.
         order_wait_ns, order_max: what ``order="strict"`` holds back, at most.
         hold_max: live ticks held while history is read; more are dropped and read as history.
-        join_wait_ns: after the end of history, how long a first beat or tick is awaited.
+        join_wait_ns: after the end of history, how long a first heartbeat or tick is awaited.
         spans_max: islands of trade ids remembered against repeats.
         is_repairing: else losses are only reported.
     """

@@ -10,7 +10,7 @@ from relay_client.engine.live_values import FeedRules, Loss, Repaired, ReplayQue
 from relay_client.engine.sequences import SequenceLedger
 from relay_client.engine.trade_ids import TradeIds
 
-__all__ = ["FeedCounters", "LossBook"]
+__all__ = ["FeedCounters", "LossTracker"]
 
 _PROBES_MAX = 3
 _HULL_MAX = 5_000
@@ -39,7 +39,7 @@ class FeedCounters:
 
 
 @dataclass(slots=True)
-class _Hole:
+class _Gap:
     """Something missing: sequences of an epoch, or trade ids (epoch 0). A probe only looks for a tail."""
 
     epoch: int
@@ -52,14 +52,14 @@ class _Hole:
     is_quiet: bool = False
     size: int = 0
     unseen: int = 0
-    way: int = 0
+    method: int = 0
     failures: int = 0
     cursor: int = 0
     was_asked: bool = False
     reason: str = ""
 
     @property
-    def ways(self) -> tuple[str, ...]:
+    def methods(self) -> tuple[str, ...]:
         if not self.epoch:
             return ("trade_id",)
         return ("sequence", "trade_id") if self.ids is not None and not self.is_probe else ("sequence",)
@@ -67,12 +67,12 @@ class _Hole:
 
 @dataclass(slots=True)
 class _Asked:
-    holes: list[_Hole]
+    gaps: list[_Gap]
     left: int
     last: int
 
 
-class LossBook:
+class LossTracker:
     """Losses of one topic, oldest first; one replay in flight at a time.
 
     A replay by sequences repairs whole runs of losses; what it does not bring is asked for by trade ids. A message may
@@ -99,13 +99,13 @@ class LossBook:
     ) -> None:
         self._topic, self._rules, self._ledger, self._ids = topic, rules, ledger, ids
         self._counters, self._out = counters, out
-        self._holes: list[_Hole] = []
+        self._gaps: list[_Gap] = []
         self._asked: _Asked | None = None
         self.is_away = False
         self.lost_ids: list[Span] = []
 
     def __bool__(self) -> bool:
-        return bool(self._holes)
+        return bool(self._gaps)
 
     def open_sequences(
         self,
@@ -119,180 +119,180 @@ class LossBook:
         """Sequences of an epoch are missing, between the trades of two ids where known; a quiet one is not reported."""
         before, after = between
         ids = (before + 1, after - 1) if before is not None and after is not None and after - before > 1 else None
-        self._add(_Hole(epoch, *span, now_ns, now_ns + self._rules.settle_ns, ids, is_quiet=is_quiet))
+        self._add(_Gap(epoch, *span, now_ns, now_ns + self._rules.settle_ns, ids, is_quiet=is_quiet))
 
     def open_ids(self, first: int, last: int, *, now_ns: int) -> None:
         """Trade ids are missing."""
-        self._add(_Hole(0, first, last, now_ns, now_ns + self._rules.settle_ns, (first, last)))
+        self._add(_Gap(0, first, last, now_ns, now_ns + self._rules.settle_ns, (first, last)))
 
     def probe(self, epoch: int, next_sequence: int, *, now_ns: int) -> None:
         """Look whether an epoch went on behind the newest sequence: after a cut nothing else would show it."""
-        if self._rules.is_repairing and not any(h.is_probe and h.epoch == epoch for h in self._holes):
-            self._holes.append(_Hole(epoch, next_sequence, _END, now_ns, now_ns, is_probe=True))
+        if self._rules.is_repairing and not any(h.is_probe and h.epoch == epoch for h in self._gaps):
+            self._gaps.append(_Gap(epoch, next_sequence, _END, now_ns, now_ns, is_probe=True))
 
     def is_waiting_for(self, first: int, last: int) -> bool:
         """Return whether trade ids of a span are still being looked for."""
-        return any(h.ids is not None and h.ids[0] <= last and h.ids[1] >= first for h in self._holes)
+        return any(h.ids is not None and h.ids[0] <= last and h.ids[1] >= first for h in self._gaps)
 
     def next_question(self, now_ns: int) -> ReplayQuestion | None:
         """Return the replay to ask for now; its answer, or failure, is awaited before the next one."""
         if self._asked is not None or self.is_away:
             return None
-        due = [hole for hole in self._holes if hole.due_ns <= now_ns]
+        due = [gap for gap in self._gaps if gap.due_ns <= now_ns]
         if not due:
             return None
         head = due[0]
-        way = head.ways[head.way]
-        first, last, holes = self._span_of(head, way)
-        if way == "sequence" and not head.is_probe and not head.cursor:
-            holes = self._run_of(head, due)
-            last = max(hole.last for hole in holes)
-        for hole in holes:
-            hole.was_asked = True
-        self._asked = _Asked(holes, sum(map(self._left, holes)), last)
-        return ReplayQuestion(self._topic, way, max(first, head.cursor), last, epoch=head.epoch)
+        method = head.methods[head.method]
+        first, last, gaps = self._span_of(head, method)
+        if method == "sequence" and not head.is_probe and not head.cursor:
+            gaps = self._run_of(head, due)
+            last = max(gap.last for gap in gaps)
+        for gap in gaps:
+            gap.was_asked = True
+        self._asked = _Asked(gaps, sum(map(self._left, gaps)), last)
+        return ReplayQuestion(self._topic, method, max(first, head.cursor), last, epoch=head.epoch)
 
     def on_answer(self, next_from: int, now_ns: int) -> None:
         """Take note of an answer whose records have been taken already; ``next_from`` says where to go on."""
         asked, self._asked = self._asked, None
         if asked is None:
             return
-        has_progressed = sum(map(self._left, asked.holes)) < asked.left
-        for hole in asked.holes:
+        has_progressed = sum(map(self._left, asked.gaps)) < asked.left
+        for gap in asked.gaps:
             if has_progressed:
-                hole.renewed_ns, hole.failures = now_ns, 0
-            if hole.cursor < next_from <= asked.last:
-                hole.cursor = next_from
+                gap.renewed_ns, gap.failures = now_ns, 0
+            if gap.cursor < next_from <= asked.last:
+                gap.cursor = next_from
             else:
-                self._end_way(hole, now_ns)
+                self._end_method(gap, now_ns)
         self.sweep(now_ns)
 
     def on_failed(self, text: str, now_ns: int, *, is_final: bool) -> None:
         """Take note that a question was refused for good, or not answered in time."""
         asked, self._asked = self._asked, None
-        for hole in asked.holes if asked is not None else ():
-            hole.reason = text
+        for gap in asked.gaps if asked is not None else ():
+            gap.reason = text
             if is_final:
-                self._drop(hole)
+                self._drop(gap)
             else:
-                hole.way, hole.cursor = len(hole.ways) - 1, 0
-                self._end_way(hole, now_ns)
+                gap.method, gap.cursor = len(gap.methods) - 1, 0
+                self._end_method(gap, now_ns)
 
     def on_resync(self, now_ns: int) -> None:
         """The relay is back: time without it does not count."""
         self.is_away = False
-        for hole in self._holes:
-            hole.renewed_ns, hole.due_ns, hole.failures = now_ns, now_ns, 0
+        for gap in self._gaps:
+            gap.renewed_ns, gap.due_ns, gap.failures = now_ns, now_ns, 0
 
     def sweep(self, now_ns: int) -> None:
         """Close what has come, and report what has been looked for long enough."""
         repaired = 0
-        for hole in list(self._holes):
-            if hole.is_probe or (self._asked is not None and hole in self._asked.holes):
+        for gap in list(self._gaps):
+            if gap.is_probe or (self._asked is not None and gap in self._asked.gaps):
                 continue
-            if not self._left(hole):
-                self._holes.remove(hole)
-                repaired += hole.size if hole.was_asked else 0
-            elif now_ns - hole.renewed_ns >= self._rules.repair_ns and not self.is_away:
-                self._drop(hole)
+            if not self._left(gap):
+                self._gaps.remove(gap)
+                repaired += gap.size if gap.was_asked else 0
+            elif now_ns - gap.renewed_ns >= self._rules.repair_ns and not self.is_away:
+                self._drop(gap)
         if repaired:
             self._out.append(Repaired(self._topic, repaired))
 
-    def _add(self, hole: _Hole) -> None:
-        if self._ids is not None and hole.ids is not None:
-            hole.unseen = self._ids.outstanding(*hole.ids)
-        hole.size = self._left(hole)
-        self._holes.append(hole)
+    def _add(self, gap: _Gap) -> None:
+        if self._ids is not None and gap.ids is not None:
+            gap.unseen = self._ids.outstanding(*gap.ids)
+        gap.size = self._left(gap)
+        self._gaps.append(gap)
         if not self._rules.is_repairing:
-            hole.reason = "repair is off"
-            self._drop(hole)
-        elif hole.size > self._rules.repair_max:
-            hole.reason = f"more than {self._rules.repair_max} messages at once are not repaired"
-            self._drop(hole)
+            gap.reason = "repair is off"
+            self._drop(gap)
+        elif gap.size > self._rules.repair_max:
+            gap.reason = f"more than {self._rules.repair_max} messages at once are not repaired"
+            self._drop(gap)
 
-    def _span_of(self, head: _Hole, way: str) -> tuple[int, int, list[_Hole]]:
-        if way == "trade_id" and head.ids is not None:
+    def _span_of(self, head: _Gap, method: str) -> tuple[int, int, list[_Gap]]:
+        if method == "trade_id" and head.ids is not None:
             return (*head.ids, [head])
         stream = self._ledger.stream(head.epoch)
         first = stream.next if head.is_probe and stream is not None else head.first
         return first, head.last, [head]
 
-    def _run_of(self, head: _Hole, due: Sequence[_Hole]) -> list[_Hole]:
-        """Return the holes that one replay can fill together with the oldest."""
+    def _run_of(self, head: _Gap, due: Sequence[_Gap]) -> list[_Gap]:
+        """Return the gaps that one replay can fill together with the oldest."""
         return [
-            hole
-            for hole in due
-            if hole.epoch == head.epoch
-            and not hole.is_probe
-            and not hole.cursor
-            and hole.ways[hole.way] == "sequence"
-            and head.first <= hole.first
-            and (hole is head or hole.last - head.first < _HULL_MAX)
+            gap
+            for gap in due
+            if gap.epoch == head.epoch
+            and not gap.is_probe
+            and not gap.cursor
+            and gap.methods[gap.method] == "sequence"
+            and head.first <= gap.first
+            and (gap is head or gap.last - head.first < _HULL_MAX)
         ]
 
-    def _left(self, hole: _Hole) -> int:
-        if hole.is_probe:
+    def _left(self, gap: _Gap) -> int:
+        if gap.is_probe:
             return 0
-        if hole.epoch:
-            missing = self._ledger.missing(hole.epoch, hole.first, hole.last)
-            return missing - self._came_otherwise(hole, missing)
-        return _size(self._ids.wanted(hole.first, hole.last)) if self._ids is not None else 0
+        if gap.epoch:
+            missing = self._ledger.missing(gap.epoch, gap.first, gap.last)
+            return missing - self._came_otherwise(gap, missing)
+        return _size(self._ids.wanted(gap.first, gap.last)) if self._ids is not None else 0
 
-    def _came_otherwise(self, hole: _Hole, missing: int) -> int:
-        """Return how many of a hole's trades have come under other stamps, as after a hand-over."""
-        if self._ids is None or hole.ids is None:
+    def _came_otherwise(self, gap: _Gap, missing: int) -> int:
+        """Return how many of a gap's trades have come under other stamps, as after a hand-over."""
+        if self._ids is None or gap.ids is None:
             return 0
-        came = hole.unseen - self._ids.outstanding(*hole.ids)
-        return min(missing, max(0, came - (hole.last - hole.first + 1 - missing)))
+        came = gap.unseen - self._ids.outstanding(*gap.ids)
+        return min(missing, max(0, came - (gap.last - gap.first + 1 - missing)))
 
-    def _end_way(self, hole: _Hole, now_ns: int) -> None:
-        hole.cursor = 0
-        hole.way = (hole.way + 1) % len(hole.ways)
-        if hole.way:
-            hole.due_ns = now_ns
+    def _end_method(self, gap: _Gap, now_ns: int) -> None:
+        gap.cursor = 0
+        gap.method = (gap.method + 1) % len(gap.methods)
+        if gap.method:
+            gap.due_ns = now_ns
             return
-        hole.failures += 1
-        if hole.is_probe and hole.failures >= _PROBES_MAX and hole in self._holes:
-            self._holes.remove(hole)
-        hole.due_ns = now_ns + min(self._rules.backoff_max_ns, self._rules.backoff_ns << min(hole.failures - 1, 16))
+        gap.failures += 1
+        if gap.is_probe and gap.failures >= _PROBES_MAX and gap in self._gaps:
+            self._gaps.remove(gap)
+        gap.due_ns = now_ns + min(self._rules.backoff_max_ns, self._rules.backoff_ns << min(gap.failures - 1, 16))
 
-    def _drop(self, hole: _Hole) -> None:
-        """Give up: report what is left of a hole."""
-        self._holes.remove(hole)
-        if hole.is_probe:
+    def _drop(self, gap: _Gap) -> None:
+        """Give up: report what is left of a gap."""
+        self._gaps.remove(gap)
+        if gap.is_probe:
             return
-        reason = hole.reason or "the log did not have it in time"
-        if hole.epoch:
-            left = self._left(hole)
-            spans = self._ledger.give_up(hole.epoch, hole.first, hole.last, is_reported=not hole.is_quiet)
-            known = self._ids.lost.count(*hole.ids) if self._ids is not None and hole.ids is not None else 0
+        reason = gap.reason or "the log did not have it in time"
+        if gap.epoch:
+            left = self._left(gap)
+            spans = self._ledger.give_up(gap.epoch, gap.first, gap.last, is_reported=not gap.is_quiet)
+            known = self._ids.lost.count(*gap.ids) if self._ids is not None and gap.ids is not None else 0
             count = left - known
-            self._mark_lost(hole, count)
-            self._report(hole, count, spans, reason)
+            self._mark_lost(gap, count)
+            self._report(gap, count, spans, reason)
         elif self._ids is not None:
-            spans = [s for w in self._ids.wanted(hole.first, hole.last) for s in self._ids.lost.absent(*w)]
+            spans = [s for w in self._ids.wanted(gap.first, gap.last) for s in self._ids.lost.absent(*w)]
             for span in spans:
                 self._ids.lost.add_span(*span)
-            self._report(hole, _size(spans), (), reason)
-        if hole.ids is not None:
-            self.lost_ids.append(hole.ids)
+            self._report(gap, _size(spans), (), reason)
+        if gap.ids is not None:
+            self.lost_ids.append(gap.ids)
 
-    def _mark_lost(self, hole: _Hole, count: int) -> None:
-        """Where it is plain which trades the lost messages were, no other hole may report them again."""
-        if self._ids is None or hole.ids is None or hole.is_quiet:
+    def _mark_lost(self, gap: _Gap, count: int) -> None:
+        """Where it is plain which trades the lost messages were, no other gap may report them again."""
+        if self._ids is None or gap.ids is None or gap.is_quiet:
             return
-        spans = [s for w in self._ids.wanted(*hole.ids) for s in self._ids.lost.absent(*w)]
+        spans = [s for w in self._ids.wanted(*gap.ids) for s in self._ids.lost.absent(*w)]
         if _size(spans) <= count:
             for span in spans:
                 self._ids.lost.add_span(*span)
 
-    def _report(self, hole: _Hole, count: int, sequences: Sequence[Span], reason: str) -> None:
-        if count <= 0 or hole.is_quiet:
+    def _report(self, gap: _Gap, count: int, sequences: Sequence[Span], reason: str) -> None:
+        if count <= 0 or gap.is_quiet:
             return
         self._counters.lost += count
-        ids = ("", "") if hole.ids is None else (str(hole.ids[0]), str(hole.ids[1]))
+        ids = ("", "") if gap.ids is None else (str(gap.ids[0]), str(gap.ids[1]))
         span = (sequences[0][0], sequences[-1][1]) if sequences else (0, 0)
-        self._out.append(Loss(self._topic, count, hole.epoch, *span, *ids, reason))
+        self._out.append(Loss(self._topic, count, gap.epoch, *span, *ids, reason))
 
 
 def _size(spans: Sequence[Span]) -> int:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from relay_client.engine.live_values import FeedRules, ReplayQuestion
-from relay_client.engine.loss_tracker import FeedCounters, LossBook
+from relay_client.engine.loss_tracker import FeedCounters, LossTracker
 from relay_client.engine.sequences import Arrival, SequenceLedger
 
 __all__ = ["PlainFeed"]
@@ -34,12 +34,12 @@ class PlainFeed:
     ) -> None:
         self.topic, self._deliver, self._counters = topic, deliver, counters
         self._ledger = SequenceLedger()
-        self._book = LossBook(topic, rules=rules, ledger=self._ledger, ids=None, counters=counters, out=out)
+        self._losses = LossTracker(topic, rules=rules, ledger=self._ledger, ids=None, counters=counters, out=out)
 
     @property
     def is_busy(self) -> bool:
         """Whether ticks of the clock matter now."""
-        return bool(self._book)
+        return bool(self._losses)
 
     def take(self, message: Any, now_ns: int) -> None:
         """Take a published message, or one out of a replay."""
@@ -54,38 +54,38 @@ class PlainFeed:
             if arrival is Arrival.FOUND:
                 self._counters.lost -= 1
             elif arrival is Arrival.JUMP:
-                self._book.open_sequences(epoch, (first, sequence - 1), between=(None, None), now_ns=now_ns)
+                self._losses.open_sequences(epoch, (first, sequence - 1), between=(None, None), now_ns=now_ns)
             elif arrival is Arrival.NEW_EPOCH and before is not None:
-                self._book.probe(before.epoch, before.next, now_ns=now_ns)
+                self._losses.probe(before.epoch, before.next, now_ns=now_ns)
         self._deliver(message, now_ns)
 
     def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
         """The subscription is in force (again)."""
         if was_cut:
-            self._book.on_resync(now_ns)
+            self._losses.on_resync(now_ns)
         if was_cut and self._ledger.current is not None:
-            self._book.probe(self._ledger.current.epoch, self._ledger.current.next, now_ns=now_ns)
+            self._losses.probe(self._ledger.current.epoch, self._ledger.current.next, now_ns=now_ns)
 
     def on_relay_away(self) -> None:
         """The relay is silent."""
-        self._book.is_away = True
+        self._losses.is_away = True
 
     def next_question(self, now_ns: int) -> ReplayQuestion | None:
         """Return a replay to ask for now."""
-        return self._book.next_question(now_ns)
+        return self._losses.next_question(now_ns)
 
     def on_records(self, question: ReplayQuestion, messages: Sequence[Any], next_from: int, now_ns: int) -> None:
         """Take the answer to a question."""
         del question
         for message in messages:
             self.take(message, now_ns)
-        self._book.on_answer(next_from, now_ns)
+        self._losses.on_answer(next_from, now_ns)
 
     def on_failed(self, question: ReplayQuestion, text: str, now_ns: int, *, is_final: bool) -> None:
         """A question was refused for good, or not answered in time."""
         del question
-        self._book.on_failed(text, now_ns, is_final=is_final)
+        self._losses.on_failed(text, now_ns, is_final=is_final)
 
     def on_tick(self, now_ns: int) -> None:
         """Do what is due."""
-        self._book.sweep(now_ns)
+        self._losses.sweep(now_ns)

@@ -24,7 +24,7 @@ from relay_client.engine.answers import (
 )
 from relay_client.engine.commands import Command, Fail, Resolve, Send, SessionTimes
 
-__all__ = ["NOBODY", "RequestBook"]
+__all__ = ["NOBODY", "RequestTracker"]
 
 NOBODY = 0
 """Key of questions that the engine asks for itself."""
@@ -64,7 +64,7 @@ class _Watch:
     submitted: request_pb2.SubmitHistoricalRequest | None
 
 
-class RequestBook:
+class RequestTracker:
     """All questions and watches of one client."""
 
     def __init__(self, times: SessionTimes) -> None:
@@ -250,7 +250,7 @@ def _unanswered(ask: _Ask) -> RetryableError:
 
 def _still_running(request_id: str) -> RetryableError:
     return RetryableError(
-        f"request {request_id} has not ended by the deadline; it goes on: ask again with a longer timeout, "
+        f"request {request_id} has not ended by the deadline; it continues: wait again with a longer timeout, "
         "what has been fetched is not fetched twice",
         code=ErrorCode.TIMEOUT,
     )

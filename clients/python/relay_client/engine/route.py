@@ -61,7 +61,7 @@ class Route:
         self._plain: dict[bytes, None] = {}
         self._demanded: dict[bytes, None] = {}
         self._offer: OpenBroadcast | None = None
-        self._is_told = False
+        self._is_reported = False
         self._refusal = "" if choice != "tcp" else "asked for"
         self._is_refused = False
         self._laps: deque[int] = deque()
@@ -83,7 +83,7 @@ class Route:
             return ""
         if self._refusal:
             return self._refusal
-        if self._is_told and self._offer is None:
+        if self._is_reported and self._offer is None:
             return "the relay offers no shared memory"
         return "shared memory is being joined" if self._offer is not None else "the relay has not answered yet"
 
@@ -110,10 +110,10 @@ class Route:
             commands += self._close()
         return commands
 
-    def told(self, relay_epoch: int, transports: Iterable[common_pb2.Transport]) -> None:
+    def on_offer(self, relay_epoch: int, transports: Iterable[common_pb2.Transport]) -> None:
         """Note what the relay offers."""
-        shared = next((way for way in transports if way.kind == common_pb2.Transport.SHM), None)
-        self._is_told = True
+        shared = next((transport for transport in transports if transport.kind == common_pb2.Transport.SHM), None)
+        self._is_reported = True
         self._offer = None if shared is None else self._offer_of(shared, relay_epoch)
 
     def join(self) -> list[Command]:
@@ -187,7 +187,7 @@ class Route:
         return OpenBroadcast(shared.address, shared.host_id, relay_epoch, is_sbe=is_sbe)
 
     def _forget_offer(self) -> None:
-        self._offer, self._is_told, self._is_refused = None, False, False
+        self._offer, self._is_reported, self._is_refused = None, False, False
         self._refusal = "" if self._choice != "tcp" else self._refusal
 
     def _end(self) -> list[Command]:

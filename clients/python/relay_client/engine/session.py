@@ -15,7 +15,7 @@ from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, response_topic
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client.engine.commands import Command, Fail, Reconnect, Resolve, SessionTimes
 from relay_client.engine.connection import PROBE_CORRELATION, Connection
-from relay_client.engine.requests import RequestBook
+from relay_client.engine.requests import RequestTracker
 from relay_client.engine.route import Route
 
 __all__ = ["CORRELATION_BYTES", "SessionEngine"]
@@ -48,7 +48,7 @@ class SessionEngine:
         topics = [HEARTBEAT, METADATA_UPDATE, response_topic(client_id).encode()]
         self.route = Route(transport, is_sbe=is_sbe)
         self._connection = Connection(topics, times, new_nonce, self.route)
-        self._book = RequestBook(times)
+        self._requests = RequestTracker(times)
         self._count = count
         self._located: dict[int, int] = {}
         self._updates: dict[int, int] = {}
@@ -60,12 +60,12 @@ class SessionEngine:
     def due_ns(self) -> int:
         """Return when the next tick matters."""
         dues = [self._connection.due_ns(), *self._located.values(), *self._updates.values()]
-        book_ns = self._book.due_ns()
-        return min(dues if book_ns is None else [*dues, book_ns])
+        requests_ns = self._requests.due_ns()
+        return min(dues if requests_ns is None else [*dues, requests_ns])
 
     def ask(self, key: int, message: Message, *, deadline_ns: int, now_ns: int) -> list[Command]:
         """Put a question; resolved with its answer."""
-        self._book.ask(key, message, deadline_ns=deadline_ns, now_ns=now_ns)
+        self._requests.ask(key, message, deadline_ns=deadline_ns, now_ns=now_ns)
         return self.on_tick(now_ns)
 
     def watch(
@@ -78,7 +78,7 @@ class SessionEngine:
         now_ns: int,
     ) -> list[Command]:
         """Await a request's end; resolved with its notification."""
-        self._book.watch(key, request_id, submitted=submitted, deadline_ns=deadline_ns, now_ns=now_ns)
+        self._requests.watch(key, request_id, submitted=submitted, deadline_ns=deadline_ns, now_ns=now_ns)
         return self.on_tick(now_ns)
 
     def hold(self, topics: Sequence[bytes], now_ns: int) -> list[Command]:
@@ -109,15 +109,15 @@ class SessionEngine:
         self._count("shm.left")
         return self._connection.pass_again(self.route.on_lost(reason, is_gone=is_gone), now_ns, was_cut=True)
 
-    def on_heard(self, now_ns: int) -> None:
+    def on_received(self, now_ns: int) -> None:
         """Live messages that do not come by :meth:`on_published` show that the relay lives, too."""
-        self._connection.on_heard(now_ns)
+        self._connection.on_received(now_ns)
 
     def locate(self, key: int, *, deadline_ns: int, now_ns: int) -> list[Command]:
         """Await what the relay tells about itself; what it told already is good, with the server time brought up."""
-        told = self._connection.told(now_ns)
-        if told is not None:
-            return [Resolve(key, told)]
+        reported = self._connection.reported(now_ns)
+        if reported is not None:
+            return [Resolve(key, reported)]
         self._located[key] = deadline_ns
         return []
 
@@ -130,7 +130,7 @@ class SessionEngine:
     def forget(self, key: int, now_ns: int) -> list[Command]:
         """Nobody waits under this key any more."""
         del now_ns
-        self._book.forget(key)
+        self._requests.forget(key)
         self._located.pop(key, None)
         self._updates.pop(key, None)
         return []
@@ -140,11 +140,11 @@ class SessionEngine:
         if correlation == PROBE_CORRELATION:
             self._connection.on_unsent(now_ns)
         else:
-            self._book.on_unsent(correlation, now_ns)
+            self._requests.on_unsent(correlation, now_ns)
 
     def on_reply(self, frames: Sequence[bytes], now_ns: int) -> list[Command]:
         """Handle a message of the request socket: correlation, delimiter, version, body."""
-        self._connection.on_heard(now_ns)
+        self._connection.on_received(now_ns)
         try:
             envelope = decode(frames, Channel.CLIENT_REPLY)
         except EnvelopeError as error:
@@ -155,7 +155,7 @@ class SessionEngine:
             return []
         correlation = int.from_bytes(envelope.routing[0], "big")
         if correlation != PROBE_CORRELATION:
-            return self._book.on_reply(correlation, envelope.message, now_ns)
+            return self._requests.on_reply(correlation, envelope.message, now_ns)
         if not isinstance(envelope.message, request_pb2.ProbeReply):
             return []
         commands = self._connection.on_probe_reply(envelope.message, now_ns)
@@ -164,7 +164,7 @@ class SessionEngine:
 
     def on_published(self, frames: Sequence[bytes], now_ns: int) -> list[Command]:
         """Handle a message of the subscribe socket: topic, version, body."""
-        self._connection.on_heard(now_ns)
+        self._connection.on_received(now_ns)
         try:
             message = decode(frames[1:], Channel.MARKET_DATA).message
         except EnvelopeError as error:
@@ -176,7 +176,7 @@ class SessionEngine:
             case request_pb2.Probe():
                 return self._on_echo(frames[0], now_ns)
             case request_pb2.HistoryReadyNotification():
-                return self._book.on_ended(message)
+                return self._requests.on_ended(message)
             case market_pb2.SymbolMetadataUpdated():
                 updates, self._updates = self._updates, {}
                 return [Resolve(key, message) for key in updates]
@@ -187,7 +187,7 @@ class SessionEngine:
         commands = self._connection.on_tick(now_ns)
         if any(isinstance(command, Reconnect) for command in commands):
             self._count("reconnected")
-        commands += self._book.on_tick(now_ns, in_force=self._connection.in_force)
+        commands += self._requests.on_tick(now_ns, in_force=self._connection.in_force)
         for waiting in (self._located, self._updates):
             for key in [key for key, deadline_ns in waiting.items() if now_ns >= deadline_ns]:
                 del waiting[key]
@@ -199,8 +199,8 @@ class SessionEngine:
         if not passed:
             return []
         self._count("barrier_passed")
-        self._book.on_connected_anew(now_ns)
-        return list(chain(passed, self._book.on_tick(now_ns, in_force=True)))
+        self._requests.on_connected_anew(now_ns)
+        return list(chain(passed, self._requests.on_tick(now_ns, in_force=True)))
 
 
 def _silent() -> RetryableError:

@@ -8,7 +8,7 @@ from relay.protocol.v1 import market_pb2
 from relay_client.engine.history_join import Join, JoinPhase
 from relay_client.engine.items import Origin, Tick
 from relay_client.engine.live_values import FeedRules, HistoryJoined, ReplayQuestion
-from relay_client.engine.loss_tracker import FeedCounters, LossBook
+from relay_client.engine.loss_tracker import FeedCounters, LossTracker
 from relay_client.engine.reorder_buffer import StrictOrder
 from relay_client.engine.sequences import Arrival, SequenceLedger, Stream
 from relay_client.engine.trade_ids import TradeIds, number_of
@@ -48,7 +48,7 @@ class TickFeed:
         self._ledger = SequenceLedger()
         self._stream: Stream | None = None
         self._ids = TradeIds(spans_max=rules.spans_max)
-        self._book = LossBook(topic, rules=rules, ledger=self._ledger, ids=self._ids, counters=counters, out=out)
+        self._losses = LossTracker(topic, rules=rules, ledger=self._ledger, ids=self._ids, counters=counters, out=out)
         self._order = StrictOrder(topic, rules=rules, counters=counters, out=out) if is_strict else None
         self._join = Join(topic, start_ns, rules=rules) if start_ns is not None else None
         self._history_count = 0
@@ -60,7 +60,7 @@ class TickFeed:
     @property
     def is_busy(self) -> bool:
         """Whether ticks of the clock matter now."""
-        return bool(self._book or self._tail or self._join or self._order)
+        return bool(self._losses or self._tail or self._join or self._order)
 
     def take(self, message: market_pb2.Tick, now_ns: int) -> None:
         """Take a published message; the common case costs two comparisons and one look at the ids."""
@@ -80,15 +80,15 @@ class TickFeed:
         if gap.state == market_pb2.Gap.UNFILLABLE and self._order is not None:
             self._order.skip([(first, last)], now_ns)
 
-    def on_beat(self, beat: market_pb2.Heartbeat, now_ns: int) -> None:
-        """Compare the newest trade with the one that a beat names: the tail of a loss shows no other way."""
-        number = number_of(beat.last_trade_id)
+    def on_heartbeat(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
+        """Compare the newest trade with the one that a heartbeat names: the tail of a loss shows no other way."""
+        number = number_of(heartbeat.last_trade_id)
         if number is None:
             return
         if self._join is not None:
-            self._join.beat = number if self._join.beat is None else max(number, self._join.beat)
+            self._join.heartbeat = number if self._join.heartbeat is None else max(number, self._join.heartbeat)
         elif self._ids.newest is None:
-            # Subscribed in silence: whatever is published after this beat is ours.
+            # Subscribed in silence: whatever is published after this heartbeat is ours.
             self._ids.newest = number
         elif number > max(self._ids.newest, self._claimed or 0):
             self._tail = (number, now_ns) if self._tail is None else (max(number, self._tail[0]), self._tail[1])
@@ -96,15 +96,15 @@ class TickFeed:
     def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
         """The subscription is in force (again); what was published meanwhile is looked for."""
         if was_cut:
-            self._book.on_resync(now_ns)
+            self._losses.on_resync(now_ns)
         if self._join is not None:
             self._join.begin(now_ns)
         if was_cut and self._stream is not None:
-            self._book.probe(self._stream.epoch, self._stream.next, now_ns=now_ns)
+            self._losses.probe(self._stream.epoch, self._stream.next, now_ns=now_ns)
 
     def on_relay_away(self) -> None:
         """The relay is silent: nothing can be asked, and waiting for it is nobody's fault."""
-        self._book.is_away = True
+        self._losses.is_away = True
 
     def next_question(self, now_ns: int) -> ReplayQuestion | None:
         """Return a replay to ask for now."""
@@ -112,7 +112,7 @@ class TickFeed:
             question = self._join.next_question(now_ns)
             if question is not None:
                 return question
-        return self._book.next_question(now_ns)
+        return self._losses.next_question(now_ns)
 
     def on_records(
         self, question: ReplayQuestion, messages: Sequence[market_pb2.Tick], next_from: int, now_ns: int
@@ -133,7 +133,7 @@ class TickFeed:
                 if self._ledger.stream(message.stamp.publisher_epoch) is not None:
                     self._on_stamp(message, Origin.REPAIR, now_ns)
                 self._admit(message, Origin.REPAIR, now_ns)
-            self._book.on_answer(next_from, now_ns)
+            self._losses.on_answer(next_from, now_ns)
         self.on_tick(now_ns)
 
     def on_failed(self, question: ReplayQuestion, text: str, now_ns: int, *, is_final: bool) -> None:
@@ -141,18 +141,18 @@ class TickFeed:
         if question.by == "time" and self._join is not None:
             self._join.on_failed(text, now_ns, is_final=is_final)
         else:
-            self._book.on_failed(text, now_ns, is_final=is_final)
+            self._losses.on_failed(text, now_ns, is_final=is_final)
         self.on_tick(now_ns)
 
     def on_tick(self, now_ns: int) -> None:
         """Do what is due."""
         if self._tail is not None:
-            self._look_at_tail(now_ns)
-        if self._book:
-            self._book.sweep(now_ns)
+            self._check_tail(now_ns)
+        if self._losses:
+            self._losses.sweep(now_ns)
         if self._join is not None and self._join.phase is JoinPhase.CLOSING:
             self._close_join(self._join, now_ns)
-        lost, self._book.lost_ids = self._book.lost_ids, []
+        lost, self._losses.lost_ids = self._losses.lost_ids, []
         if self._order is not None:
             for first, last in lost:
                 self._order.skip(self._ids.wanted(first, last), now_ns)
@@ -171,7 +171,7 @@ class TickFeed:
         if arrival is Arrival.JUMP:
             # While rejoining, and in a tail that ids have passed already, what is missing is counted by the ids.
             is_passed = origin is Origin.REPAIR and number is not None and number <= (newest or 0)
-            self._book.open_sequences(
+            self._losses.open_sequences(
                 epoch,
                 (first, sequence - 1),
                 between=(newest, number),
@@ -182,7 +182,7 @@ class TickFeed:
             self._counters.lost -= 1
         elif arrival in (Arrival.FIRST, Arrival.NEW_EPOCH):
             if before is not None:
-                self._book.probe(before.epoch, before.next, now_ns=now_ns)
+                self._losses.probe(before.epoch, before.next, now_ns=now_ns)
             self._is_rejoining = self._is_rejoining or (origin is Origin.LIVE and self._join is None)
 
     def _rejoin(self, number: int, now_ns: int, *, is_latest: bool) -> None:
@@ -194,7 +194,7 @@ class TickFeed:
         # What a replay brings may be of the epoch before, and a backfill from before that.
         self._is_rejoining = not is_latest
         if newest is not None and number > known_until + 1:
-            self._book.open_ids(known_until + 1, number - 1, now_ns=now_ns)
+            self._losses.open_ids(known_until + 1, number - 1, now_ns=now_ns)
 
     def _admit(self, message: market_pb2.Tick, origin: Origin, now_ns: int) -> None:
         trade_id, counters = message.trade_id, self._counters
@@ -240,7 +240,7 @@ class TickFeed:
         else:
             self._out.append(tick)
 
-    def _look_at_tail(self, now_ns: int) -> None:
+    def _check_tail(self, now_ns: int) -> None:
         if self._tail is None or self._join is not None:
             return
         number, since_ns = self._tail
@@ -251,11 +251,11 @@ class TickFeed:
             self._tail, first = None, max(newest, self._claimed or 0) + 1
             self._claimed = number
             if self._ids.wanted(first, number):
-                self._book.open_ids(first, number, now_ns=now_ns)
+                self._losses.open_ids(first, number, now_ns=now_ns)
 
     def _close_join(self, join: Join, now_ns: int) -> None:
         bounds = join.bounds(now_ns)
-        if bounds is None or self._book.is_waiting_for(*bounds):
+        if bounds is None or self._losses.is_waiting_for(*bounds):
             return
         first, last = bounds
         if join.overflowed is not None:
@@ -265,7 +265,7 @@ class TickFeed:
         wanted = [w for low, high in self._ids.wanted(first, last) for w in self._ids.lost.absent(low, high)]
         if wanted:
             self._claimed = max(last, self._claimed or 0)
-            self._book.open_ids(wanted[0][0], last, now_ns=now_ns)
+            self._losses.open_ids(wanted[0][0], last, now_ns=now_ns)
             return
         self._join, join.phase = None, JoinPhase.DONE
         self._is_direct = self._order is None

@@ -8,7 +8,7 @@ __all__ = ["TimeReplay"]
 
 _BACKOFF_NS = 200_000_000
 _BACKOFF_MAX_NS = 10_000_000_000
-_TOLD_AFTER_NS = 15_000_000_000
+_REPORT_AFTER_NS = 15_000_000_000
 _BEGIN = 1
 """Start of a replay of everything; on the wire 0 means that there is no start."""
 
@@ -24,7 +24,7 @@ class TimeReplay:
     def __init__(self, topic: str, *, since_ns: int | None = None) -> None:
         self._topic, self._asked_ns = topic, since_ns
         self._cursor, self._due_ns, self._failures = 0, 0, 0
-        self._failing_ns, self._is_told, self._is_in_force = 0, False, False
+        self._failing_ns, self._is_reported, self._is_in_force = 0, False, False
         self._question: ReplayQuestion | None = None
 
     @property
@@ -57,7 +57,7 @@ class TimeReplay:
         if question is not self._question:
             return False
         self._question = None
-        self._failures, self._failing_ns, self._is_told = 0, 0, False
+        self._failures, self._failing_ns, self._is_reported = 0, 0, False
         self._cursor, self._due_ns = next_from, now_ns
         if not next_from:
             self._asked_ns = None
@@ -73,7 +73,7 @@ class TimeReplay:
         self._due_ns = now_ns + min(_BACKOFF_MAX_NS, _BACKOFF_NS << min(self._failures, 16))
         if is_final:
             self._asked_ns, self._cursor = None, 0
-        if (is_final or now_ns - self._failing_ns > _TOLD_AFTER_NS) and not self._is_told:
-            self._is_told = True
+        if (is_final or now_ns - self._failing_ns > _REPORT_AFTER_NS) and not self._is_reported:
+            self._is_reported = True
             return True
         return False

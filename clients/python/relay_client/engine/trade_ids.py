@@ -22,7 +22,7 @@ class TradeIds:
         spans_max: islands of numbers to remember; what lies below the oldest counts as seen.
 
     Attributes:
-        newest: highest number seen or said by a beat before the first trade; None before.
+        newest: highest number seen or said by a heartbeat before the first trade; None before.
         declared: numbers in gaps that the ingestor declared: they come as backfill, or never.
         lost: numbers that were reported lost.
         backfilled: numbers that came as backfill: published anew, so no trace of a message that was lost before.

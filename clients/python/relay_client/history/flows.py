@@ -28,7 +28,7 @@ from relay_client.engine.answers import error_for
 from relay_client.engine.plan import HistoryQuery, plan_requests
 from relay_client.history.outcome import Outcome, Progress, Request
 from relay_client.history.result import History
-from relay_client.history.table_reads import StoredState, count_changes, read_history, stored_state
+from relay_client.history.table_reads import StoredCoverage, count_changes, read_history, stored_state
 
 __all__ = ["OnProgress", "history", "history_query", "request_status", "submit", "wait_for_requests"]
 
@@ -120,7 +120,7 @@ def history(
     return (yield from call(lambda: read(outcomes)))
 
 
-def _stored_state(context: ClientContext, reply: request_pb2.ProbeReply, query: HistoryQuery) -> StoredState:
+def _stored_state(context: ClientContext, reply: request_pb2.ProbeReply, query: HistoryQuery) -> StoredCoverage:
     with context.lake.reader(reply) as tables:
         return stored_state(tables, query, now_ns=reply.server_time, reuse_s=context.settings.provisional_reuse_seconds)
 

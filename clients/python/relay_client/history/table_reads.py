@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from relay.tables.reader import LakeTables
 
-__all__ = ["StoredState", "count_changes", "read_history", "stored_state"]
+__all__ = ["StoredCoverage", "count_changes", "read_history", "stored_state"]
 
 _SNAPSHOT_TRIES = 20
 _SNAPSHOT_WAIT_S = 0.1
@@ -29,7 +29,7 @@ _SPARSE_REUSE_S = 2
 
 
 @dataclass(frozen=True, slots=True)
-class StoredState:
+class StoredCoverage:
     """What the tables hold of a query. Each list of ranges includes the one before it.
 
     Attributes:
@@ -46,7 +46,7 @@ class StoredState:
     bars_reusable: int = 0
 
 
-def stored_state(tables: LakeTables, query: HistoryQuery, *, now_ns: int, reuse_s: int) -> StoredState:
+def stored_state(tables: LakeTables, query: HistoryQuery, *, now_ns: int, reuse_s: int) -> StoredCoverage:
     """Read the coverage of a query."""
     found = tables.series_coverage(query.ticker, query.period_seconds, within=query.wanted)
     recent = []
@@ -57,7 +57,7 @@ def stored_state(tables: LakeTables, query: HistoryQuery, *, now_ns: int, reuse_
     reusable = union([*found.covered, *recent])
     count = _bars_before_gap(tables, query, found.covered)
     count_reusable = _bars_before_gap(tables, query, reusable) if recent else count
-    return StoredState(found.covered, reusable, found.delivered, count, count_reusable)
+    return StoredCoverage(found.covered, reusable, found.delivered, count, count_reusable)
 
 
 def count_changes(before: History, after: History) -> int:
@@ -119,11 +119,13 @@ def _without_withdrawn(bars: pa.Table, covered: Sequence[Range]) -> pa.Table:
     return bars.filter(pc.invert(withdrawn)) if pc.any(withdrawn).as_py() else bars
 
 
-def _bars_at_head(tables: LakeTables, query: HistoryQuery, told: Sequence[int]) -> tuple[pa.Table, int, Sequence[int]]:
+def _bars_at_head(
+    tables: LakeTables, query: HistoryQuery, reported: Sequence[int]
+) -> tuple[pa.Table, int, Sequence[int]]:
     """A catalog that is a replica may lag behind the notification: look again a few times."""
     for attempt in range(_SNAPSHOT_TRIES):
         bars, snapshot_id, unseen = tables.read_bars_since(
-            query.ticker, query.period_seconds, within=query.wanted, limit=query.limit, snapshot_ids=told
+            query.ticker, query.period_seconds, within=query.wanted, limit=query.limit, snapshot_ids=reported
         )
         if not unseen or attempt == _SNAPSHOT_TRIES - 1:
             break
@@ -151,4 +153,4 @@ def _is_short(outcome: Outcome, missing: Sequence[Range]) -> bool:
 
 
 def _warning(outcome: Outcome) -> str:
-    return f"{outcome.error_code or outcome.status}: {outcome.error_message or 'less came than was asked for'}"
+    return f"{outcome.error_code or outcome.status}: {outcome.error_message or 'part of the range is missing'}"

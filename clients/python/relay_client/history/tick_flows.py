@@ -105,14 +105,14 @@ def _span(*, start: TimeLike | None, end: TimeLike | None, last: str | None, uni
 def _gaps(tables: LakeTables, ticker: str) -> list[KnownGap]:
     """Return the gaps as they stand.
 
-    They are read before the ticks: a hole that is filled between the two reads is then told as open, never as
+    They are read before the ticks: a gap that is filled between the two reads is then told as open, never as
     unexplained.
     """
-    return fold_gaps(_said(tables.read_gaps(ticker)))
+    return fold_gaps(_gap_rows(tables.read_gaps(ticker)))
 
 
 def runs_of(numbers: pa.ChunkedArray) -> list[tuple[int, int]]:
-    """Return first and last of each run of numbers without a hole, ascending."""
+    """Return first and last of each run of numbers without a gap, ascending."""
     import numpy as np
 
     ordered = np.sort(numbers.to_numpy())
@@ -123,7 +123,7 @@ def runs_of(numbers: pa.ChunkedArray) -> list[tuple[int, int]]:
     return list(zip(firsts.tolist(), lasts.tolist(), strict=True))
 
 
-def _said(gaps: pa.Table) -> Iterable[KnownGap]:
+def _gap_rows(gaps: pa.Table) -> Iterable[KnownGap]:
     names = ("state", "cause", "first_number", "last_number", "from_ns", "to_ns")
     for values in zip(*(gaps[name].to_pylist() for name in names), strict=True):
         yield KnownGap(*values)

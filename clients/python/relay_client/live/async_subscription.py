@@ -38,7 +38,7 @@ class AsyncSubscription:
     ) -> None:
         self._core, self._check, self._timeout = SubscriptionCore(session, plan), check, timeout
         self._chunk: Iterator[Any] = iter(())
-        self._has_begun = False
+        self._has_started = False
         self._finalizer = weakref.finalize(self, self._core.close)
 
     @property
@@ -73,7 +73,7 @@ class AsyncSubscription:
         return self
 
     async def __anext__(self) -> FeedItem:
-        if not self._has_begun:
+        if not self._has_started:
             await self._begin()
         while True:
             for item in self._chunk:
@@ -128,8 +128,8 @@ class AsyncSubscription:
         await self.close()
 
     async def _begin(self) -> AsyncSubscription:
-        if not self._has_begun:
-            self._has_begun = True
+        if not self._has_started:
+            self._has_started = True
             await self._check(self._core.plan, self._timeout)
             self._core.open()
         return self

@@ -152,7 +152,7 @@ def topics_of(topics: TopicsLike) -> tuple[LiveTopic, ...]:
             raise SettingsError(str(error), code=error.code) from error
         if topic.kind == "heartbeat":
             raise SettingsError(
-                f"expected a topic of data, got {text!r}; beats come by themselves, as StateChanged events",
+                f"expected a topic of data, got {text!r}; heartbeats arrive automatically, as StateChanged events",
                 code=ErrorCode.INVALID_TOPIC,
             )
         parsed[str(topic)] = topic

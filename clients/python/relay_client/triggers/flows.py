@@ -269,7 +269,7 @@ def _expiry_ns(expires: TimeLike | timedelta, unit: TimeUnit | None) -> int:
     if isinstance(expires, timedelta):
         microseconds = expires // timedelta(microseconds=1)
         if microseconds <= 0:
-            raise SettingsError(f"expected expires as a time to come, got {expires}", code=ErrorCode.INVALID_TIME)
+            raise SettingsError(f"expected expires in the future, got {expires}", code=ErrorCode.INVALID_TIME)
         return time.time_ns() + microseconds * 1_000
     return parse_time_ns(expires, unit=unit, what="expires")
 

@@ -49,11 +49,11 @@ class RelayInfo:
             warehouse=reply.warehouse,
             object_store_endpoint=reply.object_store_endpoint,
             server_time_ns=reply.server_time,
-            transports=tuple(_NAMES[way.kind] for way in reply.transports if way.kind in _NAMES),
+            transports=tuple(_NAMES[transport.kind] for transport in reply.transports if transport.kind in _NAMES),
             encodings=_encodings(reply),
         )
 
 
 def _encodings(reply: request_pb2.ProbeReply) -> tuple[str, ...]:
-    said = {version for way in reply.transports for version in way.record_versions}
-    return tuple(name for version, name in _ENCODINGS.items() if version in (said or {VERSION}))
+    reported = {version for transport in reply.transports for version in transport.record_versions}
+    return tuple(name for version, name in _ENCODINGS.items() if version in (reported or {VERSION}))

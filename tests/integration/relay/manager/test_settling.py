@@ -120,7 +120,7 @@ def test_young_bars_are_provisional_and_are_corrected_without_a_request_even_aft
     assert (settled.coverage, settled.provisional) == ((LAST_30,), ())
     assert volumes(settled) == pipeline.true_volumes()
     assert not any(bar.is_provisional for bar in settled)
-    assert not pipeline.world.book.jobs
+    assert not pipeline.world.table.jobs
 
 
 def test_an_unpublished_trailing_edge_is_not_covered_and_costs_no_waiting(tmp_path):
@@ -159,7 +159,7 @@ def test_a_client_gets_the_free_slot_before_an_older_refetch(tmp_path):
     pipeline.world.advance(310)
     pipeline.world.reconcile()
     pipeline.history(Range(NOON - 90 * MINUTE, NOON - 80 * MINUTE))
-    assert [job.is_refetch for job in pipeline.world.book.jobs.values()] == [True]
+    assert [job.is_refetch for job in pipeline.world.table.jobs.values()] == [True]
 
 
 def test_a_last_bar_that_is_open_by_the_exchanges_clock_is_missing_and_no_error(tmp_path):
@@ -196,8 +196,8 @@ def test_what_version_1_stored_too_early_is_repaired_once(stored_too_early):
     [found] = pipeline.tables.premature_ranges()
     assert found.span == Range(NOON - 5 * MINUTE, NOON)
     [job] = repair_jobs([found], jobs_max=10, new_id=lambda: "repair", now_ns=world.now_ns)
-    world.run(world.book.schedule(job))
-    assert world.book.schedule(replace(job, job_id="after a restart")) == []
+    world.run(world.table.schedule(job))
+    assert world.table.schedule(replace(job, job_id="after a restart")) == []
     pipeline.advance(1)
     assert volumes(pipeline.read()) == pipeline.true_volumes()
     assert pipeline.tables.premature_ranges() == []

@@ -89,10 +89,10 @@ def write(log: MemoryEventLog, *, at: int | None = None, parts: int = 1, price: 
 
 
 def epoch_heard(relay: Relay) -> int:
-    """The epoch of the manager that beats."""
-    beat = relay.published(b"HEARTBEAT:MANAGER")
-    assert isinstance(beat, market_pb2.Heartbeat)
-    return beat.stamp.publisher_epoch
+    """The epoch of the manager that heartbeats."""
+    heartbeat = relay.published(b"HEARTBEAT:MANAGER")
+    assert isinstance(heartbeat, market_pb2.Heartbeat)
+    return heartbeat.stamp.publisher_epoch
 
 
 def send(relay: Relay, *clients: bytes) -> None:
@@ -250,7 +250,7 @@ def test_a_job_that_runs_while_the_manager_restarts_is_published_at_its_end(
     manager.stop()
     manager.start()
     wait_until(lambda: epoch_heard(relay) != before, what="the subscription at the new manager")
-    ingestor.beat(data)
+    ingestor.heartbeat(data)
     at = write(log)
     ingestor.complete(data)
     published = relay.published(TOPIC)

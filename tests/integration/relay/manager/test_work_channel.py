@@ -80,10 +80,10 @@ def test_a_half_dead_ingestor_loses_its_lease_and_its_late_words_change_nothing(
     data = healthy.work()
     assert (data.job_id, data.attempt) == (stale.job_id, 2)
     half_dead.complete(stale)
-    half_dead.beat(stale, progress_rows=99)
+    half_dead.heartbeat(stale, progress_rows=99)
     cancel = half_dead.receive(work_pb2.IngestorControl)
     assert (cancel.action, cancel.request_id) == (work_pb2.IngestorControl.CANCEL, stale.job_id)
-    healthy.beat(data)
+    healthy.heartbeat(data)
     assert relay.status(asked.request_id).status == Notification.PENDING
     finish(healthy, tables, data)
     assert relay.notification(asked).status == Notification.OK
@@ -124,7 +124,7 @@ def test_a_worker_that_restarts_while_the_broker_is_busy_is_heard(
     relay.submit(history())
     data = ingestor.work()
     assert (data.slot_id, data.offer_sequence, data.attempt) == (0, 1, data.attempt)
-    ingestor.beat(data)
+    ingestor.heartbeat(data)
     ingestor.receive(work_pb2.BrokerPing)
 
 
@@ -177,7 +177,7 @@ def test_a_reconnected_worker_is_answered_where_it_speaks_from(
     data = ingestor.work()
     ingestor.close()
     ingestor.connect()
-    ingestor.beat(data)
+    ingestor.heartbeat(data)
     ingestor.receive(work_pb2.BrokerPing)
     finish(ingestor, tables, data)
     assert relay.notification(asked).status == Notification.OK
@@ -205,8 +205,8 @@ def test_a_restarted_manager_has_a_new_epoch_and_running_jobs_go_on(
     data = ingestor.work()
     manager.stop()
     manager.start()
-    ingestor.beat(data)
-    ingestor.beat(data)
+    ingestor.heartbeat(data)
+    ingestor.heartbeat(data)
     wait_until(lambda: (ingestor.receive(work_pb2.BrokerPing), len(ingestor.broker_epochs) == 2)[1], what="new epoch")
     finish(ingestor, tables, data)
     assert relay.notification(asked).status == Notification.OK

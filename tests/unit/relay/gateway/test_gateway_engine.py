@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.gateway.engine.commands import Broadcast, Publish, SendToClient, SendToManager, Upstream
-from relay.gateway.engine.router import BEAT_NS, GatewayEngine, GatewayFacts
+from relay.gateway.engine.router import HEARTBEAT_NS, GatewayEngine, GatewayFacts
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeLimits, decode_body, encode
 from relay.protocol.registry import Channel
@@ -61,13 +61,13 @@ class Gateway:
         """As the loop does it: only what has the shape of a message is judged by topic, version and type id."""
         if len(frames) == 3 and frames[2]:
             return self.engine.passes_published(frames[0], frames[1], frames[2][0], now_ns=NOW_NS)
-        self.engine.on_misshaped(frames)
+        self.engine.on_malformed(frames)
         return False
 
     def passes_fast_path(self, frames: list[bytes]) -> bool:
         if len(frames) == 3 and frames[2]:
             return self.engine.passes_fast_path(frames[0], frames[1], frames[2][0])
-        self.engine.on_misshaped(frames)
+        self.engine.on_malformed(frames)
         return False
 
     def ask(self, *frames: bytes, routing: tuple[bytes, ...] = REQ, now_ns: int = NOW_NS):
@@ -168,7 +168,7 @@ def test_a_manager_that_is_away_is_an_answer_at_once_with_advice(request_message
     assert "retry" in reply.error_message
     gateway.with_manager()
     assert isinstance(gateway.ask(*encode(request_message))[0], SendToManager)
-    late_ns = NOW_NS + 3 * BEAT_NS + 1
+    late_ns = NOW_NS + 3 * HEARTBEAT_NS + 1
     assert answer(gateway.ask(*encode(request_message), now_ns=late_ns))[1].error_code == "UNAVAILABLE"
 
 
@@ -268,8 +268,8 @@ def test_what_clients_push_into_the_publish_side_is_dropped_and_counted():
 def test_the_fast_path_carries_only_ticks_gaps_and_beats_on_their_topics():
     gateway = Gateway()
     tick = [b"BTC/USDT.BINANCE|tick", *encode(market_pb2.Tick())]
-    beat = [b"BTC/USDT.BINANCE|heartbeat", *encode(market_pb2.Heartbeat())]
-    assert all(gateway.passes_fast_path(frames) for frames in (tick, beat, tick, beat))
+    heartbeat = [b"BTC/USDT.BINANCE|heartbeat", *encode(market_pb2.Heartbeat())]
+    assert all(gateway.passes_fast_path(frames) for frames in (tick, heartbeat, tick, heartbeat))
     wrong = [
         [b"BTC/USDT.BINANCE|gap", *encode(market_pb2.Tick())],
         [b"RESPONSE:" + str(uuid.uuid4()).encode(), *encode(market_pb2.Tick())],
@@ -329,8 +329,8 @@ def test_published_messages_pass_but_never_internal_or_forged_topics():
 
 def test_the_beat_comes_once_a_second_and_carries_a_growing_stamp():
     engine = Gateway().engine
-    beats = [c for now in range(0, 3 * BEAT_NS, BEAT_NS // 10) for c in engine.on_tick(NOW_NS + now)]
-    decoded = [decode_body(b.frames[2], Channel.MARKET_DATA)[1] for b in beats]
+    heartbeats = [c for now in range(0, 3 * HEARTBEAT_NS, HEARTBEAT_NS // 10) for c in engine.on_tick(NOW_NS + now)]
+    decoded = [decode_body(b.frames[2], Channel.MARKET_DATA)[1] for b in heartbeats]
     assert [b.stamp.topic_sequence for b in decoded] == [1, 2, 3]
     assert {b.stamp.publisher_epoch for b in decoded} == {7}
 

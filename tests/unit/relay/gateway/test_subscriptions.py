@@ -31,11 +31,11 @@ def test_a_topic_is_broadcast_as_long_as_somebody_holds_it_so_whoever_else_holds
     assert topics.subscribed(T) == [Upstream(T, on=True)]
     assert topics.subscribed(b"@" + T) == [Broadcast(T, on=True)]
     assert topics.subscribed(b"@" + T) == []
-    assert leaves(b"@" + T, is_held=True, is_demanded=True) == []
-    assert leaves(T, is_held=True, is_demanded=True) == []
+    assert leaves(b"@" + T, is_subscribed=True, is_demanded=True) == []
+    assert leaves(T, is_subscribed=True, is_demanded=True) == []
     assert topics.subscribed(T) == []
-    assert leaves(b"@" + T, is_held=True, is_demanded=False) == [Broadcast(T, on=False)]
-    assert leaves(T, is_held=False, is_demanded=False) == [Upstream(T, on=False)]
+    assert leaves(b"@" + T, is_subscribed=True, is_demanded=False) == [Broadcast(T, on=False)]
+    assert leaves(T, is_subscribed=False, is_demanded=False) == [Upstream(T, on=False)]
 
 
 @pytest.mark.parametrize("is_socket_asked", [True, False])
@@ -50,9 +50,9 @@ def test_a_demand_in_sbe_is_told_each_time_and_ends_with_the_last_one(is_socket_
     assert topics.subscribed(b"@@" + T) == [begin, Upstream(T, on=True)]
     assert topics.subscribed(b"@@" + T) == [begin], "so that the second is told the ticker's number, too"
     assert topics.subscribed(b"@" + T) == [Broadcast(T, on=True)]
-    assert leaves(b"@@" + T, is_held=True, is_demanded=True, is_sbe=True) == []
-    assert leaves(b"@@" + T, is_held=True, is_demanded=True, is_sbe=False) == [end]
-    assert leaves(b"@" + T, is_held=False) == [Broadcast(T, on=False), Upstream(T, on=False)]
+    assert leaves(b"@@" + T, is_subscribed=True, is_demanded=True, is_sbe=True) == []
+    assert leaves(b"@@" + T, is_subscribed=True, is_demanded=True, is_sbe=False) == [end]
+    assert leaves(b"@" + T, is_subscribed=False) == [Broadcast(T, on=False), Upstream(T, on=False)]
     assert len(topics) == 0
 
 
@@ -60,10 +60,10 @@ def test_the_socket_is_asked_before_a_topic_is_given_up() -> None:
     topics = UpstreamTopics(is_socket_asked=True)
     topics.subscribed(T)
     assert topics.unsubscribed(T) == [Recheck(T)]
-    assert topics.answered(T, is_held=True) == []
+    assert topics.answered(T, is_subscribed=True) == []
     assert topics.unsubscribed(b"@" + T) == [Recheck(T)]
-    assert topics.answered(T, is_held=False) == [Upstream(T, on=False)]
-    assert topics.answered(T, is_held=False) == []
+    assert topics.answered(T, is_subscribed=False) == [Upstream(T, on=False)]
+    assert topics.answered(T, is_subscribed=False) == []
     assert topics.unsubscribed(T) == []
     assert len(topics) == 0
 
@@ -86,7 +86,7 @@ def test_upstream_follows_what_peers_hold(moves: list[tuple[int, int, bool]], is
         while commands:
             command = commands.pop()
             if isinstance(command, Recheck):
-                commands += topics.answered(command.topic, is_held=held[command.topic] > 0)
+                commands += topics.answered(command.topic, is_subscribed=held[command.topic] > 0)
             elif isinstance(command, Upstream):
                 (upstream.add if command.on else upstream.remove)(command.topic)
         assert upstream == {t for t, n in held.items() if n}

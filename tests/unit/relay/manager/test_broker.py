@@ -90,10 +90,10 @@ def test_a_completed_slot_takes_the_next_sequence_and_no_echo_of_the_old_one() -
 
 def test_three_missed_heartbeats_end_the_lease_and_the_slot_takes_its_next_offer_of_whatever_sequence() -> None:
     broker, _ = dispatched()
-    assert broker.heard("a", 1, ROUTE, now_ns=10 * SECOND)
+    assert broker.on_heartbeat("a", 1, ROUTE, now_ns=10 * SECOND)
     assert broker.expire(25 * SECOND - 1) == []
     assert [(lease.job_id, lease.attempt) for lease in broker.expire(25 * SECOND)] == [("a", 1)]
-    assert not broker.heard("a", 1, ROUTE, now_ns=26 * SECOND)
+    assert not broker.on_heartbeat("a", 1, ROUTE, now_ns=26 * SECOND)
     broker.offered(offer(), ROUTE, now_ns=26 * SECOND)
     enqueue(broker, "b")
     assert assigned(broker, 26 * SECOND) == ["b"]
@@ -103,7 +103,7 @@ def test_stale_attempts_are_ignored() -> None:
     broker, _ = dispatched()
     assert broker.complete("a", 2, now_ns=1) is None
     assert broker.reject("b", 1, now_ns=1) is None
-    assert not broker.heard("a", 0, ROUTE, now_ns=1)
+    assert not broker.on_heartbeat("a", 0, ROUTE, now_ns=1)
     assert broker.running_count == 1
 
 
@@ -170,7 +170,7 @@ def test_offers_that_are_no_longer_repeated_are_forgotten() -> None:
 def test_a_stored_attempt_is_trusted_for_one_lease_after_a_restart() -> None:
     broker = Broker(BrokerLimits())
     broker.restore("a", 2, offer(sequence=5), now_ns=0)
-    assert broker.heard("a", 2, ROUTE, now_ns=14 * SECOND)
+    assert broker.on_heartbeat("a", 2, ROUTE, now_ns=14 * SECOND)
     assert broker.expire(15 * SECOND) == []
     assert broker.complete("a", 2, now_ns=16 * SECOND) == Lease("a", 2, ("one", 0), ROUTE, 29 * SECOND)
 
@@ -229,7 +229,7 @@ def test_a_job_waits_for_its_back_off() -> None:
 def test_route_follows_the_worker_to_a_new_connection() -> None:
     """case 74 and case 108: nothing relies on a socket identity or its hand-over; the last one heard is used."""
     broker, lease = dispatched()
-    assert broker.heard("a", 1, (b"reconnected",), now_ns=SECOND)
+    assert broker.on_heartbeat("a", 1, (b"reconnected",), now_ns=SECOND)
     moved = broker.lease_of("a", 1)
     assert moved is not None
     assert moved == replace(lease, route=(b"reconnected",), expires_ns=16 * SECOND)

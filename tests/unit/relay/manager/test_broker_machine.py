@@ -106,10 +106,10 @@ class BrokerMachine(RuleBasedStateMachine):
             self.ended.add(job_id)
             del self.running[job_id]
         elif how == "beat":
-            assert self.broker.heard(job_id, attempt, (b"x",), now_ns=self.now_ns)
+            assert self.broker.on_heartbeat(job_id, attempt, (b"x",), now_ns=self.now_ns)
         elif how == "stale":
             assert self.broker.complete(job_id, attempt - 1, now_ns=self.now_ns) is None
-            assert not self.broker.heard(job_id, attempt + 1, (b"x",), now_ns=self.now_ns)
+            assert not self.broker.on_heartbeat(job_id, attempt + 1, (b"x",), now_ns=self.now_ns)
         else:
             end = self.broker.reject if how == "reject" else self.broker.unreachable
             assert end(job_id, attempt, now_ns=self.now_ns) is not None

@@ -9,7 +9,7 @@ from relay.eventlog import CONTROL_TOPIC, LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.eventlog.port import RECORD_BYTES_MAX
 from relay.manager.control_publisher import ControlPublisher
-from relay.manager.engine.demand import DemandBook
+from relay.manager.engine.demand import DemandTracker
 from relay.protocol.envelope import decode_record
 from relay.protocol.periods import PERIOD_SECONDS_MAX, WANTED_PERIODS_MAX
 from relay.protocol.tickers import TICKER_BYTES_MAX
@@ -19,36 +19,36 @@ BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 
 
 def test_periods_are_those_of_exact_bar_topics_while_they_are_held() -> None:
-    book = DemandBook()
+    table = DemandTracker()
     for topic in (f"{BTC}|ohlc:60", f"{BTC}|ohlc:5", f"{BTC}|tick", f"{ETH}|tick", f"{ETH}|ohlc:", f"{BTC}|ohlc:0"):
-        book.changed(topic.encode(), on=True)
-    assert book.periods == {BTC: frozenset({5, 60})}
-    book.changed(f"{BTC}|ohlc:5".encode(), on=False)
-    assert book.periods == {BTC: frozenset({60})}
-    book.changed(f"{BTC}|ohlc:60".encode(), on=False)
-    assert book.periods == {}
-    assert book.tickers == {BTC, ETH}
+        table.changed(topic.encode(), on=True)
+    assert table.periods == {BTC: frozenset({5, 60})}
+    table.changed(f"{BTC}|ohlc:5".encode(), on=False)
+    assert table.periods == {BTC: frozenset({60})}
+    table.changed(f"{BTC}|ohlc:60".encode(), on=False)
+    assert table.periods == {}
+    assert table.tickers == {BTC, ETH}
 
 
 def test_over_the_bound_the_earliest_periods_stay_and_the_next_comes_when_one_ends() -> None:
-    book = DemandBook(periods_max=2)
+    table = DemandTracker(periods_max=2)
     for period in (300, 60, 5, 1, 5, 300):
-        assert book.changed(f"{BTC}|ohlc:{period}".encode(), on=True) is (period == 300 and not book.refused)
-    book.changed(f"{ETH}|ohlc:1".encode(), on=True)
-    assert book.periods == {BTC: frozenset({300, 60}), ETH: frozenset({1})}
-    assert book.refused == {BTC: 2}
-    book.changed(f"{BTC}|ohlc:300".encode(), on=False)
-    assert (book.periods[BTC], book.refused) == (frozenset({60, 5}), {BTC: 1})
-    book.changed(f"{BTC}|ohlc:1".encode(), on=False)
-    assert (book.periods[BTC], book.refused) == (frozenset({60, 5}), {})
+        assert table.changed(f"{BTC}|ohlc:{period}".encode(), on=True) is (period == 300 and not table.refused)
+    table.changed(f"{ETH}|ohlc:1".encode(), on=True)
+    assert table.periods == {BTC: frozenset({300, 60}), ETH: frozenset({1})}
+    assert table.refused == {BTC: 2}
+    table.changed(f"{BTC}|ohlc:300".encode(), on=False)
+    assert (table.periods[BTC], table.refused) == (frozenset({60, 5}), {BTC: 1})
+    table.changed(f"{BTC}|ohlc:1".encode(), on=False)
+    assert (table.periods[BTC], table.refused) == (frozenset({60, 5}), {})
 
 
 def test_all_that_one_ticker_can_want_is_one_small_record() -> None:
-    book, ticker = DemandBook(), f"{'B' * 60}/{'Q' * 60}.BINANCE"[:TICKER_BYTES_MAX]
+    table, ticker = DemandTracker(), f"{'B' * 60}/{'Q' * 60}.BINANCE"[:TICKER_BYTES_MAX]
     for period in range(PERIOD_SECONDS_MAX - 20_000, PERIOD_SECONDS_MAX):
-        book.changed(f"{ticker}|ohlc:{period}".encode(), on=True)
-    periods = sorted(book.periods[ticker])
-    assert (len(periods), book.refused) == (WANTED_PERIODS_MAX, {ticker: 20_000 - WANTED_PERIODS_MAX})
+        table.changed(f"{ticker}|ohlc:{period}".encode(), on=True)
+    periods = sorted(table.periods[ticker])
+    assert (len(periods), table.refused) == (WANTED_PERIODS_MAX, {ticker: 20_000 - WANTED_PERIODS_MAX})
     request = work_pb2.DataRequest(ticker=ticker, realtime=work_pb2.RealtimeParams(ohlc_period_seconds=periods))
     assert request.ByteSize() < RECORD_BYTES_MAX // 1_000
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from relay.manager.engine.model import JobKind
-from relay.manager.lookups import look_at_jobs
+from relay.manager.lookups import gather_evidence
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, from_wire
 from relay.protocol.v1 import common_pb2, work_pb2
@@ -70,7 +70,7 @@ def test_identical_running_fetches_are_joined_and_each_request_ends(world: World
     first, second = world.submit(request()), world.submit(request())
     data = world.dispatch()
     third = world.submit(request())
-    assert len(world.book.jobs) == 1
+    assert len(world.table.jobs) == 1
     world.complete(data)
     world.show(data, minutes(0, 10))
     assert {r: n.status for r, n in world.published.items()} == dict.fromkeys(
@@ -82,7 +82,7 @@ def test_other_limits_and_ranges_are_not_joined(world: World) -> None:
     world.submit(request())
     world.submit(request(limit=5))
     world.submit(request(0, 11))
-    assert len(world.book.jobs) == 3
+    assert len(world.table.jobs) == 3
 
 
 def test_covered_minutes_without_any_bar_end_not_found(world: World) -> None:
@@ -134,7 +134,7 @@ def test_an_unaligned_start_is_rounded_up(world: World) -> None:
 
 
 def test_a_hole_without_a_cause_ends_partial_with_what_is_missing(world: World) -> None:
-    """case 19 and case 38: a hole is told by its range, compared with the expected grid."""
+    """case 19 and case 38: a gap is told by its range, compared with the expected grid."""
     asked = world.submit(request())
     data = world.dispatch()
     world.complete(data)
@@ -420,13 +420,13 @@ def test_a_request_that_comes_while_a_job_closes_gets_a_job_of_its_own(world: Wo
     world.submit(request())
     world.tables.is_away = True
     world.now_ns += 900 * 10**9
-    world.run(world.book.check_deadlines(world.now_ns))
+    world.run(world.table.check_deadlines(world.now_ns))
     late = request()
-    world.run(world.book.submit(late, now_ns=world.now_ns))
+    world.run(world.table.submit(late, now_ns=world.now_ns))
     world.tables.is_away = False
     world.look()
     assert late.request_id not in world.published
-    assert len(world.book.jobs) == 1
+    assert len(world.table.jobs) == 1
     data = world.dispatch()
     world.complete(data)
     world.show(data, minutes(0, 10))
@@ -478,13 +478,13 @@ def test_a_lost_work_complete_with_a_permanent_marker_visible_ends_without_anoth
 
 
 def test_a_symbols_job_ends_at_work_complete_and_is_joined_while_it_runs(world: World) -> None:
-    world.run(world.book.start_of_exchange(JobKind.SYMBOLS, "BINANCE", job_id="s", now_ns=world.now_ns))
-    world.run(world.book.start_of_exchange(JobKind.SYMBOLS, "BINANCE", job_id="t", now_ns=world.now_ns))
+    world.run(world.table.start_of_exchange(JobKind.SYMBOLS, "BINANCE", job_id="s", now_ns=world.now_ns))
+    world.run(world.table.start_of_exchange(JobKind.SYMBOLS, "BINANCE", job_id="t", now_ns=world.now_ns))
     data = world.dispatch()
     assert (data.type, data.ticker, data.job_id) == (work_pb2.DataRequest.SYMBOLS, "BINANCE", "s")
     world.complete(data)
     assert [job.job_id for job in world.ended] == ["s"]
-    assert not world.book.jobs
+    assert not world.table.jobs
 
 
 def test_a_new_exchange_is_remembered_from_its_first_offer(world: World) -> None:
@@ -495,7 +495,7 @@ def test_a_new_exchange_is_remembered_from_its_first_offer(world: World) -> None
 
 def test_many_jobs_are_looked_at_by_one_scan(world: World) -> None:
     for n in range(20):
-        world.run(world.book.submit(request(20 * n, 20 * n + 10), now_ns=world.now_ns))
+        world.run(world.table.submit(request(20 * n, 20 * n + 10), now_ns=world.now_ns))
     world.look()
     for slot_id in range(20):
         world.offer(slot_id=slot_id)
@@ -515,9 +515,9 @@ def test_an_attempt_whose_visible_rows_are_not_as_many_as_it_says_is_reported(wo
     """case 65: the closing mark alone is not trusted."""
     world.submit(request())
     data = world.dispatch()
-    job = world.book.jobs[data.job_id]
+    job = world.table.jobs[data.job_id]
     world.tables.commit(coverage_row(data.job_id, minutes(0, 10), rows=9, total_rows=10))
-    [evidence] = look_at_jobs(world.tables, [job])
+    [evidence] = gather_evidence(world.tables, [job])
     assert evidence.is_miscounted
 
 
@@ -563,11 +563,11 @@ def test_a_long_job_is_looked_at_now_and_then_and_never_delays_a_short_one(world
     looked = []
     for _ in range(100):
         world.now_ns += NANOSECONDS
-        world.book.mark(long.job_id)
-        world.book.mark(short.job_id)
-        taken = world.book.take_marked(now_ns=world.now_ns)
+        world.table.mark(long.job_id)
+        world.table.mark(short.job_id)
+        taken = world.table.take_marked(now_ns=world.now_ns)
         assert [job.job_id for job in taken] == [short.job_id]
-        looked += [job.job_id for job in world.book.take_marked(now_ns=world.now_ns)]
+        looked += [job.job_id for job in world.table.take_marked(now_ns=world.now_ns)]
     assert looked == [long.job_id] * 3
     world.complete(data)
-    assert [job.job_id for job in world.book.take_marked(now_ns=world.now_ns)] == [long.job_id]
+    assert [job.job_id for job in world.table.take_marked(now_ns=world.now_ns)] == [long.job_id]

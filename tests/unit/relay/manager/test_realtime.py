@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from relay.manager.engine.demand import DemandBook
+from relay.manager.engine.demand import DemandTracker
 from relay.manager.engine.model import RealtimeState
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
@@ -33,7 +33,7 @@ class LiveWorld(World):
         self.run(self.work.assign(self.now_ns))
         return [c.message for c in self.sent[before:] if isinstance(c.message, work_pb2.DataRequest)]
 
-    def beat(self, data: work_pb2.DataRequest, logged: str = "", time_ns: int = 0) -> None:
+    def heartbeat(self, data: work_pb2.DataRequest, logged: str = "", time_ns: int = 0) -> None:
         message = work_pb2.WorkHeartbeat(job_id=data.job_id, attempt=data.attempt)
         message.last_logged_trade_id, message.last_logged_time = logged, time_ns
         self.tell(message)
@@ -73,16 +73,16 @@ def test_it_stops_a_minute_after_the_last_holder_left_and_not_before(world: Live
     world.want()
     for _ in range(5):
         world.pass_seconds(10)
-        world.beat(data)
+        world.heartbeat(data)
     assert world.stops() == []
     world.want(BTC)
     world.want()
     world.pass_seconds(10)
-    world.beat(data)
+    world.heartbeat(data)
     assert world.stops() == []
     for _ in range(6):
         world.pass_seconds(10)
-        world.beat(data)
+        world.heartbeat(data)
     assert data.job_id in world.stops()
     world.complete(data, ErrorCode.CANCELLED)
     assert world.states() == {BTC: RealtimeState.IDLE}
@@ -92,15 +92,15 @@ def test_a_lost_worker_hands_over_behind_what_the_log_has(world: LiveWorld) -> N
     world.want(BTC)
     world.slot()
     (first,) = world.started()
-    world.beat(first, "1000", 10_000)
-    world.beat(first, "990", 9_900)
+    world.heartbeat(first, "1000", 10_000)
+    world.heartbeat(first, "990", 9_900)
     world.slot(7, ingestor_id="two")
     world.pass_seconds(16)
     world.slot(7, ingestor_id="two")
     (second,) = world.started()
     assert (second.job_id, second.attempt) == (first.job_id, 2)
     assert (second.realtime.resume_after_trade_id, second.realtime.resume_after_time) == ("1000", 10_000)
-    world.beat(first, "5000")
+    world.heartbeat(first, "5000")
     assert world.stops() == [first.job_id]
     assert next(iter(world.realtime.jobs.values())).resume_after == "1000"
 
@@ -125,7 +125,7 @@ def test_demand_that_returns_while_it_stops_starts_it_again(world: LiveWorld) ->
     world.want()
     for _ in range(6):
         world.pass_seconds(10)
-        world.beat(data)
+        world.heartbeat(data)
     assert world.states() == {BTC: RealtimeState.STOPPING}
     world.want(BTC)
     world.complete(data, ErrorCode.CANCELLED)
@@ -138,7 +138,7 @@ def test_a_worker_that_shuts_down_hands_over_at_once(world: LiveWorld) -> None:
     world.want(BTC)
     world.slot()
     (data,) = world.started()
-    world.beat(data, "77")
+    world.heartbeat(data, "77")
     world.slot(3, ingestor_id="two")
     world.tell(work_pb2.WorkReject(job_id=data.job_id, attempt=data.attempt, reason=work_pb2.WorkReject.SHUTTING_DOWN))
     (again,) = world.started()
@@ -149,9 +149,9 @@ def test_a_restarted_manager_trusts_a_running_job_and_keeps_its_mark(world: Live
     world.want(BTC)
     world.slot()
     (data,) = world.started()
-    world.beat(data, "500")
+    world.heartbeat(data, "500")
     world.restart()
-    world.beat(data, "600", 6_000)
+    world.heartbeat(data, "600", 6_000)
     world.want(BTC)
     assert world.started() == []
     assert world.realtime.unserved() == []
@@ -199,15 +199,15 @@ def test_idle_jobs_are_forgotten_after_the_retention(world: LiveWorld) -> None:
     ],
 )
 def test_only_exact_market_topics_make_demand(topic: bytes, ticker: str | None) -> None:
-    book = DemandBook()
-    assert book.changed(topic, on=True) == (ticker is not None)
-    assert book.tickers == (frozenset({ticker}) if ticker else frozenset())
+    table = DemandTracker()
+    assert table.changed(topic, on=True) == (ticker is not None)
+    assert table.tickers == (frozenset({ticker}) if ticker else frozenset())
 
 
 def test_a_ticker_is_wanted_until_its_last_topic_is_gone() -> None:
-    book = DemandBook()
-    assert book.changed(b"BTC/USDT.BINANCE|tick", on=True)
-    assert not book.changed(b"BTC/USDT.BINANCE|gap", on=True)
-    assert not book.changed(b"BTC/USDT.BINANCE|tick", on=False)
-    assert book.changed(b"BTC/USDT.BINANCE|gap", on=False)
-    assert not book.changed(b"BTC/USDT.BINANCE|gap", on=False)
+    table = DemandTracker()
+    assert table.changed(b"BTC/USDT.BINANCE|tick", on=True)
+    assert not table.changed(b"BTC/USDT.BINANCE|gap", on=True)
+    assert not table.changed(b"BTC/USDT.BINANCE|tick", on=False)
+    assert table.changed(b"BTC/USDT.BINANCE|gap", on=False)
+    assert not table.changed(b"BTC/USDT.BINANCE|gap", on=False)

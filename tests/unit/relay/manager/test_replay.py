@@ -13,7 +13,7 @@ from relay.errors import PeerError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC, LogRecord, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.manager.engine.replay import read_replay
-from relay.manager.replays import ReplayDesk, replay
+from relay.manager.replays import ReplayService, replay
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import VERSION_FRAME, decode_record, encode
 from relay.protocol.stamps import Stamper
@@ -180,7 +180,7 @@ def test_a_question_that_is_asked_again_while_the_log_is_slow_costs_one_scan_and
     stamped = Stamper(7).stamp(TOPIC.encode(), encode(market_pb2.Tick(trade_id="1", ticker=BTC))[1], now_ns=T0)
     log.append(TICK_TOPIC, key=BTC.encode(), value=VERSION_FRAME + stamped)
     pool = new_pool(log)
-    replays = ReplayDesk(pool, topic_prefix="")
+    replays = ReplayService(pool, topic_prefix="")
     asked = request_pb2.ReplayRequest(topic=TOPIC, publisher_epoch=7, from_sequence=1, to_sequence=1)
     for routing in ((b"one",), (b"one",), (b"two",), (b"one",)):
         assert replays.ask(read_replay(asked), routing) is None

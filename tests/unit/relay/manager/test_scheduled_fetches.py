@@ -6,13 +6,13 @@ import itertools
 
 import pytest
 
-from relay.manager.engine.commands import AddJob, Answer, Command, PublishMarket
+from relay.manager.engine.commands import AddJob, Command, PublishMarket, SendReply
 from relay.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
 from relay.manager.engine.model import JobKind
 from relay.manager.lookups import SymbolsFound
-from relay.manager.statistics import StatisticsDesk, StatisticsRules
+from relay.manager.statistics import StatisticsRules, StatisticsService
 from relay.manager.statistics_reader import StatisticsFound
-from relay.manager.symbols import SymbolDesk
+from relay.manager.symbols import SymbolService
 from relay.protocol.v1 import market_pb2, request_pb2
 from tests.unit.relay.manager.world import SECOND, World
 
@@ -25,19 +25,19 @@ class Desk:
     def __init__(self, world: World, **rules: int) -> None:
         self.world, ids = world, itertools.count()
         self.reads: list[tuple[str, bool]] = []
-        self.desk = StatisticsDesk(
+        self.desk = StatisticsService(
             StatisticsRules(**rules),
             exchanges=world.exchanges,
             new_id=lambda: f"job-{next(ids)}",
             read=lambda exchange, is_after: self.reads.append((exchange, is_after)),
             now_ns=world.now_ns,
         )
-        self.desk.begin(world.book, world.broker)
+        self.desk.begin(world.table, world.broker)
 
     def tick(self, seconds: int = 0) -> list[Command]:
         self.world.now_ns += seconds * SECOND
         commands = self.desk.tick(self.world.now_ns)
-        self.world.run([c for c in commands if not isinstance(c, Answer | PublishMarket)])
+        self.world.run([c for c in commands if not isinstance(c, SendReply | PublishMarket)])
         return commands
 
     def fetch(self, at: int) -> list[Command]:
@@ -95,9 +95,9 @@ def test_a_schedule_that_is_off_fetches_on_demand_only(world: World) -> None:
     assert started(asked) == [(JobKind.STATISTICS, "BINANCE")]
     world.run(asked)
     answers = desk.fetch(world.now_ns - HOUR)
-    assert [type(c) for c in answers] == [PublishMarket, Answer]
+    assert [type(c) for c in answers] == [PublishMarket, SendReply]
     again = desk.desk.ask(request_pb2.StatsQuery(exchange="BINANCE"), (b"d",), now_ns=world.now_ns + 59 * SECOND)
-    assert [type(c) for c in again] == [Answer]
+    assert [type(c) for c in again] == [SendReply]
     world.now_ns += 60 * SECOND
     world.offer()
     later = desk.desk.ask(request_pb2.StatsQuery(exchange="BINANCE"), (b"d",), now_ns=world.now_ns)
@@ -109,7 +109,7 @@ def test_an_old_read_that_comes_after_a_fetch_answers_nobody(world: World) -> No
     world.offer()
     world.run(desk.desk.ask(request_pb2.StatsQuery(exchange="BINANCE"), (b"c",), now_ns=world.now_ns))
     assert desk.desk.found(StatisticsFound("BINANCE", False), now_ns=world.now_ns) == []
-    assert [type(c) for c in desk.fetch(world.now_ns)] == [PublishMarket, Answer]
+    assert [type(c) for c in desk.fetch(world.now_ns)] == [PublishMarket, SendReply]
 
 
 def test_a_failed_fetch_is_tried_again_in_five_minutes(world: World) -> None:
@@ -126,7 +126,7 @@ def test_a_failed_fetch_is_tried_again_in_five_minutes(world: World) -> None:
 
 def test_symbols_are_fetched_once_a_day_and_a_fetch_on_demand_counts(world: World) -> None:
     schedule = ExchangeSchedule(DAY, now_ns=world.now_ns)
-    desk = SymbolDesk(world.book, world.exchanges, lambda: f"s{world.now_ns}", schedule)
+    desk = SymbolService(world.table, world.exchanges, lambda: f"s{world.now_ns}", schedule)
 
     def tick(seconds: int) -> list[tuple[JobKind, str]]:
         world.now_ns += seconds * SECOND
@@ -151,12 +151,12 @@ def test_symbols_are_fetched_once_a_day_and_a_fetch_on_demand_counts(world: Worl
 def test_a_ticker_is_not_called_unknown_while_its_exchanges_markets_are_still_on_their_slow_way_into_the_table(
     world: World,
 ) -> None:
-    desk = SymbolDesk(world.book, world.exchanges, lambda: "s", ExchangeSchedule(DAY, now_ns=world.now_ns))
+    desk = SymbolService(world.table, world.exchanges, lambda: "s", ExchangeSchedule(DAY, now_ns=world.now_ns))
     question = desk.ask(request_pb2.SymbolQuery(ticker="PEPE/USDT.BINANCE"), (b"c",))
 
     def status(stored: int) -> int:
         commands = desk.answer(SymbolsFound(question, (), 1, {"BINANCE": stored}), now_ns=world.now_ns)
-        world.run([c for c in commands if not isinstance(c, Answer)])
+        world.run([c for c in commands if not isinstance(c, SendReply)])
         return commands[-1].message.status
 
     world.offer()
@@ -174,14 +174,14 @@ def test_a_ticker_is_not_called_unknown_while_its_exchanges_markets_are_still_on
 def test_where_a_fetch_is_stored_whole_its_successor_by_schedule_lets_nobody_wait_and_a_clients_own_does(
     world: World,
 ) -> None:
-    desk = SymbolDesk(
-        world.book, world.exchanges, lambda: f"s{world.now_ns}", ExchangeSchedule(DAY, now_ns=world.now_ns)
+    desk = SymbolService(
+        world.table, world.exchanges, lambda: f"s{world.now_ns}", ExchangeSchedule(DAY, now_ns=world.now_ns)
     )
 
     def status(stored: int, *, refresh: bool = False) -> int:
         question = desk.ask(request_pb2.SymbolQuery(text="zzz", refresh=refresh), (b"c",))
         commands = desk.answer(SymbolsFound(question, (), 1, {"BINANCE": stored}), now_ns=world.now_ns)
-        world.run([c for c in commands if not isinstance(c, Answer)])
+        world.run([c for c in commands if not isinstance(c, SendReply)])
         return commands[-1].message.status
 
     def end_fetch(count: int) -> None:
@@ -223,7 +223,7 @@ def test_a_clock_that_is_set_back_neither_stops_fetches_nor_lets_anybody_wait(wo
     desk.tick(60)
     world.offer()
     world.run(desk.desk.ask(request_pb2.StatsQuery(exchange="BINANCE"), (b"d",), now_ns=world.now_ns))
-    answers = [c for c in desk.desk.tick(world.now_ns - DAY) if isinstance(c, Answer)]
+    answers = [c for c in desk.desk.tick(world.now_ns - DAY) if isinstance(c, SendReply)]
     assert [c.routing for c in answers] == [(b"d",)]
     world.complete(world.dispatch())
     desk.desk.ended(world.ended[-1], now_ns=world.now_ns)

@@ -48,15 +48,17 @@ def test_exchanges_are_due_half_a_minute_after_a_start_then_by_the_schedule() ->
     assert ExchangeSchedule(0, now_ns=0).due(["A"], now_ns=10 * HOUR) == []
 
 
-def slot(exchange: str, state: SlotState, *, kind: int = work_pb2.WorkerReady.HISTORICAL, heard: int = 0) -> Slot:
-    return Slot(Assignment("i", 1, 0, 1, exchange, kind), (), state, 0, heard)
+def slot(
+    exchange: str, state: SlotState, *, kind: int = work_pb2.WorkerReady.HISTORICAL, on_heartbeat: int = 0
+) -> Slot:
+    return Slot(Assignment("i", 1, 0, 1, exchange, kind), (), state, 0, on_heartbeat)
 
 
 def test_an_exchange_is_served_while_an_ingestor_holds_or_has_lately_offered_a_slot_that_fetches() -> None:
     slots = [
         slot("FREE", SlotState.FREE),
         slot("BUSY", SlotState.BUSY),
-        slot("BETWEEN", SlotState.SPENT, heard=50 * SECOND),
+        slot("BETWEEN", SlotState.SPENT, on_heartbeat=50 * SECOND),
         slot("GONE", SlotState.SPENT),
         slot("LIVE", SlotState.FREE, kind=work_pb2.WorkerReady.REALTIME),
     ]

@@ -13,9 +13,9 @@ from relay.errors import RetryableError
 from relay.eventlog import CONTROL_TOPIC, LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.manager.control_publisher import ControlPublisher
-from relay.manager.engine.commands import Answer, Command, DropTrigger, SaveTrigger, TellTrigger
+from relay.manager.engine.commands import Command, DropTrigger, PublishTrigger, SaveTrigger, SendReply
 from relay.manager.engine.model import TriggerState
-from relay.manager.engine.triggers import LIST_MAX, TriggerBook, TriggerRules
+from relay.manager.engine.triggers import LIST_MAX, TriggerRegistry, TriggerRules
 from relay.manager.store_memory import MemoryJobStore
 from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import trigger_pb2
@@ -49,22 +49,22 @@ class World:
         self.restart()
 
     def restart(self) -> None:
-        self.book = TriggerBook(self.rules, exchanges={"BINANCE"})
-        self.book.restore(self.store.load().triggers)
+        self.table = TriggerRegistry(self.rules, exchanges={"BINANCE"})
+        self.table.restore(self.store.load().triggers)
 
     def run(self, commands: Sequence[Command]) -> list[trigger_pb2.CEPTriggerAck]:
         self.store.commit([c for c in commands if isinstance(c, SaveTrigger | DropTrigger)])
-        self.told += [(c.trigger_id, c.definition is not None) for c in commands if isinstance(c, TellTrigger)]
-        return [c.message for c in commands if isinstance(c, Answer) and isinstance(c.message, Ack)]
+        self.told += [(c.trigger_id, c.definition is not None) for c in commands if isinstance(c, PublishTrigger)]
+        return [c.message for c in commands if isinstance(c, SendReply) and isinstance(c.message, Ack)]
 
     def ask(self, message: trigger_pb2.CEPTriggerRequest) -> trigger_pb2.CEPTriggerAck:
-        [answer] = self.run(self.book.handle(message, (b"route",), now_ns=self.now_ns))
+        [answer] = self.run(self.table.handle(message, (b"route",), now_ns=self.now_ns))
         return answer
 
     def tick(self, seconds: int = 0) -> list[tuple[str, bool]]:
         self.now_ns += seconds * SECOND
         before = len(self.told)
-        self.run(self.book.on_tick(self.now_ns))
+        self.run(self.table.on_tick(self.now_ns))
         return self.told[before:]
 
     def states(self) -> dict[str, TriggerState]:
@@ -83,8 +83,8 @@ class World:
 def test_a_registration_is_stored_and_told_whole_and_answered_with_its_topic() -> None:
     world = World()
     asked = register(cooldown_ms=5, one_shot=True, expires_at=NOW + 1, client_id=CLIENT)
-    commands = world.book.handle(asked, (b"route",), now_ns=NOW)
-    assert [type(c) for c in commands] == [SaveTrigger, TellTrigger, Answer]
+    commands = world.table.handle(asked, (b"route",), now_ns=NOW)
+    assert [type(c) for c in commands] == [SaveTrigger, PublishTrigger, SendReply]
     [answer] = world.run(commands)
     assert answer == Ack(trigger_id=ONE, status=Ack.REGISTERED, topic=f"CEP:{ONE}")
     [stored] = world.store.load().triggers
@@ -211,16 +211,16 @@ def test_tickers_are_wanted_while_any_trigger_names_them() -> None:
     world = World()
     both = when(BTC).crosses("1").then(when(ETH).crosses("1")).build()
     world.ask(register(ONE))
-    assert world.book.take_demand_change()
+    assert world.table.take_demand_change()
     world.ask(register(TWO, pattern=both))
-    assert world.book.tickers == {BTC, ETH}
+    assert world.table.tickers == {BTC, ETH}
     world.ask(cancel(ONE))
-    assert world.book.tickers == {BTC, ETH}
+    assert world.table.tickers == {BTC, ETH}
     world.restart()
-    assert (world.book.tickers, world.book.take_demand_change()) == ({BTC, ETH}, True)
+    assert (world.table.tickers, world.table.take_demand_change()) == ({BTC, ETH}, True)
     world.ask(cancel(TWO))
-    assert (world.book.tickers, world.book.take_demand_change()) == (frozenset(), True)
-    assert not world.book.take_demand_change()
+    assert (world.table.tickers, world.table.take_demand_change()) == (frozenset(), True)
+    assert not world.table.take_demand_change()
 
 
 def test_everything_is_told_again_after_a_start_and_every_hour() -> None:
@@ -241,10 +241,10 @@ def test_an_expired_trigger_goes_after_a_grace_by_the_clock() -> None:
     world.ask(register(expires_at=NOW + 10 * SECOND))
     world.tick()
     assert world.tick(609) == []
-    assert world.book.tickers == {BTC}
+    assert world.table.tickers == {BTC}
     assert world.tick(1) == [], "the job ends it by event time; a CANCEL could come too early"
-    assert (world.states(), world.book.tickers) == ({ONE: TriggerState.EXPIRED}, frozenset())
-    assert (world.tick(3_600), world.book.one_shot_since_ns) == ([], None)
+    assert (world.states(), world.table.tickers) == ({ONE: TriggerState.EXPIRED}, frozenset())
+    assert (world.tick(3_600), world.table.one_shot_since_ns) == ([], None)
     assert world.ask(register(expires_at=NOW + 10 * SECOND)).status == Ack.INVALID
 
 
@@ -262,12 +262,12 @@ def test_a_one_shot_that_has_fired_is_over_and_registering_it_again_makes_no_sec
     world.ask(register(ONE, one_shot=True))
     world.ask(register(TWO))
     world.tick()
-    assert world.book.one_shot_since_ns == NOW
-    world.book.mark_fired(ONE, NOW - 1)
+    assert world.table.one_shot_since_ns == NOW
+    world.table.mark_fired(ONE, NOW - 1)
     world.tick()
     assert world.listed() == [ONE, TWO], "that was an earlier trigger of this id"
     for trigger_id in (ONE, TWO, CLIENT, "nonsense"):
-        world.book.mark_fired(trigger_id, NOW)
+        world.table.mark_fired(trigger_id, NOW)
     assert world.tick() == []
     assert world.listed() == [TWO]
     world.restart()
@@ -286,7 +286,7 @@ def test_a_stored_pattern_that_is_no_longer_accepted_is_kept_and_told_but_wants_
     [stored] = world.store.load().triggers
     world.store.commit([SaveTrigger(replace(stored, definition=Request(trigger_id=ONE).SerializeToString()))])
     world.restart()
-    assert (world.listed(), world.book.tickers, world.tick()) == ([ONE], frozenset(), [(ONE, True)])
+    assert (world.listed(), world.table.tickers, world.tick()) == ([ONE], frozenset(), [(ONE, True)])
 
 
 class SlowLog(MemoryEventLog):
@@ -342,9 +342,9 @@ def test_a_cancel_is_told_before_another_definition_and_without_a_log_nothing_pi
 def test_everything_is_told_again_though_the_clock_was_set_back() -> None:
     world = World()
     world.ask(register())
-    world.run(world.book.on_tick(NOW))
+    world.run(world.table.on_tick(NOW))
     world.told.clear()
-    world.run(world.book.on_tick(NOW - 86_400 * SECOND))
+    world.run(world.table.on_tick(NOW - 86_400 * SECOND))
     assert world.told == [(ONE, True)]
 
 
@@ -354,9 +354,9 @@ def test_expiries_of_cancelled_triggers_are_forgotten() -> None:
         world.ask(register(expires_at=NOW + 10**18))
         world.ask(cancel())
     world.ask(register(expires_at=NOW + 10**18))
-    assert len(world.book._expiries) < 1_100
-    world.run(world.book.on_tick(NOW + 10**18 + world.rules.grace_ns))
-    assert len(world.book) == 0
+    assert len(world.table._expiries) < 1_100
+    world.run(world.table.on_tick(NOW + 10**18 + world.rules.grace_ns))
+    assert len(world.table) == 0
 
 
 def test_a_trigger_that_this_version_refuses_is_listed_with_the_others() -> None:

@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from google.protobuf.message import Message
 
 from relay.manager.engine.broker import Broker, BrokerLimits
-from relay.manager.engine.commands import Answer, Command, EndJob, Publish, SendWork
+from relay.manager.engine.commands import Command, EndJob, PublishOutcome, SendReply, SendWork
 from relay.manager.engine.evidence import LogEnds
-from relay.manager.engine.jobs import JobBook, JobRules
-from relay.manager.engine.model import Job, Request
-from relay.manager.engine.realtime import RealtimeBook, RealtimeRules
+from relay.manager.engine.jobs import JobRules, JobTable
+from relay.manager.engine.model import HistoryRequest, Job
+from relay.manager.engine.realtime import RealtimeRules, RealtimeTable
 from relay.manager.engine.work import WorkEngine
-from relay.manager.lookups import look_at_jobs
+from relay.manager.lookups import gather_evidence
 from relay.manager.store_memory import MemoryJobStore
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import request_pb2, work_pb2
@@ -36,7 +36,7 @@ def minutes(first: int, last: int) -> Range:
     return Range(START + first * MINUTE, START + last * MINUTE)
 
 
-def request(first: int = 0, last: int = 10, *, limit: int | None = None, **fields: object) -> Request:
+def request(first: int = 0, last: int = 10, *, limit: int | None = None, **fields: object) -> HistoryRequest:
     """A request for one-minute bars."""
     asked = minutes(first, last)
     values: dict[str, object] = {
@@ -49,7 +49,7 @@ def request(first: int = 0, last: int = 10, *, limit: int | None = None, **field
         "submitted_ns": NOW,
         **fields,
     }
-    return Request(period_seconds=60, limit=limit, **values)  # type: ignore[arg-type]
+    return HistoryRequest(period_seconds=60, limit=limit, **values)  # type: ignore[arg-type]
 
 
 @dataclass
@@ -72,45 +72,45 @@ class World:
     def restart(self) -> None:
         """Begin a new broker epoch from the store, as after a crash."""
         self.broker = Broker(BrokerLimits())
-        self.book = JobBook(self.broker, JobRules())
+        self.table = JobTable(self.broker, JobRules())
         state = self.store.load()
-        self.book.restore(state.jobs, state.requests, now_ns=self.now_ns)
-        self.realtime = RealtimeBook(
+        self.table.restore(state.jobs, state.requests, now_ns=self.now_ns)
+        self.realtime = RealtimeTable(
             self.broker, RealtimeRules(), exchanges=self.exchanges, new_id=lambda: str(uuid.uuid4())
         )
         self.realtime.restore(state.realtime, now_ns=self.now_ns)
         self.work = WorkEngine(
-            self.broker, self.book, self.realtime, epoch=5, lease_ms=15_000, exchanges=self.exchanges
+            self.broker, self.table, self.realtime, epoch=5, lease_ms=15_000, exchanges=self.exchanges
         )
 
     def run(self, commands: Sequence[Command]) -> None:
         """Store and note what was sent."""
-        self.store.commit([c for c in commands if not isinstance(c, Answer | SendWork | Publish)])
+        self.store.commit([c for c in commands if not isinstance(c, SendReply | SendWork | PublishOutcome)])
         for command in commands:
             if isinstance(command, SendWork):
                 self.sent.append(command)
             elif isinstance(command, EndJob):
                 self.ended.append(command.job)
-            elif isinstance(command, Publish):
+            elif isinstance(command, PublishOutcome):
                 notification = Notification.FromString(command.outcome.notification)
                 assert command.outcome.request_id not in self.published
                 self.published[command.outcome.request_id] = notification
 
-    def submit(self, asked: Request) -> Request:
+    def submit(self, asked: HistoryRequest) -> HistoryRequest:
         """Submit and look at the tables, as intake and loop do."""
-        self.run(self.book.submit(asked, now_ns=self.now_ns))
+        self.run(self.table.submit(asked, now_ns=self.now_ns))
         self.look()
         return asked
 
     def look(self) -> None:
         """Look at the tables for all marked jobs until none is marked."""
-        while jobs := self.book.take_marked(now_ns=self.now_ns):
-            for evidence in look_at_jobs(self.tables, jobs, log_ends=[self.log_ends] if self.log_ends else []):
-                self.run(self.book.weigh(evidence, now_ns=self.now_ns))
+        while jobs := self.table.take_marked(now_ns=self.now_ns):
+            for evidence in gather_evidence(self.tables, jobs, log_ends=[self.log_ends] if self.log_ends else []):
+                self.run(self.table.evaluate(evidence, now_ns=self.now_ns))
 
     def reconcile(self) -> None:
         """Look at the tables for all jobs."""
-        self.book.mark_all()
+        self.table.mark_all()
         self.look()
 
     def tell(self, message: Message, route: tuple[bytes, ...] = ROUTE) -> None:
@@ -150,7 +150,7 @@ class World:
         """The attempt's closing row becomes visible, and the hint arrives."""
         row = coverage_row(data.job_id, *covered, attempt=data.attempt, **fields)
         self.tables.commit(row)
-        self.book.mark(data.job_id)
+        self.table.mark(data.job_id)
         self.look()
         return row
 
@@ -158,7 +158,7 @@ class World:
         """Time passes: leases and deadlines are checked."""
         self.now_ns += seconds * SECOND
         self.run(self.work.expire(self.now_ns))
-        self.run(self.book.check_deadlines(self.now_ns))
+        self.run(self.table.check_deadlines(self.now_ns))
         self.look()
 
     def cancelled(self) -> list[str]:

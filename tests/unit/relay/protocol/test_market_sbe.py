@@ -101,8 +101,8 @@ def test_bits_have_the_names_of_the_schema():
         assert "|".join(bit.name for bit in view.bits) == names, message
     for message in (market_pb2.OHLC(stamp={}), market_pb2.Gap(stamp={}), market_pb2.Heartbeat(stamp={})):
         assert [bit.name for bit in SCHEMA.decode(encode_market(message, 0), 1).bits] == ["hasStamp"]
-    beat = encode_market(market_pb2.Heartbeat(last_trade_id=""), 0)
-    assert [bit.name for bit in SCHEMA.decode(beat, 1).bits] == ["hasLastTradeId"]
+    heartbeat = encode_market(market_pb2.Heartbeat(last_trade_id=""), 0)
+    assert [bit.name for bit in SCHEMA.decode(heartbeat, 1).bits] == ["hasLastTradeId"]
 
 
 def test_enums_have_the_names_and_numbers_of_protobuf():

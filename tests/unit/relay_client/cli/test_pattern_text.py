@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from relay.protocol.v1 import trigger_pb2
-from relay_client.cli.pattern_text import pattern_words
+from relay_client.cli.pattern_text import pattern_text
 from relay_client.pattern_builder import CLOSE, OPEN, TRADES, VOLUME, PatternBuilder, n_of, when
 
 BTC, ETH = when("BTC/USDT.BINANCE"), when("ETH/USDT.BINANCE")
@@ -54,10 +54,10 @@ BTC, ETH = when("BTC/USDT.BINANCE"), when("ETH/USDT.BINANCE")
     ],
 )  # fmt: skip
 def test_a_pattern_is_told_in_words(pattern: PatternBuilder, words: str) -> None:
-    assert pattern_words(pattern.build()) == words
+    assert pattern_text(pattern.build()) == words
 
 
 def test_what_a_newer_version_wrote_is_told_as_far_as_it_is_known() -> None:
     crosses = trigger_pb2.ThresholdCondition(ticker="X", price="1", direction=9)  # type: ignore[arg-type]
     steps = [trigger_pb2.PatternStep(threshold=crosses), trigger_pb2.PatternStep()]
-    assert pattern_words(trigger_pb2.Pattern(steps=steps)) == "X ?9 1, then a condition of a newer version"
+    assert pattern_text(trigger_pb2.Pattern(steps=steps)) == "X ?9 1, then a condition of a newer version"

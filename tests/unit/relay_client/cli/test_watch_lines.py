@@ -6,7 +6,7 @@ import sys
 
 import relay_client.cli.watch  # noqa: F401
 from relay.protocol.v1 import market_pb2
-from relay_client.cli.event_text import event_words
+from relay_client.cli.event_text import event_text
 from relay_client.engine.items import bar_of
 from relay_client.engine.live_values import FeedState, StateChanged
 
@@ -35,5 +35,5 @@ def test_a_bar_is_a_line_of_words_and_numbers() -> None:
 
 def test_an_event_is_a_line_without_class_syntax() -> None:
     event = StateChanged("BTC/USDT.BINANCE", FeedState.UP, FeedState.CONNECTING, "first beat")
-    line = event_words(event)
+    line = event_text(event)
     assert line == "StateChanged  ticker BTC/USDT.BINANCE  state UP  before CONNECTING  first beat"

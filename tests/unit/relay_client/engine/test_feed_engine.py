@@ -140,7 +140,7 @@ def test_a_lost_tail_is_found_by_the_beat():
     model = FeedModel()
     model.trade(1, 2)
     model.trade(3, is_lost=True)
-    model.beat(3)
+    model.heartbeat(3)
     model.run(0.3)
     assert model.delivered == [1, 2]
     model.run(2)
@@ -151,7 +151,7 @@ def test_a_lost_tail_is_reported_once_although_the_next_stamp_shows_it_again():
     model = FeedModel()
     model.trade(1, 2)
     model.trade(3, 4, is_lost=True, is_logged=False)
-    model.beat(4)
+    model.heartbeat(4)
     model.run(30)
     model.trade(5)
     model.run(60)
@@ -161,7 +161,7 @@ def test_a_lost_tail_is_reported_once_although_the_next_stamp_shows_it_again():
 
 def test_what_is_lost_before_the_first_trade_is_found_by_the_beat_before_it():
     model = FeedModel()
-    model.beat(10)
+    model.heartbeat(10)
     model.trade(11, is_lost=True)
     model.trade(12)
     model.run(1)
@@ -174,7 +174,7 @@ def test_ids_in_a_declared_gap_are_no_loss_of_the_way():
     model.gap("OPEN", 3, 5)
     model.hand_over()
     model.trade(6)
-    model.beat(6)
+    model.heartbeat(6)
     model.run(60)
     assert (model.delivered, model.losses, model.counters.lost) == ([1, 2, 6], [], 0)
 
@@ -314,7 +314,7 @@ def test_a_trade_that_the_log_does_not_have_yet_is_waited_for_before_the_live_on
 def test_history_of_a_quiet_market_ends_with_the_beat():
     model = FeedModel(start_ns=START_NS)
     model.trade(1, 2, is_lost=True)
-    model.beat(2)
+    model.heartbeat(2)
     model.feed.on_in_force(model.now_ns, was_cut=False)
     model.run(0.2)
     assert any(isinstance(item, HistoryJoined) for item in model.out)
@@ -519,7 +519,7 @@ def test_history_is_joined_whatever_happens_meanwhile(steps: str, hold_max: int,
     if len(steps) + 5 <= begun:
         model.feed.on_in_force(model.now_ns, was_cut=False)
     model.trade(newest + 1)
-    model.beat(newest + 1)
+    model.heartbeat(newest + 1)
     model.run(200)
     assert sorted(model.delivered) == sorted(set(range(1, newest + 2)) - set(gaps))
     counters = model.counters
@@ -606,8 +606,8 @@ class Sender:
         self.model.trade(*repeated)
         self.for_ever -= set(repeated)
 
-    def beat(self, _: object = None) -> None:
-        self.model.beat(self.newest)
+    def heartbeat(self, _: object = None) -> None:
+        self.model.heartbeat(self.newest)
 
     def wait(self, seconds: float) -> None:
         self.model.run(seconds)
@@ -628,7 +628,7 @@ def test_whatever_happens_on_the_way_received_and_reported_lost_are_what_was_sen
     for step, how in steps:
         getattr(sender, step)(how)
     sender.wait(0)
-    sender.beat()
+    sender.heartbeat()
     sender.wait(200)
     model, for_ever = sender.model, sender.for_ever
     delivered = model.delivered

@@ -47,7 +47,7 @@ def test_recorded_trades_arrive_once_although_some_are_lost_doubled_and_reordere
             model.run(1)
     for message in delayed:
         model.feed.take(message, model.now_ns)
-    model.beat(max(recorded))
+    model.heartbeat(max(recorded))
     model.run(5)
     ids = model.delivered
     assert ids == list(recorded) if is_strict else (sorted(ids) == list(recorded) and len(set(ids)) == len(ids))

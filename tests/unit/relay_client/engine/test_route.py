@@ -1,4 +1,4 @@
-"""How shared memory takes over from the socket, and the socket from it: what is subscribed when, and without a hole."""
+"""How shared memory takes over from the socket, and the socket from it: what is subscribed when, and without a gap."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def joined(choice: str = "auto") -> Route:
     """A route by shared memory, with one topic."""
     route = Route(choice)
     route.hold([T])
-    route.told(7, [TCP, SHM])
+    route.on_offer(7, [TCP, SHM])
     assert route.join() == [OPEN]
     assert route.on_opened() == [Subscribe(b"@" + T)]
     assert (route.transport, route.is_muted(T)) == ("tcp", False)
@@ -53,7 +53,7 @@ def test_further_topics_of_market_data_are_demanded_and_private_ones_stay_plain(
 def test_a_client_of_sbe_demands_it_where_a_topic_has_that_form() -> None:
     route, market = Route("auto", is_sbe=True), b"X.Y|market"
     route.hold([T, market])
-    route.told(7, [SHM_SBE])
+    route.on_offer(7, [SHM_SBE])
     assert route.join() == [replace(OPEN, is_sbe=True)]
     assert route.on_opened() == [Subscribe(b"@@" + T), Subscribe(b"@" + market)]
     assert route.on_in_force() == [ReadBroadcast(), Unsubscribe(T), Unsubscribe(market)]
@@ -72,7 +72,9 @@ def test_a_client_of_sbe_demands_it_where_a_topic_has_that_form() -> None:
 def test_a_client_of_sbe_takes_protobuf_of_a_relay_that_does_not_announce_it(versions: tuple[int, ...]) -> None:
     route = Route("auto", is_sbe=True)
     route.hold([T])
-    route.told(7, [common_pb2.Transport(kind=SHM.kind, host_id="here", address="fanout.7", record_versions=versions)])
+    route.on_offer(
+        7, [common_pb2.Transport(kind=SHM.kind, host_id="here", address="fanout.7", record_versions=versions)]
+    )
     assert route.join() == [OPEN]
     assert route.on_opened() == [Subscribe(b"@" + T)]
     assert route.on_in_force() == [ReadBroadcast(), Unsubscribe(T)]
@@ -88,10 +90,10 @@ def test_what_the_next_relay_announces_is_demanded_and_what_was_demanded_before_
     route = Route("auto", is_sbe=True)
     route.hold([T])
     for told, name, encoding in ((SHM_SBE, b"@@" + T, "sbe"), (SHM, b"@" + T, "protobuf"), (SHM_SBE, b"@@" + T, "sbe")):
-        route.told(7, [told])
+        route.on_offer(7, [told])
         assert len(route.join()) == 1
         assert route.on_opened() == [Subscribe(name)]
-        route.told(7, [SHM])
+        route.on_offer(7, [SHM])
         assert route.on_in_force() == [ReadBroadcast(), Unsubscribe(T)]
         assert route.encoding == encoding
         assert route.on_cut() == [Subscribe(T), Unsubscribe(name), CloseBroadcast()]
@@ -111,7 +113,7 @@ def test_nothing_is_opened_for_private_topics_or_before_the_relay_has_told() -> 
     route = Route("auto")
     route.hold([T])
     assert (route.join(), route.reason) == ([], "the relay has not answered yet")
-    route.told(7, [TCP])
+    route.on_offer(7, [TCP])
     assert (route.join(), route.reason) == ([], "the relay offers no shared memory")
     alone = Route("auto")
     alone.hold([PRIVATE])
@@ -122,18 +124,18 @@ def test_nothing_is_opened_for_private_topics_or_before_the_relay_has_told() -> 
 def test_a_refusal_holds_until_the_relay_starts_anew() -> None:
     route = Route("auto")
     route.hold([T])
-    route.told(7, [TCP, SHM])
+    route.on_offer(7, [TCP, SHM])
     assert route.on_refused("no room") == []
     assert (route.join(), route.reason) == ([], "no room")
     route.on_cut()
-    route.told(8, [TCP, SHM])
+    route.on_offer(8, [TCP, SHM])
     assert route.join() == [OpenBroadcast("fanout.7", "here", 8)]
 
 
 def test_who_asks_for_tcp_never_gets_anything_else() -> None:
     route = Route("tcp")
     route.hold([T])
-    route.told(7, [TCP, SHM])
+    route.on_offer(7, [TCP, SHM])
     assert (route.join(), route.on_cut(), route.on_fresh_sockets(), route.reason) == ([], [], [], "asked for")
 
 
@@ -141,7 +143,7 @@ def test_who_asks_for_tcp_never_gets_anything_else() -> None:
 def test_who_asks_for_shared_memory_alone_gets_an_error_where_it_cannot_be_had(offer: list) -> None:
     route = Route("shm")
     route.hold([T])
-    route.told(7, offer)
+    route.on_offer(7, offer)
     commands = route.join()
     (end,) = route.on_refused("no room") if commands == [OPEN] else commands
     assert isinstance(end, EndFeeds)
@@ -149,7 +151,7 @@ def test_who_asks_for_shared_memory_alone_gets_an_error_where_it_cannot_be_had(o
     route.hold([U])
     assert [type(command) for command in route.join()] == [EndFeeds], "a later subscription learns of it, too"
     route.on_cut()
-    route.told(8, [TCP, SHM])
+    route.on_offer(8, [TCP, SHM])
     assert route.join() == [OpenBroadcast("fanout.7", "here", 8)]
 
 
@@ -219,7 +221,7 @@ class Ways:
         route = self.route
         match what:
             case "told":
-                route.told(7, [TCP, SHM])
+                route.on_offer(7, [TCP, SHM])
             case "join":
                 self.carry_out(route.join())
             case "in force":

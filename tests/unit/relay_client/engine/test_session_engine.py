@@ -47,7 +47,7 @@ class Script:
     def published(self, topic: str, message: object) -> None:
         self.commands += self.engine.on_published([topic.encode(), *encode(message)], self.now)
 
-    def beat(self) -> None:
+    def heartbeat(self) -> None:
         self.published("HEARTBEAT", market_pb2.Heartbeat(epoch=self.epoch))
 
     def reply(self, send: Send, message: object) -> None:
@@ -55,10 +55,10 @@ class Script:
         self.commands += self.engine.on_reply(frames, self.now)
 
     def wait(self, seconds: int) -> None:
-        """Time passes while the relay beats."""
+        """Time passes while the relay heartbeats."""
         for _ in range(seconds):
             self.tick(1)
-            self.beat()
+            self.heartbeat()
 
     def pass_barrier(self) -> None:
         """Answer the probe and send its echo."""
@@ -180,7 +180,7 @@ def test_unavailable_is_retried_with_the_same_id_and_growing_waits(ready):
         began = ready.now
         while not any(isinstance(c, Send) for c in ready.commands):
             ready.tick(0.05)
-            ready.beat()
+            ready.heartbeat()
         waits.append((ready.now - began) // 10**6)
     assert waits == [250, 500, 1000, 2000, 4000, 5000]
 
@@ -292,11 +292,11 @@ def test_a_new_relay_epoch_passes_the_barrier_and_asks_for_everything_awaited(re
         ready.reply(send, _Response(request_id=send.message.request_id))
     ready.commands.clear()
     ready.epoch = 2
-    ready.beat()
+    ready.heartbeat()
     assert len(ready.take(Subscribe)) == 1
     ready.pass_barrier()
     assert [s.message.request_id for s in ready.take(Send)] == [m.request_id for m in messages]
-    ready.beat()
+    ready.heartbeat()
     assert ready.take(Subscribe) == []
 
 
@@ -304,7 +304,7 @@ def test_what_was_unanswered_before_a_new_connection_is_asked_again_at_once(read
     message = ready.submit()
     ready.take(Send)
     ready.epoch = 2
-    ready.beat()
+    ready.heartbeat()
     ready.pass_barrier()
     assert [s.message for s in ready.take(Send)] == [_Query(request_id=message.request_id)]
 
@@ -405,7 +405,7 @@ class LossyWorld:
             self.serve(send)
         if self.fate() == "restart":
             script.epoch += 1
-        script.beat()
+        script.heartbeat()
 
     def serve(self, send: Send) -> None:
         fate, script, message = self.fate(), self.script, send.message

@@ -17,7 +17,7 @@ from relay_client.common.settings import ClientSettings
 from relay_client.connection.context import Deadline
 from relay_client.engine.plan import HistoryQuery
 from relay_client.history.flows import _Fetch, history
-from relay_client.history.table_reads import StoredState
+from relay_client.history.table_reads import StoredCoverage
 
 HOUR_NS = 3_600 * NANOSECONDS
 START_NS = 1_700_000_400 * NANOSECONDS // HOUR_NS * HOUR_NS
@@ -77,9 +77,9 @@ def test_loading_the_table_libraries_is_not_paid_by_the_deadline_and_a_slow_tabl
         waited.append(timeout_s)
         return SimpleNamespace(future=reply)
 
-    def look(*_: object) -> StoredState:
+    def look(*_: object) -> StoredCoverage:
         now[0] += 7
-        return StoredState()
+        return StoredCoverage()
 
     context = SimpleNamespace(settings=ClientSettings(), session=SimpleNamespace(locate=locate, forget=lambda *_: None))
     monkeypatch.setattr("relay_client.history.flows._stored_state", look)

@@ -1,0 +1,11 @@
+"""Released names of settings. Each stays a field of its model and always has the value of its current name."""
+
+from typing import Final
+
+__all__ = ["RELEASED_SETTINGS"]
+
+RELEASED_SETTINGS: Final[dict[str, dict[str, str]]] = {
+    "client": {"heartbeat_timeout_ms": "beat_timeout_ms"},
+    "manager": {"triggers_republish_seconds": "triggers_tell_seconds"},
+}
+"""By application: current name to released name. If both are given, the current one wins."""

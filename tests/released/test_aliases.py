@@ -1,0 +1,32 @@
+"""Released names have the same effect as the current ones."""
+
+import pytest
+
+import relay_client
+from relay.config import load_settings
+from relay.observability import Counters
+from relay.observability.released import RELEASED_METRICS
+
+
+def test_released_module_paths_import_the_same_classes():
+    from relay_client.settings import ClientSettings
+
+    from relay_client.history import Bar, History
+    from relay_client.triggers import Triggers
+
+    for found in (Bar, History, ClientSettings, Triggers):
+        assert found is getattr(relay_client, found.__name__)
+
+
+def test_a_released_setting_sets_its_current_name(monkeypatch):
+    assert relay_client.ClientSettings(heartbeat_timeout_ms=500).beat_timeout_ms == 500
+    monkeypatch.setenv("RELAY_CLIENT_BEAT_TIMEOUT_MS", "700")
+    assert load_settings(relay_client.ClientSettings).heartbeat_timeout_ms == 700
+
+
+@pytest.mark.parametrize("names", RELEASED_METRICS.items())
+def test_a_released_metric_counts_along(names):
+    current, released = (name.replace("*", "binance") for name in names)
+    counters = Counters()
+    counters.add(current, 3)
+    assert counters.snapshot() == {current: 3, released: 3}
