@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from rich.console import Console
 
 from relay.errors import SettingsError, StorageError
-from relay_client.cli.chart import Candle, draw_candles, draw_chart
+from relay_client.cli.chart import ChartCandle, draw_candles, draw_chart
 from relay_client.cli.output import check_format, write_file, write_json
 from relay_client.cli.table import bars_table
 from tests.unit.relay_client.bars import BASE_NS, FINE, history
@@ -118,8 +118,8 @@ def test_the_table_shows_head_and_tail_and_all_rows_when_they_are_few():
 
 
 def test_candles_rise_filled_and_fall_shaded():
-    rising = Candle(Decimal(1), Decimal(4), Decimal(0), Decimal(3))
-    falling = Candle(Decimal(3), Decimal(4), Decimal(0), Decimal(1))
+    rising = ChartCandle(Decimal(1), Decimal(4), Decimal(0), Decimal(3))
+    falling = ChartCandle(Decimal(3), Decimal(4), Decimal(0), Decimal(1))
     assert draw_candles([rising, falling], height=5) == ["││", "█░", "█░", "█░", "││"]
 
 
