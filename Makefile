@@ -7,6 +7,9 @@ READY := $(VENV)/.ready
 SOURCES := $(wildcard proto/relay/protocol/v1/*.proto) proto/hatch_build.py pyproject.toml clients/python/pyproject.toml requirements.lock \
 	accelerator/pyproject.toml accelerator/Cargo.lock $(shell find accelerator/*/src -name "*.rs")
 
+# uv installs no bytecode. Without a cache, every process would compile its imports again, which takes seconds.
+unexport PYTHONDONTWRITEBYTECODE
+
 .PHONY: up down test check format wheel bench soak fuzz compose-test lock jars clean help
 
 help:            ## show these targets
