@@ -43,6 +43,8 @@ def read_range(log: EventLog, topic: str, *, starts: Mapping[int, int], ends: Ma
 def _read_partition(log: EventLog, topic: str, partition: int, *, start: int, end: int) -> Iterator[LogRecord]:
     while start < end:
         records = log.read(topic, partition=partition, from_offset=start, limit=_READ_RECORDS)
+        if (not records or records[0].position.offset > start) and log.start_offsets(topic)[partition] > start:
+            raise RetryableError(f"retention removed {topic}/{partition} from offset {start} on while it was read")
         for record in records:
             if record.position.offset >= end:
                 return
@@ -62,11 +64,7 @@ def _timed(records: Iterable[LogRecord]) -> Iterator[tuple[int, LogRecord]]:
 
 def offsets_since(log: EventLog, topic: str, since_ns: int) -> dict[int, int]:
     """Return by partition where the first record lies that was appended at or after a time; the end without one."""
-    found: dict[int, int] = {}
-    for partition, end in enumerate(log.end_offsets(topic)):
-        first = log.read(topic, partition=partition, from_time_ns=since_ns, limit=1)
-        found[partition] = first[0].position.offset if first else end
-    return found
+    return {**dict(enumerate(log.end_offsets(topic))), **log.offsets_at(topic, since_ns)}
 
 
 def append_acknowledged(log: EventLog, topic: str, records: Iterable[tuple[bytes, bytes]], *, what: str) -> None:

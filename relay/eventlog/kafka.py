@@ -8,12 +8,22 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicCollection, TopicPartition
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    OFFSET_END,
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Message,
+    TopicCollection,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from relay.errors import RetryableError, SettingsError, StorageError
 from relay.eventlog.client_log import RepeatFilter
-from relay.eventlog.kafka_follower import KafkaFollower
+from relay.eventlog.kafka_follower import CONSUMER_CONFIG, KafkaFollower
+from relay.eventlog.kafka_producer import OnDelivery, RecoveringProducer
 from relay.eventlog.port import RECORD_BYTES_MAX, LogIdentity, LogPosition, LogRecord, TopicSpec, partition_of
 from relay.protocol.codes import ErrorCode
 
@@ -26,6 +36,7 @@ _ADMIN_TIMEOUT_S = 10.0
 _READ_TIMEOUT_S = 10.0
 _PREPARE_TIMEOUT_S = 2.0
 """Short: whoever prepares asks again, and its process cannot end before the answer."""
+_STALE_EPOCH = (KafkaError.FENCED_LEADER_EPOCH, KafkaError.UNKNOWN_LEADER_EPOCH)
 _NO_LEADER_YET = (
     KafkaError.NOT_LEADER_FOR_PARTITION,
     KafkaError.LEADER_NOT_AVAILABLE,
@@ -49,9 +60,11 @@ class KafkaEventLog:
             "reconnect.backoff.ms": 50,
             "reconnect.backoff.max.ms": 1_000,
             "log.connection.close": False,
+            # A broker would create a topic that is merely asked for, with its own partition count.
+            "allow.auto.create.topics": False,
             "logger": _LOG,
         }
-        self._producer = Producer(
+        self._producer = RecoveringProducer(
             self._connection
             | {
                 "enable.idempotence": True,
@@ -70,24 +83,24 @@ class KafkaEventLog:
         self._bounds_consumer: Consumer | None = None
         self._bounds_lock = threading.Lock()
         self._partitions: dict[str, int] = {}
-        self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._poll, name="kafka-acknowledgements", daemon=True)
-        self._thread.start()
 
     def ensure_topics(self, topics: Sequence[TopicSpec]) -> None:
-        """See the port."""
         admin = self._admin_client()
         try:
             existing = admin.list_topics(timeout=_ADMIN_TIMEOUT_S).topics
         except KafkaException as error:
-            raise _away("listing topics", error) from error
+            raise _unavailable("listing topics", error) from error
         wanted = []
         for spec in topics:
             found = existing.get(spec.name)
             # It may have grown since it was last asked for.
             self._partitions.pop(spec.name, None)
             if found is None:
-                config = {"retention.ms": str(spec.retention_ms), "max.message.bytes": "1048588"}
+                config = {
+                    "retention.ms": str(spec.retention_ms),
+                    "max.message.bytes": "1048588",
+                    "message.timestamp.type": "LogAppendTime",
+                }
                 wanted.append(NewTopic(spec.name, spec.partitions, config=config))
             elif len(found.partitions) < spec.partitions:
                 raise SettingsError(
@@ -101,7 +114,7 @@ class KafkaEventLog:
                 created.result()
             except KafkaException as error:
                 if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
-                    raise _away(f"creating topic {name}", error) from error
+                    raise _unavailable(f"creating topic {name}", error) from error
         self._await_topics({topic.topic for topic in wanted})
 
     def _await_topics(self, missing: set[str]) -> None:
@@ -111,7 +124,7 @@ class KafkaEventLog:
             try:
                 known = self._admin_client().list_topics(timeout=_ADMIN_TIMEOUT_S).topics
             except KafkaException as error:
-                raise _away("listing topics", error) from error
+                raise _unavailable("listing topics", error) from error
             missing = {name for name in missing if name not in known or not known[name].partitions}
             if missing and time.monotonic() > deadline:
                 raise RetryableError(f"topics {', '.join(sorted(missing))} do not show up", code=ErrorCode.UNAVAILABLE)
@@ -119,11 +132,9 @@ class KafkaEventLog:
                 time.sleep(0.02)
 
     def prepare(self, topic: str) -> None:
-        """See the port."""
         self._partition_count(topic, timeout_s=_PREPARE_TIMEOUT_S)
 
     def append(self, topic: str, *, key: bytes, value: bytes) -> Future[LogPosition]:
-        """See the port."""
         acknowledged: Future[LogPosition] = Future()
 
         def on_delivery(error: KafkaError | None, message: Message) -> None:
@@ -140,18 +151,15 @@ class KafkaEventLog:
     def append_then(
         self, topic: str, *, key: bytes, value: bytes, done: Callable[[BaseException | None], None]
     ) -> None:
-        """See the port."""
 
         def on_delivery(error: KafkaError | None, _: Message) -> None:
             done(None if error is None else _refused(topic, error))
 
         self._produce(topic, key, value, on_delivery)
 
-    def _produce(
-        self, topic: str, key: bytes, value: bytes, on_delivery: Callable[[KafkaError | None, Message], None]
-    ) -> None:
+    def _produce(self, topic: str, key: bytes, value: bytes, on_delivery: OnDelivery) -> None:
         try:
-            self._producer.produce(topic, value, key, partition=self._partition(topic, key), on_delivery=on_delivery)
+            self._producer.produce(topic, self._partition(topic, key), key, value, on_delivery)
         except BufferError as error:
             raise RetryableError(
                 "the buffer towards the event log is full; wait until it drains",
@@ -162,8 +170,7 @@ class KafkaEventLog:
             raise StorageError(f"the event log cannot take a record of {len(value)} bytes: {error}") from error
 
     def flush(self, timeout_s: float) -> int:
-        """See the port."""
-        return int(self._producer.flush(timeout_s))
+        return self._producer.flush(timeout_s)
 
     def read(
         self,
@@ -175,72 +182,68 @@ class KafkaEventLog:
         from_time_ns: int | None = None,
         limit: int = 1_000,
     ) -> Sequence[LogRecord]:
-        """See the port."""
         if partition is None:
             if key is None:
                 raise SettingsError("expected a key or a partition to read from, got neither")
             partition = self._partition(topic, key)
-        consumer = Consumer(
-            self._connection | {"group.id": "unused", "enable.auto.commit": False, "isolation.level": "read_committed"}
-        )
+        consumer = Consumer(self._connection | CONSUMER_CONFIG)
         try:
             return self._read(consumer, TopicPartition(topic, partition), key, from_offset, from_time_ns, limit)
         except KafkaException as error:
-            raise _away(f"reading {topic}", error) from error
+            raise _unavailable(f"reading {topic}", error) from error
         finally:
             consumer.close()
 
     def follow(self, starts: Mapping[str, Mapping[int, int]]) -> KafkaFollower:
-        """See the port."""
         return KafkaFollower(self._connection, starts)
 
     def start_offsets(self, topic: str) -> Sequence[int]:
-        """See the port."""
-        return [low for low, _ in self._bounds(topic)]
+        return self._list_offsets(topic, OFFSET_BEGINNING)
 
     def end_offsets(self, topic: str) -> Sequence[int]:
-        """See the port."""
-        return [end for _, end in self._bounds(topic)]
+        return self._list_offsets(topic, OFFSET_END)
+
+    def offsets_at(self, topic: str, time_ns: int) -> Mapping[int, int]:
+        found = self._list_offsets(topic, max(0, time_ns // 1_000_000))
+        return {partition: offset for partition, offset in enumerate(found) if offset >= 0}
 
     def identity(self, topic: str) -> LogIdentity:
-        """See the port."""
         admin = self._admin_client()
         try:
             cluster = admin.describe_cluster(request_timeout=_ADMIN_TIMEOUT_S).result()
             described = admin.describe_topics(TopicCollection([topic]), request_timeout=_ADMIN_TIMEOUT_S)
             found = described[topic].result()
         except KafkaException as error:
-            raise _away(f"describing {topic}", error) from error
+            raise _unavailable(f"describing {topic}", error) from error
         return LogIdentity(str(cluster.cluster_id), str(found.topic_id), len(found.partitions))
 
     def close(self) -> None:
-        """See the port."""
         self._producer.flush(5.0)
+        self._producer.close()
         if self._bounds_consumer is not None:
             self._bounds_consumer.close()
-        self._closing.set()
-        self._thread.join()
-
-    def _poll(self) -> None:
-        while not self._closing.is_set():
-            self._producer.poll(0.1)
 
     def _admin_client(self) -> AdminClient:
         if self._admin is None:
             self._admin = AdminClient(self._connection)
         return self._admin
 
-    def _bounds(self, topic: str) -> list[tuple[int, int]]:
-        # Kept open: a new consumer would connect anew for each question.
+    def _list_offsets(self, topic: str, time_ms: int, *, is_retry: bool = False) -> list[int]:
+        """Ask for all partitions in one request; Kafka takes its markers for the beginning and the end as times."""
+        partitions = range(self._partition_count(topic))
         with self._bounds_lock:
-            if self._bounds_consumer is None:
-                self._bounds_consumer = Consumer(self._connection | {"group.id": "unused", "enable.auto.commit": False})
             consumer = self._bounds_consumer
-            try:
-                count = self._partition_count(topic)
-                return [_watermarks(consumer, TopicPartition(topic, p)) for p in range(count)]
-            except KafkaException as error:
-                raise _away(f"reading the bounds of {topic}", error) from error
+            if consumer is None:
+                consumer = self._bounds_consumer = Consumer(self._connection | CONSUMER_CONFIG)
+        try:
+            return _offsets(consumer, topic, partitions, time_ms)
+        except KafkaException as error:
+            if error.args[0].code() in _STALE_EPOCH:
+                # The consumer keeps a leader epoch from before a broker's restart or the topic's recreation.
+                self._bounds_consumer = None
+                if not is_retry:
+                    return self._list_offsets(topic, time_ms, is_retry=True)
+            raise _unavailable(f"reading the bounds of {topic}", error) from error
 
     def _partition(self, topic: str, key: bytes) -> int:
         return partition_of(key, self._partition_count(topic))
@@ -248,9 +251,9 @@ class KafkaEventLog:
     def _partition_count(self, topic: str, *, timeout_s: float = _ADMIN_TIMEOUT_S) -> int:
         if topic not in self._partitions:
             try:
-                found = self._producer.list_topics(topic, timeout=timeout_s).topics[topic]
+                found = self._producer.client.list_topics(topic, timeout=timeout_s).topics[topic]
             except KafkaException as error:
-                raise _away(f"finding {topic}", error) from error
+                raise _unavailable(f"finding {topic}", error) from error
             if found.error is not None or not found.partitions:
                 raise RetryableError(f"topic {topic} does not exist (yet): {found.error}", code=ErrorCode.STORAGE)
             self._partitions[topic] = len(found.partitions)
@@ -265,11 +268,13 @@ class KafkaEventLog:
         from_time_ns: int | None,
         limit: int,
     ) -> list[LogRecord]:
-        low, end = _watermarks(consumer, place)
+        def offset_at(time_ms: int) -> int:
+            return _offsets(consumer, place.topic, [place.partition], time_ms)[0]
+
+        low, end = offset_at(OFFSET_BEGINNING), offset_at(OFFSET_END)
         place.offset = max(low, from_offset or 0)
         if from_time_ns is not None:
-            wanted = TopicPartition(place.topic, place.partition, from_time_ns // 1_000_000)
-            by_time = consumer.offsets_for_times([wanted], timeout=_READ_TIMEOUT_S)[0].offset
+            by_time = offset_at(max(0, from_time_ns // 1_000_000))
             place.offset = max(place.offset, by_time if by_time >= 0 else end)
         consumer.assign([place])
         records: list[LogRecord] = []
@@ -289,18 +294,24 @@ class KafkaEventLog:
         return records
 
 
-def _watermarks(consumer: Consumer, place: TopicPartition) -> tuple[int, int]:
-    """Oldest offset and end of a partition; a partition that has just been made or moved has no leader for a moment."""
+def _offsets(consumer: Consumer, topic: str, partitions: Sequence[int], time_ms: int) -> list[int]:
+    """Return offsets by time; retries while a partition that was just created or moved has no leader."""
     deadline = time.monotonic() + _READ_TIMEOUT_S
     while True:
         try:
-            low, end = consumer.get_watermark_offsets(place, timeout=_READ_TIMEOUT_S)
+            asked = [TopicPartition(topic, partition, time_ms) for partition in partitions]
+            found = consumer.offsets_for_times(asked, timeout=_READ_TIMEOUT_S)
+            for one in found:
+                if one.error is not None:
+                    raise KafkaException(one.error)
+                if one.offset < 0 and time_ms < 0:
+                    raise KafkaException(KafkaError(KafkaError.LEADER_NOT_AVAILABLE))
         except KafkaException as error:
             if error.args[0].code() not in _NO_LEADER_YET or time.monotonic() > deadline:
                 raise
             time.sleep(0.02)
         else:
-            return int(low), int(end)
+            return [int(one.offset) for one in found]
 
 
 def _position(consumer: Consumer, place: TopicPartition) -> int:
@@ -317,5 +328,5 @@ def _refused(topic: str, error: KafkaError) -> StorageError:
     return StorageError(f"the event log refused a record of {topic}: {error}")
 
 
-def _away(what: str, error: KafkaException) -> RetryableError:
+def _unavailable(what: str, error: KafkaException) -> RetryableError:
     return RetryableError(f"{what}: the event log does not answer: {error}", code=ErrorCode.UNAVAILABLE)

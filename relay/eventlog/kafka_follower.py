@@ -12,8 +12,15 @@ from relay.errors import RetryableError
 from relay.eventlog.port import LogColumns
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["KafkaFollower"]
+__all__ = ["CONSUMER_CONFIG", "KafkaFollower"]
 
+CONSUMER_CONFIG = {
+    "group.id": "unused",
+    "enable.auto.commit": False,
+    "isolation.level": "read_committed",
+    # Records that retention removes during a read are an error: the caller decides where to continue.
+    "auto.offset.reset": "error",
+}
 _ANSWER_S = 5.0
 _TURN_S = 0.1
 _TURN_MESSAGES = 1_000
@@ -21,6 +28,8 @@ _AHEAD = {
     "fetch.message.max.bytes": 1024 * 1024,
     "queued.max.messages.kbytes": 16 * 1024,
     "queued.min.messages": 30_000,
+    "fetch.queue.backoff.ms": 20,
+    "fetch.wait.max.ms": 100,
 }
 """What is read ahead while nobody takes: some seconds of thousands of ticks, and no more memory than that."""
 
@@ -39,15 +48,12 @@ class KafkaFollower:
     """
 
     def __init__(self, connection: Mapping[str, Any], starts: Mapping[str, Mapping[int, int]]) -> None:
-        # What is gone is an error: where to go on is for the caller to say.
-        own = {"group.id": "unused", "enable.auto.commit": False, "auto.offset.reset": "error"}
-        self._consumer = Consumer({**connection, **own, **_AHEAD, "isolation.level": "read_committed"})
+        self._consumer = Consumer({**connection, **CONSUMER_CONFIG, **_AHEAD})
         self._reached: dict[_Place, int] = {(t, p): o for t, offsets in starts.items() for p, o in offsets.items()}
         self._ahead: list[Message] = []
         self._consumer.assign([TopicPartition(topic, p, offset) for (topic, p), offset in self._reached.items()])
 
     def take(self, ends: Mapping[str, Mapping[int, int]]) -> LogColumns:
-        """See the port."""
         wanted = {(topic, p): end for topic, offsets in ends.items() for p, end in offsets.items()}
         found = LogColumns()
         before, self._ahead = self._ahead, []
@@ -73,7 +79,6 @@ class KafkaFollower:
         return found
 
     def close(self) -> None:
-        """See the port."""
         self._consumer.close()
 
     def _left(self, wanted: Mapping[_Place, int]) -> dict[_Place, int]:

@@ -38,7 +38,6 @@ class MemoryEventLog:
         self._topic_ids: dict[str, str] = {}
 
     def ensure_topics(self, topics: Sequence[TopicSpec]) -> None:
-        """See the port."""
         with self._lock:
             for spec in topics:
                 existing = self._topics.get(spec.name)
@@ -56,14 +55,18 @@ class MemoryEventLog:
         with self._lock:
             self._topics[topic] += [[] for _ in range(partitions - len(self._topics[topic]))]
 
+    def truncate(self, topic: str, ends: Mapping[int, int]) -> None:
+        """Lose the records from these offsets on, as a broker may in a power cut."""
+        with self._lock:
+            for partition, end in ends.items():
+                del self._topics[topic][partition][end:]
+
     def prepare(self, topic: str) -> None:
-        """See the port."""
         with self._lock:
             if topic not in self._topics:
                 raise RetryableError(f"topic {topic} does not exist (yet)", code=ErrorCode.STORAGE)
 
     def append(self, topic: str, *, key: bytes, value: bytes) -> Future[LogPosition]:
-        """See the port."""
         if len(key) + len(value) > RECORD_BYTES_MAX:
             raise StorageError(f"the event log cannot take a record of {len(value)} bytes, over {RECORD_BYTES_MAX}")
         with self._lock:
@@ -79,11 +82,9 @@ class MemoryEventLog:
     def append_then(
         self, topic: str, *, key: bytes, value: bytes, done: Callable[[BaseException | None], None]
     ) -> None:
-        """See the port."""
         self.append(topic, key=key, value=value).add_done_callback(lambda future: done(future.exception()))
 
     def flush(self, timeout_s: float) -> int:
-        """See the port."""
         del timeout_s
         return 0
 
@@ -97,7 +98,6 @@ class MemoryEventLog:
         from_time_ns: int | None = None,
         limit: int = 1_000,
     ) -> Sequence[LogRecord]:
-        """See the port."""
         with self._lock:
             partitions = self._partitions(topic)
             if partition is None:
@@ -114,26 +114,27 @@ class MemoryEventLog:
         ][:limit]
 
     def follow(self, starts: Mapping[str, Mapping[int, int]]) -> MemoryFollower:
-        """See the port."""
         return MemoryFollower(self, starts)
 
     def start_offsets(self, topic: str) -> Sequence[int]:
-        """See the port."""
         with self._lock:
             return [0 for _ in self._partitions(topic)]
 
     def end_offsets(self, topic: str) -> Sequence[int]:
-        """See the port."""
         with self._lock:
             return [len(records) for records in self._partitions(topic)]
 
+    def offsets_at(self, topic: str, time_ns: int) -> Mapping[int, int]:
+        with self._lock:
+            later = [r for records in self._partitions(topic) for r in reversed(records) if r.timestamp_ns >= time_ns]
+        return {record.position.partition: record.position.offset for record in later}
+
     def identity(self, topic: str) -> LogIdentity:
-        """See the port."""
         with self._lock:
             return LogIdentity(self._cluster_id, self._topic_ids[topic], len(self._partitions(topic)))
 
     def close(self) -> None:
-        """See the port."""
+        pass
 
     def _partitions(self, topic: str) -> list[list[LogRecord]]:
         if topic not in self._topics:
@@ -148,7 +149,6 @@ class MemoryFollower:
         self._log, self._reached = log, {topic: dict(offsets) for topic, offsets in starts.items()}
 
     def take(self, ends: Mapping[str, Mapping[int, int]]) -> LogColumns:
-        """See the port."""
         found = LogColumns()
         for topic, offsets in ends.items():
             for partition, end in offsets.items():
@@ -167,4 +167,4 @@ class MemoryFollower:
         return found
 
     def close(self) -> None:
-        """See the port."""
+        pass

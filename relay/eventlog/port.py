@@ -37,8 +37,8 @@ TICK_TOPIC = "market-tick"
 """Tick, Gap and Heartbeat of a ticker, key = ticker, so that they stay in order."""
 TICKER_STATS_TOPIC = "market-ticker"
 CONTROL_TOPIC = "market-control"
-"""DataRequest: which periods of a ticker's bars are wanted, key = ticker; told again while they are. CEPTriggerRequest:
-definitions of triggers, key = trigger_id; told again every day at least."""
+"""DataRequest: which periods of a ticker's bars are wanted, key = ticker; republished while they are.
+CEPTriggerRequest: definitions of triggers, key = trigger_id; republished every hour."""
 TRIGGER_TOPIC = "market-trigger"
 """CEPTriggerEvent, key = trigger_id."""
 
@@ -194,6 +194,9 @@ class EventLog(Protocol):
 
     def end_offsets(self, topic: str) -> Sequence[int]:
         """Return the offset after the last record of each partition."""
+
+    def offsets_at(self, topic: str, time_ns: int) -> Mapping[int, int]:
+        """Return the offset of the first record appended at or after a time, for the partitions that have one."""
 
     def identity(self, topic: str) -> LogIdentity:
         """Return which log and topic this is."""

@@ -28,6 +28,7 @@ listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
 log.dirs={data}
 num.partitions=1
 auto.create.topics.enable=false
+log.message.timestamp.type=LogAppendTime
 default.replication.factor=1
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=4

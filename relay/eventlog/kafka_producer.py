@@ -1,0 +1,132 @@
+"""An idempotent Kafka producer that survives fatal errors.
+
+librdkafka gives a producer up for good when the broker's sequence numbers no longer match its own, which happens when
+a broker loses its newest records. The producer is then replaced, and unacknowledged records are sent again in order.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Mapping
+from functools import partial
+from itertools import count
+from typing import Any
+
+from confluent_kafka import KafkaError, KafkaException, Message, Producer
+
+__all__ = ["OnDelivery", "RecoveringProducer"]
+
+OnDelivery = Callable[[KafkaError | None, Message], None]
+
+_LOG = logging.getLogger(__name__)
+_POLL_S = 0.1
+_REPLACE_PAUSE_S = 0.5
+_PRODUCER_ERRORS = (
+    KafkaError._FATAL,
+    KafkaError._PURGE_QUEUE,
+    KafkaError._PURGE_INFLIGHT,
+    KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER,
+    KafkaError.UNKNOWN_PRODUCER_ID,
+)
+"""Delivery errors that are the producer's fault, not the record's."""
+
+
+class RecoveringProducer:
+    """Reports each record's delivery once. Thread-safe.
+
+    Args:
+        config: librdkafka's settings.
+    """
+
+    def __init__(self, config: Mapping[str, Any]) -> None:
+        self._config = dict(config)
+        self.client = Producer(self._config)
+        self._unacknowledged: dict[int, tuple[str, int, bytes, bytes, OnDelivery]] = {}
+        self._numbers = count()
+        self._failure: object = None
+        self._lock, self._closing = threading.Lock(), threading.Event()
+        self._thread = threading.Thread(target=self._poll, name="kafka-acknowledgements", daemon=True)
+        self._thread.start()
+
+    def produce(self, topic: str, partition: int, key: bytes, value: bytes, on_delivery: OnDelivery) -> None:
+        """Queue a record.
+
+        Raises:
+            BufferError: the queue is full, or the producer is being replaced.
+            KafkaException: the record is refused.
+        """
+        with self._lock:
+            if self._failure is not None:
+                raise BufferError
+            number = next(self._numbers)
+            self._unacknowledged[number] = (topic, partition, key, value, on_delivery)
+            try:
+                self._send(number, topic, partition, key, value)
+            except BaseException as error:
+                del self._unacknowledged[number]
+                if isinstance(error, KafkaException) and error.args[0].code() == KafkaError._FATAL:
+                    raise BufferError from error
+                raise
+
+    def flush(self, timeout_s: float) -> int:
+        """Wait for all acknowledgements; return how many are still missing."""
+        deadline = time.monotonic() + timeout_s
+        while self._unacknowledged and (left_s := deadline - time.monotonic()) > 0:
+            client = self.client
+            try:
+                if client.flush(min(left_s, _POLL_S)) == 0 and self._failure is None and client is self.client:
+                    return 0
+            except (KafkaException, SystemError) as error:
+                self._fail(client, error)
+            if self._failure is not None:
+                self._closing.wait(min(left_s, _POLL_S))
+        return len(self._unacknowledged)
+
+    def close(self) -> None:
+        """Stop reporting deliveries."""
+        self._closing.set()
+        self._thread.join()
+
+    def _send(self, number: int, topic: str, partition: int, key: bytes, value: bytes) -> None:
+        report = partial(self._delivered, self.client, number)
+        self.client.produce(topic, value, key, partition=partition, on_delivery=report)
+
+    def _delivered(self, client: Producer, number: int, error: KafkaError | None, message: Message) -> None:
+        if error is not None and error.code() in _PRODUCER_ERRORS:
+            self._fail(client, error)
+        elif (record := self._unacknowledged.pop(number, None)) is not None:
+            record[-1](error, message)
+
+    def _fail(self, client: Producer, error: object) -> None:
+        if client is self.client and self._failure is None:
+            self._failure = error
+
+    def _poll(self) -> None:
+        while not self._closing.is_set():
+            self._serve(_POLL_S)
+            # The pause keeps a cluster that refuses every producer from being flooded with new ones.
+            if self._failure is not None and not self._closing.wait(_REPLACE_PAUSE_S):
+                self._replace()
+
+    def _serve(self, timeout_s: float) -> None:
+        try:
+            self.client.poll(timeout_s)
+        except (KafkaException, SystemError) as error:
+            # A callback that runs while the fatal error is pending turns it into a SystemError.
+            self._fail(self.client, error)
+
+    def _replace(self) -> None:
+        _LOG.error("producer_replaced unacknowledged=%d error=%s", len(self._unacknowledged), self._failure)
+        self.client.purge(blocking=False)
+        self._serve(0)
+        with self._lock:
+            self.client = Producer(self._config)
+            try:
+                for number, record in self._unacknowledged.copy().items():
+                    self._send(number, *record[:-1])
+            except (KafkaException, BufferError) as error:
+                self._failure = error
+            else:
+                self._failure = None
