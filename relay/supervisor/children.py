@@ -16,12 +16,14 @@ from typing import Any
 
 import psutil
 
+from relay.supervisor.failure_reason import failure_reason
 from relay.supervisor.plan import Part
 from relay.supervisor.restarts import RestartPolicy
 
 __all__ = ["Child", "get_json", "is_ready", "stop_all"]
 
 _LOG_BYTES_MAX = 64 * 1024 * 1024
+_TAIL_BYTES = 256 * 1024
 
 
 class Child:
@@ -32,6 +34,7 @@ class Child:
         self.policy = RestartPolicy()
         self.start_at_s: float | None = 0.0
         self.ready = False
+        self._log_start = 0
         self._process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -45,6 +48,7 @@ class Child:
             if self.log.stat().st_size > _LOG_BYTES_MAX:
                 self.log.replace(self.log.with_suffix(".log.1"))
         with self.log.open("ab") as output:
+            self._log_start = output.tell()
             self._process = subprocess.Popen(
                 self.part.command,
                 stdin=subprocess.DEVNULL,
@@ -59,6 +63,15 @@ class Child:
     def exit_code(self) -> int | None:
         """Exit code of a process that has ended since its start, else None."""
         return self._process.poll() if self._process is not None else None
+
+    def failure_reason(self) -> str:
+        """Return the last error that the process has printed since its start, and where its log is."""
+        try:
+            with self.log.open("rb") as log:
+                log.seek(max(self._log_start, self.log.stat().st_size - _TAIL_BYTES))
+                return f"{failure_reason(log.read().decode(errors='replace'))} (log: {self.log})"
+        except OSError as error:
+            return f"its log cannot be read: {error}"
 
     def signal(self, number: int, *, group: bool = False) -> None:
         """Send a signal to the process, or to its whole group."""

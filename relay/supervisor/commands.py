@@ -15,6 +15,7 @@ from typing import Any
 import click
 import psutil
 from rich.console import Console
+from rich.markup import escape
 
 from relay.config import load_settings
 from relay.errors import RetryableError, SettingsError
@@ -60,7 +61,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     started_s = time.monotonic()
 
     def say(text: str) -> None:
-        console.print(f"[dim]{time.monotonic() - started_s:6.1f} s[/dim]  {text}")
+        console.print(f"[dim]{time.monotonic() - started_s:6.1f} s[/dim]  {escape(text)}")
 
     supervisor = Supervisor(settings, say)
     for number in (signal.SIGINT, signal.SIGTERM):

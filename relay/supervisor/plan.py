@@ -95,7 +95,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
     """Return the settings of every application, by TOML table."""
     host, ports = settings.host, settings.ports
     data = settings.data_folder.resolve()
-    catalog_uri, warehouse = f"sqlite:///{data}/lake/catalog.db", f"file://{data}/lake/warehouse"
+    catalog_uri, warehouse = settings.tables().catalog_uri, settings.tables().warehouse
     bootstrap = f"{host}:{ports.kafka}"
 
     def at(port: int) -> str:

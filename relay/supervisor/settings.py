@@ -11,6 +11,7 @@ from pydantic_settings import SettingsConfigDict
 from relay.config import ApplicationSettings
 from relay.config.known import nearest
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
+from relay.tables.settings import TableSettings
 
 __all__ = ["Ports", "UpSettings"]
 
@@ -62,6 +63,11 @@ class UpSettings(ApplicationSettings):
     spark_master: str = "local[2]"
     maintenance: bool = Field(default=True, description="look after the tables: compaction, snapshots, orphans")
     log_level: str = Field("INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$")
+
+    def tables(self) -> TableSettings:
+        """Return where the tables are."""
+        lake = self.data_folder.resolve() / "lake"
+        return TableSettings(f"sqlite:///{lake}/catalog.db", f"file://{lake}/warehouse")
 
     @model_validator(mode="after")
     def _check_exchanges(self) -> Self:

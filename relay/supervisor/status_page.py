@@ -7,11 +7,12 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 import psutil
+from rich.markup import escape
 from rich.table import Table
 
 from relay.supervisor.children import get_json
 
-__all__ = ["describe_part", "parts_table", "queries_table"]
+__all__ = ["describe_part", "parts_table", "queries_table", "query_errors"]
 
 
 def describe_part(part: Mapping[str, Any]) -> dict[str, Any]:
@@ -23,8 +24,10 @@ def describe_part(part: Mapping[str, Any]) -> dict[str, Any]:
     described = {name: part[name] for name in ("name", "pid", "deaths", "log")}
     described["health"] = _health(part)
     described["memory_bytes"] = _memory_bytes(part["pid"])
-    if described["health"] == "ready" and (queries := _queries(part)):
+    if described["health"] in ("ready", "not ready") and (queries := _queries(part["ready_url"])):
         described["queries"] = queries
+        if any(query.get("error") for query in queries.values()):
+            described["health"] = "not ready"
     return described
 
 
@@ -59,7 +62,9 @@ def queries_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
             lag = ", ".join(f"{topic} {records:,}" for topic, records in query.get("lag", {}).items())
             table.add_row(
                 name,
-                "[green]running[/green]" if query["running"] else "[red]stopped[/red]",
+                "[green]running[/green]"
+                if query["running"]
+                else f"[red]stopped[/red] {escape(query.get('error', ''))}",
                 str(query["failures"]),
                 f"{query['rows_per_second']:,}" if "rows_per_second" in query else "",
                 f"{query['batch_ms']:,}" if "batch_ms" in query else "",
@@ -93,10 +98,15 @@ def _memory_bytes(pid: int | None) -> int:
         return 0
 
 
-def _queries(part: Mapping[str, Any]) -> dict[str, Any]:
-    if not part["ready_url"]:
+def query_errors(ready_url: str) -> list[str]:
+    """Return one line for each streaming query of a part that is stopped by an error."""
+    return [f"job {name} is stopped: {one['error']}" for name, one in _queries(ready_url).items() if one.get("error")]
+
+
+def _queries(ready_url: str) -> dict[str, Any]:
+    if not ready_url:
         return {}
     try:
-        return dict(get_json(part["ready_url"].rpartition("/")[0] + "/status").get("queries", {}))
+        return dict(get_json(ready_url.rpartition("/")[0] + "/status").get("queries", {}))
     except OSError:
         return {}

@@ -12,20 +12,24 @@ from pathlib import Path
 
 import tomlkit
 
-from relay.errors import RetryableError, SettingsError
+from relay.errors import RelayError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.supervisor.children import Child, is_ready, stop_all
 from relay.supervisor.data_folder import DataFolder
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
 from relay.supervisor.kafka_server import KafkaServer
+from relay.supervisor.moved_tables import adopt_moved_tables
 from relay.supervisor.plan import archive_part, class_archive, part_settings, platform_parts
 from relay.supervisor.settings import UpSettings
+from relay.supervisor.status_page import query_errors
 from relay.transport.ports import port_holder
 
 __all__ = ["Supervisor"]
 
 Say = Callable[[str], None]
+_WRONG_SETTINGS = 2
+_START_ATTEMPTS = 2
 _LEFTOVERS_S = 15.0
 """Parts notice that their supervisor was killed, and end within this time."""
 
@@ -62,6 +66,7 @@ class Supervisor:
                 raise SettingsError(
                     f"port {port} ({name}) is taken{holder}; stop it, or set RELAY_UP_PORTS__{name.upper()}"
                 )
+        adopt_moved_tables(settings.tables(), report=self._say)
         java = find_java()
         jars = {group: ensure_jars(group, java, say=self._say) for group in ("kafka", "spark")}
         self._archive, self._can_archive = class_archive(jars["spark"], java), java.can_archive
@@ -77,7 +82,9 @@ class Supervisor:
         """Start every part and wait until all are ready.
 
         Raises:
-            RetryableError: names the parts that are not ready in time, with their logs.
+            RetryableError: names the parts that are not ready in time, with their last errors.
+            SettingsError: a part refuses its settings.
+            RelayError: a part keeps failing; carries that part's own reason.
         """
         self._is_state_due = True
         self.look_after()
@@ -85,10 +92,12 @@ class Supervisor:
         while not self._stopping.is_set():
             self.look_after()
             waiting = [child for child in self._children if not child.ready]
+            for child in waiting:
+                _check_can_start(child)
             if not waiting:
                 return
             if time.monotonic() > deadline_s:
-                logs = ", ".join(f"{child.part.name} (log: {child.log})" for child in waiting)
+                logs = "; ".join(f"{child.part.name}: {child.failure_reason()}" for child in waiting)
                 raise RetryableError(
                     f"not ready after {self._settings.ready_seconds} s: {logs}", code=ErrorCode.TIMEOUT
                 )
@@ -127,6 +136,8 @@ class Supervisor:
         elif not child.ready and is_ready(child.part, child.pid):
             child.ready = True
             self._say(f"{child.part.name} is ready")
+            for error in query_errors(child.part.ready_url):
+                self._say(error)
             self._is_state_due = True
 
     def archive_classes(self) -> None:
@@ -184,6 +195,16 @@ class Supervisor:
         if text != self._disk_trouble:
             self._say(text)
         self._disk_trouble = text
+
+
+def _check_can_start(child: Child) -> None:
+    """Give up on a part that has refused its settings, or has died again after a restart."""
+    code = child.exit_code()
+    if code is None or child.start_at_s is None:
+        return
+    if code == _WRONG_SETTINGS or child.policy.deaths >= _START_ATTEMPTS:
+        kind = SettingsError if code == _WRONG_SETTINGS else RelayError
+        raise kind(f"{child.part.name} cannot start ({_ended(code)}): {child.failure_reason()}")
 
 
 def _described(child: Child) -> dict[str, object]:

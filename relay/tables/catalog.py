@@ -20,11 +20,12 @@ from pyiceberg.exceptions import (
 from pyiceberg.table import Table, Transaction
 from pyiceberg.transforms import BucketTransform, DayTransform, IdentityTransform
 from sqlalchemy import select
-from sqlalchemy.exc import SQLAlchemyError
+from sqlalchemy.exc import IntegrityError, SQLAlchemyError
 from sqlalchemy.orm import Session
 
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
+from relay.tables.recovery import DAMAGE, local_tables, roll_back
 from relay.tables.schema import (
     COVERAGE_TABLE,
     NAMESPACE,
@@ -35,7 +36,15 @@ from relay.tables.schema import (
 )
 from relay.tables.settings import TableSettings, check_address
 
-__all__ = ["TableSettings", "ensure_tables", "open_catalog", "open_table", "storage_errors"]
+__all__ = [
+    "TICKER_BUCKETS",
+    "DamagedTableError",
+    "TableSettings",
+    "ensure_tables",
+    "open_catalog",
+    "open_table",
+    "storage_errors",
+]
 
 _TABLE_PROPERTIES = {
     # Thousands of small commits: without merging every reader would open a manifest for each of them.
@@ -48,8 +57,15 @@ _TABLE_PROPERTIES = {
     "format-version": "2",
 }
 
-_TICKER_BUCKETS = 8
+_CATALOGS = {"sql": "relay.tables.sql_catalog.TimedSqlCatalog", "rest": "relay.tables.rest_catalog.TimedRestCatalog"}
+TICKER_BUCKETS = 8
 _SORTED_BY = {OHLC_TABLE: ("ticker", "start"), TICKS_TABLE: ("ticker", "trade_number")}
+
+
+class DamagedTableError(RetryableError):
+    """A table's metadata cannot be read. Other tables are not affected, and it works again once it is restored."""
+
+    default_code = "STORAGE"
 
 
 def open_catalog(settings: TableSettings) -> Catalog:
@@ -60,7 +76,15 @@ def open_catalog(settings: TableSettings) -> Catalog:
         RetryableError: the catalog does not answer.
     """
     kind = check_address(settings.catalog_uri)
-    properties = {"type": kind, "uri": settings.catalog_uri, "warehouse": settings.warehouse, **settings.properties}
+    properties = {
+        "py-catalog-impl": _CATALOGS[kind],
+        "uri": settings.catalog_uri,
+        "warehouse": settings.warehouse,
+        # Replaces connections that a database restart or a firewall has cut.
+        "pool_pre_ping": "true",
+        **({"py-io-impl": "relay.tables.files.SyncedFileIO"} if settings.warehouse.startswith(("file:", "/")) else {}),
+        **{name: value for name, value in settings.properties.items() if name != "type"},
+    }
     with storage_errors("opening the catalog"):
         return load_catalog(settings.catalog_name, **properties)
 
@@ -72,15 +96,20 @@ def ensure_tables(catalog: Catalog) -> None:
         SettingsError: the catalog holds our tables under another catalog name.
     """
     _check_name(catalog)
-    with suppress(NamespaceAlreadyExistsError):
+    with suppress(NamespaceAlreadyExistsError, IntegrityError):
         catalog.create_namespace(NAMESPACE)
+    if isinstance(catalog, SqlCatalog):
+        for row in local_tables(catalog):
+            if row.table_namespace == NAMESPACE:
+                roll_back(catalog, row)
     for name, columns in TABLE_COLUMNS.items():
-        table = open_table(catalog, name)
-        if table is not None:
-            _add_missing_columns(table, columns)
-            continue
-        with suppress(TableAlreadyExistsError):
-            _create(catalog, name, columns)
+        # Another process may create the table first. A damaged table fails only the jobs that use it.
+        with suppress(TableAlreadyExistsError, CommitFailedException, DamagedTableError):
+            table = open_table(catalog, name)
+            if table is None:
+                _create(catalog, name, columns)
+            else:
+                _add_missing_columns(table, columns)
 
 
 def _check_name(catalog: Catalog) -> None:
@@ -126,7 +155,7 @@ def _partition(transaction: Transaction, name: str) -> None:
     with transaction.update_spec() as spec:
         if name == TICKS_TABLE:
             spec.add_field("time", DayTransform(), "time_day")
-            spec.add_field("ticker", BucketTransform(_TICKER_BUCKETS), "ticker_bucket")
+            spec.add_field("ticker", BucketTransform(TICKER_BUCKETS), "ticker_bucket")
             return
         spec.add_identity("period_seconds")
         if name in (OHLC_TABLE, TICK_BARS_TABLE):
@@ -141,6 +170,11 @@ def open_table(catalog: Catalog | None, name: str) -> Table | None:
         return catalog.load_table((NAMESPACE, name))
     except NoSuchTableError:
         return None
+    except DAMAGE as error:
+        raise DamagedTableError(
+            f"table {NAMESPACE}.{name} cannot be opened, its metadata file is missing or damaged "
+            f"({' '.join(str(error).split())[:300]}); restore the table's folder from a backup"
+        ) from error
 
 
 @contextmanager

@@ -11,7 +11,6 @@ from __future__ import annotations
 import gzip
 import json
 import logging
-import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -23,8 +22,9 @@ from pyiceberg.io.pyarrow import PyArrowFileIO
 from pyiceberg.table import Table
 
 from relay.tables.catalog import open_table, storage_errors
+from relay.tables.files import plain_path
 
-__all__ = ["Orphan", "find_orphans", "plain_path", "remove_orphans"]
+__all__ = ["Orphan", "find_orphans", "remove_orphans"]
 
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
@@ -32,7 +32,6 @@ _FOLDERS = ("data", "metadata")
 """The writers put nothing elsewhere; what else lies in a table's folder is not ours to judge."""
 _METADATA_SUFFIX = ".metadata.json"
 _GZIP_MAGIC = b"\x1f\x8b"
-_SCHEME = re.compile(r"^([A-Za-z][A-Za-z0-9+.-]*):/*")
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,15 +41,6 @@ class Orphan:
     path: str
     size_bytes: int
     changed_at: datetime
-
-
-def plain_path(location: str) -> str:
-    """Return a location as the file system names it: ``file:/a``, ``file:///a`` → ``/a``; ``s3://b/k`` → ``b/k``."""
-    found = _SCHEME.match(location)
-    if found is None:
-        return location
-    rest = location[found.end() :]
-    return f"/{rest}" if found[1].lower() == "file" else rest
 
 
 def find_orphans(catalog: Catalog, name: str, *, older_than: datetime) -> list[Orphan]:
@@ -68,15 +58,15 @@ def find_orphans(catalog: Catalog, name: str, *, older_than: datetime) -> list[O
         table = open_table(catalog, name)
         if table is None or not _is_alone(catalog, table):
             return []
-        old = [orphan for orphan in _files(table) if orphan.changed_at < older_than]
-        if not old:
+        listed = list(_files(table))
+        if all(file.changed_at >= older_than for file in listed):
             return []
         table = open_table(catalog, name)
         if table is None:
             return []
         named = {plain_path(path) for path in _named(table)}
-        orphans = [orphan for orphan in old if orphan.path not in named]
-        return orphans if _are_of(table, orphans) else []
+        unnamed = _own_files(table, [file for file in listed if file.path not in named])
+        return [orphan for orphan in unnamed if orphan.changed_at < older_than]
 
 
 def remove_orphans(catalog: Catalog, name: str, orphans: Sequence[Orphan]) -> int:
@@ -134,15 +124,18 @@ def _named(table: Table) -> Iterator[str]:
                 yield entry.data_file.file_path
 
 
-def _are_of(table: Table, orphans: Sequence[Orphan]) -> bool:
-    """Whether no metadata file among the orphans is another table's: of a second catalog, or of one that was lost."""
-    own, files = str(table.metadata.table_uuid), _file_system(table)
+def _own_files(table: Table, orphans: Sequence[Orphan]) -> list[Orphan]:
+    """Return the orphans that may be removed: none if another catalog's table has committed in the same folder."""
+    own, files, spared = str(table.metadata.table_uuid), _file_system(table), set()
     for orphan in orphans:
         if files is None or not orphan.path.endswith(_METADATA_SUFFIX):
             continue
         with suppress(FileNotFoundError):
             found = _table_uuid(files.open_input_file(orphan.path).readall())
-            if found not in ("", own):
+            if found not in ("", own) and orphan.path.rpartition("/")[2].startswith("00000-"):
+                # An empty table, such as the loser of two simultaneous first starts leaves. It names no other file.
+                spared.add(orphan)
+            elif found not in ("", own):
                 _LOG.error(
                     "orphans_not_removed table=%s: expected metadata of table %s alone, %s is of table %s; "
                     "give each catalog a warehouse of its own, or remove what a lost one has left by hand",
@@ -151,8 +144,8 @@ def _are_of(table: Table, orphans: Sequence[Orphan]) -> bool:
                     orphan.path,
                     found,
                 )
-                return False
-    return True
+                return []
+    return [orphan for orphan in orphans if orphan not in spared]
 
 
 def _table_uuid(metadata: bytes) -> str:

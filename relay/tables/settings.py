@@ -7,7 +7,9 @@ from dataclasses import dataclass, field
 
 from relay.errors import SettingsError
 
-__all__ = ["TableSettings", "check_address"]
+__all__ = ["TableSettings", "catalog_timeout_s", "check_address"]
+
+_TIMEOUT = "timeout-seconds"
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,7 +20,7 @@ class TableSettings:
         catalog_uri: ``sqlite:///PATH``, ``postgresql+psycopg2://…`` or the address of a REST catalog.
         catalog_name: the same on every side; Spark's JDBC catalog stores it with each table.
         warehouse: ``file://PATH`` or ``s3://BUCKET/PREFIX``.
-        properties: further catalog properties (``s3.endpoint``, ``s3.access-key-id``, …).
+        properties: further catalog properties (``s3.endpoint``, ``s3.access-key-id``, ``timeout-seconds``, …).
     """
 
     catalog_uri: str
@@ -41,3 +43,15 @@ def check_address(catalog_uri: str) -> str:
             f"expected a catalog address sqlite:///…, postgresql+psycopg2://… or http(s)://…, got one of kind {kind!r}"
         )
     return "sql"
+
+
+def catalog_timeout_s(properties: Mapping[str, str]) -> int:
+    """Return how long to wait for one answer of the catalog.
+
+    Raises:
+        SettingsError: the property is not a positive whole number.
+    """
+    text = str(properties.get(_TIMEOUT, "10"))
+    if not text.isdecimal() or int(text) == 0:
+        raise SettingsError(f"expected the catalog property {_TIMEOUT} as a whole number above 0, got {text!r}")
+    return int(text)

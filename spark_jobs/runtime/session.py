@@ -7,16 +7,16 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from urllib.parse import parse_qsl, urlsplit
 
 import pyspark
 from pyspark.sql import SparkSession
 
 from relay.errors import SettingsError
 from relay.supervisor.java import find_java
+from spark_jobs.runtime.catalog import spark_catalog_properties
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["check_spark", "open_session", "projections", "spark_catalog_properties"]
+__all__ = ["check_spark", "open_session", "projections"]
 
 _SPARK = "4.1"
 _PROJECTIONS = "spark.sql.codegen.factoryMode"
@@ -114,31 +114,6 @@ def check_spark(version: str) -> None:
         )
 
 
-def spark_catalog_properties(settings: JobSettings) -> dict[str, str]:
-    """Return the settings by which Spark sees the same catalog, under the same name, as PyIceberg does."""
-    prefix = f"spark.sql.catalog.{settings.catalog_name}"
-    properties = {
-        prefix: "org.apache.iceberg.spark.SparkCatalog",
-        f"{prefix}.warehouse": settings.warehouse,
-        f"{prefix}.cache-enabled": "false",
-        # Iceberg asks the file system for its scheme, which the plain one below (quicker checkpoints) does not know.
-        f"{prefix}.hadoop.fs.file.impl": "org.apache.hadoop.fs.LocalFileSystem",
-        f"{prefix}.hadoop.fs.file.impl.disable.cache": "true",
-        "spark.sql.extensions": "org.apache.iceberg.spark.extensions.IcebergSparkSessionExtensions",
-    }
-    if settings.catalog_uri.startswith(("http://", "https://")):
-        properties |= {f"{prefix}.type": "rest", f"{prefix}.uri": settings.catalog_uri}
-    else:
-        properties |= {
-            f"{prefix}.catalog-impl": "org.apache.iceberg.jdbc.JdbcCatalog",
-            f"{prefix}.jdbc.schema-version": "V1",
-            **{f"{prefix}.{key}": value for key, value in _jdbc(settings).items()},
-        }
-    if settings.warehouse.startswith("s3://"):
-        properties |= _s3_properties(settings, prefix)
-    return properties
-
-
 def _local_properties(settings: JobSettings, *, archiving: bool) -> dict[str, str]:
     # The driver alone: loopback addresses, a quick collector, and class data from an archive where there is one.
     options = ["-XX:+UseSerialGC", *_COMPILERS[settings.driver_compiler]]
@@ -167,35 +142,3 @@ def _cluster_properties(settings: JobSettings) -> dict[str, str]:
 
 def _jars(folder: Path) -> list[str]:
     return sorted(str(path) for path in folder.glob("*.jar"))
-
-
-def _jdbc(settings: JobSettings) -> dict[str, str]:
-    if settings.catalog_jdbc_uri:
-        return {"uri": settings.catalog_jdbc_uri}
-    parts = urlsplit(settings.catalog_uri)
-    if parts.scheme == "sqlite":
-        return {"uri": f"jdbc:sqlite:file:{parts.path[1:]}?busy_timeout=10000&journal_mode=WAL"}
-    if parts.scheme.startswith("postgresql"):
-        address = f"{parts.hostname}:{parts.port or 5432}"
-        query = f"?{parts.query}" if dict(parse_qsl(parts.query)) else ""
-        return {
-            "uri": f"jdbc:postgresql://{address}{parts.path}{query}",
-            **({"jdbc.user": parts.username} if parts.username else {}),
-            **({"jdbc.password": parts.password} if parts.password else {}),
-        }
-    raise SettingsError(f"expected a sqlite: or postgresql: catalog address, got scheme {parts.scheme!r}")
-
-
-def _s3_properties(settings: JobSettings, prefix: str) -> dict[str, str]:
-    renamed = {
-        "s3.endpoint": "s3.endpoint",
-        "s3.access-key-id": "s3.access-key-id",
-        "s3.secret-access-key": "s3.secret-access-key",
-        "s3.region": "client.region",
-    }
-    found = {
-        f"{prefix}.{spark_key}": settings.catalog_properties[key]
-        for key, spark_key in renamed.items()
-        if key in settings.catalog_properties
-    }
-    return {f"{prefix}.io-impl": "org.apache.iceberg.aws.s3.S3FileIO", f"{prefix}.s3.path-style-access": "true"} | found

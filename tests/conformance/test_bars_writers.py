@@ -41,7 +41,7 @@ class Table:
                 "catalog_name": catalog,
             }
         )
-        from spark_jobs.runtime.session import spark_catalog_properties
+        from spark_jobs.runtime.catalog import spark_catalog_properties
 
         for key, value in spark_catalog_properties(self.settings).items():
             if key.startswith("spark.sql.catalog"):

@@ -14,6 +14,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from relay.errors import RelayError, SettingsError
 from relay.supervisor.children import Child, is_ready
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
@@ -157,3 +158,20 @@ def test_a_cluster_id_that_begins_with_a_dash_is_an_id_and_no_option(tmp_path: P
     java = find_java()
     KafkaServer(java, ensure_jars("kafka", java, say=print), tmp_path / "kafka", free_port(), free_port()).prepare()
     assert "cluster.id=-" in (tmp_path / "kafka" / "data" / "meta.properties").read_text()
+
+
+@pytest.mark.parametrize(
+    ("program", "kind", "starts"),
+    [
+        ("raise OSError('the disk is read-only')", RelayError, 2),
+        ("print('relay: the disk is read-only'); print('stopping'); exit(2)", SettingsError, 1),
+        ("""print('{"level": "error", "event": "x", "error": "the disk is read-only"}'); exit(1)""", RelayError, 2),
+        ("print('java.io.IOException: the disk is read-only\\n\\tat kafka.Kafka.main'); exit(1)", RelayError, 2),
+    ],
+)
+def test_a_part_that_cannot_start_ends_the_start_with_its_own_reason(tmp_path, program, kind, starts):
+    supervisor, child = supervise(tmp_path, (sys.executable, "-c", program), [])
+    with pytest.raises(RelayError, match=r"part cannot start .*the disk is read-only \(log: ") as raised:
+        supervisor.start()
+    supervisor.stop()
+    assert (raised.type, child.policy.deaths) == (kind, starts)

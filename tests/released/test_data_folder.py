@@ -20,8 +20,8 @@ EXPECTED = json.loads((V1 / "expected.json").read_text())
 
 
 @pytest.fixture(scope="module")
-def platform():
-    parent = Path("/tmp")
+def platform(tmp_path_factory):
+    parent = tmp_path_factory.mktemp("restored")
     folder = parent / "market-relay-v1"
     with tarfile.open(V1 / "data.tar.xz") as archive:
         archive.extractall(parent, filter="data")
@@ -33,7 +33,6 @@ def platform():
         running = Platform(folder, "--seed", "8")
     yield running
     running.close()
-    shutil.rmtree(folder)
 
 
 @pytest.fixture(scope="module")

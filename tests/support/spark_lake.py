@@ -8,7 +8,7 @@ from pathlib import Path
 from relay.tables.catalog import open_catalog
 from relay.tables.compaction import Compacted, CompactionRules, compact
 from relay.tables.writer import open_writable_tables
-from spark_jobs.runtime.session import spark_catalog_properties
+from spark_jobs.runtime.catalog import spark_catalog_properties
 from tests.support.lake import DAY_NS, FIRST_DAY_NS
 
 __all__ = ["SparkLake"]

@@ -14,7 +14,8 @@ from pyiceberg.table import Table
 
 from relay.observability import Counters
 from relay.tables.catalog import open_catalog, open_table
-from relay.tables.orphans import find_orphans, plain_path
+from relay.tables.files import plain_path
+from relay.tables.orphans import find_orphans
 from relay.tables.schema import NAMESPACE, OHLC_KEY, OHLC_TABLE, TICKS_TABLE
 from relay.tables.settings import TableSettings
 from relay.tables.transaction import LeanTransaction

@@ -1,0 +1,28 @@
+"""Finds in a part's output why it failed."""
+
+from __future__ import annotations
+
+import json
+import re
+
+__all__ = ["failure_reason"]
+
+_ERROR = re.compile(r"^(relay: |error\b|Caused by: |[\w.$]*(Error|Exception)\b)| (ERROR|FATAL) ", re.IGNORECASE)
+_CHARACTERS_MAX = 1_000
+
+
+def failure_reason(output: str) -> str:
+    """Return the last error in the output of a Python or Java process, or else its last line."""
+    lines = [line for line in output.splitlines() if line.strip()]
+    errors = (error for line in reversed(lines) if (error := _error_in(line)))
+    return next(errors, lines[-1] if lines else "it printed nothing")[:_CHARACTERS_MAX]
+
+
+def _error_in(line: str) -> str:
+    try:
+        event = json.loads(line)
+    except ValueError:
+        return line.removeprefix("relay: ") if _ERROR.search(line) and not line[0].isspace() else ""
+    if not isinstance(event, dict) or event.get("level") not in ("error", "critical"):
+        return ""
+    return str(event.get("error") or str(event.get("exception", "")).rpartition("\n")[2] or event.get("event"))

@@ -1,0 +1,133 @@
+"""Rolls a local table back when its newest commit did not reach the disk.
+
+Each commit holds its log offsets, so the job that writes the table reads the missing records again.
+"""
+
+from __future__ import annotations
+
+import logging
+import zlib
+from collections.abc import Iterator
+from pathlib import Path
+
+from pyiceberg.catalog.sql import IcebergTables as CatalogRow
+from pyiceberg.catalog.sql import SqlCatalog
+from pyiceberg.exceptions import ValidationError
+from pyiceberg.manifest import read_manifest_list
+from pyiceberg.serializers import FromInputFile
+from pyiceberg.table import Table
+from pyiceberg.table.metadata import TableMetadata
+from sqlalchemy import select, update
+from sqlalchemy.orm import Session
+
+from relay.tables.files import SyncedFileIO, is_local, plain_path, sync_path
+
+__all__ = [
+    "DAMAGE",
+    "check_avro",
+    "earlier_versions",
+    "is_intact",
+    "local_tables",
+    "point_to",
+    "roll_back",
+    "sync_newest_commit",
+]
+
+DAMAGE = (FileNotFoundError, ValidationError, ValueError, EOFError, zlib.error)
+"""What reading a missing, empty or truncated metadata file raises."""
+_LOG = logging.getLogger(__name__)
+_AVRO_MAGIC = b"Obj\x01"
+_AVRO_SYNC_BYTES = 16
+
+
+def local_tables(catalog: SqlCatalog) -> list[CatalogRow]:
+    """Return the catalog's rows of the tables on this machine's file system."""
+    with Session(catalog.engine) as session:
+        rows = session.scalars(select(CatalogRow).where(CatalogRow.catalog_name == catalog.name))
+        return [row for row in rows if (row.metadata_location or "").startswith(("file:///", "/"))]
+
+
+def roll_back(catalog: SqlCatalog, row: CatalogRow) -> None:
+    """If a table's newest commit is damaged, make its newest intact version current."""
+    head = Path(plain_path(str(row.metadata_location)))
+    if is_intact(head, newest_only=True):
+        return
+    intact = next(filter(is_intact, earlier_versions(row, head.parent)), None)
+    if intact is not None and point_to(catalog, row, intact):
+        _LOG.error("table_rolled_back table=%s damaged=%s current=%s", row.table_name, head, intact)
+
+
+def earlier_versions(row: CatalogRow, folder: Path) -> list[Path]:
+    """Return the metadata files in a folder that precede a table's current one, newest first."""
+    current = _version(Path(str(row.metadata_location)))
+    previous = Path(row.previous_metadata_location or "").name
+    # A commit that lost a race leaves a file with the winner's number.
+    found = [path for path in folder.glob("*.metadata.json") if 0 <= _version(path) < current]
+    return sorted(found, key=lambda path: (_version(path), path.name == previous), reverse=True)
+
+
+def point_to(catalog: SqlCatalog, row: CatalogRow, metadata: Path) -> bool:
+    """Make a metadata file a table's current one; return False if another process has committed meanwhile."""
+    change = (
+        update(CatalogRow)
+        .where(CatalogRow.catalog_name == catalog.name, CatalogRow.metadata_location == row.metadata_location)
+        .values(metadata_location=f"file://{metadata}", previous_metadata_location=None)
+    )
+    with catalog.engine.begin() as connection:
+        return bool(connection.execute(change).rowcount)
+
+
+def is_intact(path: Path, *, newest_only: bool = False) -> bool:
+    """Return whether a table version lies in its own folder with all its files, or those of its newest commit."""
+    try:
+        metadata = FromInputFile.table_metadata(SyncedFileIO().new_input(str(path)))
+        if not (newest_only or path.is_relative_to(plain_path(metadata.location))):
+            return False
+        return all(size in (None, file.stat().st_size) for file, size in _files(metadata, newest_only=newest_only))
+    except DAMAGE:
+        return False
+
+
+def check_avro(path: Path) -> None:
+    """Raise ValueError for a truncated Avro file: PyIceberg's decoder would read past its end."""
+    data = path.read_bytes()
+    marker = data[-_AVRO_SYNC_BYTES:]
+    # The header's map ends with a zero byte, then comes the marker that also ends each block.
+    if not data.startswith(_AVRO_MAGIC) or not any(marker) or b"\0" + marker not in data:
+        raise ValueError(f"{path} is truncated")
+
+
+def sync_newest_commit(table: Table) -> None:
+    """Flush a commit that Spark made to disk; its writer syncs nothing."""
+    if not is_local(table.metadata_location):
+        return
+    files = [_path(table.metadata_location), *(file for file, _ in _files(table.metadata, newest_only=True))]
+    root = _path(table.location())
+    for path in (*files, *{folder for file in files for folder in file.parents if folder.is_relative_to(root)}):
+        sync_path(path)
+
+
+def _files(metadata: TableMetadata, *, newest_only: bool) -> Iterator[tuple[Path, int | None]]:
+    """Yield the files of the current snapshot with their recorded sizes, each before it is read."""
+    snapshot, io = metadata.current_snapshot(), SyncedFileIO()
+    if snapshot is None:
+        return
+    yield _path(snapshot.manifest_list), None
+    check_avro(_path(snapshot.manifest_list))
+    for manifest in read_manifest_list(io.new_input(snapshot.manifest_list)):
+        if newest_only and manifest.added_snapshot_id != snapshot.snapshot_id:
+            continue
+        yield _path(manifest.manifest_path), None
+        check_avro(_path(manifest.manifest_path))
+        for entry in manifest.fetch_manifest_entry(io):
+            if not newest_only or entry.snapshot_id == snapshot.snapshot_id:
+                yield _path(entry.data_file.file_path), entry.data_file.file_size_in_bytes
+
+
+def _path(location: str) -> Path:
+    return Path(SyncedFileIO.parse_location(location)[2])
+
+
+def _version(path: Path) -> int:
+    number = path.name.partition("-")[0]
+    return int(number) if number.isdigit() else -1

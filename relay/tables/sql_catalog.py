@@ -1,0 +1,81 @@
+"""PyIceberg's SQL catalog with a timeout on every exchange with PostgreSQL."""
+
+from __future__ import annotations
+
+import os
+import socket
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from pyiceberg.catalog.sql import SqlCatalog
+from sqlalchemy import event
+from sqlalchemy.exc import DatabaseError
+
+from relay.tables.settings import catalog_timeout_s
+
+__all__ = ["TimedSqlCatalog"]
+
+
+class TimedSqlCatalog(SqlCatalog):
+    """An SQL catalog that fails when its server is silent, and that several processes may create at once."""
+
+    def _init_catalog(self) -> None:
+        if self.engine.dialect.name == "postgresql":
+            event.listen(self.engine, "do_connect", self._set_timeouts)
+            # PyIceberg takes a failed connection for missing tables, and would wait again to create them.
+            self.engine.connect().close()
+        super()._init_catalog()
+
+    def create_tables(self) -> None:
+        # The race against another process can be lost once for each of the catalog's two tables.
+        for _ in range(2):
+            with suppress(DatabaseError):
+                return super().create_tables()
+        return super().create_tables()
+
+    def _set_timeouts(self, dialect: Any, _record: object, _arguments: object, options: dict[str, Any]) -> None:
+        timeout_s = catalog_timeout_s(self.properties)
+        if dialect.driver.startswith("psycopg"):
+            options.setdefault("connect_timeout", timeout_s)
+        if dialect.driver == "psycopg2":
+            options.update(_timed_factories(dialect.loaded_dbapi.extensions, timeout_s))
+
+
+def _timed_factories(psycopg: Any, timeout_s: float) -> dict[str, type]:
+    """libpq has no read timeout, and TCP keepalives are answered by the kernel of a server that hangs."""
+
+    class TimedCursor(psycopg.cursor):  # type: ignore[misc]
+        def execute(self, *arguments: Any) -> None:
+            with _deadline(self.connection.fileno(), timeout_s):
+                super().execute(*arguments)
+
+    class TimedConnection(psycopg.connection):  # type: ignore[misc]
+        def commit(self) -> None:
+            with _deadline(self.fileno(), timeout_s):
+                super().commit()
+
+        def rollback(self) -> None:
+            with _deadline(self.fileno(), timeout_s):
+                super().rollback()
+
+    return {"cursor_factory": TimedCursor, "connection_factory": TimedConnection}
+
+
+@contextmanager
+def _deadline(descriptor: int, timeout_s: float) -> Iterator[None]:
+    """Shut a socket down if the block takes too long, which wakes the call that waits on it."""
+    with socket.socket(fileno=os.dup(descriptor)) as connection:
+
+        def cut() -> None:
+            with suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
+
+        timer = threading.Timer(timeout_s, cut)
+        timer.daemon = True
+        timer.start()
+        try:
+            yield
+        finally:
+            timer.cancel()
