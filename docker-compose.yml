@@ -39,6 +39,11 @@ x-catalog-properties: &catalog-properties >-
   "s3.access-key-id": "${S3_ACCESS_KEY:-local-only-relay}",
   "s3.secret-access-key": "${S3_SECRET_KEY:-local-only-secret}"}
 
+x-reader-properties: &reader-properties >-
+  {"s3.endpoint": "http://objects:7070", "s3.region": "us-east-1",
+  "s3.access-key-id": "${S3_READER_ACCESS_KEY:-local-only-reader}",
+  "s3.secret-access-key": "${S3_READER_SECRET_KEY:-local-only-reader-secret}"}
+
 # Shared memory of all containers of this host that mount it: ticks and counters take the short way there.
 x-memory: &memory memory:/run/market-relay
 
@@ -104,11 +109,11 @@ services:
         limits: {cpus: "1", memory: 256M}
 
   bucket:
-    # Ends at once: makes the bucket, which is a folder, and with it the volume's owner.
+    # Runs once: creates the bucket, which is a folder, and gives the store's volumes their owner.
     <<: *platform
     restart: "no"
     entrypoint: [mkdir, -p, /var/lib/relay/objects/lake]
-    volumes: ["objects:/var/lib/relay/objects"]
+    volumes: ["objects:/var/lib/relay/objects", "accounts:/var/lib/relay/accounts"]
     network_mode: none
     healthcheck: {disable: true}
     deploy:
@@ -127,7 +132,8 @@ services:
       ROOT_SECRET_KEY: ${S3_SECRET_KEY:-local-only-secret}
       VGW_PORT: :7070
       VGW_HEALTH: /health
-    volumes: ["objects:/objects"]
+      VGW_IAM_DIR: /accounts
+    volumes: ["objects:/objects", "accounts:/accounts"]
     networks: [inside, edge]
     ports: ["127.0.0.1:${S3_PORT:-7070}:7070"]
     depends_on:
@@ -138,6 +144,25 @@ services:
     deploy:
       resources:
         limits: {cpus: "1", memory: 512M}
+
+  reader-account:
+    # Runs once: creates the account with which clients and the manager read the tables.
+    <<: *platform
+    restart: "no"
+    entrypoint: [python, /setup/reader.py, "http://objects:7070", lake]
+    environment:
+      S3_ACCESS_KEY: ${S3_ACCESS_KEY:-local-only-relay}
+      S3_SECRET_KEY: ${S3_SECRET_KEY:-local-only-secret}
+      S3_READER_ACCESS_KEY: ${S3_READER_ACCESS_KEY:-local-only-reader}
+      S3_READER_SECRET_KEY: ${S3_READER_SECRET_KEY:-local-only-reader-secret}
+    volumes: ["./docker/objects:/setup:ro"]
+    networks: [inside]
+    depends_on:
+      objects: {condition: service_healthy}
+    healthcheck: {disable: true}
+    deploy:
+      resources:
+        limits: {cpus: "1", memory: 64M}
 
   simulation:
     <<: *platform
@@ -196,7 +221,7 @@ services:
       RELAY_MANAGER_LOG_BOOTSTRAP_SERVERS: kafka:9092
       RELAY_MANAGER_STORE_PATH: /var/lib/relay/manager/jobs.sqlite
       RELAY_MANAGER_CATALOG_URI: postgresql+psycopg2://reader:${CATALOG_READER_PASSWORD:-local-only-reader}@catalog:5432/lake
-      RELAY_MANAGER_CATALOG_PROPERTIES: *catalog-properties
+      RELAY_MANAGER_CATALOG_PROPERTIES: *reader-properties
       RELAY_MANAGER_WAREHOUSE: s3://lake/warehouse
       RELAY_MANAGER_SHARED_MEMORY: /run/market-relay
     volumes: ["manager:/var/lib/relay/manager", *memory]
@@ -204,6 +229,7 @@ services:
     depends_on:
       # The manager may only read, so the tables must have been made.
       history: {condition: service_healthy}
+      reader-account: {condition: service_completed_successfully}
     healthcheck:
       <<: *healthy
       test: [CMD, healthy, "http://127.0.0.1:9560/health"]
@@ -283,6 +309,7 @@ volumes:
   kafka: {}
   catalog: {}
   objects: {}
+  accounts: {}
   manager: {}
   history: {}
   ingestor: {}

@@ -22,6 +22,8 @@ _SECRETS = {
     "CATALOG_READER_PASSWORD": "reader-of-a-test",
     "S3_ACCESS_KEY": "key-of-a-test",
     "S3_SECRET_KEY": "secret-of-a-test",
+    "S3_READER_ACCESS_KEY": "reader-of-a-test",
+    "S3_READER_SECRET_KEY": "reader-secret-of-a-test",
 }
 _SIZES = {"B": 1, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30}
 
@@ -62,8 +64,8 @@ class Stack:
             catalog_user="reader",
             catalog_password=SecretStr(_SECRETS["CATALOG_READER_PASSWORD"]),
             catalog_properties={
-                "s3.access-key-id": SecretStr(_SECRETS["S3_ACCESS_KEY"]),
-                "s3.secret-access-key": SecretStr(_SECRETS["S3_SECRET_KEY"]),
+                "s3.access-key-id": SecretStr(_SECRETS["S3_READER_ACCESS_KEY"]),
+                "s3.secret-access-key": SecretStr(_SECRETS["S3_READER_SECRET_KEY"]),
                 "s3.region": SecretStr("us-east-1"),
             },
         )

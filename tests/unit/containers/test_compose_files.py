@@ -18,12 +18,13 @@ from relay.config import load_settings
 from relay.gateway.settings import GatewaySettings
 from relay.manager.settings import ManagerSettings
 from relay.supervisor.jars_store import pinned_sums
-from spark_jobs.runtime.session import spark_catalog_properties
+from spark_jobs.runtime.catalog import spark_catalog_properties
 from spark_jobs.runtime.settings import JobSettings
 
 ROOT = Path(__file__).resolve().parents[3]
-SECRETS = ("CATALOG_PASSWORD", "CATALOG_READER_PASSWORD", "S3_ACCESS_KEY", "S3_SECRET_KEY")
-OURS = ("bucket", "simulation", "history", "manager", "gateway", "ingestor", "ingestor-live")
+SECRETS = ("CATALOG_PASSWORD", "CATALOG_READER_PASSWORD", "S3_ACCESS_KEY", "S3_SECRET_KEY", "S3_READER_SECRET_KEY")
+ONE_SHOT = ("bucket", "reader-account")
+OURS = (*ONE_SHOT, "simulation", "history", "manager", "gateway", "ingestor", "ingestor-live")
 PUBLISHED = {"gateway": {"5558", "5559"}, "catalog": {"5432"}, "objects": {"7070"}}
 
 
@@ -51,7 +52,7 @@ def test_every_service_is_pinned_limited_restarted_and_never_root(name, service)
     assert re.match(r"v?\d+\.\d+(\.\d+)?", tag), f"expected a pinned version, got {service['image']}"
     assert str(service["user"]).split(":")[0] not in ("0", "root")
     assert re.fullmatch(r"\d+[MG]", service["deploy"]["resources"]["limits"]["memory"])
-    assert service["restart"] == ("no" if name == "bucket" else "unless-stopped")
+    assert service["restart"] == ("no" if name in ONE_SHOT else "unless-stopped")
     assert service["logging"]["options"]["max-size"]
     assert "privileged" not in service
 
@@ -86,7 +87,7 @@ def test_only_what_clients_need_is_published_and_only_on_loopback(name, service)
     assert ("edge" in service.get("networks", [])) == (name in PUBLISHED or name == "ingestor-live")
 
 
-@pytest.mark.parametrize("name", [name for name in OURS if name not in ("bucket", "simulation")])
+@pytest.mark.parametrize("name", [name for name in OURS if name not in (*ONE_SHOT, "simulation")])
 def test_all_parts_share_one_memory_that_belongs_to_their_user_alone(name):
     service = compose()["services"][name]
     assert "memory:/run/market-relay" in service["volumes"]
@@ -156,6 +157,10 @@ def test_no_secret_reaches_the_gateway_and_every_default_secret_says_that_it_is_
     for name in SECRETS:
         assert re.findall(rf"\$\{{{name}:-local-only-", (ROOT / "docker-compose.yml").read_text()), name
         assert given[name] in str(compose(**given))
+
+
+def test_the_manager_gets_no_password_that_may_write():
+    assert "given" not in str(compose(S3_SECRET_KEY="given", CATALOG_PASSWORD="given")["services"]["manager"])
 
 
 def test_the_standins_stand_in_for_third_party_images_only():
