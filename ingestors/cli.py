@@ -130,6 +130,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         port=settings.status_port,
         counters=counters,
         status=worker.status,
+        ticker_gauges={"live.data_age_ms": lambda: {name: one["data_age_ms"] for name, one in live.tickers().items()}},
     )
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):

@@ -124,7 +124,8 @@ class JobRunner:
             market.listing_id, market.listing_count = listing_id, len(listings)
             await attempt.emit_market(market)
         await attempt.settle()
-        return JobResult(True, len(listings))
+        self._counters.set(f"{exchange.name.lower()}.symbols.left_out", len(listings.left_out))
+        return JobResult(True, len(listings), message=listings.notice)
 
     async def _statistics(self, exchange: Exchange, attempt: AttemptLog) -> JobResult:
         try:

@@ -15,11 +15,14 @@ from relay.protocol.envelope import encode_record
 from relay.protocol.ranges import Range, from_wire, union
 from relay.protocol.v1 import market_pb2
 
-__all__ = ["AttemptLog", "Progress"]
+__all__ = ["LOG_WAIT_NS", "AttemptLog", "Progress"]
 
 _OUTSTANDING_MAX = 8
 _RETRY_NS = 500_000_000
 _REFUSALS_MAX = 3
+LOG_WAIT_NS = 300_000_000_000
+"""Without any acknowledgement for this long the attempt fails, which frees its slot; the manager retries the job."""
+_CHECK_SECONDS = 0.25
 
 Progress = Callable[[int, tuple[Range, ...], int], None]
 """Called with rows, covered ranges and the newest bar's time, all acknowledged."""
@@ -51,13 +54,13 @@ class AttemptLog:
         """Append a batch; several may be under way, except beside the last one.
 
         Raises:
-            StorageError: the log refuses the record for good.
+            StorageError: the log refuses the record for good, or does not answer.
         """
         if batch.is_last:
             await self.settle()
-            await self._write_batch(batch)
-            return
         await self._start(self._write_batch(batch))
+        if batch.is_last:
+            await self.settle()
 
     async def emit_market(self, market: market_pb2.Market) -> None:
         """Append a market record, keyed by its ticker."""
@@ -86,8 +89,18 @@ class AttemptLog:
             await self._reap()
 
     async def _reap(self) -> None:
-        done, self._outstanding = await asyncio.wait(self._outstanding, return_when=asyncio.FIRST_COMPLETED)
+        deadline_ns = self._clock.monotonic_ns() + LOG_WAIT_NS
+        while True:
+            done, _ = await asyncio.wait(self._outstanding, timeout=_CHECK_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+            if done:
+                break
+            if self._clock.monotonic_ns() >= deadline_ns:
+                self._counters.add("log.timeouts")
+                raise StorageError(
+                    f"the event log acknowledged nothing for {LOG_WAIT_NS // 10**9} s; check its brokers"
+                )
         for task in done:
+            self._outstanding.remove(task)
             task.result()
 
     async def _write_batch(self, batch: market_pb2.OHLCBatch) -> None:

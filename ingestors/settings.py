@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Annotated, ClassVar, Literal
 
-from pydantic import Field, SecretStr
+from pydantic import Field, SecretStr, field_validator
 from pydantic_settings import SettingsConfigDict
 
 from relay.config import ApplicationSettings
@@ -14,7 +15,7 @@ from relay.protocol.envelope import LOG_RECORD_BYTES_MAX, LOG_RECORD_ROWS_MAX
 from relay.protocol.settling import SettlingTimes, default_settling
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
 
-__all__ = ["ExchangeName", "IngestorSettings", "SlotCount"]
+__all__ = ["ExchangeName", "IngestorSettings", "SettlingSeconds", "SlotCount"]
 
 ExchangeName = Annotated[str, Field(pattern=r"^[A-Z0-9_]{1,32}$")]
 SettlingSeconds = Annotated[int, Field(ge=0, le=86_400)]
@@ -57,6 +58,11 @@ class IngestorSettings(ApplicationSettings):
     """A larger hole is not fetched but said to be UNFILLABLE."""
 
     binance_base_url: str = "https://api.binance.com"
+    binance_fallback_url: str | None = None
+    """Asked when Binance blocks this location; empty for none.
+
+    Unset, it is ``https://data-api.binance.vision`` as long as ``binance_base_url`` has its default.
+    """
     kraken_base_url: str = "https://api.kraken.com"
     coinbase_base_url: str = "https://api.exchange.coinbase.com"
     coinbase_advanced_base_url: str = "https://api.coinbase.com"
@@ -82,6 +88,12 @@ class IngestorSettings(ApplicationSettings):
     socket_tickers_max: int = Field(default=200, ge=1, le=1_024)
     """Markets on one connection, when the exchange allows as many."""
     socket_message_bytes_max: int = Field(default=4 * 1024 * 1024, ge=64 * 1024, le=256 * 1024 * 1024)
+    socket_backlog_bytes_max: int = Field(default=512 * 1024 * 1024, ge=64 * 1024)
+    """Memory for one exchange's messages that wait during a burst; above it, reading from its sockets pauses."""
+    lagging_after_ms: int = Field(default=5_000, ge=1, le=3_600_000)
+    """Subscribers get a ``Lagging`` event when a ticker's data are older than this."""
+    proxy_url: SecretStr = SecretStr("")
+    """HTTP proxy for REST and sockets of all exchanges; empty for HTTPS_PROXY, HTTP_PROXY, ALL_PROXY and NO_PROXY."""
     request_timeout_seconds: int = Field(default=15, ge=1, le=300)
 
     broker_endpoint: Endpoint = "tcp://127.0.0.1:5567"
@@ -99,6 +111,13 @@ class IngestorSettings(ApplicationSettings):
     status_address: str = "127.0.0.1"
     status_port: int = Field(default=9567, ge=0, le=65_535)
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"
+
+    @field_validator("proxy_url")
+    @classmethod
+    def _check_proxy(cls, value: SecretStr) -> SecretStr:
+        if not re.fullmatch(r"(https?://(\S+@)?([\w.-]+|\[[\w:]+\])(:\d{1,5})?/?)?", value.get_secret_value()):
+            raise ValueError("expected http://HOST:PORT or https://HOST:PORT, optionally with USER:PASSWORD@")
+        return value
 
     def slots_of(self, exchange: str) -> int:
         """Return how many historical jobs of an exchange may run at once."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol, TypeVar
 
 from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
@@ -12,21 +12,21 @@ from ingestors.exchanges.port import StatisticsCall
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["fetch_statistics"]
+__all__ = ["Retrying", "fetch_statistics"]
 
 _CALLS_MAX = 4
 """Calls under way at once; the host's budget decides how fast they go."""
 T = TypeVar("T")
 
 
-class Asking(Protocol):
+class Retrying(Protocol):
     """Asks until there is an answer, or raises what the job ends by."""
 
     def __call__(self, ask: Callable[[], Awaitable[T]], /) -> Awaitable[T]: ...
 
 
 async def fetch_statistics(
-    exchange: Exchange, ask: Asking, *, now_ns: Callable[[], int]
+    exchange: Exchange, ask: Retrying, *, now_ns: Callable[[], int]
 ) -> tuple[list[DayStatistics], int]:
     """Return the rows of all markets, and how many could not be read or were not to be had.
 
@@ -39,24 +39,7 @@ async def fetch_statistics(
     """
     listings = await ask(exchange.markets.recent)
     calls = exchange.adapter.statistics_calls(listings, now_ns=now_ns)
-    turn = asyncio.Semaphore(_CALLS_MAX)
-
-    async def one(call: StatisticsCall) -> StatisticsPage | PeerError:
-        async with turn:
-            try:
-                return await ask(call)
-            except PeerError as error:
-                if len(calls) > 1 and error.code == ErrorCode.UNKNOWN_SYMBOL:
-                    return error
-                raise
-
-    tasks = [asyncio.create_task(one(call)) for call in calls]
-    try:
-        answers = await asyncio.gather(*tasks)
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+    answers = await _run_all(calls, ask)
     rows: list[DayStatistics] = []
     refused: list[PeerError] = []
     bad_count = 0
@@ -66,7 +49,7 @@ async def fetch_statistics(
         else:
             rows += answer.rows
             bad_count += answer.bad_count
-    if calls and not rows:
+    if answers and not rows:
         raise (
             refused[0]
             if refused
@@ -76,3 +59,25 @@ async def fetch_statistics(
             )
         )
     return rows, bad_count + len(refused)
+
+
+async def _run_all(calls: Sequence[StatisticsCall], ask: Retrying) -> list[StatisticsPage | PeerError]:
+    turn = asyncio.Semaphore(_CALLS_MAX)
+
+    async def one(call: StatisticsCall) -> list[StatisticsPage | PeerError]:
+        async with turn:
+            try:
+                answer = await ask(call)
+            except PeerError as error:
+                if len(calls) > 1 and error.code == ErrorCode.UNKNOWN_SYMBOL:
+                    return [error]
+                raise
+        return [answer] if isinstance(answer, StatisticsPage) else await _run_all(answer, ask)
+
+    tasks = [asyncio.create_task(one(call)) for call in calls]
+    try:
+        return [answer for answers in await asyncio.gather(*tasks) for answer in answers]
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

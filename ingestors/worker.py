@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 from collections.abc import Mapping
-from dataclasses import dataclass
+from functools import partial
 
 import structlog
 from google.protobuf.message import Message
@@ -28,7 +27,7 @@ from ingestors.exchanges.exchange import Exchange
 from ingestors.job_runner import BannedError, JobRunner
 from ingestors.live.service import LiveService
 from relay.errors import RelayError
-from relay.observability import Counters
+from relay.observability import Counters, is_orphaned
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import EnvelopeError, decode, encode
 from relay.protocol.ranges import Range
@@ -41,23 +40,12 @@ __all__ = ["Worker"]
 
 _LOG = structlog.get_logger(__name__)
 _TICK_SECONDS = 0.25
-_UNSENT_MAX = 200
-"""Offers and heartbeats are dropped above this: the broker is away, and they are repeated anyway."""
+_OFFERS_UNSENT_MAX = 200
+"""Offers are dropped above this many unsent messages: the broker is away, and they are repeated anyway."""
+_UNSENT_MAX = 50_000
+"""Every message is dropped above this; the broker recovers a job whose result is lost when its lease ends."""
 _FAREWELL_MS = 1_000
 _SILENCE_NS = 15_000_000_000
-
-
-@dataclass(frozen=True, slots=True)
-class _Ended:
-    key: JobKey
-    exchange: str
-    result: JobResult | None = None
-    banned_ns: int = 0
-
-
-@dataclass(frozen=True, slots=True)
-class _Stop:
-    within_ns: int
 
 
 class Worker:
@@ -91,15 +79,17 @@ class Worker:
         self._clock = clock
         self._counters = counters
         self._parent_pid = parent_pid
-        self._inbox: asyncio.Queue[Message | _Ended | _Stop] = asyncio.Queue()
-        self._outbox: asyncio.Queue[Message] = asyncio.Queue()
-        self._jobs: dict[JobKey, asyncio.Task[None]] = {}
+        self._changed = asyncio.Event()
+        self._outbox: asyncio.Queue[Message] = asyncio.Queue(_UNSENT_MAX)
+        self._jobs: dict[JobKey, asyncio.Task[JobResult]] = {}
         self._is_over = False
         self._redial = ReconnectTimer(_SILENCE_NS)
 
     def stop(self, *, within_ns: int) -> None:
         """Take no more jobs, end within this time, then return from :meth:`run`; call from the loop's thread."""
-        self._inbox.put_nowait(_Stop(within_ns))
+        _LOG.info("drain_started", running_jobs=len(self._engine.running))
+        self._execute(self._engine.drain(self._clock.monotonic_ns(), within_ns=within_ns))
+        self._changed.set()
 
     async def run(self, context: Context, endpoint: str, *, message_bytes_max: int) -> None:
         """Serve until stopped, told to shut down, or orphaned."""
@@ -132,14 +122,16 @@ class Worker:
             "free_slots": self._counters.get("slots.free"),
             "running_jobs": self._counters.get("jobs.running"),
             "live_tickers": self._counters.get("live.tickers"),
+            "tickers": {} if self._live is None else self._live.tickers(),
             "feeds": {} if self._live is None else dict(self._live.feeds),
             "exchanges": {name: x.adapter.capabilities.fidelity.value for name, x in self._exchanges.items()},
         }
 
     async def _turn(self) -> None:
         with contextlib.suppress(TimeoutError):
-            item = await asyncio.wait_for(self._inbox.get(), _TICK_SECONDS)
-            self._execute(self._take(item))
+            async with asyncio.timeout(_TICK_SECONDS):
+                await self._changed.wait()
+        self._changed.clear()
         self._execute(self._engine.on_tick(self._clock.monotonic_ns()))
         self._counters.set("slots.free", self._engine.free_slots)
         self._counters.set("jobs.running", len(self._engine.running))
@@ -149,27 +141,14 @@ class Worker:
         self._counters.set("leases.lost", self._engine.counts.leases_lost)
         self._counters.set("broker.restarts", self._engine.counts.broker_restarts)
 
-    def _take(self, item: Message | _Ended | _Stop) -> list[SlotCommand]:
-        now_ns = self._clock.monotonic_ns()
-        if isinstance(item, _Stop):
-            _LOG.info("drain_started", running_jobs=len(self._engine.running))
-            return self._engine.drain(now_ns, within_ns=item.within_ns)
-        if isinstance(item, _Ended):
-            self._jobs.pop(item.key, None)
-            if item.result is None:
-                _LOG.warning("exchange_parked", exchange=item.exchange, seconds=item.banned_ns // 10**9)
-                return self._engine.on_banned(
-                    item.key, exchange=item.exchange, duration_ns=item.banned_ns, now_ns=now_ns
-                )
-            return self._engine.on_finished(item.key, item.result, now_ns)
-        return self._engine.on_message(item, now_ns)
-
     def _execute(self, commands: list[SlotCommand]) -> None:
         for command in commands:
             if isinstance(command, SendToBroker):
                 self._post(command.message)
             elif isinstance(command, StartJob):
-                self._jobs[command.key] = asyncio.create_task(self._job(command.key, command.request))
+                task = self._jobs[command.key] = asyncio.create_task(self._job(command.key, command.request))
+                # A callback also runs for a task that is cancelled before its first step.
+                task.add_done_callback(partial(self._on_job_done, command.key, command.request.ticker))
             elif isinstance(command, CancelJob):
                 self._cancel(command)
             elif isinstance(command, SetRateLimit):
@@ -177,31 +156,36 @@ class Worker:
             elif isinstance(command, Exit):
                 self._is_over = True
 
-    async def _job(self, key: JobKey, request: work_pb2.DataRequest) -> None:
-        exchange = request.ticker.rpartition(".")[2]
-
+    async def _job(self, key: JobKey, request: work_pb2.DataRequest) -> JobResult:
         def progress(rows: int, covered: tuple[Range, ...], newest_ns: int) -> None:
             self._engine.on_progress(key, rows=rows, covered=covered, last_event_ns=newest_ns)
 
         def live_progress(ticks: int, newest_ns: int, logged: Logged) -> None:
             self._engine.on_progress(key, rows=ticks, last_event_ns=newest_ns, logged=logged)
 
+        if request.type == work_pb2.DataRequest.REALTIME_TICKS and self._live is not None:
+            return await self._live.run(request, live_progress)
+        return await self._runner.run(request, progress)
+
+    def _on_job_done(self, key: JobKey, ticker: str, task: asyncio.Task[JobResult]) -> None:
+        self._jobs.pop(key, None)
+        self._changed.set()
+        exchange, now_ns = ticker.rpartition(".")[2], self._clock.monotonic_ns()
         try:
-            if request.type == work_pb2.DataRequest.REALTIME_TICKS and self._live is not None:
-                result = await self._live.run(request, live_progress)
-            else:
-                result = await self._runner.run(request, progress)
+            result = task.result()
         except BannedError as error:
-            self._inbox.put_nowait(_Ended(key, exchange, banned_ns=error.duration_ns))
+            _LOG.warning("exchange_parked", exchange=exchange, seconds=error.duration_ns // 10**9)
+            self._execute(self._engine.on_banned(key, exchange=exchange, duration_ns=error.duration_ns, now_ns=now_ns))
             return
         except asyncio.CancelledError:
             result = JobResult(False, 0, ErrorCode.CANCELLED, "cancelled")
         except RelayError as error:
             result = JobResult(False, 0, error.code, str(error))
         except Exception as error:  # noqa: BLE001 - one broken job must not end the others
-            _LOG.exception("job_broke", job_id=key.job_id, ticker=request.ticker)
+            _LOG.exception("job_broke", job_id=key.job_id, ticker=ticker)
             result = JobResult(False, 0, ErrorCode.INTERNAL, f"{type(error).__name__}: {error}"[:500])
-        self._inbox.put_nowait(_Ended(key, exchange, result))
+        if not self._is_over:
+            self._execute(self._engine.on_finished(key, result, now_ns))
 
     def _cancel(self, command: CancelJob) -> None:
         _LOG.info("job_stopped", job_id=command.key.job_id, attempt=command.key.attempt, code=command.code)
@@ -210,6 +194,7 @@ class Worker:
             task.cancel()
 
     async def _cancel_jobs(self) -> None:
+        self._is_over = True
         tasks = list(self._jobs.values())
         for task in tasks:
             task.cancel()
@@ -217,12 +202,12 @@ class Worker:
 
     def _set_rate_limit(self, command: SetRateLimit) -> None:
         for exchange in self._exchanges.values():
-            if exchange.host is not None and exchange.host.host == command.host:
+            if exchange.gate is not None and exchange.gate.host == command.host:
                 exchange.set_weight_per_minute(command.weight_per_minute)
 
     def _post(self, message: Message) -> None:
-        is_repeated = isinstance(message, work_pb2.WorkerReady | work_pb2.WorkHeartbeat)
-        if is_repeated and self._outbox.qsize() >= _UNSENT_MAX:
+        bound = _OFFERS_UNSENT_MAX if isinstance(message, work_pb2.WorkerReady) else _UNSENT_MAX
+        if self._outbox.qsize() >= bound:
             self._counters.add("broker.unsent")
             return
         self._outbox.put_nowait(message)
@@ -230,7 +215,7 @@ class Worker:
     def _watch_broker(self, socket: AsyncSocket, endpoint: str) -> None:
         """Offers and heartbeats are always answered: after a long silence the connection is made anew."""
         if self._redial.failed(self._clock.monotonic_ns()):
-            self._counters.add("broker.redialled")
+            self._counters.add("broker.reconnects")
             reconnect(socket, endpoint)
 
     async def _receive(self, socket: AsyncSocket) -> None:
@@ -242,7 +227,8 @@ class Worker:
             except EnvelopeError as error:
                 self._counters.add(f"rejected.{error.reason}")
             else:
-                self._inbox.put_nowait(envelope.message)
+                self._execute(self._engine.on_message(envelope.message, self._clock.monotonic_ns()))
+                self._changed.set()
 
     async def _send(self, socket: AsyncSocket) -> None:
         while True:
@@ -251,7 +237,7 @@ class Worker:
             self._outbox.task_done()
 
     def _is_orphan(self) -> bool:
-        if self._parent_pid is None or os.getppid() == self._parent_pid:
+        if not is_orphaned(self._parent_pid):
             return False
         _LOG.warning("parent_vanished", parent_pid=self._parent_pid)
         return True

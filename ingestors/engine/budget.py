@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["BudgetLimits", "HostBudget"]
+__all__ = ["BACKOFF_FIRST_NS", "BACKOFF_MAX_NS", "MINUTE_NS", "BudgetLimits", "HostBudget", "Jitter"]
 
 MINUTE_NS = 60 * NANOSECONDS
 BACKOFF_FIRST_NS = 5 * NANOSECONDS
@@ -115,6 +115,10 @@ class HostBudget:
         self._refill(self._paused_until_ns)
         self._tokens = min(self._tokens, 0)
         return self._paused_until_ns
+
+    def is_paused(self, now_ns: int) -> bool:
+        """Return whether a refusal's pause is in force."""
+        return now_ns < self._paused_until_ns
 
     def ban(self, duration_ns: int, now_ns: int) -> None:
         """Note a ban of this length."""

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from ingestors.engine.feed_values import FeedEvent, LiveLimits, SocketEvent
+from ingestors.engine.feed_values import FeedEvent, LiveLimits, RequestRejected, SocketEvent
 from ingestors.engine.values import Listing
 
 __all__ = [
@@ -18,7 +18,6 @@ __all__ = [
     "PollLatest",
     "SendPing",
     "SendText",
-    "Tell",
 ]
 
 _SECOND_NS = 1_000_000_000
@@ -115,17 +114,13 @@ class SendPing:
 
 
 @dataclass(frozen=True, slots=True)
-class Tell:
-    """Deliver an event to its ticker's feed."""
-
-    event: SocketEvent
-
-
-@dataclass(frozen=True, slots=True)
 class PollLatest:
     """Ask the exchange which trade is a silent market's newest; then ``on_poll``."""
 
     listing: Listing
+    polls: int = 0
+    """How often it was polled since its last trade; a market that has just fallen silent goes first."""
 
 
-PlanCommand = OpenSocket | CloseSocket | SendText | SendPing | Tell | PollLatest
+PlanCommand = OpenSocket | CloseSocket | SendText | SendPing | PollLatest | RequestRejected | SocketEvent
+"""An event stands for its delivery to the ticker's feed."""

@@ -22,9 +22,8 @@ from ingestors.engine.connection_commands import (
     PlanCommand,
     PlanRules,
     PollLatest,
-    Tell,
 )
-from ingestors.engine.connection_state import ConnectionPhase, ConnectionState
+from ingestors.engine.connection_state import ConnectionPhase, ConnectionState, SendWindow
 from ingestors.engine.feed_values import (
     Connected,
     Disconnected,
@@ -33,6 +32,7 @@ from ingestors.engine.feed_values import (
     Leave,
     LostCause,
     Refused,
+    RequestRejected,
     Stalled,
     Subscribed,
     Trades,
@@ -44,7 +44,8 @@ from ingestors.engine.values import Listing
 
 __all__ = ["ConnectionPlan"]
 
-_REFUSALS = (OutcomeKind.THROTTLED, OutcomeKind.BANNED, OutcomeKind.MAINTENANCE)
+_REFUSALS = (OutcomeKind.THROTTLED, OutcomeKind.BANNED, OutcomeKind.BLOCKED, OutcomeKind.MAINTENANCE)
+_REJECTIONS_MAX = 6
 _MARGIN_MAX_NS = 600_000_000_000
 
 
@@ -64,6 +65,7 @@ class ConnectionPlan:
         self._tickers_max = min(self._limits.tickers_max, rules.tickers_max)
         self._connections: dict[int, ConnectionState] = {}
         self._watches: dict[str, TickerWatch] = {}
+        self._shared_window = SendWindow(self._limits.messages_per_second_max)
         self._made = 0
         self._swept_ns = 0
 
@@ -74,9 +76,11 @@ class ConnectionPlan:
 
     def alive_ns(self, ticker: str) -> int:
         """Return the wall time of the newest frame on a ticker's connection, 0 when it has none."""
-        watch = self._watches.get(ticker)
-        connections = (self._connections[number] for number in watch.serving) if watch is not None else ()
-        return max((connection.alive_wall_ns for connection in connections), default=0)
+        return max((connection.alive_wall_ns for connection in self._serving(ticker)), default=0)
+
+    def delay_ns(self, ticker: str, now_ns: int) -> int:
+        """Return how late messages arrive on a ticker's connection."""
+        return max((connection.delay_ns(now_ns) for connection in self._serving(ticker)), default=0)
 
     def add(self, listing: Listing, now_ns: int) -> None:
         """Take a market on; the next tick subscribes it."""
@@ -122,7 +126,11 @@ class ConnectionPlan:
             wait_ns = self._gate.refused(outcome.wait_ns, now_ns) - now_ns
         else:
             self._gate.failed()
-        return self._lost(connection, LostCause.DISCONNECT, now_ns, wait_ns=wait_ns)
+        commands = self._lost(connection, LostCause.DISCONNECT, now_ns, wait_ns=wait_ns)
+        if outcome.kind is OutcomeKind.BLOCKED:
+            for ticker in [one for one in connection.listings if not self._serving(one)]:
+                commands += [Refused(ticker, outcome.code, outcome.message), *self._drop(ticker, is_refused=True)]
+        return commands
 
     def on_alive(self, number: int, received_ns: int, now_ns: int) -> None:
         """A frame without a message came."""
@@ -147,7 +155,9 @@ class ConnectionPlan:
                 if event.ticker not in connection.confirmed:
                     commands += self._confirm(connection, event.ticker)
                 self._watches[event.ticker].on_trades(event, now_ns)
-                commands.append(Tell(event))
+                if not event.is_snapshot:
+                    connection.trade_ns, connection.transit_ns = now_ns, received_ns - event.trades[-1].time_ns
+                commands.append(event)
         return commands
 
     def on_closed(self, number: int, now_ns: int) -> list[PlanCommand]:
@@ -161,14 +171,14 @@ class ConnectionPlan:
         if watch is not None and last_number is not None:
             watch.on_evidence(last_number, now_ns)
 
-    def on_tick(self, now_ns: int) -> list[PlanCommand]:
-        """Do what is due."""
+    def on_tick(self, now_ns: int, *, is_behind: bool = False) -> list[PlanCommand]:
+        """Do what is due; ``is_behind`` says that messages wait to be processed, so silence proves nothing."""
         commands: list[PlanCommand] = []
         for connection in tuple(self._connections.values()):
             if connection.number not in self._connections:
                 continue
             if connection.phase is ConnectionPhase.OPEN:
-                commands += self._maintain(connection, now_ns)
+                commands += connection.send_due(now_ns) if is_behind else self._maintain(connection, now_ns)
             elif (
                 connection.phase is ConnectionPhase.WAITING
                 and connection.due_ns <= now_ns
@@ -178,7 +188,7 @@ class ConnectionPlan:
                 commands.append(
                     OpenSocket(connection.number, connection.protocol.endpoint(tuple(connection.listings.values())))
                 )
-        if now_ns - self._swept_ns >= self._rules.sweep_ns:
+        if not is_behind and now_ns - self._swept_ns >= self._rules.sweep_ns:
             self._swept_ns = now_ns
             for ticker in tuple(self._watches):
                 commands += self._sweep(ticker, now_ns)
@@ -190,6 +200,10 @@ class ConnectionPlan:
         self._connections.clear()
         self._watches.clear()
         return [CloseSocket(number, "closed") for number in numbers]
+
+    def _serving(self, ticker: str) -> list[ConnectionState]:
+        watch = self._watches.get(ticker)
+        return [] if watch is None else [self._connections[number] for number in watch.serving]
 
     def _maintain(self, connection: ConnectionState, now_ns: int) -> list[PlanCommand]:
         if connection.is_silent(now_ns):
@@ -218,11 +232,11 @@ class ConnectionPlan:
             return self._stall(watch, connections, now_ns)
         if watch.serving and watch.is_poll_due(now_ns, rules):
             watch.polled(now_ns)
-            return [PollLatest(watch.listing)]
+            return [PollLatest(watch.listing, watch.polls)]
         return []
 
     def _stall(self, watch: TickerWatch, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
-        """Tell it, and subscribe again; when that was in vain before, on a new connection."""
+        """Report it, and subscribe again; when that was in vain before, on a new connection."""
         ticker, connection = str(watch.listing.ticker), connections[-1]
         watch.stalled(now_ns)
         for each in connections:
@@ -230,22 +244,33 @@ class ConnectionPlan:
         connection.subscribe_again(ticker, now_ns)
         if watch.stalls > 1:
             self._hand_over(connection, due_ns=now_ns)
-        return [Tell(Stalled(ticker)), *connection.send_due(now_ns)]
+        return [Stalled(ticker), *connection.send_due(now_ns)]
 
     def _on_event(self, connection: ConnectionState, event: FeedEvent, now_ns: int) -> list[PlanCommand]:
         if isinstance(event, Leave):
             return self._leave(connection, event, now_ns)
+        if isinstance(event, RequestRejected):
+            return self._rejected(connection, event, now_ns)
         if event.ticker and event.ticker not in connection.listings:
             return []
         if isinstance(event, Subscribed):
             return self._confirm(connection, event.ticker)
         if isinstance(event, Refused):
-            return [Tell(event), *self._drop(event.ticker, is_refused=True)]
+            return [event, *self._drop(event.ticker, is_refused=True)]
         if isinstance(event, LatestTrade):
             watch = self._watches[event.ticker]
             watch.active_ns = now_ns
             watch.on_evidence(event.last_number, now_ns)
-        return [Tell(event)]
+        return [event]
+
+    def _rejected(self, connection: ConnectionState, event: RequestRejected, now_ns: int) -> list[PlanCommand]:
+        """Keep a connection that serves tickers; replace one on which nothing succeeds."""
+        connection.on_rejected(now_ns)
+        if connection.confirmed or connection.window.rejections < _REJECTIONS_MAX:
+            return [event]
+        return self._leave(
+            connection, Leave(LostCause.DISCONNECT, event.text, wait_ns=self._rules.retry_max_ns), now_ns
+        )
 
     def _leave(self, connection: ConnectionState, leave: Leave, now_ns: int) -> list[PlanCommand]:
         if leave.is_planned:
@@ -259,12 +284,14 @@ class ConnectionPlan:
     def _confirm(self, connection: ConnectionState, ticker: str) -> list[PlanCommand]:
         connection.awaiting.pop(ticker, None)
         connection.confirmed.add(ticker)
+        if not connection.awaiting:
+            connection.window.rejections = 0
         watch = self._watches[ticker]
         watch.serving.add(connection.number)
         if watch.is_connected:
             return []
         watch.is_connected = True
-        return [Tell(Connected(ticker))]
+        return [Connected(ticker)]
 
     def _drop(self, ticker: str, *, is_refused: bool) -> list[PlanCommand]:
         self._watches.pop(ticker, None)
@@ -306,7 +333,7 @@ class ConnectionPlan:
             watch.serving.discard(connection.number)
             if watch.is_connected and not watch.serving:
                 watch.is_connected = False
-                commands.append(Tell(Disconnected(ticker, cause)))
+                commands.append(Disconnected(ticker, cause))
         if successor is not None:
             return commands
         has_lived = connection.phase is ConnectionPhase.OPEN and now_ns - connection.opened_ns >= self._rules.settled_ns
@@ -330,7 +357,10 @@ class ConnectionPlan:
 
     def _new_connection(self, listings: dict[str, Listing], *, due_ns: int) -> ConnectionState:
         self._made += 1
+        window = (
+            self._shared_window if self._limits.is_rate_shared else SendWindow(self._limits.messages_per_second_max)
+        )
         connection = self._connections[self._made] = ConnectionState(
-            self._made, self._make_protocol(), listings, due_ns=due_ns
+            self._made, self._make_protocol(), listings, window, due_ns=due_ns
         )
         return connection

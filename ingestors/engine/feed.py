@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, FeedPhase, Fill, GapFillRules, GapPhase
-from ingestors.engine.feed_gaps import HoleBook, TradeGap
+from ingestors.engine.feed_gaps import TradeGap
 from ingestors.engine.feed_values import LatestTrade, LiveTrade, LostCause
 
 __all__ = ["FeedEngine"]
@@ -52,7 +52,7 @@ class FeedEngine:
         self._has_started = resume_after is not None
         self._next = 0 if resume_after is None else resume_after + 1
         self._buffered: dict[int, tuple[LiveTrade, int]] = {}
-        self._gaps = HoleBook()
+        self._gaps: list[TradeGap] = []
         self._latest: tuple[LatestTrade, int] | None = None
         self._interrupted: _Interruption | None = None
         self._poll_due_ns: int | None = None
@@ -71,11 +71,6 @@ class FeedEngine:
     def exchange_time_reached_ns(self) -> int:
         """Exchange time up to which everything is emitted or declared missing."""
         return max(self._newest_ns, self._reached_ns)
-
-    @property
-    def open_holes(self) -> int:
-        """How many declared gaps are neither filled nor given up."""
-        return len(self._gaps)
 
     def start(self) -> list[FeedCommand]:
         """Begin; after another attempt the time between is a gap until shown otherwise."""
@@ -130,8 +125,7 @@ class FeedEngine:
     def on_alive(self, wall_ns: int, now_ns: int) -> None:
         """A frame came on the ticker's connection: whatever was traded well before it has come too.
 
-        The wall clock may be set; it is believed to go twice as fast as time passes, and no faster: what is said once
-        to have been reached ends bars for ever.
+        A clock jump is limited to twice the elapsed time, because a reported time cannot be taken back.
         """
         if wall_ns <= 0 or self.state is not FeedPhase.UP or self._interrupted is not None or self._buffered:
             return
@@ -189,7 +183,7 @@ class FeedEngine:
         """A fetch failed; it is tried again until the deadline."""
         if fill.gap is None:
             self._is_polling = False
-            self._poll_due_ns = now_ns + self._rules.retry_ns
+            self._poll_due_ns = now_ns + (self._rules.retry_max_ns if is_final else self._rules.retry_ns)
             return []
         gap = fill.gap
         if gap not in self._gaps:
@@ -210,7 +204,7 @@ class FeedEngine:
         for gap in self._gaps:
             if not gap.is_filling and gap.retry_ns <= now_ns:
                 gap.is_filling = True
-                first, last = gap.missing[0][0], gap.missing[-1][1]
+                first, last = gap.missing.spans[0][0], gap.missing.spans[-1][1]
                 commands.append(Fill(first, last, gap.from_ns, gap))
         if self._poll_due_ns is not None and self._poll_due_ns <= now_ns and not self._is_polling:
             self._poll_due_ns = None
@@ -262,7 +256,7 @@ class FeedEngine:
             self._next += 1
 
     def _late(self, trade: LiveTrade) -> list[FeedCommand]:
-        waiting = [gap for gap in self._gaps if gap.take(trade.number)]
+        waiting = [gap for gap in self._gaps if gap.missing.remove(trade.number)]
         if not waiting:
             self._count("feed.repeats", 1)
             return []
@@ -270,7 +264,7 @@ class FeedEngine:
         commands: list[FeedCommand] = [Emit([trade], is_backfill=True)]
         for gap in waiting:
             if not gap.missing:
-                self._gaps.drop(gap)
+                self._gaps.remove(gap)
                 commands.append(_gap_command(gap, GapPhase.FILLED, gap.first, gap.last))
         return commands
 
@@ -303,20 +297,22 @@ class FeedEngine:
         return commands
 
     def _open(self, gap: TradeGap) -> list[FeedCommand]:
-        self._count("feed.holes", 1)
+        self._count("feed.gaps", 1)
         opened = _gap_command(gap, GapPhase.OPEN, gap.first, gap.last)
         if gap.last - gap.first + 1 > self._rules.fill_trades_max:
             return [opened, _gap_command(gap, GapPhase.UNFILLABLE, gap.first, gap.last)]
-        self._gaps.add(gap)
+        self._gaps.append(gap)
         gap.is_filling = True
         return [opened, Fill(gap.first, gap.last, gap.from_ns, gap)]
 
     def _give_up(self, gap: TradeGap) -> list[FeedCommand]:
         """Close a gap: parts that did not come are UNFILLABLE, and FILLED closes the whole when some did."""
-        self._gaps.drop(gap)
+        self._gaps.remove(gap)
         self._count("feed.unfillable", gap.count)
-        lost: list[FeedCommand] = [_gap_command(gap, GapPhase.UNFILLABLE, first, last) for first, last in gap.missing]
-        if gap.missing == [(gap.first, gap.last)]:
+        lost: list[FeedCommand] = [
+            _gap_command(gap, GapPhase.UNFILLABLE, first, last) for first, last in gap.missing.spans
+        ]
+        if gap.missing.spans == [(gap.first, gap.last)]:
             return lost
         return [*lost, _gap_command(gap, GapPhase.FILLED, gap.first, gap.last)]
 

@@ -69,7 +69,9 @@ class FeedRecords:
         )
         return _GAP_ID + message.SerializeToString()
 
-    def heartbeat(self, state: FeedPhase, *, reached_ns: int, last_number: int | None, now_ns: int) -> bytes:
+    def heartbeat(
+        self, state: FeedPhase, *, reached_ns: int, last_number: int | None, now_ns: int, lag_ms: int = 0
+    ) -> bytes:
         """Return type id and serialised Heartbeat."""
         heartbeat = market_pb2.Heartbeat(
             source=market_pb2.Heartbeat.INGESTOR,
@@ -79,6 +81,7 @@ class FeedRecords:
             ticker=self.ticker,
             state=state.value,
             attempt=self.attempt,
+            lag_ms=lag_ms,
         )
         if reached_ns:
             heartbeat.exchange_time_reached = reached_ns

@@ -19,6 +19,7 @@ __all__ = [
     "LiveTrade",
     "LostCause",
     "Refused",
+    "RequestRejected",
     "SocketEvent",
     "Stalled",
     "Subscribed",
@@ -86,7 +87,7 @@ class Subscribed:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """The exchange refused a subscription for good: unknown or delisted market."""
+    """The exchange refused a subscription for good: an unknown market, or a blocked location."""
 
     ticker: str
     code: str
@@ -118,7 +119,14 @@ class Leave:
     wait_ns: int = 0
 
 
-FeedEvent = Trades | LatestTrade | Subscribed | Refused | BadTrade | Leave
+@dataclass(frozen=True, slots=True)
+class RequestRejected:
+    """The exchange rejected a message without blaming a market, usually for its rate; the connection still works."""
+
+    text: str
+
+
+FeedEvent = RequestRejected | Trades | LatestTrade | Subscribed | Refused | BadTrade | Leave
 """What a protocol reads out of one message."""
 
 
@@ -159,6 +167,8 @@ class LiveLimits:
         lifetime_ns: after it the exchange closes; replaced with overlap before. None for no bound.
         silence_ns: no frame of any kind for so long means that the connection is dead.
         subscribe_within_ns: of the connection's start. None for no bound.
+        is_rate_shared: ``messages_per_second_max`` holds for all connections together.
+        polls_per_minute: REST requests that checking on silent markets may take.
     """
 
     tickers_max: int
@@ -168,3 +178,5 @@ class LiveLimits:
     silence_ns: int
     lifetime_ns: int | None = None
     subscribe_within_ns: int | None = None
+    is_rate_shared: bool = False
+    polls_per_minute: int = 60

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import deque
 from typing import NamedTuple
+
+from relay.protocol.intervals import IntervalSet
 
 __all__ = ["NOT_LOGGED", "LogWatermark", "Logged"]
 
@@ -37,7 +38,7 @@ class LogWatermark:
     def __init__(self, base: int | None = None, time_ns: int = 0) -> None:
         self._base, self._time_ns = base, time_ns
         self._times: deque[tuple[int, int]] = deque(maxlen=_TIMES_MAX)
-        self._spans: list[list[int]] = []
+        self._spans = IntervalSet()
 
     @property
     def number(self) -> int | None:
@@ -70,26 +71,13 @@ class LogWatermark:
                 self._base = max(self._base, last)
                 return
             first = max(first, self._base + 1)
-        if last < first:
-            return
-        spans = self._spans
-        if spans and spans[-1][0] <= first <= spans[-1][1] + 1:
-            # The usual case: acknowledgements come in the order of the ids.
-            spans[-1][1] = max(spans[-1][1], last)
-        else:
-            self._insert(first, last)
-        self._absorb()
-
-    def _insert(self, first: int, last: int) -> None:
-        spans = self._spans
-        low = bisect_left(spans, first - 1, key=lambda span: span[1])
-        high = low
-        while high < len(spans) and spans[high][0] <= last + 1:
-            first, last = min(first, spans[high][0]), max(last, spans[high][1])
-            high += 1
-        spans[low:high] = [[first, last]]
+        self._spans.add_span(first, last)
+        if self._base is not None and first == self._base + 1:
+            self._absorb()
 
     def _absorb(self) -> None:
-        if self._base is not None:
-            while self._spans and self._spans[0][0] <= self._base + 1:
-                self._base = max(self._base, self._spans.pop(0)[1])
+        for first, last in self._spans.spans:
+            if self._base is None or first > self._base + 1:
+                return
+            self._base = max(self._base, last)
+            self._spans.remove_span(first, last)

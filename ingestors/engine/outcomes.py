@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from calendar import timegm
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from email.utils import parsedate_to_datetime
 from enum import StrEnum
 
@@ -12,11 +13,34 @@ from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["ExchangeError", "HttpAnswer", "Outcome", "OutcomeKind", "classify", "parse_retry_after"]
+__all__ = [
+    "BAN_DEFAULT_NS",
+    "ERROR_TEXT_MAX",
+    "UNEXPLAINED_403_MAX",
+    "BodyKind",
+    "ExchangeError",
+    "HttpAnswer",
+    "Outcome",
+    "OutcomeKind",
+    "blocked",
+    "classify",
+    "parse_retry_after",
+]
 
 BAN_DEFAULT_NS = 120 * NANOSECONDS
 """A ban that does not say its length; the shortest that exchanges impose."""
+UNEXPLAINED_403_MAX = 5
+"""Pauses after such answers in a row, about two minutes in all, before the next one counts as a block."""
+ERROR_TEXT_MAX = 16_384
+"""How much of an error body is read; a firewall's page gives its reason far from the top."""
 _BAN_STATUS = 418
+_MARKUP = re.compile(r"<(script|style)\b.*?(?:</\1>|$)|<[^<>]*>", re.DOTALL | re.IGNORECASE)
+_LOCATION = re.compile(
+    r"\b(countr(y|ies)|jurisdictions?|territor(y|ies)|geo.?(block|restrict|fenc|graphic)\w*|error (code:? )?1009"
+    r"|(your|this|restricted|unsupported|current) (location|region|area)s?"
+    r"|(location|region) (is )?(restricted|blocked|not))\b",
+    re.IGNORECASE,
+)
 
 
 class OutcomeKind(StrEnum):
@@ -28,6 +52,7 @@ class OutcomeKind(StrEnum):
     BAD_INTERVAL = "bad_interval"
     THROTTLED = "throttled"
     BANNED = "banned"
+    BLOCKED = "blocked"
     MAINTENANCE = "maintenance"
     TRANSIENT = "transient"
     UNKNOWN = "unknown"
@@ -52,16 +77,22 @@ class HttpAnswer:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """A classified answer; ``wait_ns`` is None where the exchange named no time."""
+    """A classified answer; ``wait_ns`` is None where the exchange named no time, ``status`` 0 without HTTP."""
 
     kind: OutcomeKind
     message: str = ""
     wait_ns: int | None = None
+    status: int = field(default=0, compare=False)
 
     @property
     def code(self) -> ErrorCode:
         """Error code under which a job ends because of this outcome."""
         return _CODES[self.kind]
+
+    @property
+    def is_unexplained_403(self) -> bool:
+        """Whether it is a 403 that names neither a location nor a time: only repetition shows it to be a block."""
+        return self.status == 403 and self.kind is OutcomeKind.THROTTLED and self.wait_ns is None
 
 
 _CODES = {
@@ -71,6 +102,7 @@ _CODES = {
     OutcomeKind.BAD_INTERVAL: ErrorCode.UNSUPPORTED_PERIOD,
     OutcomeKind.THROTTLED: ErrorCode.RATE_LIMITED,
     OutcomeKind.BANNED: ErrorCode.BANNED,
+    OutcomeKind.BLOCKED: ErrorCode.BLOCKED,
     OutcomeKind.MAINTENANCE: ErrorCode.MAINTENANCE,
     OutcomeKind.TRANSIENT: ErrorCode.EXCHANGE_ERROR,
     OutcomeKind.UNKNOWN: ErrorCode.EXCHANGE_ERROR,
@@ -90,27 +122,47 @@ class ExchangeError(RetryableError):
         self.outcome = outcome
 
 
-def classify(answer: HttpAnswer, *, wall_ns: int, body_kind: BodyKind, ban_until_ns: int | None = None) -> Outcome:
+def classify(
+    answer: HttpAnswer,
+    *,
+    wall_ns: int,
+    body_kind: BodyKind,
+    ban_until_ns: int | None = None,
+    retry_at_ns: int | None = None,
+) -> Outcome:
     """Classify an answer.
 
     Args:
         answer: as received.
         wall_ns: local wall clock, for dates in Retry-After when the answer has no date of its own.
         body_kind: the exchange's dialect.
-        ban_until_ns: end of a ban as the body told it.
+        ban_until_ns: end of a ban as the body states it.
+        retry_at_ns: end of a throttle as the body states it.
     """
     wait_ns = parse_retry_after(answer.retry_after, date=answer.date, wall_ns=wall_ns)
     kind = _by_status(answer.status)
-    if kind not in (OutcomeKind.THROTTLED, OutcomeKind.BANNED):
+    if kind not in (OutcomeKind.THROTTLED, OutcomeKind.BANNED, OutcomeKind.BLOCKED):
         kind = body_kind(answer) or kind
+    if retry_at_ns is not None and retry_at_ns > (now_ns := _http_date_ns(answer.date or "") or wall_ns):
+        wait_ns = max(wait_ns or 0, retry_at_ns - now_ns)
     if ban_until_ns is not None and ban_until_ns > wall_ns:
         kind, wait_ns = OutcomeKind.BANNED, max(wait_ns or 0, ban_until_ns - wall_ns)
     if kind is OutcomeKind.BANNED and wait_ns is None:
         wait_ns = BAN_DEFAULT_NS
     if kind is OutcomeKind.OK:
         return Outcome(kind)
-    body = " ".join(answer.text.split())[:200]
-    return Outcome(kind, f"the exchange answered HTTP {answer.status} ({kind}): {body}", wait_ns)
+    body = " ".join(_MARKUP.sub(" ", answer.text).split())
+    if answer.status == 403 and _LOCATION.search(body.replace("_", " ")):
+        kind = OutcomeKind.BLOCKED
+    return Outcome(kind, f"the exchange answered HTTP {answer.status} ({kind}): {body[:200]}", wait_ns, answer.status)
+
+
+def blocked(outcome: Outcome, *, host: str, setting: str) -> Outcome:
+    """Return a refusal as BLOCKED, with the settings that help; ``setting`` names the host's URL, if one does."""
+    elsewhere = f"ingestor.{setting} to a host that serves it, or " if setting else ""
+    advice = f"set {elsewhere}ingestor.proxy_url (or HTTPS_PROXY) to a proxy that may reach the exchange"
+    text = f"{host} has blocked this country or network; {advice}; {outcome.message}"
+    return Outcome(OutcomeKind.BLOCKED, text, status=outcome.status)
 
 
 def parse_retry_after(text: str | None, *, date: str | None, wall_ns: int) -> int | None:
@@ -141,8 +193,10 @@ def _by_status(status: int) -> OutcomeKind:  # noqa: PLR0911 - a table reads bes
         return OutcomeKind.OK
     if status == _BAN_STATUS:
         return OutcomeKind.BANNED
+    if status == 451:
+        return OutcomeKind.BLOCKED
     if status in (403, 429):
-        # 403 is the firewall in front of the exchange: its page says nothing, but it opens again.
+        # A 403 that names no location may be a firewall's rate rule, which expires.
         return OutcomeKind.THROTTLED
     if status == 503:
         return OutcomeKind.MAINTENANCE

@@ -166,7 +166,12 @@ class Capabilities:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """A market as its exchange lists it; increments are None where it names none."""
+    """A market as its exchange lists it; increments are None where it names none.
+
+    Attributes:
+        socket_symbol: its name on the socket, where that follows from neither the ticker nor ``native_symbol``.
+        asset_class: what requests must state for it, such as Kraken's ``tokenized_asset``.
+    """
 
     ticker: Ticker
     native_symbol: str
@@ -177,3 +182,5 @@ class Listing:
     min_notional: Decimal | None = None
     alias_of: str | None = None
     history_start_ns: int | None = None
+    socket_symbol: str = ""
+    asset_class: str = ""

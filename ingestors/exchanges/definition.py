@@ -11,6 +11,7 @@ import httpx
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
 from ingestors.engine.connection_commands import LiveProtocol
+from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.http import Dialect, HostClient
 from ingestors.exchanges.port import ExchangeAdapter
 from ingestors.exchanges.trade_paging import LiveFiller
@@ -31,10 +32,13 @@ class AdapterContext:
     counters: Counters
     transport: httpx.AsyncBaseTransport | None = None
 
-    def host(self, base_url: str, dialect: Dialect, limits: BudgetLimits) -> HostClient:
-        """Return an HTTP client with a rate budget of its own."""
+    def host(self, setting: str, dialect: Dialect, limits: BudgetLimits, *, fallback_url: str = "") -> HostClient:
+        """Return an HTTP client with a rate budget of its own, for the URL in the named setting."""
         return HostClient(
-            base_url=base_url,
+            base_url=getattr(self.settings, setting),
+            setting=setting,
+            fallback_url=fallback_url,
+            proxy_url=self.settings.proxy_url.get_secret_value(),
             name=self.name,
             dialect=dialect,
             budget=HostBudget(limits, jitter=self.jitter),
@@ -46,16 +50,17 @@ class AdapterContext:
 
 
 class RestSide(NamedTuple):
-    """An exchange's REST adapter and its HTTP client, which is None when the adapter brings its own."""
+    """An exchange's REST adapter, its gate, and its HTTP client, which is None when the adapter brings its own."""
 
     adapter: ExchangeAdapter
-    host: HostClient | None
+    gate: HostGate
+    host: HostClient | None = None
 
 
 class LiveSide(NamedTuple):
-    """What an exchange's live side is made of."""
+    """What an exchange's live side is made of; ``url_setting`` names the setting with its socket URL."""
 
-    base_url: str
+    url_setting: str
     make_protocol: Callable[[], LiveProtocol]
     filler: LiveFiller
     feed: str = "json trade"

@@ -7,6 +7,7 @@ import httpx
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, Jitter
 from ingestors.exchanges.definition import AdapterContext
+from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import MarketList
 from ingestors.exchanges.port import ExchangeAdapter
@@ -26,14 +27,22 @@ class Exchange:
         host: its HTTP client; None when the adapter brings its own.
         clock: time.
         settling: overrides the exchange's default settling times.
+        gate: of its host, for limits that the broker sets.
     """
 
     def __init__(
-        self, adapter: ExchangeAdapter, *, host: HostClient | None, clock: Clock, settling: SettlingTimes | None = None
+        self,
+        adapter: ExchangeAdapter,
+        *,
+        host: HostClient | None,
+        clock: Clock,
+        settling: SettlingTimes | None = None,
+        gate: HostGate | None = None,
     ) -> None:
         self.settling = settling or default_settling(adapter.capabilities.exchange)
         self.adapter = adapter
         self.host = host
+        self.gate = gate
         self.markets = MarketList(adapter.markets, clock=clock)
         self._server_ns = 0
 
@@ -50,9 +59,9 @@ class Exchange:
 
     def set_weight_per_minute(self, weight: int) -> None:
         """Change the host's budget."""
-        if self.host is not None and weight > 0:
-            burst = min(self.host.budget.limits.burst_weight, weight)
-            self.host.budget.set_limits(BudgetLimits(weight_per_minute=weight, burst_weight=burst))
+        if self.gate is not None and weight > 0:
+            burst = min(self.gate.budget.limits.burst_weight, weight)
+            self.gate.budget.set_limits(BudgetLimits(weight_per_minute=weight, burst_weight=burst))
 
 
 def open_exchange(
@@ -70,5 +79,5 @@ def open_exchange(
         SettingsError: no adapter serves the name.
     """
     context = AdapterContext(name, settings, clock, jitter, counters, transport)
-    adapter, host = definition_of(name, settings).open_rest(context)
-    return Exchange(adapter, host=host, clock=clock, settling=settings.settling_of(name))
+    adapter, gate, host = definition_of(name, settings).open_rest(context)
+    return Exchange(adapter, host=host, clock=clock, settling=settings.settling_of(name), gate=gate)

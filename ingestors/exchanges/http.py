@@ -2,22 +2,35 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from urllib.parse import urlsplit
 
 import httpx
+import structlog
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import HostBudget
-from ingestors.engine.outcomes import BodyKind, ExchangeError, HttpAnswer, Outcome, OutcomeKind, classify
+from ingestors.engine.outcomes import (
+    ERROR_TEXT_MAX,
+    BodyKind,
+    ExchangeError,
+    HttpAnswer,
+    Outcome,
+    OutcomeKind,
+    classify,
+)
+from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.numbers import decode_json
 from relay.observability import Counters
+from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["Dialect", "HostClient", "JsonResponse"]
 
 _BODY_BYTES_MAX = 128 * 1024 * 1024
-_TEXT_CHARACTERS_MAX = 400
+_FALLBACK_NS = 3_600 * NANOSECONDS
+"""How long the fallback host is used before the main one is tried again."""
+_LOG = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,11 +41,13 @@ class Dialect:
         body_kind: classifies its error bodies.
         ban_until_ns: reads the end of a ban out of a body; None when there is none.
         used_weight_header: header with the weight used in this minute.
+        retry_at_ns: reads the end of a throttle out of a body; None when there is none.
     """
 
     body_kind: BodyKind
     ban_until_ns: Callable[[HttpAnswer], int | None] = lambda _: None
     used_weight_header: str | None = None
+    retry_at_ns: Callable[[HttpAnswer], int | None] = lambda _: None
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +70,9 @@ class HostClient:
         counters: counted per outcome.
         timeout_seconds: of one request.
         transport: replaces the network in tests.
+        setting: the setting that holds ``base_url``, named when the host blocks us.
+        fallback_url: asked instead when the host blocks us; empty for none.
+        proxy_url: empty for the proxy of the environment.
     """
 
     def __init__(
@@ -68,24 +86,28 @@ class HostClient:
         counters: Counters,
         timeout_seconds: int = 15,
         transport: httpx.AsyncBaseTransport | None = None,
+        setting: str = "",
+        fallback_url: str = "",
+        proxy_url: str = "",
     ) -> None:
         self._http = httpx.AsyncClient(
-            base_url=base_url.rstrip("/"),
+            proxy=proxy_url or None,
             timeout=timeout_seconds,
             transport=transport,
             headers={"Accept": "application/json", "User-Agent": "market-relay"},
         )
-        self._name = name.lower()
+        self._base_url, self._fallback_url = base_url.rstrip("/"), fallback_url.rstrip("/")
+        self._fallback_until_ns = 0
         self._dialect = dialect
         self._clock = clock
-        self._counters = counters
-        self._turn = asyncio.Lock()
         self.budget = budget
+        self.gate = HostGate(name, budget, clock=clock, counters=counters, setting=setting)
+        self.host = self.gate.host = httpx.URL(base_url).host
 
     @property
-    def host(self) -> str:
-        """Host name of the base URL."""
-        return self._http.base_url.host
+    def is_on_fallback(self) -> bool:
+        """Whether requests go to the fallback host."""
+        return self._clock.monotonic_ns() < self._fallback_until_ns
 
     async def get(
         self,
@@ -95,6 +117,7 @@ class HostClient:
         weight: int = 1,
         endpoint: str = "",
         headers: Mapping[str, str] | None = None,
+        is_background: bool = False,
     ) -> JsonResponse:
         """GET and decode JSON, after waiting for the budget.
 
@@ -104,56 +127,67 @@ class HostClient:
             weight: of the endpoint as documented; the learned one wins.
             endpoint: name under which its weight is learned, else the path.
             headers: beside the usual ones.
+            is_background: one of many requests that must leave most of the budget to others.
 
         Raises:
             ExchangeError: anything but a good answer, classified.
         """
         endpoint = endpoint or path
-        await self._admitted(self.budget.weight_of(endpoint, weight))
+
+        async def ask(base_url: str) -> JsonResponse:
+            await self.gate.admit(self.budget.weight_of(endpoint, weight), is_background=is_background)
+            outcome, response = await self._request(base_url + path, params, endpoint, headers)
+            self.gate.check(outcome)
+            return response
+
+        if self.is_on_fallback:
+            return await ask(self._fallback_url)
         try:
-            answer, answered = await self._fetch(path, params, endpoint, headers)
-        except (httpx.HTTPError, httpx.InvalidURL) as error:
-            self._count(OutcomeKind.TRANSIENT)
-            raise ExchangeError(
-                Outcome(OutcomeKind.TRANSIENT, f"no answer from {self.host}: {type(error).__name__} {error}".strip())
-            ) from error
-        outcome = classify(
-            answer,
-            wall_ns=self._clock.wall_ns(),
-            body_kind=self._dialect.body_kind,
-            ban_until_ns=self._dialect.ban_until_ns(answer) if answer.status != 200 else None,
-        )
-        self._count(outcome.kind)
-        if outcome.kind is OutcomeKind.OK and answer.json is None:
-            raise ExchangeError(Outcome(OutcomeKind.TRANSIENT, f"expected JSON, got {answer.text[:120]!r}"))
-        self._apply(outcome)
-        return JsonResponse(answer.json, answered)
+            return await ask(self._base_url)
+        except ExchangeError as error:
+            if error.outcome.kind is not OutcomeKind.BLOCKED or not self._fallback_url:
+                raise
+            refusal = error
+        _LOG.warning("exchange_fallback", blocked=self.host, fallback=httpx.URL(self._fallback_url).host)
+        self._fallback_until_ns = self._clock.monotonic_ns() + _FALLBACK_NS
+        try:
+            return await ask(self._fallback_url)
+        except ExchangeError as error:
+            if error.outcome.status and error.outcome.kind is not OutcomeKind.BLOCKED:
+                raise
+            # The fallback is out of reach too, so the block is the reason that helps the user.
+            self._fallback_until_ns = 0
+            raise refusal from error
 
     async def close(self) -> None:
         """Close connections."""
         await self._http.aclose()
 
-    async def _admitted(self, weight: int) -> None:
-        """Wait in line for the budget; callers go in the order they came."""
-        async with self._turn:
-            while True:
-                now_ns = self._clock.monotonic_ns()
-                banned_ns = self.budget.banned_ns(now_ns)
-                if banned_ns:
-                    raise ExchangeError(Outcome(OutcomeKind.BANNED, f"{self.host} has banned this address", banned_ns))
-                wait_ns = self.budget.wait_ns(weight, now_ns)
-                if wait_ns == 0:
-                    self.budget.take(weight, now_ns)
-                    return
-                self._counters.add(f"{self._name}.waits")
-                await self._clock.sleep_ns(wait_ns)
+    async def _request(
+        self, url: str, params: Mapping[str, str | int] | None, endpoint: str, sent: Mapping[str, str] | None
+    ) -> tuple[Outcome, JsonResponse]:
+        try:
+            answer, headers = await self._fetch(url, params, endpoint, sent)
+        except (httpx.HTTPError, httpx.InvalidURL) as error:
+            text = f"no answer from {urlsplit(url).hostname}: {type(error).__name__} {error}".strip()
+            return Outcome(OutcomeKind.TRANSIENT, text), JsonResponse(None, {})
+        outcome = classify(
+            answer,
+            wall_ns=self._clock.wall_ns(),
+            body_kind=self._dialect.body_kind,
+            ban_until_ns=self._dialect.ban_until_ns(answer) if answer.status != 200 else None,
+            retry_at_ns=self._dialect.retry_at_ns(answer),
+        )
+        if outcome.kind is OutcomeKind.OK and answer.json is None:
+            outcome = Outcome(OutcomeKind.TRANSIENT, f"expected JSON, got {answer.text[:120]!r}", status=answer.status)
+        return outcome, JsonResponse(answer.json, headers)
 
     async def _fetch(
-        self, path: str, params: Mapping[str, str | int] | None, endpoint: str, sent: Mapping[str, str] | None
+        self, url: str, params: Mapping[str, str | int] | None, endpoint: str, sent: Mapping[str, str] | None
     ) -> tuple[HttpAnswer, Mapping[str, str]]:
         used_weight: int | None = None
         try:
-            async with self._http.stream("GET", path, params=params, headers=sent) as response:
+            async with self._http.stream("GET", url, params=params, headers=sent) as response:
                 used_weight = self._used_weight(response.headers)
                 body = bytearray()
                 async for chunk in response.aiter_bytes():
@@ -168,28 +202,13 @@ class HostClient:
             retry_after=headers.get("retry-after"),
             date=headers.get("date"),
             json=_json_or_none(body),
-            text=bytes(body[:_TEXT_CHARACTERS_MAX]).decode("utf-8", "replace"),
+            text=bytes(body[:ERROR_TEXT_MAX]).decode("utf-8", "replace"),
         )
         return answer, headers
-
-    def _apply(self, outcome: Outcome) -> None:
-        """Let the whole host's budget feel the outcome; raise unless it is good."""
-        now_ns = self._clock.monotonic_ns()
-        if outcome.kind is OutcomeKind.OK:
-            self.budget.succeeded()
-            return
-        if outcome.kind is OutcomeKind.THROTTLED:
-            self.budget.refused(outcome.wait_ns, now_ns)
-        if outcome.kind is OutcomeKind.BANNED:
-            self.budget.ban(outcome.wait_ns or 0, now_ns)
-        raise ExchangeError(outcome)
 
     def _used_weight(self, headers: Mapping[str, str]) -> int | None:
         text = headers.get(self._dialect.used_weight_header or "", "")
         return int(text) if text.isascii() and text.isdigit() else None
-
-    def _count(self, kind: OutcomeKind) -> None:
-        self._counters.add(f"{self._name}.answers.{kind}")
 
 
 def _json_or_none(body: bytes | bytearray) -> object:

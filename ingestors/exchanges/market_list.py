@@ -3,20 +3,58 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+import unicodedata
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
 
 from ingestors.clock import Clock
 from ingestors.engine.values import Listing
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.tickers import Ticker, parse_ticker
+from relay.protocol.tickers import Ticker, alias_advice, parse_ticker
 
-__all__ = ["MarketList", "make_ticker"]
+__all__ = ["FRESH_NS", "REFRESH_FLOOR_NS", "Listings", "MarketList", "make_ticker", "read_listings"]
 
 FRESH_NS = 3_600 * NANOSECONDS
 REFRESH_FLOOR_NS = 60 * NANOSECONDS
 """An unknown ticker makes the list be fetched again, but not more often than this."""
+
+
+_NAMED_MAX = 5
+
+
+class Listings(dict[str, Listing]):
+    """Markets by ticker; ``left_out`` has the exchange's names of those that are listed but not offered."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.left_out: list[str] = []
+
+    @property
+    def notice(self) -> str:
+        """A sentence about what is left out; empty when nothing is."""
+        if not self.left_out:
+            return ""
+        count = len(self.left_out)
+        names = ", ".join(repr(name[:40]) for name in self.left_out[:_NAMED_MAX])
+        return (
+            f"{count} of {count + len(self)} listed markets left out (not spot, unreadable, or no valid and unique "
+            f"ticker): {names}{', ...' if count > _NAMED_MAX else ''}"
+        )
+
+
+def read_listings(entries: Sequence[Any], read: Callable[[Any], Listing | None], *, name_key: str) -> Listings:
+    """Read an exchange's market list; an entry that cannot be offered is noted under its ``name_key``."""
+    found = Listings()
+    for entry in entries:
+        try:
+            listing = read(entry)
+        except (PeerError, LookupError, TypeError, AttributeError):
+            listing = None
+        if listing is None or found.setdefault(str(listing.ticker), listing).native_symbol != listing.native_symbol:
+            found.left_out.append(str(entry.get(name_key) if isinstance(entry, dict) else entry))
+    return found
 
 
 class MarketList:
@@ -27,20 +65,20 @@ class MarketList:
         clock: time.
     """
 
-    def __init__(self, fetch: Callable[[], Awaitable[Mapping[str, Listing]]], *, clock: Clock) -> None:
+    def __init__(self, fetch: Callable[[], Awaitable[Listings]], *, clock: Clock) -> None:
         self._fetch = fetch
         self._clock = clock
-        self._listings: Mapping[str, Listing] = {}
+        self._listings: Listings = Listings()
         self._fetched_ns: int | None = None
         self._turn = asyncio.Lock()
 
-    async def all(self) -> Mapping[str, Listing]:
+    async def all(self) -> Listings:
         """Fetch the list anew and return it."""
         self._listings = await self._fetch()
         self._fetched_ns = self._clock.monotonic_ns()
         return self._listings
 
-    async def recent(self) -> Mapping[str, Listing]:
+    async def recent(self) -> Listings:
         """Return the list, fetched anew when it is old."""
         async with self._turn:
             if self._fetched_ns is None or self._age_ns() > FRESH_NS:
@@ -62,7 +100,7 @@ class MarketList:
         if listing is None:
             raise PeerError(
                 f"{ticker} is not among the {len(self._listings)} markets that the exchange lists; "
-                "ask for its symbols to see which are",
+                f"ask for its symbols to see which are{alias_advice(ticker)}",
                 code=ErrorCode.UNKNOWN_SYMBOL,
             )
         return listing
@@ -74,6 +112,6 @@ class MarketList:
 def make_ticker(base: str, quote: str, exchange: str) -> Ticker | None:
     """Return the ticker of two assets, or None when the ticker grammar cannot express them."""
     try:
-        return parse_ticker(f"{base.upper()}/{quote.upper()}.{exchange}")
+        return parse_ticker(unicodedata.normalize("NFC", f"{base}/{quote}.{exchange}".upper()))
     except PeerError:
         return None

@@ -9,11 +9,12 @@ from ingestors.engine.bars_reader import BarsWanted
 from ingestors.engine.day_statistics import StatisticsPage
 from ingestors.engine.trades_reader import TradesWanted
 from ingestors.engine.values import BarsPage, Capabilities, Listing, TradesPage
+from ingestors.exchanges.market_list import Listings
 
 __all__ = ["ExchangeAdapter", "StatisticsCall"]
 
-StatisticsCall = Callable[[], Awaitable[StatisticsPage]]
-"""One question of many about the last 24 hours; each is repeated by itself when it fails."""
+StatisticsCall = Callable[[], Awaitable[StatisticsPage | Sequence["StatisticsCall"]]]
+"""One request for 24 h statistics, retried by itself. It returns rows, or the requests to make in its place."""
 
 
 class ExchangeAdapter(Protocol):
@@ -26,7 +27,7 @@ class ExchangeAdapter(Protocol):
     async def server_time_ns(self) -> int:
         """Return the exchange's clock: "now" as far as its bars are concerned."""
 
-    async def markets(self) -> Mapping[str, Listing]:
+    async def markets(self) -> Listings:
         """Return all markets by ticker, as the exchange lists them now."""
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:

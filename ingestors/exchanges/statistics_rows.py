@@ -9,12 +9,14 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar
 
 from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
-from ingestors.engine.values import Listing
+from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.numbers import whole
 from relay.errors import PeerError
+from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["Read", "by_native_symbol", "read_statistics", "trade_count"]
 
+_DAY_NS = 86_400 * NANOSECONDS
 R = TypeVar("R")
 Read = Callable[[R, Listing], DayStatistics]
 
@@ -38,10 +40,15 @@ def read_statistics(entries: Iterable[tuple[str, R]], listings: Mapping[str, Lis
         try:
             if listing is None:
                 raise PeerError(f"{symbol} is not listed")
-            rows.append(_checked(read(entry, listing)))
+            if listing.status is not ListingStatus.DELISTED:
+                rows.append(_checked(read(entry, listing)))
         except (PeerError, LookupError, TypeError, AttributeError, ArithmeticError):
             bad_count += 1
-    return StatisticsPage(tuple(rows), bad_count)
+    # Markets that have stopped trading stay in the answer with the numbers of their last day.
+    active = {listing.ticker for listing in listings.values() if listing.status is ListingStatus.ACTIVE}
+    times = sorted(row.time_ns for row in rows if row.ticker in active)
+    since_ns = times[len(times) // 2] - _DAY_NS if times else 0
+    return StatisticsPage(tuple(row for row in rows if row.time_ns > since_ns), bad_count)
 
 
 def _checked(row: DayStatistics) -> DayStatistics:

@@ -17,11 +17,13 @@ from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN, parse_iso_ns
 
 __all__ = [
     "BAD",
+    "TEXT_LENGTH_MAX",
     "UNREADABLE",
     "IsoTimes",
     "Scale",
     "decoded_each",
     "excerpt",
+    "is_rate_error",
     "make_trade",
     "rescaled",
     "scaled",
@@ -218,3 +220,8 @@ def _without_zeros(units: int, decimals: int) -> tuple[int, int]:
 
 def _decimals(increment: Decimal | None) -> int:
     return 0 if increment is None else min(decimals_needed((increment,)), STORED_DECIMALS)
+
+
+def is_rate_error(text: str) -> bool:
+    """Return whether a socket's error text is about the rate of messages."""
+    return re.search(r"rate.?limit|msg rate|too many", text, re.IGNORECASE) is not None

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from urllib.parse import urlsplit
 
 import structlog
 
 from ingestors.clock import Clock
-from ingestors.engine.budget import Jitter
+from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
 from ingestors.engine.connection_commands import (
     CloseSocket,
     LiveProtocol,
@@ -18,22 +19,28 @@ from ingestors.engine.connection_commands import (
     PlanRules,
     PollLatest,
     SendText,
-    Tell,
 )
 from ingestors.engine.connection_plan import ConnectionPlan
-from ingestors.engine.feed_values import BadTrade, Disconnected, SocketEvent, Stalled
-from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
+from ingestors.engine.feed_values import BadTrade, Disconnected, RequestRejected, SocketEvent, Stalled, Trades
+from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, Outcome, OutcomeKind, blocked
 from ingestors.engine.values import Listing
+from ingestors.live.backlog import FrameBacklog
 from ingestors.live.live_socket import LiveSocket, SocketBounds, open_socket
+from relay.errors import RelayError
 from relay.observability import Counters
 
-__all__ = ["FetchLatestId", "LiveConnections"]
+__all__ = ["EventConsumer", "FetchLatestId", "LiveConnections"]
 
 FetchLatestId = Callable[[Listing], Awaitable[int | None]]
 """Returns the id of a market's newest trade as REST tells it; raises ``ExchangeError``."""
 
 _LOG = structlog.get_logger(__name__)
 _TURN_NS = 20_000_000
+_BEHIND_NS = 250_000_000
+_POLL_BURST = 2
+
+EventConsumer = Callable[[SocketEvent], None]
+"""Takes the events of one market and returns at once."""
 
 
 class LiveConnections:
@@ -46,11 +53,13 @@ class LiveConnections:
         clock: time.
         counters: of the process, under ``live.{exchange}``.
         jitter: returns a whole number of [0, n).
-        deliver: called with every event; must return at once.
+        deliver: gets the events of markets that are added without a consumer of their own.
         fetch_latest: asks REST for a silent market's newest trade; None to trust silence.
         rules: bounds of the plan.
         bounds: of each connection.
         headers: of each handshake.
+        proxy_url: empty for the proxy of the environment.
+        setting: the setting that holds ``base_url``, named when the host blocks us.
     """
 
     def __init__(
@@ -62,11 +71,13 @@ class LiveConnections:
         clock: Clock,
         counters: Counters,
         jitter: Jitter,
-        deliver: Callable[[SocketEvent], None],
+        deliver: EventConsumer | None = None,
         fetch_latest: FetchLatestId | None = None,
         rules: PlanRules | None = None,
         bounds: SocketBounds | None = None,
         headers: Mapping[str, str] | None = None,
+        proxy_url: str = "",
+        setting: str = "",
     ) -> None:
         self._exchange, self._base_url, self._clock = exchange, base_url.rstrip("/"), clock
         self._counters, self._deliver, self._fetch_latest = counters, deliver, fetch_latest
@@ -76,12 +87,22 @@ class LiveConnections:
         self._messages_name = f"{self._prefix}.messages"
         self._sockets: dict[int, LiveSocket] = {}
         self._opening: dict[int, asyncio.Task[None]] = {}
-        self._to_poll: dict[str, Listing] = {}
+        self._proxy_url, self._setting = proxy_url, setting
+        self._unexplained = 0
+        self._consumers: dict[str, EventConsumer | None] = {}
+        self._backlog = FrameBacklog(bytes_max=self._bounds.backlog_bytes_max, set_reading=self._set_reading)
+        # Bound once, because every waiting frame refers to it.
+        self._message_handler = self._on_message
+        self._poll_budget = HostBudget(
+            BudgetLimits(make_protocol().limits.polls_per_minute, _POLL_BURST), jitter=jitter
+        )
+        self._to_poll: dict[str, PollLatest] = {}
         self._turning: asyncio.Task[None] | None = None
         self._polling: asyncio.Task[None] | None = None
 
-    def add(self, listing: Listing) -> None:
+    def add(self, listing: Listing, consumer: EventConsumer | None = None) -> None:
         """Subscribe a market; its events come from now on."""
+        self._consumers[str(listing.ticker)] = consumer or self._deliver
         self._plan.add(listing, self._clock.monotonic_ns())
         if self._turning is None:
             self._turning = asyncio.get_running_loop().create_task(self._turn())
@@ -89,16 +110,22 @@ class LiveConnections:
     def remove(self, ticker: str) -> None:
         """Unsubscribe a market."""
         self._to_poll.pop(ticker, None)
+        self._consumers.pop(ticker, None)
         self._execute(self._plan.remove(ticker))
 
     def alive_ns(self, ticker: str) -> int:
-        """Return the wall time of the newest frame on the ticker's connection, 0 without one."""
-        return self._plan.alive_ns(ticker)
+        """Return the wall time up to which the ticker's connection has been processed, 0 without a connection."""
+        return max(0, self._plan.alive_ns(ticker) - self._plan.delay_ns(ticker, self._clock.monotonic_ns()))
+
+    def lag_ns(self, ticker: str) -> int:
+        """Return how far behind the exchange a ticker is: time on the way plus time in the backlog."""
+        return self._plan.delay_ns(ticker, self._clock.monotonic_ns()) + self._backlog.age_ns(self._clock.wall_ns())
 
     async def close(self) -> None:
         """Close all connections."""
         sockets = list(self._sockets.values())
         tasks = [task for task in (self._turning, self._polling, *self._opening.values()) if task is not None]
+        self._backlog.clear()
         self._execute(self._plan.close())
         for task in tasks:
             task.cancel()
@@ -111,10 +138,26 @@ class LiveConnections:
     def socket_opened(self, number: int, socket: LiveSocket) -> None:
         """Implements :class:`~ingestors.live.live_socket.SocketOwner`."""
         self._sockets[number] = socket
+        self._unexplained = 0
+        if self._backlog.is_full:
+            socket.set_reading(False)
         self._counters.add(f"{self._prefix}.connects")
         self._execute(self._plan.on_opened(number, self._clock.wall_ns(), self._clock.monotonic_ns()))
 
     def socket_message(self, number: int, data: bytes, received_ns: int) -> None:
+        self._backlog.put(self._message_handler, number, data, received_ns)
+
+    def socket_alive(self, number: int, received_ns: int) -> None:
+        self._backlog.put(self._on_alive, number, b"", received_ns)
+
+    def socket_ended(self, number: int, text: str) -> None:
+        if self._sockets.pop(number, None) is None:
+            return
+        self._counters.add(f"{self._prefix}.disconnects")
+        _LOG.info("socket_lost", exchange=self._exchange, connection=number, reason=text)
+        self._backlog.put(self._on_ended, number, b"", self._clock.wall_ns())
+
+    def _on_message(self, number: int, data: bytes, received_ns: int) -> None:
         self._counters.add(self._messages_name)
         try:
             self._execute(self._plan.on_message(number, data, received_ns, self._clock.monotonic_ns()))
@@ -122,20 +165,23 @@ class LiveConnections:
             self._counters.add(f"{self._prefix}.messages.failed")
             _LOG.exception("live_message_failed", exchange=self._exchange)
 
-    def socket_alive(self, number: int, received_ns: int) -> None:
+    def _on_alive(self, number: int, _data: bytes, received_ns: int) -> None:
         self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
 
-    def socket_ended(self, number: int, text: str) -> None:
-        if self._sockets.pop(number, None) is None:
-            return
-        self._counters.add(f"{self._prefix}.disconnects")
-        _LOG.info("socket_lost", exchange=self._exchange, connection=number, reason=text)
+    def _on_ended(self, number: int, _data: bytes, _received_ns: int) -> None:
         self._execute(self._plan.on_closed(number, self._clock.monotonic_ns()))
+
+    def _set_reading(self, is_on: bool) -> None:
+        self._counters.add(f"{self._prefix}.backlog.full", int(not is_on))
+        for socket in tuple(self._sockets.values()):
+            socket.set_reading(is_on)
 
     async def _turn(self) -> None:
         while True:
             try:
-                self._execute(self._plan.on_tick(self._clock.monotonic_ns()))
+                is_behind = self._backlog.is_full or self._backlog.age_ns(self._clock.wall_ns()) > _BEHIND_NS
+                self._execute(self._plan.on_tick(self._clock.monotonic_ns(), is_behind=is_behind))
+                self._counters.set(f"{self._prefix}.backlog.bytes", self._backlog.size_bytes)
                 self._counters.set(f"{self._prefix}.connections", self._plan.open_connections)
             except Exception:  # noqa: BLE001 - the next turn may do better; ending here would silence the exchange
                 self._counters.add(f"{self._prefix}.turns.failed")
@@ -144,29 +190,32 @@ class LiveConnections:
 
     def _execute(self, commands: Iterable[PlanCommand]) -> None:
         for command in commands:
-            if isinstance(command, Tell):
-                self._tell(command.event)
+            if isinstance(command, SocketEvent):
+                if type(command) is not Trades:
+                    self._count(command)
+                if (consumer := self._consumers.get(command.ticker)) is not None:
+                    consumer(command)
+            elif isinstance(command, RequestRejected):
+                self._counters.add(f"{self._prefix}.requests.rejected")
+                _LOG.warning("socket_request_rejected", exchange=self._exchange, reason=command.text[:200])
             elif isinstance(command, OpenSocket):
                 task = asyncio.get_running_loop().create_task(self._open(command))
                 self._opening[command.connection] = task
             elif isinstance(command, CloseSocket):
                 self._close(command)
             elif isinstance(command, PollLatest):
-                self._ask(command.listing)
+                self._poll(command)
             elif (socket := self._sockets.get(command.connection)) is not None:
                 if isinstance(command, SendText):
                     socket.send_text(command.data)
                 else:
                     socket.send_ping()
 
-    def _tell(self, event: SocketEvent) -> None:
+    def _count(self, event: SocketEvent) -> None:
         if type(event) is BadTrade:
             self._counters.add(f"{self._prefix}.{'trades.bad' if event.ticker else 'messages.unreadable'}")
-            if not event.ticker:
-                return
         elif type(event) is Stalled or type(event) is Disconnected:
-            self._counters.add(f"{self._prefix}.{'muted' if type(event) is Stalled else 'disconnected'}")
-        self._deliver(event)
+            self._counters.add(f"{self._prefix}.{'stalled' if type(event) is Stalled else 'disconnected'}")
 
     async def _open(self, command: OpenSocket) -> None:
         number = command.connection
@@ -178,6 +227,7 @@ class LiveConnections:
                 wall_ns=self._clock.wall_ns(),
                 bounds=self._bounds,
                 headers=self._headers,
+                proxy_url=self._proxy_url,
             )
         except asyncio.CancelledError:
             socket.close()
@@ -188,6 +238,9 @@ class LiveConnections:
             self._opening.pop(number, None)
         if outcome is None:
             return
+        self._unexplained = self._unexplained + 1 if outcome.is_unexplained_403 else 0
+        if outcome.kind is OutcomeKind.BLOCKED or self._unexplained > UNEXPLAINED_403_MAX:
+            outcome = blocked(outcome, host=urlsplit(self._base_url).hostname or "", setting=self._setting)
         self._counters.add(f"{self._prefix}.connects.failed")
         _LOG.warning("socket_refused", exchange=self._exchange, kind=str(outcome.kind), reason=outcome.message)
         self._execute(self._plan.on_open_failed(number, outcome, self._clock.monotonic_ns()))
@@ -201,22 +254,27 @@ class LiveConnections:
         elif opening is not None:
             opening.cancel()
 
-    def _ask(self, listing: Listing) -> None:
+    def _poll(self, poll: PollLatest) -> None:
         """Ask one market after another, so that many silent ones take little of the REST budget at a time."""
         if self._fetch_latest is None:
             return
-        self._to_poll[str(listing.ticker)] = listing
+        self._to_poll[str(poll.listing.ticker)] = poll
         if self._polling is None or self._polling.done():
-            self._polling = asyncio.get_running_loop().create_task(self._ask_all(self._fetch_latest))
+            self._polling = asyncio.get_running_loop().create_task(self._poll_all(self._fetch_latest))
 
-    async def _ask_all(self, fetch_latest: FetchLatestId) -> None:
+    async def _poll_all(self, fetch_latest: FetchLatestId) -> None:
         while self._to_poll:
-            ticker = next(iter(self._to_poll))
-            listing = self._to_poll.pop(ticker)
-            self._counters.add(f"{self._prefix}.looks")
+            now_ns = self._clock.monotonic_ns()
+            if wait_ns := self._poll_budget.wait_ns(1, now_ns):
+                await self._clock.sleep_ns(wait_ns)
+                continue
+            self._poll_budget.take(1, now_ns)
+            ticker = min(self._to_poll, key=lambda one: self._to_poll[one].polls)
+            listing = self._to_poll.pop(ticker).listing
+            self._counters.add(f"{self._prefix}.polls")
             try:
                 number = await fetch_latest(listing)
-            except ExchangeError:
-                self._counters.add(f"{self._prefix}.looks.failed")
+            except (RelayError, LookupError, TypeError):
+                self._counters.add(f"{self._prefix}.polls.failed")
                 number = None
             self._plan.on_poll(ticker, number, self._clock.monotonic_ns())

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.feed_commands import GapFillRules
-from ingestors.engine.feed_values import SocketEvent
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
 from ingestors.live.feed_runtime import FeedDependencies
@@ -59,15 +58,9 @@ def open_live_service(
     Raises:
         SettingsError: the spill folder is in use or cannot be made, or a relay's address does not fit.
     """
-    live: LiveService | None = None
 
     def acknowledged(entry: LogEntry) -> None:
-        if live is not None:
-            live.acknowledged(entry)
-
-    def deliver(event: SocketEvent) -> None:
-        if live is not None:
-            live.deliver(event)
+        live.acknowledged(entry)
 
     spill = Spill(settings.spill_path, bytes_max=settings.spill_bytes_max)
     try:
@@ -86,9 +79,10 @@ def open_live_service(
             wall_ns=clock.wall_ns,
             monotonic_ns=clock.monotonic_ns,
             counters=counters,
+            lagging_after_ns=settings.lagging_after_ms * 1_000_000,
         )
         markets = {
-            name: open_live(name, settings, exchange, clock=clock, counters=counters, jitter=jitter, deliver=deliver)
+            name: open_live(name, settings, exchange, clock=clock, counters=counters, jitter=jitter)
             for name, exchange in exchanges.items()
             if live_slots(settings, name)
         }

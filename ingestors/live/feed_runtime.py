@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from typing import Any
 
 import structlog
 
 from ingestors.engine.feed import FeedEngine
-from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, Fill, GapPhase
+from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, FeedPhase, Fill, GapPhase
 from ingestors.engine.feed_records import FeedRecords
 from ingestors.engine.feed_values import (
     BadTrade,
@@ -18,6 +19,7 @@ from ingestors.engine.feed_values import (
     LatestTrade,
     LiveTrade,
     LostCause,
+    Refused,
     SocketEvent,
     Stalled,
     Trades,
@@ -37,7 +39,7 @@ from relay.transport.sinks import TickSink
 __all__ = ["FeedDependencies", "FeedRuntime"]
 
 _LOG = structlog.get_logger(__name__)
-_FINAL = (OutcomeKind.BAD_SYMBOL, OutcomeKind.BAD_INTERVAL)
+_FINAL = (OutcomeKind.BAD_SYMBOL, OutcomeKind.BAD_INTERVAL, OutcomeKind.BLOCKED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +53,7 @@ class FeedDependencies:
         topic: of the event log.
         wall_ns, monotonic_ns: time.
         counters: of the process.
+        lagging_after_ns: a feed that is further behind reports it in its heartbeats.
     """
 
     sink: TickSink
@@ -60,6 +63,7 @@ class FeedDependencies:
     wall_ns: Callable[[], int]
     monotonic_ns: Callable[[], int]
     counters: Counters
+    lagging_after_ns: int = 5_000_000_000
 
 
 class FeedRuntime:
@@ -93,6 +97,10 @@ class FeedRuntime:
         )
         self._dropped: tuple[LiveTrade, LiveTrade] | None = None
         self._fills: set[asyncio.Task[None]] = set()
+        self._current_ns = shared.monotonic_ns()
+        self._is_lagging = False
+        self.refused: asyncio.Future[Refused] = asyncio.get_running_loop().create_future()
+        self.age_ms = 0
         self.emitted = 0
         self.newest_ns = 0
 
@@ -114,6 +122,8 @@ class FeedRuntime:
         match event:
             case LatestTrade():
                 self._execute(self._engine.on_latest(event, now_ns))
+            case Refused() if not self.refused.done():
+                self.refused.set_result(event)
             case Connected():
                 self._execute(self._engine.on_connected(now_ns))
             case Disconnected(_, cause):
@@ -124,12 +134,30 @@ class FeedRuntime:
                 self._shared.counters.add("live.trades.bad")
                 _LOG.warning("trade_refused", ticker=self._records.ticker, reason=text)
 
-    def on_alive(self, wall_ns: int) -> None:
-        """A frame came on the ticker's connection."""
-        self._engine.on_alive(wall_ns, self._shared.monotonic_ns())
+    def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
+        """Take how far the ticker's connection has been processed (0 without one), and how far behind it is."""
+        now_ns = self._shared.monotonic_ns()
+        self._engine.on_alive(wall_ns, now_ns)
+        if wall_ns:
+            self._current_ns = now_ns - lag_ns
+        self.age_ms = (now_ns - self._current_ns) // 1_000_000
+        # It ends at half of the threshold, so that a feed near the threshold does not flap.
+        is_lagging = lag_ns > self._shared.lagging_after_ns // (2 if self._is_lagging else 1)
+        if is_lagging != self._is_lagging and (wall_ns or is_lagging):
+            self._is_lagging = is_lagging
+            self._shared.counters.add("live.lagging", int(is_lagging))
+            _LOG.warning(
+                "feed_lagging" if is_lagging else "feed_caught_up", ticker=self._records.ticker, age_ms=self.age_ms
+            )
+
+    def status(self) -> dict[str, Any]:
+        """Return the ticker's entry of the status page."""
+        return {"state": self._engine.state.value, "data_age_ms": self.age_ms, "lagging": self._is_lagging}
 
     def on_tick(self, now_ns: int) -> None:
         """Do what is due."""
+        if self._engine.state is FeedPhase.DOWN:
+            return
         self._declare_dropped(now_ns)
         self._execute(self._engine.on_tick(now_ns))
 
@@ -143,6 +171,7 @@ class FeedRuntime:
             self._engine.state,
             reached_ns=self._engine.exchange_time_reached_ns,
             last_number=self._engine.last_number,
+            lag_ms=max(1, self.age_ms) if self._is_lagging else 0,
             now_ns=self._shared.wall_ns(),
         )
         stamped = self._publish(self._heartbeat_topic, body)
@@ -220,6 +249,8 @@ class FeedRuntime:
         except ExchangeError as error:
             self._shared.counters.add("live.fills.failed")
             is_final = error.outcome.kind in _FINAL
+            if is_final:
+                _LOG.warning("fill_refused", ticker=self._records.ticker, code=error.code, reason=str(error))
             self._execute(self._engine.on_fill_failed(fill, monotonic_ns(), is_final=is_final))
         except Exception:  # noqa: BLE001 - one broken fetch must not end the feed
             _LOG.exception("fill_broke", ticker=self._records.ticker, first=fill.first, last=fill.last)

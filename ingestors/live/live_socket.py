@@ -11,7 +11,8 @@ from typing import Protocol
 
 from picows import WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WSTransport, ws_connect
 
-from ingestors.engine.outcomes import HttpAnswer, Outcome, OutcomeKind, classify
+from ingestors.engine.outcomes import ERROR_TEXT_MAX, HttpAnswer, Outcome, OutcomeKind, classify
+from ingestors.exchanges.proxy import proxy_for
 
 __all__ = ["LiveSocket", "SocketBounds", "SocketOwner", "open_socket"]
 
@@ -30,9 +31,11 @@ class SocketBounds:
 
     Attributes:
         message_bytes_max: a larger frame, or message of several frames, ends the connection.
+        backlog_bytes_max: memory for messages that wait to be processed, of all connections of an exchange.
     """
 
     message_bytes_max: int = 4 * 1024 * 1024
+    backlog_bytes_max: int = 512 * 1024 * 1024
 
 
 class SocketOwner(Protocol):
@@ -104,6 +107,12 @@ class LiveSocket(WSListener):
         if self._transport is not None:
             self._transport.send_ping(b"alive")
 
+    def set_reading(self, is_on: bool) -> None:
+        """Pause or resume reading; while it is paused, TCP makes the exchange wait."""
+        if self._transport is not None and not self._transport.is_disconnected:
+            stream = self._transport.underlying_transport
+            (stream.resume_reading if is_on else stream.pause_reading)()
+
     def close(self) -> None:
         """Say goodbye and close, without waiting for the exchange's answer."""
         if self._transport is not None and not self._transport.is_disconnected:
@@ -142,7 +151,13 @@ async def _ended(transport: WSTransport) -> None:
 
 
 async def open_socket(
-    socket: LiveSocket, url: str, *, wall_ns: int, bounds: SocketBounds, headers: Mapping[str, str] | None = None
+    socket: LiveSocket,
+    url: str,
+    *,
+    wall_ns: int,
+    bounds: SocketBounds,
+    headers: Mapping[str, str] | None = None,
+    proxy_url: str = "",
 ) -> Outcome | None:
     """Connect a socket; None when it is up, else what the exchange or the network answered.
 
@@ -152,6 +167,7 @@ async def open_socket(
         wall_ns: for dates in headers.
         bounds: of the connection.
         headers: of the handshake; they may hold a key, so a redirect to elsewhere is not followed with them.
+        proxy_url: empty for the proxy of the environment.
     """
     try:
         async with asyncio.timeout(_OPEN_SECONDS):
@@ -162,6 +178,7 @@ async def open_socket(
                 max_frame_size=bounds.message_bytes_max,
                 enable_auto_pong=True,
                 extra_headers=headers,
+                proxy=proxy_for(url, proxy_url),
                 max_redirects=0 if headers else 2,
                 logger_name=_QUIET,
             )
@@ -181,7 +198,7 @@ def _refusal(error: WSHandshakeError, wall_ns: int) -> Outcome:
         status=int(response.status),
         retry_after=response.headers.get("Retry-After"),
         date=response.headers.get("Date"),
-        text=(error.raw_body or b"")[:400].decode("utf-8", "replace"),
+        text=(error.raw_body or b"")[:ERROR_TEXT_MAX].decode("utf-8", "replace"),
     )
     outcome = classify(answer, wall_ns=wall_ns, body_kind=lambda _: None)
     return outcome if outcome.kind is not OutcomeKind.OK else Outcome(OutcomeKind.TRANSIENT, f"HTTP {answer.status}")

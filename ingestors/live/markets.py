@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.connection_commands import PlanRules
-from ingestors.engine.feed_values import SocketEvent
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
-from ingestors.live.connections import LiveConnections
+from ingestors.live.connections import EventConsumer, LiveConnections
 from ingestors.live.live_socket import SocketBounds
 from ingestors.live.service import LiveMarket
 from ingestors.settings import IngestorSettings
@@ -30,7 +27,7 @@ def open_live(
     clock: Clock,
     counters: Counters,
     jitter: Jitter,
-    deliver: Callable[[SocketEvent], None],
+    deliver: EventConsumer | None = None,
     rules: PlanRules | None = None,
 ) -> LiveMarket:
     """Return the live side of an exchange; it connects when the first market is added.
@@ -42,7 +39,7 @@ def open_live(
         clock: time.
         counters: of the process.
         jitter: returns a whole number of [0, n).
-        deliver: called with every event.
+        deliver: gets the events of markets that are added without a consumer of their own.
         rules: bounds of the connection plan; those of the settings by default.
 
     Raises:
@@ -58,14 +55,16 @@ def open_live(
     connections = LiveConnections(
         name,
         parts.make_protocol,
-        base_url=parts.base_url,
+        base_url=getattr(settings, parts.url_setting),
+        setting=parts.url_setting,
+        proxy_url=settings.proxy_url.get_secret_value(),
         clock=clock,
         counters=counters,
         jitter=jitter,
         deliver=deliver,
         fetch_latest=parts.filler.newest,
         rules=rules or PlanRules(tickers_max=settings.socket_tickers_max),
-        bounds=SocketBounds(message_bytes_max=settings.socket_message_bytes_max),
+        bounds=SocketBounds(settings.socket_message_bytes_max, settings.socket_backlog_bytes_max),
         headers=parts.headers,
     )
     return LiveMarket(connections, parts.filler, exchange.markets.find, parts.feed)

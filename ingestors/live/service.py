@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Any, cast
 
 import structlog
 
@@ -14,45 +14,29 @@ from ingestors.clock import Clock
 from ingestors.engine.feed import FeedEngine
 from ingestors.engine.feed_commands import GapFillRules
 from ingestors.engine.feed_records import FeedRecords
-from ingestors.engine.feed_values import Refused, SocketEvent
 from ingestors.engine.job_state import JobResult
 from ingestors.engine.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_paging import LiveFiller
+from ingestors.live.connections import LiveConnections
 from ingestors.live.feed_runtime import FeedDependencies, FeedRuntime
 from ingestors.live.spill import LogEntry
-from relay.errors import RelayError, RetryableError
+from relay.errors import RelayError
 from relay.eventlog import EventLog
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import work_pb2
 
-__all__ = ["LiveConnectionsPort", "LiveMarket", "LiveProgress", "LiveService"]
+__all__ = ["LiveMarket", "LiveProgress", "LiveService"]
 
 _LOG = structlog.get_logger(__name__)
 _TURN_NS = 10_000_000
 _HEARTBEAT_NS = 1_000_000_000
 _HEARTBEAT_PHASE_NS = 100_000_000
 """Offset of heartbeats from the full second: a bar is finalised by the first heartbeat after its end."""
-_FLUSH_TURNS_MAX = 200
+_FLUSH_NS = 2_000_000_000
 
 LiveProgress = Callable[[int, int, Logged], None]
-"""Called with emitted trades, the newest exchange time, and the highest settled id as text."""
-
-
-class LiveConnectionsPort(Protocol):
-    """The sockets of one exchange."""
-
-    def add(self, listing: Listing) -> None:
-        """Subscribe a market; its events come from now on."""
-
-    def remove(self, ticker: str) -> None:
-        """Unsubscribe a market."""
-
-    def alive_ns(self, ticker: str) -> int:
-        """Return the wall time of the newest frame on the ticker's connection, 0 without one."""
-
-    async def close(self) -> None:
-        """Close all connections."""
+"""Called with emitted trades, the newest exchange time, and the watermark of the log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +48,7 @@ class LiveMarket:
         feed: how trades come and whose ids they have, such as ``sbe trade`` or ``json aggTrade``.
     """
 
-    connections: LiveConnectionsPort
+    connections: LiveConnections
     filler: LiveFiller
     find: Callable[[str], Awaitable[Listing]]
     feed: str = "json trade"
@@ -95,7 +79,7 @@ class LiveService:
         self._shared, self._log, self._markets = shared, log, markets
         self._source_id, self._rules, self._clock = source_id, rules, clock
         self._feeds: dict[str, FeedRuntime] = {}
-        self._refused: dict[str, asyncio.Future[Refused]] = {}
+        self._attempts: dict[str, asyncio.Task[Any]] = {}
         self._pump: asyncio.Task[None] | None = None
 
     @property
@@ -103,20 +87,13 @@ class LiveService:
         """How the trades of each exchange come and whose ids they have."""
         return {name: market.feed for name, market in self._markets.items()}
 
+    def tickers(self) -> dict[str, dict[str, Any]]:
+        """Return the state and data age of each live ticker; safe to call from another thread."""
+        return {ticker: feed.status() for ticker, feed in sorted(self._feeds.copy().items())}
+
     def start(self) -> None:
         """Begin to forward what waits for the log, also from before a restart; inside the running loop."""
         self._pump = asyncio.get_running_loop().create_task(self._turns())
-
-    def deliver(self, event: SocketEvent) -> None:
-        """Take an event of a socket; one for a ticker that has just ended is dropped."""
-        if isinstance(event, Refused):
-            waiting = self._refused.get(event.ticker)
-            if waiting is not None and not waiting.done():
-                waiting.set_result(event)
-            return
-        feed = self._feeds.get(event.ticker)
-        if feed is not None:
-            feed.on_event(event)
 
     def acknowledged(self, entry: LogEntry) -> None:
         """Take an acknowledgement of the log."""
@@ -128,33 +105,43 @@ class LiveService:
         """Run one live attempt until it is cancelled or the exchange refuses the ticker.
 
         Raises:
-            RelayError: the ticker is unknown, or its feed runs already.
-            asyncio.CancelledError: after the feed has said its end.
+            RelayError: the ticker is unknown, or the exchange cannot be asked.
+            asyncio.CancelledError: after the feed has published its end.
         """
         ticker, exchange = request.ticker, request.ticker.rpartition(".")[2]
         market = self._markets.get(exchange)
         if market is None:
             raise RelayError(f"expected an exchange with a live feed, got {exchange}", code=ErrorCode.UNKNOWN_EXCHANGE)
-        if ticker in self._feeds:
-            raise RetryableError(f"{ticker} runs here already", code=ErrorCode.UNAVAILABLE)
-        listing = await market.find(ticker)
-        feed = self._new_feed(listing, market, request)
-        refused = self._refused[ticker] = asyncio.get_running_loop().create_future()
-        self._feeds[ticker] = feed
+        # The manager runs one attempt for a ticker, so an earlier one here has lost its lease or is stopping.
+        while (earlier := self._attempts.get(ticker)) is not None:
+            earlier.cancel()
+            await asyncio.wait([earlier])
+        self._attempts[ticker] = cast("asyncio.Task[Any]", asyncio.current_task())
+        try:
+            return await self._serve(await market.find(ticker), market, request, progress)
+        finally:
+            # Nothing is awaited here: a repeated cancellation cannot leave the ticker occupied.
+            del self._attempts[ticker]
+            self._feeds.pop(ticker, None)
+
+    async def _serve(
+        self, listing: Listing, market: LiveMarket, request: work_pb2.DataRequest, progress: LiveProgress
+    ) -> JobResult:
+        ticker, connections = request.ticker, market.connections
+        feed = self._feeds[ticker] = self._new_feed(listing, market, request)
         try:
             feed.start()
-            market.connections.add(listing)
-            while not refused.done():
+            connections.add(listing, feed.on_event)
+            while not feed.refused.done():
                 progress(feed.emitted, feed.newest_ns, feed.logged)
-                feed.on_alive(market.connections.alive_ns(ticker))
+                feed.on_alive(connections.alive_ns(ticker), lag_ns=connections.lag_ns(ticker))
                 feed.heartbeat()
-                await asyncio.wait([refused], timeout=_until_heartbeat_ns(self._clock.wall_ns()) / 1e9)
-            return JobResult(False, feed.emitted, refused.result().code, refused.result().text)
+                await asyncio.wait([feed.refused], timeout=_until_heartbeat_ns(self._clock.wall_ns()) / 1e9)
+            return JobResult(False, feed.emitted, feed.refused.result().code, feed.refused.result().text)
         finally:
-            market.connections.remove(ticker)
+            connections.remove(ticker)
             feed.stop()
             await self._settle(feed, progress)
-            del self._feeds[ticker], self._refused[ticker]
 
     async def close(self) -> None:
         """Close the sockets; every job has ended before."""
@@ -183,7 +170,8 @@ class LiveService:
 
     async def _settle(self, feed: FeedRuntime, progress: LiveProgress) -> None:
         """Let the last records reach the log, as far as it takes them, so that the next attempt resumes behind them."""
-        for _ in range(_FLUSH_TURNS_MAX):
+        deadline_ns = self._clock.monotonic_ns() + _FLUSH_NS
+        while self._clock.monotonic_ns() < deadline_ns:
             self._shared.forwarder.turn()
             if not self._shared.forwarder.outstanding:
                 break
@@ -195,15 +183,24 @@ class LiveService:
         preparing = asyncio.create_task(self._prepare())
         try:
             while True:
-                now_ns = self._clock.monotonic_ns()
-                self._shared.forwarder.turn()
-                self._shared.sink.turn(now_ns)
-                for feed in tuple(self._feeds.values()):
-                    feed.on_tick(now_ns)
-                self._shared.counters.set("live.tickers", len(self._feeds))
+                try:
+                    self._turn(self._clock.monotonic_ns())
+                except Exception:  # noqa: BLE001 - ending this task would stop every ticker for good
+                    self._shared.counters.add("live.turns.failed")
+                    _LOG.exception("live_turn_failed")
+                    await self._clock.sleep_ns(_HEARTBEAT_NS)
                 await self._clock.sleep_ns(_TURN_NS)
         finally:
             preparing.cancel()
+
+    def _turn(self, now_ns: int) -> None:
+        self._shared.sink.turn(now_ns)
+        feeds = tuple(self._feeds.values())
+        for feed in feeds:
+            feed.on_tick(now_ns)
+        self._shared.counters.set("live.tickers", len(feeds))
+        self._shared.counters.set("live.data_age_ms.max", max((feed.age_ms for feed in feeds), default=0))
+        self._shared.forwarder.turn()
 
     async def _prepare(self) -> None:
         """Learn the log's topic on a thread; until then every record waits on disk, and the fast path goes on."""

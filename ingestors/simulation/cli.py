@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import signal
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from ingestors.simulation.replay import Recording, load_recording
 from ingestors.simulation.replay_clock import LiveReplay, parse_speed
 from ingestors.simulation.server import SimulatedExchange
 from relay.errors import RelayError
-from relay.observability import configure_logging, watch_parent
+from relay.observability import configure_logging, is_orphaned, watch_parent
 from relay.protocol.times import parse_iso_ns
 
 __all__ = ["command"]
@@ -107,7 +106,7 @@ async def _serve(server: SimulatedExchange, *, parent_pid: int | None) -> None:
         log.info("simulation_started", url=server.url)
         click.echo(json.dumps({"ready": True, "port": server.port}))
         while not ended.is_set():
-            if parent_pid is not None and os.getppid() != parent_pid:
+            if is_orphaned(parent_pid):
                 log.warning("parent_vanished", parent_pid=parent_pid)
                 break
             try:

@@ -18,6 +18,11 @@ RELEASED_METRICS: Final[dict[str, str]] = {
     "publisher.reconnects": "publisher.redialled",
     #
     # Ingestor
+    "broker.reconnects": "broker.redialled",
+    "feed.gaps": "feed.holes",
+    "live.*.polls": "live.*.looks",
+    "live.*.polls.failed": "live.*.looks.failed",
+    "live.*.stalled": "live.*.muted",
     #
     # Spark jobs
 }

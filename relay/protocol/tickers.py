@@ -1,25 +1,38 @@
 """Ticker grammar: ``{SYMBOL}.{EXCHANGE}``, split at the last dot.
 
 ``BTC/USDT.BINANCE``, ``BTC/USDT:USDT.BINANCE`` (derivative with its settle asset). The old
-``EXCHANGE:BASE/QUOTE`` form is accepted on input and normalised.
+``EXCHANGE:BASE/QUOTE`` form is accepted on input and normalised. Assets may have letters and digits of any script, and
+the base may have dots (``BRK.BX/USD.KRAKEN``).
 """
 
 from __future__ import annotations
 
 import re
+import unicodedata
 from dataclasses import dataclass
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["BUILT_IN_EXCHANGES", "TICKER_BYTES_MAX", "Ticker", "check_exchange", "parse_ticker"]
+__all__ = [
+    "ASSET_ALIASES",
+    "BUILT_IN_EXCHANGES",
+    "TICKER_BYTES_MAX",
+    "Ticker",
+    "alias_advice",
+    "check_exchange",
+    "parse_ticker",
+]
 
 BUILT_IN_EXCHANGES = ("BINANCE", "KRAKEN", "COINBASE")
 """Exchanges with adapters of their own, and the default wherever a setting lists exchanges."""
 TICKER_BYTES_MAX = 128
 
-_ASSET = r"[A-Z0-9][A-Z0-9_\-$]*"
-_SYMBOL = re.compile(rf"(?P<base>{_ASSET})/(?P<quote>{_ASSET})(?::(?P<settle>{_ASSET}))?", re.ASCII)
+ASSET_ALIASES = {"XBT": "BTC", "XDG": "DOGE"}
+"""Kraken's own asset names, and the usual ones that tickers have."""
+_LETTER = r"A-Z0-9\x80-\U0010ffff"
+_ASSET = rf"[{_LETTER}][{_LETTER}_\-$]*"
+_SYMBOL = re.compile(rf"(?P<base>{_ASSET}(?:\.{_ASSET})*)/(?P<quote>{_ASSET})(?::(?P<settle>{_ASSET}))?", re.ASCII)
 _EXCHANGE = re.compile(r"[A-Z0-9_]+", re.ASCII)
 _OLD = re.compile(rf"(?P<exchange>[A-Z0-9_]+):(?P<symbol>{_ASSET}/{_ASSET})", re.ASCII)
 
@@ -60,7 +73,7 @@ def parse_ticker(text: str) -> Ticker:
             text = f"{old['symbol']}.{old['exchange']}"
         symbol_text, dot, exchange = text.rpartition(".")
         symbol = _SYMBOL.fullmatch(symbol_text)
-        if dot and symbol is not None and _EXCHANGE.fullmatch(exchange):
+        if dot and symbol is not None and _EXCHANGE.fullmatch(exchange) and (text.isascii() or _is_canonical(text)):
             return Ticker(symbol["base"], symbol["quote"], exchange, symbol["settle"])
     raise PeerError(
         f"expected a ticker BASE/QUOTE.EXCHANGE such as BTC/USDT.BINANCE (upper-case), got {text[:TICKER_BYTES_MAX]!r}",
@@ -80,3 +93,18 @@ def check_exchange(text: str) -> str:
             code=ErrorCode.INVALID_REQUEST,
         )
     return text
+
+
+def alias_advice(text: str) -> str:
+    """Return advice to append to "not found" when a ticker or search text has an asset's alias; else nothing."""
+    usual = re.sub(r"\w+", lambda word: ASSET_ALIASES.get(word[0].upper(), word[0]), text)
+    return "" if usual == text else f"; did you mean {usual}?"
+
+
+def _is_canonical(text: str) -> bool:
+    """Return whether text outside ASCII is letters, marks and digits in their one spelling: upper case, NFC."""
+    return (
+        all(one.isascii() or unicodedata.category(one)[0] in "LMN" for one in text)
+        and text == unicodedata.normalize("NFC", text.upper())
+        and len(text.encode()) <= TICKER_BYTES_MAX
+    )

@@ -7,15 +7,18 @@ from typing import Any
 
 from ingestors.clock import Clock
 from ingestors.engine.feed_values import LiveTrade
+from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.socket import BinanceStream
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.numbers import as_list, whole
-from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
+from ingestors.exchanges.trade_paging import PAGES_MAX, IdPage, ReadRow, not_shown, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade, ticks_ns
 
-__all__ = ["BinanceFiller"]
+__all__ = ["MARKET_DATA_HOST", "BinanceFiller"]
 
+MARKET_DATA_HOST = "data-api.binance.vision"
+"""Serves public data where the main host does not, but has no ``historicalTrades``."""
 _PAGE_ROWS_MAX = 1_000
 _MICROSECONDS = {"X-MBX-TIME-UNIT": "MICROSECOND"}
 """As the socket sends them: one trade has one time, whichever way it came."""
@@ -38,18 +41,29 @@ class BinanceFiller:
     async def fill(
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
     ) -> AsyncIterator[Sequence[LiveTrade]]:
-        del after_time_ns
-
         async def fetch(wanted: int) -> IdPage:
-            params = {"symbol": listing.native_symbol, "fromId": str(wanted), "limit": str(_PAGE_ROWS_MAX)}
-            answer = await self._host.get(self._path, params, weight=self._weight, headers=_MICROSECONDS)
-            rows = as_list(answer.json, "trades")
+            rows = await self._rows(listing, self._path, self._weight, fromId=wanted)
             read = _binance_trade if self._is_single else _binance_aggregate
-            trades, _ = read_rows(rows, read, listing=listing, received_ns=self._clock.wall_ns())
-            return IdPage(trades, is_end=len(rows) < _PAGE_ROWS_MAX)
+            return IdPage(self._read(rows, read, listing), is_end=len(rows) < _PAGE_ROWS_MAX)
 
-        async for page in page_by_id(fetch, first=first, last=last):
-            yield page
+        if not self._lacks_old_trades():
+            try:
+                async for page in page_by_id(fetch, first=first, last=last):
+                    yield page
+                return
+            except ExchangeError as error:
+                is_absent = self._is_single and error.outcome.status in (401, 404)
+                if not is_absent and not self._lacks_old_trades():
+                    raise
+        recent = self._read(await self._rows(listing, "/api/v3/trades", 25), _binance_trade, listing)
+        newest = recent[-1].number if recent else first - 1
+        end = newest if last is None else last
+        if recent and first < recent[0].number and after_time_ns > 0:
+            async for page in self._unaggregated(listing, first, min(end, recent[0].number - 1), after_time_ns):
+                yield page
+        yield [trade for trade in recent if first <= trade.number <= end]
+        if newest < end:
+            raise not_shown(newest, end)
 
     async def newest(self, listing: Listing) -> int | None:
         """An aggregate names the last trade in it, and costs a sixth of asking for trades."""
@@ -57,6 +71,29 @@ class BinanceFiller:
         answer = await self._host.get("/api/v3/aggTrades", params, weight=4)
         numbers = [whole(row["l" if self._is_single else "a"]) for row in as_list(answer.json, "aggTrades")]
         return max(numbers, default=None)
+
+    def _lacks_old_trades(self) -> bool:
+        return self._is_single and (self._host.is_on_fallback or self._host.host == MARKET_DATA_HOST)
+
+    async def _unaggregated(
+        self, listing: Listing, first: int, last: int, after_ns: int
+    ) -> AsyncIterator[Sequence[LiveTrade]]:
+        """Yield the aggregates that consist of one trade; the amounts inside the others cannot be known."""
+        start = {"startTime": after_ns // 1_000_000}
+        for _ in range(PAGES_MAX):
+            rows = await self._rows(listing, "/api/v3/aggTrades", 4, **start)
+            singles = [{**row, "a": row["f"]} for row in rows if first <= whole(row["f"]) == whole(row["l"]) <= last]
+            yield self._read(singles, _binance_aggregate, listing)
+            if len(rows) < _PAGE_ROWS_MAX or whole(rows[-1]["l"]) >= last:
+                return
+            start = {"fromId": whole(rows[-1]["a"]) + 1}
+
+    async def _rows(self, listing: Listing, path: str, weight: int, **start: int) -> list[Any]:
+        params: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": _PAGE_ROWS_MAX, **start}
+        return as_list((await self._host.get(path, params, weight=weight, headers=_MICROSECONDS)).json, "trades")
+
+    def _read(self, rows: Sequence[Any], read: ReadRow, listing: Listing) -> Sequence[LiveTrade]:
+        return read_rows(rows, read, listing=listing, received_ns=self._clock.wall_ns())[0]
 
 
 def _binance_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:

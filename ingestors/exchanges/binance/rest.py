@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from ingestors.engine.bars_reader import BarsWanted
@@ -10,8 +12,9 @@ from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.trades_reader import TradesWanted
 from ingestors.engine.values import EXACT, Bar, BarsPage, Capabilities, Listing, ListingStatus, Trade, TradesPage
+from ingestors.exchanges.host_gate import optional_endpoint
 from ingestors.exchanges.http import HostClient
-from ingestors.exchanges.market_list import make_ticker
+from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
 from ingestors.exchanges.numbers import (
     as_list,
     as_object,
@@ -24,6 +27,8 @@ from ingestors.exchanges.numbers import (
 )
 from ingestors.exchanges.port import StatisticsCall
 from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics, trade_count
+from relay.errors import PeerError
+from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import from_unit, magnitude_unit
 
 __all__ = ["BinanceAdapter", "read_binance_row"]
@@ -48,7 +53,9 @@ _INTERVALS = {
 _PAGE_ROWS_MAX = 1_000
 _MILLISECOND_NS = 1_000_000
 _UNIT_NS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
-_STATUSES = {"TRADING": ListingStatus.ACTIVE, "PRE_TRADING": ListingStatus.PRE, "DELISTED": ListingStatus.DELISTED}
+_STATUSES = {"TRADING": ListingStatus.ACTIVE, "PRE_TRADING": ListingStatus.PRE}
+"""The others (END_OF_DAY, HALT, BREAK, CANCEL_ONLY) match no orders and count as HALTED."""
+_DELISTED_AFTER_NS = 7 * 86_400 * NANOSECONDS
 
 
 class BinanceAdapter:
@@ -56,6 +63,7 @@ class BinanceAdapter:
 
     def __init__(self, host: HostClient, *, exchange: str = "BINANCE") -> None:
         self._host = host
+        self._long_idle: set[str] = set()
         self._listed_ns: dict[str, int | None] = {}
         self._capabilities = Capabilities(
             exchange=exchange,
@@ -73,12 +81,20 @@ class BinanceAdapter:
         answer = await self._host.get("/api/v3/time")
         return _time_ns(as_object(answer.json, "the server time").get("serverTime"))
 
-    async def markets(self) -> Mapping[str, Listing]:
+    async def markets(self) -> Listings:
         answer = await self._host.get("/api/v3/exchangeInfo", weight=20)
         info = as_object(answer.json, "exchangeInfo")
         self._learn_limits(info.get("rateLimits") or [])
-        listings = (self._listing(entry) for entry in as_list(info.get("symbols"), "symbols"))
-        return {str(listing.ticker): listing for listing in listings if listing is not None}
+        entries = as_list(info.get("symbols"), "symbols")
+        listings = read_listings(entries, self._listing, name_key="symbol")
+        in_break = {str(e.get("symbol")) for e in entries if isinstance(e, dict) and e.get("status") == "BREAK"}
+        if in_break:
+            with optional_endpoint():
+                self._long_idle = await self._fetch_long_idle()
+        for ticker, listing in listings.items():
+            if listing.native_symbol in in_break and listing.native_symbol in self._long_idle:
+                listings[ticker] = replace(listing, status=ListingStatus.DELISTED)
+        return listings
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """Both bounds of the endpoint are inclusive."""
@@ -136,6 +152,16 @@ class BinanceAdapter:
 
     async def close(self) -> None:
         await self._host.close()
+
+    async def _fetch_long_idle(self) -> set[str]:
+        """Return the symbols whose statistics stopped a week ago: BREAK alone may be a pause or a delisting."""
+        answer = await self._host.get("/api/v3/ticker/24hr", weight=80)
+        closed: dict[str, int] = {}
+        for row in as_list(answer.json, "24 h statistics"):
+            with contextlib.suppress(PeerError, LookupError, TypeError):
+                closed[str(row["symbol"])] = _time_ns(row["closeTime"])
+        before_ns = max(closed.values(), default=0) - _DELISTED_AFTER_NS
+        return {symbol for symbol, closed_ns in closed.items() if closed_ns < before_ns}
 
     async def _klines(self, symbol: str, interval: str, params: Mapping[str, int]) -> list[Any]:
         query: dict[str, str | int] = {"symbol": symbol, "interval": interval, **params}

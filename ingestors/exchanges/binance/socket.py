@@ -14,11 +14,12 @@ from ingestors.engine.feed_values import (
     LiveLimits,
     LostCause,
     Refused,
+    RequestRejected,
     Subscribed,
     Trades,
 )
 from ingestors.engine.values import Listing
-from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, Scale, excerpt, make_trade, ticks_ns
+from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, Scale, excerpt, is_rate_error, make_trade, ticks_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 
@@ -59,6 +60,8 @@ class _Message(msgspec.Struct):
     data: _Event | None = None
     id: int | None = None
     error: _Error | None = None
+    code: int | None = None
+    msg: str = ""
     e: str = ""
 
 
@@ -151,13 +154,17 @@ class BinanceProtocol:
         if message.e == "serverShutdown":
             return _shutdown()
         listings = self._asked.pop(message.id, ()) if message.id is not None else ()
-        if message.error is None:
+        # The documented refusal is flat; the one seen in practice is nested.
+        error = message.error if message.code is None else _Error(message.code, message.msg)
+        if error is None:
             return [Subscribed(str(listing.ticker)) for listing in listings]
+        if message.id is None or is_rate_error(error.msg):
+            return (RequestRejected(error.msg),)
         if len(listings) > 1:
             # The answer does not say which stream was wrong.
             self._again += listings
             return ()
-        text = f"Binance refused the stream: {message.error.code} {message.error.msg}"
+        text = f"Binance refused the stream: {error.code} {error.msg}"
         return [Refused(str(listing.ticker), ErrorCode.UNKNOWN_SYMBOL, text) for listing in listings]
 
     def _unreadable(self, data: bytes, error: Exception) -> Sequence[FeedEvent]:

@@ -9,7 +9,8 @@ __all__ = ["DEFINITION"]
 
 
 def _open_rest(context: AdapterContext) -> RestSide:
-    return RestSide(open_ccxt(context.name), None)
+    adapter = open_ccxt(context.name, context)
+    return RestSide(adapter, adapter.gate)
 
 
 DEFINITION = ExchangeDefinition(_open_rest)

@@ -4,21 +4,27 @@ from __future__ import annotations
 
 import importlib
 import importlib.util
+import random
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+from ingestors.clock import system_clock
 from ingestors.engine.bars_reader import BarsWanted
 from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
 from ingestors.engine.trades_reader import TradesWanted
 from ingestors.engine.values import Bar, BarsPage, Capabilities, Fidelity, Listing, ListingStatus, TradesPage
-from ingestors.exchanges.market_list import make_ticker
+from ingestors.exchanges.ccxt.errors import guard, outcome_of
+from ingestors.exchanges.definition import AdapterContext
+from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
 from ingestors.exchanges.numbers import decode_json, increment, number, optional_number, read_bars, whole
 from ingestors.exchanges.port import StatisticsCall
 from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics
+from ingestors.settings import IngestorSettings
 from relay.errors import PeerError, SettingsError
+from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import WEEK_SECONDS, parse_period
 from relay.protocol.times import from_unit
@@ -28,17 +34,9 @@ __all__ = ["CcxtAdapter", "keep_numbers_as_text", "open_ccxt", "read_ccxt_row"]
 _PAGE_ROWS_MAX = 100
 _MILLISECOND_NS = 1_000_000
 _PRECISION_DECIMAL_PLACES, _PRECISION_TICK_SIZE = 2, 4
-_KINDS = (
-    ("DDoSProtection", OutcomeKind.THROTTLED),
-    ("RateLimitExceeded", OutcomeKind.THROTTLED),
-    ("OnMaintenance", OutcomeKind.MAINTENANCE),
-    ("NetworkError", OutcomeKind.TRANSIENT),
-    ("BadSymbol", OutcomeKind.BAD_SYMBOL),
-    ("BadRequest", OutcomeKind.BAD_INTERVAL),
-)
 
 
-def open_ccxt(exchange: str) -> CcxtAdapter:
+def open_ccxt(exchange: str, context: AdapterContext | None = None) -> CcxtAdapter:
     """Return the adapter of an exchange by its ccxt id (the exchange's name in lower case).
 
     Raises:
@@ -63,7 +61,7 @@ def open_ccxt(exchange: str) -> CcxtAdapter:
         raise unknown
     client: Any = getattr(module, exchange_id)({"enableRateLimit": True})
     keep_numbers_as_text(client)
-    return CcxtAdapter(client, exchange=exchange)
+    return CcxtAdapter(client, exchange=exchange, context=context)
 
 
 def _is_there(exchange_id: str) -> bool:
@@ -87,9 +85,12 @@ class CcxtAdapter:
     Args:
         client: a ccxt client whose numbers are text.
         exchange: upper-case name.
+        context: settings, clock and counters; the defaults without it.
     """
 
-    def __init__(self, client: Any, *, exchange: str) -> None:
+    def __init__(self, client: Any, *, exchange: str, context: AdapterContext | None = None) -> None:
+        context = context or AdapterContext(exchange, IngestorSettings(), system_clock(), random.randrange, Counters())
+        self.gate = guard(client, context)
         self._client = client
         self._exchange = exchange
         self._timeframes = _fixed_timeframes(client.timeframes or {})
@@ -114,11 +115,10 @@ class CcxtAdapter:
             return whole(await self._call("fetch_time")) * _MILLISECOND_NS
         return whole(self._client.milliseconds()) * _MILLISECOND_NS
 
-    async def markets(self) -> Mapping[str, Listing]:
+    async def markets(self) -> Listings:
         """Spot markets only."""
-        entries = (await self._call("load_markets", True)).values()
-        listings = (self._listing(entry) for entry in entries if entry.get("spot"))
-        return {str(listing.ticker): listing for listing in listings if listing is not None}
+        entries = list((await self._call("load_markets", True)).values())
+        return read_listings(entries, self._listing, name_key="symbol")
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         since_ms = wanted.window.start_ns // _MILLISECOND_NS
@@ -159,14 +159,15 @@ class CcxtAdapter:
         try:
             return await getattr(self._client, method)(*arguments)
         except Exception as error:  # ccxt's own tree, known only once it is imported
-            names = {cls.__name__ for cls in type(error).__mro__}
-            kind = next((kind for name, kind in _KINDS if name in names), None)
-            if kind is None and "BaseError" not in names:
+            if (outcome := outcome_of(error, self._exchange)) is None:
                 raise
-            text = f"{self._exchange} through ccxt: {type(error).__name__}: {str(error)[:200]}"
-            raise ExchangeError(Outcome(kind or OutcomeKind.UNKNOWN, text)) from error
+            if outcome.kind is OutcomeKind.THROTTLED:
+                self.gate.check(outcome)
+            raise ExchangeError(outcome) from error
 
     def _listing(self, entry: Mapping[str, Any]) -> Listing | None:
+        if not entry.get("spot"):
+            return None
         ticker = make_ticker(str(entry["base"]), str(entry["quote"]), self._exchange)
         if ticker is None:
             return None

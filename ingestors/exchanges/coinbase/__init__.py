@@ -15,12 +15,12 @@ __all__ = ["DEFINITION"]
 
 
 def _open_rest(context: AdapterContext) -> RestSide:
-    host = context.host(context.settings.coinbase_base_url, DIALECT, DEFAULT_LIMITS)
-    return RestSide(CoinbaseAdapter(host), host)
+    host = context.host("coinbase_base_url", DIALECT, DEFAULT_LIMITS)
+    return RestSide(CoinbaseAdapter(host), host.gate, host)
 
 
 def _open_live(settings: IngestorSettings, host: HostClient, clock: Clock) -> LiveSide:
-    return LiveSide(settings.coinbase_socket_url, CoinbaseProtocol, CoinbaseFiller(host, clock=clock))
+    return LiveSide("coinbase_socket_url", CoinbaseProtocol, CoinbaseFiller(host, clock=clock))
 
 
 DEFINITION = ExchangeDefinition(_open_rest, _open_live)

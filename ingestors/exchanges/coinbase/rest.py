@@ -20,9 +20,10 @@ from ingestors.engine.values import (
     Trade,
     TradesPage,
 )
+from ingestors.exchanges.host_gate import optional_endpoint
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.listing_search import ListingSearch
-from ingestors.exchanges.market_list import make_ticker
+from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
 from ingestors.exchanges.numbers import (
     as_list,
     as_object,
@@ -68,10 +69,9 @@ class CoinbaseAdapter:
         answer = await self._host.get("/time")
         return parse_iso_ns(str(as_object(answer.json, "the server time").get("iso")))
 
-    async def markets(self) -> Mapping[str, Listing]:
+    async def markets(self) -> Listings:
         answer = await self._host.get("/products")
-        listings = (self._listing(entry) for entry in as_list(answer.json, "products"))
-        return {str(listing.ticker): listing for listing in listings if listing is not None}
+        return read_listings(as_list(answer.json, "products"), self._listing, name_key="id")
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """Both bounds of the endpoint are inclusive, and without either both would be ignored."""
@@ -113,16 +113,28 @@ class CoinbaseAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """No documented endpoint tells of all products, so each one that trades is asked for."""
+        """One call for all products; it is undocumented, so each product is asked for if it fails.
+
+        The documented ``/products/volume-summary`` has no prices.
+        """
         known = by_native_symbol(listings)
 
         async def fetch(symbol: str) -> StatisticsPage:
-            answer = await self._host.get(f"/products/{symbol}/stats", endpoint="stats")
+            answer = await self._host.get(f"/products/{symbol}/stats", endpoint="stats", is_background=True)
             entry = as_object(answer.json, "24 h statistics")
             return read_statistics([(symbol, entry)], known, partial(read_coinbase_stats, time_ns=now_ns()))
 
-        trading = [listing for listing in listings.values() if listing.status is ListingStatus.ACTIVE]
-        return [partial(fetch, listing.native_symbol) for listing in trading]
+        async def fetch_all() -> StatisticsPage | Sequence[StatisticsCall]:
+            trading = [symbol for symbol, listing in known.items() if listing.status is ListingStatus.ACTIVE]
+            with optional_endpoint():
+                entries = as_object((await self._host.get("/products/stats")).json, "24 h statistics")
+                rows = [(s, entries[s].get("stats_24hour")) for s in trading if isinstance(entries.get(s), dict)]
+                page = read_statistics(rows, known, partial(read_coinbase_stats, time_ns=now_ns()))
+                if page.rows:
+                    return page
+            return [partial(fetch, symbol) for symbol in trading]
+
+        return [fetch_all]
 
     async def close(self) -> None:
         await self._host.close()
@@ -150,7 +162,10 @@ def product_status(entry: Mapping[str, Any]) -> ListingStatus:
     if status == "delisted":
         return ListingStatus.DELISTED
     is_halted = any(entry.get(flag) for flag in ("trading_disabled", "is_disabled", "cancel_only", "view_only"))
-    return ListingStatus.ACTIVE if status == "online" and not is_halted else ListingStatus.HALTED
+    if status != "online" or is_halted:
+        return ListingStatus.HALTED
+    # Orders are accepted in these modes, but nothing is matched.
+    return ListingStatus.PRE if entry.get("post_only") or entry.get("auction_mode") else ListingStatus.ACTIVE
 
 
 def _bar(row: list[Any]) -> Bar:

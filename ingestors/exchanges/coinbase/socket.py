@@ -11,15 +11,14 @@ from ingestors.engine.feed_values import (
     BadTrade,
     FeedEvent,
     LatestTrade,
-    Leave,
     LiveLimits,
-    LostCause,
     Refused,
+    RequestRejected,
     Subscribed,
     Trades,
 )
 from ingestors.engine.values import Listing
-from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, IsoTimes, Scale, excerpt, make_trade
+from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, IsoTimes, Scale, excerpt, is_rate_error, make_trade
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 
@@ -27,7 +26,9 @@ __all__ = ["LIMITS", "CoinbaseProtocol", "is_bought", "named_products"]
 
 LIMITS = LiveLimits(
     tickers_max=100,
-    messages_per_second_max=10,
+    # Eight a second are allowed for an address; the margin covers messages that arrive bunched.
+    messages_per_second_max=6,
+    is_rate_shared=True,
     connects_max=100,
     connects_window_ns=60 * NANOSECONDS,
     # Every product has a heartbeat each second.
@@ -35,8 +36,7 @@ LIMITS = LiveLimits(
     subscribe_within_ns=5 * NANOSECONDS,
 )
 _CHANNELS = ("matches", "heartbeat")
-_PRODUCT = re.compile(r"[A-Z0-9]+-[A-Z0-9]+", re.ASCII)
-_ERROR_WAIT_NS = 5 * NANOSECONDS
+_PRODUCT = re.compile(r"\w+-\w+")
 
 
 class _Channel(msgspec.Struct):
@@ -153,9 +153,9 @@ class CoinbaseProtocol:
 
     def _refused(self, message: _Message) -> Sequence[FeedEvent]:
         text = f"Coinbase refused the subscription: {message.message}: {message.reason}"
-        named = named_products(text, self._pending)
+        named = [] if is_rate_error(text) else named_products(text, self._pending)
         if not named:
-            return (Leave(LostCause.DISCONNECT, text, wait_ns=_ERROR_WAIT_NS),)
+            return (RequestRejected(text),)
         # The request is refused as a whole, so the others are still to be subscribed.
         self._again += self._pending.values()
         self._pending.clear()

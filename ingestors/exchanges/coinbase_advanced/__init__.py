@@ -15,14 +15,12 @@ __all__ = ["DEFINITION"]
 
 
 def _open_rest(context: AdapterContext) -> RestSide:
-    host = context.host(context.settings.coinbase_advanced_base_url, DIALECT, DEFAULT_LIMITS)
-    return RestSide(CoinbaseAdvancedAdapter(host), host)
+    host = context.host("coinbase_advanced_base_url", DIALECT, DEFAULT_LIMITS)
+    return RestSide(CoinbaseAdvancedAdapter(host), host.gate, host)
 
 
 def _open_live(settings: IngestorSettings, host: HostClient, clock: Clock) -> LiveSide:
-    return LiveSide(
-        settings.coinbase_advanced_socket_url, CoinbaseAdvancedProtocol, CoinbaseAdvancedFiller(host, clock=clock)
-    )
+    return LiveSide("coinbase_advanced_socket_url", CoinbaseAdvancedProtocol, CoinbaseAdvancedFiller(host, clock=clock))
 
 
 DEFINITION = ExchangeDefinition(_open_rest, _open_live)

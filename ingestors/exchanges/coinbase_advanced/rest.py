@@ -14,7 +14,7 @@ from ingestors.engine.values import Bar, BarsPage, Capabilities, Listing, RowOrd
 from ingestors.exchanges.coinbase.rest import product_status
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.listing_search import ListingSearch
-from ingestors.exchanges.market_list import make_ticker
+from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
 from ingestors.exchanges.numbers import as_list, as_object, increment, number, optional_number, read_bars, whole
 from ingestors.exchanges.port import StatisticsCall
 from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics
@@ -60,10 +60,9 @@ class CoinbaseAdvancedAdapter:
         answer = await self._host.get(f"{_BASE}/time")
         return parse_iso_ns(str(as_object(answer.json, "the server time").get("iso")))
 
-    async def markets(self) -> Mapping[str, Listing]:
+    async def markets(self) -> Listings:
         """Spot products only."""
-        listings = (self._listing(entry) for entry in await self._products())
-        return {str(listing.ticker): listing for listing in listings if listing is not None}
+        return read_listings(await self._products(), self._listing, name_key="product_id")
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """Both bounds of the endpoint are inclusive."""

@@ -14,12 +14,22 @@ from ingestors.engine.feed_values import (
     LiveTrade,
     LostCause,
     Refused,
+    RequestRejected,
     Subscribed,
     Trades,
 )
 from ingestors.engine.values import Listing
 from ingestors.exchanges.coinbase.socket import is_bought, named_products
-from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, IsoTimes, Scale, decoded_each, excerpt, make_trade
+from ingestors.exchanges.trade_parsing import (
+    BAD,
+    UNREADABLE,
+    IsoTimes,
+    Scale,
+    decoded_each,
+    excerpt,
+    is_rate_error,
+    make_trade,
+)
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 
@@ -27,14 +37,15 @@ __all__ = ["LIMITS", "CoinbaseAdvancedProtocol"]
 
 LIMITS = LiveLimits(
     tickers_max=100,
+    # Eight a second are allowed for an address; the margin covers messages that arrive bunched.
     messages_per_second_max=6,
+    is_rate_shared=True,
     connects_max=100,
     connects_window_ns=60 * NANOSECONDS,
     silence_ns=10 * NANOSECONDS,
     subscribe_within_ns=5 * NANOSECONDS,
 )
 _TRADES = "market_trades"
-_ERROR_WAIT_NS = 5 * NANOSECONDS
 
 
 class _Row(msgspec.Struct, gc=False):
@@ -85,6 +96,7 @@ class CoinbaseAdvancedProtocol:
     def __init__(self) -> None:
         self._scales: dict[str, dict[str, Scale]] = {}
         self._pending: dict[str, Listing] = {}
+        self._leaving: dict[str, Listing] = {}
         self._again: list[Listing] = []
         self._sequence: int | None = None
         self._wants_heartbeats = True
@@ -112,7 +124,12 @@ class CoinbaseAdvancedProtocol:
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
             self._forget(listing)
-        return [_request("unsubscribe", _TRADES, listings)]
+            self._leaving[listing.native_symbol] = listing
+        # Unsubscribing one name of a shared book may end the other, so it waits until neither is wanted.
+        unused = [one for one in self._leaving.values() if not any(self._scales.get(name) for name in _names(one))]
+        for listing in unused:
+            del self._leaving[listing.native_symbol]
+        return [_request("unsubscribe", _TRADES, unused)] if unused else []
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         """What comes out of turn backwards is ignored, a jump forwards ends the connection."""
@@ -189,9 +206,10 @@ class CoinbaseAdvancedProtocol:
 
     def _refused(self, message: _Message) -> Sequence[FeedEvent]:
         text = f"Coinbase refused the subscription: {message.message}"
-        named = named_products(text, self._pending)
+        named = [] if is_rate_error(text) else named_products(text, self._pending)
         if not named:
-            return (Leave(LostCause.DISCONNECT, text, wait_ns=_ERROR_WAIT_NS),)
+            self._wants_heartbeats = True
+            return (RequestRejected(text),)
         self._again += self._pending.values()
         self._pending.clear()
         for listing in named:

@@ -15,12 +15,12 @@ __all__ = ["DEFINITION"]
 
 
 def _open_rest(context: AdapterContext) -> RestSide:
-    host = context.host(context.settings.kraken_base_url, DIALECT, DEFAULT_LIMITS)
-    return RestSide(KrakenAdapter(host), host)
+    host = context.host("kraken_base_url", DIALECT, DEFAULT_LIMITS)
+    return RestSide(KrakenAdapter(host), host.gate, host)
 
 
 def _open_live(settings: IngestorSettings, host: HostClient, clock: Clock) -> LiveSide:
-    return LiveSide(settings.kraken_socket_url, KrakenProtocol, KrakenFiller(host, clock=clock))
+    return LiveSide("kraken_socket_url", KrakenProtocol, KrakenFiller(host, clock=clock))
 
 
 DEFINITION = ExchangeDefinition(_open_rest, _open_live)

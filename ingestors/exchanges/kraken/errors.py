@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
+
 from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.outcomes import HttpAnswer, OutcomeKind
 from ingestors.exchanges.http import Dialect
+from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["DEFAULT_LIMITS", "DIALECT"]
 
@@ -14,12 +17,16 @@ _ERRORS = {
     "EGeneral:Temporary lockout": OutcomeKind.THROTTLED,
     "EService:Unavailable": OutcomeKind.MAINTENANCE,
     "EService:Market in cancel_only mode": OutcomeKind.MAINTENANCE,
+    "EService:Throttled": OutcomeKind.THROTTLED,
+    "EService:Deadline elapsed": OutcomeKind.TRANSIENT,
+    "EService:Market in post_only mode": OutcomeKind.MAINTENANCE,
     "EService:Busy": OutcomeKind.TRANSIENT,
     "EGeneral:Internal error": OutcomeKind.TRANSIENT,
     "EQuery:Unknown asset pair": OutcomeKind.BAD_SYMBOL,
     "EGeneral:Invalid arguments": OutcomeKind.BAD_INTERVAL,
 }
-DEFAULT_LIMITS = BudgetLimits(weight_per_minute=60, burst_weight=3)
+_THROTTLED_UNTIL = re.compile(r"EService: ?Throttled: ?\[?(\d{10})")
+DEFAULT_LIMITS = BudgetLimits(weight_per_minute=60, burst_weight=4)
 
 
 def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
@@ -29,10 +36,16 @@ def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
         return None
     for text in map(str, errors):
         for prefix, kind in _ERRORS.items():
-            if text.startswith(prefix):
+            if text.replace(": ", ":").startswith(prefix):
                 return kind
     # Warnings begin with W and come beside a result.
     return None if all(str(text).startswith("W") for text in errors) else OutcomeKind.UNKNOWN
 
 
-DIALECT = Dialect(_body_kind)
+def _retry_at_ns(answer: HttpAnswer) -> int | None:
+    match = _THROTTLED_UNTIL.search(answer.text)
+    # A fraction may follow, so the pause lasts to the end of that second.
+    return (int(match[1]) + 1) * NANOSECONDS if match else None
+
+
+DIALECT = Dialect(_body_kind, retry_at_ns=_retry_at_ns)

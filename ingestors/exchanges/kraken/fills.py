@@ -10,6 +10,7 @@ from ingestors.engine.feed_values import LiveTrade
 from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.kraken.rest import pair_parameters
 from ingestors.exchanges.numbers import as_list, as_object, seconds_ns, whole
 from ingestors.exchanges.trade_paging import PAGES_MAX, STEPS_BACK_NS, not_shown, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade
@@ -75,7 +76,7 @@ class KrakenFiller:
     async def _trades(
         self, listing: Listing, since: str | None, *, count: int = _PAGE_ROWS_MAX
     ) -> tuple[Sequence[LiveTrade], str]:
-        params: dict[str, str | int] = {"pair": listing.native_symbol, "count": count}
+        params: dict[str, str | int] = {**pair_parameters(listing), "count": count}
         if since is not None:
             params["since"] = since
         answer = await self._host.get("/0/public/Trades", params)

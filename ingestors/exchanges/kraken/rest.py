@@ -13,7 +13,7 @@ from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
 from ingestors.engine.trades_reader import TradesWanted
 from ingestors.engine.values import EXACT, Bar, BarsPage, Capabilities, Listing, ListingStatus, Trade, TradesPage
 from ingestors.exchanges.http import HostClient
-from ingestors.exchanges.market_list import make_ticker
+from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
 from ingestors.exchanges.numbers import (
     as_list,
     as_object,
@@ -28,9 +28,9 @@ from ingestors.exchanges.numbers import (
 from ingestors.exchanges.port import StatisticsCall
 from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics, trade_count
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.tickers import Ticker
+from relay.protocol.tickers import ASSET_ALIASES
 
-__all__ = ["KrakenAdapter", "read_kraken_entry"]
+__all__ = ["KrakenAdapter", "pair_parameters", "read_kraken_entry"]
 
 _PERIODS = (60, 300, 900, 1_800, 3_600, 14_400, 86_400, 1_296_000)
 """Without the week: the exchange's weeks begin on Thursday, ours on Monday, so weeks are rolled up from days."""
@@ -38,10 +38,12 @@ _HISTORY_ROWS = 720
 _TRADES_MAX = 1_000
 _LAST_24_H = 1
 """Kraken's pairs of numbers are of today and of the last 24 hours."""
-_ASSETS = {"XBT": "BTC", "XDG": "DOGE"}
+_TOKENIZED = "tokenized_asset"
+_NOT_OFFERED = (OutcomeKind.BAD_INTERVAL, OutcomeKind.BAD_SYMBOL, OutcomeKind.BLOCKED, OutcomeKind.UNKNOWN)
 _STATUSES = {
     "online": ListingStatus.ACTIVE,
     "limit_only": ListingStatus.ACTIVE,
+    "reduce_only": ListingStatus.ACTIVE,
     "post_only": ListingStatus.PRE,
     "delisted": ListingStatus.DELISTED,
 }
@@ -75,17 +77,32 @@ class KrakenAdapter:
         result = as_object(await self._result("Time", {}), "the server time")
         return seconds_ns(result.get("unixtime"))
 
-    async def markets(self) -> Mapping[str, Listing]:
+    async def markets(self) -> Listings:
         pairs = as_object(await self._result("AssetPairs", {}), "AssetPairs")
-        self._altnames = {name: str(entry.get("altname") or name) for name, entry in pairs.items()}
-        listings = (self._listing(name, entry) for name, entry in pairs.items())
-        return {str(listing.ticker): listing for listing in listings if listing is not None}
+        shares = await self._tokenized_pairs()
+        entries = {
+            name: {"altname": name, **entry, **({} if name in pairs else {"aclass_base": _TOKENIZED})}
+            for name, entry in (*pairs.items(), *shares.items())
+            if isinstance(entry, dict)
+        }
+        self._altnames = {name: str(entry["altname"]) for name, entry in entries.items()}
+        return read_listings(list(entries.values()), self._listing, name_key="altname")
+
+    async def _tokenized_pairs(self) -> dict[str, Any]:
+        """Return the tokenized shares, which are listed only on request and not in every country."""
+        try:
+            return as_object(await self._result("AssetPairs", {"aclass_base": _TOKENIZED}) or {}, "AssetPairs")
+        except ExchangeError as error:
+            # A temporary failure must not make them look delisted.
+            if error.outcome.kind not in _NOT_OFFERED:
+                raise
+            return {}
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """``since`` is exclusive, and there is no end."""
         since = wanted.window.start_ns // NANOSECONDS - wanted.period_seconds
         result = await self._result(
-            "OHLC", {"pair": listing.native_symbol, "interval": wanted.period_seconds // 60, "since": since}
+            "OHLC", {**pair_parameters(listing), "interval": wanted.period_seconds // 60, "since": since}
         )
         rows = as_list(_of_pair(result), "OHLC rows")
         return read_bars(rows, _bar, start_ns=lambda row: whole(row[0]) * NANOSECONDS)
@@ -114,23 +131,24 @@ class KrakenAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """One call, whose keys are the pairs' canonical names."""
+        """One call for each asset class; its keys are the pairs' canonical names."""
 
-        async def fetch() -> StatisticsPage:
-            entries = as_object(await self._result("Ticker", {}), "Ticker")
+        async def fetch(params: Mapping[str, str]) -> StatisticsPage:
+            entries = as_object(await self._result("Ticker", params), "Ticker")
             read = partial(read_kraken_entry, time_ns=now_ns())
             known = by_native_symbol(listings)
             named = ((self._altnames.get(name, name), entry) for name, entry in entries.items())
             return read_statistics(named, known, read)
 
-        return [fetch]
+        classes = sorted({"", *(listing.asset_class for listing in listings.values())})
+        return [partial(fetch, {"asset_class": name} if name else {}) for name in classes]
 
     async def close(self) -> None:
         await self._host.close()
 
     async def _trades(self, listing: Listing, *, since: str, count: int) -> TradesPage:
         result = as_object(
-            await self._result("Trades", {"pair": listing.native_symbol, "since": since, "count": count}), "Trades"
+            await self._result("Trades", {**pair_parameters(listing), "since": since, "count": count}), "Trades"
         )
         rows = as_list(_of_pair(result), "trades")
         trades, bad = read_trades(rows, _TradeRows().read, time_ns=lambda row: seconds_ns(row[2]))
@@ -141,28 +159,30 @@ class KrakenAdapter:
         answer = await self._host.get(f"/0/public/{endpoint}", params)
         return as_object(answer.json, "an envelope").get("result")
 
-    def _listing(self, name: str, entry: Mapping[str, Any]) -> Listing | None:
-        ticker = self._ticker(str(entry.get("wsname") or ""))
+    def _listing(self, entry: Mapping[str, Any]) -> Listing | None:
+        base, _, quote = (ASSET_ALIASES.get(part, part) for part in str(entry["wsname"]).partition("/"))
+        ticker = make_ticker(base, quote, self._capabilities.exchange)
         if ticker is None:
             return None
         decimals = whole(entry.get("pair_decimals", 0))
         lots = whole(entry.get("lot_decimals", 0))
         return Listing(
             ticker=ticker,
-            native_symbol=str(entry.get("altname") or name),
+            native_symbol=str(entry["altname"]),
             status=_STATUSES.get(str(entry.get("status", "online")), ListingStatus.HALTED),
             price_increment=increment(entry.get("tick_size")) or number(f"1e-{decimals}"),
             amount_increment=number(f"1e-{lots}"),
+            socket_symbol=f"{base}/{quote}",
+            asset_class=_TOKENIZED if entry.get("aclass_base") == _TOKENIZED else "",
             min_amount=increment(entry.get("ordermin")),
             min_notional=increment(entry.get("costmin")),
-            history_start_ns=self._listed_ns.get(str(entry.get("altname") or name)),
+            history_start_ns=self._listed_ns.get(str(entry["altname"])),
         )
 
-    def _ticker(self, wsname: str) -> Ticker | None:
-        base, slash, quote = wsname.partition("/")
-        if not slash:
-            return None
-        return make_ticker(_ASSETS.get(base, base), _ASSETS.get(quote, quote), self._capabilities.exchange)
+
+def pair_parameters(listing: Listing) -> dict[str, str]:
+    """Return the query parameters that name a market."""
+    return {"pair": listing.native_symbol} | ({"asset_class": listing.asset_class} if listing.asset_class else {})
 
 
 def _of_pair(result: object) -> object:

@@ -14,11 +14,21 @@ from ingestors.engine.feed_values import (
     LiveTrade,
     LostCause,
     Refused,
+    RequestRejected,
     Subscribed,
     Trades,
 )
 from ingestors.engine.values import Listing
-from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, IsoTimes, Scale, decoded_each, excerpt, make_trade
+from ingestors.exchanges.trade_parsing import (
+    BAD,
+    UNREADABLE,
+    IsoTimes,
+    Scale,
+    decoded_each,
+    excerpt,
+    is_rate_error,
+    make_trade,
+)
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 
@@ -26,7 +36,9 @@ __all__ = ["LIMITS", "KrakenProtocol"]
 
 LIMITS = LiveLimits(
     tickers_max=200,
-    messages_per_second_max=10,
+    # The limit is not published.
+    messages_per_second_max=5,
+    polls_per_minute=6,
     connects_max=150,
     connects_window_ns=600 * NANOSECONDS,
     # A heartbeat comes every second when nothing else does.
@@ -68,6 +80,7 @@ class _Message(msgspec.Struct):
     method: str = ""
     success: bool = False
     error: str = ""
+    bare_error: str = msgspec.field(default="", name="Error")
     symbol: str = ""
     result: _Result | None = None
 
@@ -105,12 +118,12 @@ class KrakenProtocol:
         return ""
 
     def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        self._scales.update((listing.ticker.symbol, Scale.of(listing)) for listing in listings)
+        self._scales.update((_symbol(listing), Scale.of(listing)) for listing in listings)
         return self._requests("subscribe", listings, {"snapshot": True})
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
-            self._scales.pop(listing.ticker.symbol, None)
+            self._scales.pop(_symbol(listing), None)
         return self._requests("unsubscribe", listings, {})
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
@@ -126,6 +139,8 @@ class KrakenProtocol:
         if any(entry.system == "maintenance" for entry in systems):
             text = "the exchange is in maintenance"
             return (Leave(LostCause.DISCONNECT, text, wait_ns=self._maintenance_wait_ns),)
+        if is_rate_error(text := message.bare_error or message.error):
+            return (RequestRejected(text),)
         return self._acknowledged(message) if message.method == "subscribe" else ()
 
     def on_tick(self, now_ns: int) -> list[bytes]:
@@ -140,7 +155,7 @@ class KrakenProtocol:
     def _requests(self, method: str, listings: Sequence[Listing], more: dict[str, object]) -> list[bytes]:
         texts = []
         for begin in range(0, len(listings), _SYMBOLS_PER_MESSAGE):
-            symbols = [listing.ticker.symbol for listing in listings[begin : begin + _SYMBOLS_PER_MESSAGE]]
+            symbols = [_symbol(listing) for listing in listings[begin : begin + _SYMBOLS_PER_MESSAGE]]
             self._number += 1
             params = {"channel": "trade", "symbol": symbols, **more}
             texts.append(msgspec.json.encode({"method": method, "params": params, "req_id": self._number}))
@@ -155,7 +170,7 @@ class KrakenProtocol:
         text = f"Kraken refused the subscription: {message.error}"
         if scale is not None and any(word in error for word in _UNKNOWN):
             return (Refused(scale.ticker, ErrorCode.UNKNOWN_SYMBOL, text),)
-        return (Leave(LostCause.DISCONNECT, text, wait_ns=NANOSECONDS),)
+        return (RequestRejected(text),)
 
     def _trades(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         bad: list[BadTrade] = []
@@ -199,3 +214,7 @@ class KrakenProtocol:
             taker_buy=row.side == "buy",
             received_ns=received_ns,
         )
+
+
+def _symbol(listing: Listing) -> str:
+    return listing.socket_symbol or listing.ticker.symbol

@@ -13,7 +13,6 @@ from ingestors.engine.connection_commands import (
     PollLatest,
     SendPing,
     SendText,
-    Tell,
 )
 from ingestors.engine.connection_plan import ConnectionPlan
 from ingestors.engine.feed_values import FeedEvent, LiveLimits, LiveTrade, SocketEvent, Trades
@@ -110,10 +109,10 @@ class PlannedExchange:
                     self.sent.setdefault(connection, []).append((self.now_ns, data))
                 case SendPing(connection):
                     self.pings.append(connection)
-                case Tell(event):
-                    self.told.append(event)
                 case PollLatest(found):
                     self.polls.append((self.now_ns, str(found.ticker)))
+                case _:
+                    self.told.append(command)
 
     def add(self, *numbers: int) -> None:
         for number in numbers:

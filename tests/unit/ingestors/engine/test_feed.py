@@ -75,7 +75,7 @@ def test_three_before_two_is_no_gap_when_two_comes_within_the_hold() -> None:
     assert emitted(commands) == [2, 3, 4]
     assert gaps(commands) == []
     assert feed.on_tick(SECOND) == []
-    assert counts["feed.holes"] == 0
+    assert counts["feed.gaps"] == 0
 
 
 def test_a_hole_is_declared_after_the_hold_and_later_trades_go_on() -> None:
@@ -90,7 +90,7 @@ def test_a_hole_is_declared_after_the_hold_and_later_trades_go_on() -> None:
     assert all(c.is_backfill for c in filled if isinstance(c, Emit))
     assert gaps(filled) == [(GapPhase.FILLED, 2, 4)]
     assert counts["feed.backfilled"] == 3
-    assert feed.open_holes == 0
+    assert len(feed._gaps) == 0
 
 
 def test_what_the_exchange_no_longer_has_is_unfillable_and_the_rest_is_filled() -> None:
@@ -120,7 +120,7 @@ def test_a_hole_beyond_the_bound_is_not_fetched() -> None:
     assert gaps(commands)[:2] == [(GapPhase.OPEN, 11, 111), (GapPhase.UNFILLABLE, 11, 111)]
     assert not fills(commands)
     assert emitted(commands) == [112]
-    assert counts["feed.holes"] == 1
+    assert counts["feed.gaps"] == 1
 
 
 def test_repeats_of_a_snapshot_are_dropped_case_61() -> None:
@@ -234,7 +234,7 @@ def test_a_hole_inside_dropped_trades_is_closed_by_its_own_fetch_only() -> None:
     feed.on_trades(trades(range(14, 20)), SECOND)
     (outer,) = fills(feed.on_dropped(trade(8), trade(18), SECOND))
     assert gaps(feed.on_fill_done(inner)) == [(GapPhase.UNFILLABLE, 10, 12)]
-    assert feed.open_holes == 1
+    assert len(feed._gaps) == 1
     closed = gaps(feed.on_filled(trades(range(8, 19))))
     assert closed == [(GapPhase.FILLED, 8, 18)]
     assert feed.on_fill_done(outer) == []
@@ -249,7 +249,7 @@ def test_a_silent_market_is_looked_at_although_an_older_hole_cannot_be_fetched()
     (fetch_latest,) = fills(feed.on_tick(60 * MS))
     assert (fetch_latest.first, fetch_latest.last) == (4, None)
     assert gaps(feed.on_fill_done(fetch_latest)) == [(GapPhase.FILLED, 4, 3)]
-    assert feed.open_holes == 1
+    assert len(feed._gaps) == 1
 
 
 def test_a_flood_behind_a_hole_is_not_held_beyond_the_bound() -> None:
@@ -338,7 +338,7 @@ def test_every_id_is_emitted_once_or_said_to_be_unfillable(
     assert set(seen) | lost == set(range(1, count + 1))
     assert lost <= gone
     assert not lost & set(seen)
-    assert run.feed.open_holes == 0
+    assert len(run.feed._gaps) == 0
     live = [t.number for c in run.commands if isinstance(c, Emit) and not c.is_backfill for t in c.trades]
     assert live == sorted(live)
 

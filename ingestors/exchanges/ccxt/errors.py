@@ -1,0 +1,81 @@
+"""Puts a ccxt client's requests under a host gate; ccxt itself waits after neither 429 nor 418."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+from dataclasses import replace
+from typing import Any
+from urllib.parse import urlsplit
+
+from ingestors.engine.budget import BudgetLimits, HostBudget
+from ingestors.engine.outcomes import ERROR_TEXT_MAX, HttpAnswer, Outcome, OutcomeKind, classify
+from ingestors.exchanges.definition import AdapterContext
+from ingestors.exchanges.host_gate import HostGate
+from ingestors.exchanges.proxy import proxy_for
+
+__all__ = ["guard", "outcome_of"]
+
+_KINDS = (
+    ("RestrictedLocation", OutcomeKind.BLOCKED),
+    ("DDoSProtection", OutcomeKind.THROTTLED),
+    ("RateLimitExceeded", OutcomeKind.THROTTLED),
+    ("OnMaintenance", OutcomeKind.MAINTENANCE),
+    ("NetworkError", OutcomeKind.TRANSIENT),
+    ("BadSymbol", OutcomeKind.BAD_SYMBOL),
+    ("BadRequest", OutcomeKind.BAD_INTERVAL),
+)
+
+_REFUSALS = (403, 418, 429, 451)
+_RESPONSE: ContextVar[HttpAnswer | None] = ContextVar("ccxt_response", default=None)
+"""The response to the current task's request: ccxt's exceptions carry neither status nor headers."""
+
+
+def outcome_of(error: Exception, exchange: str) -> Outcome | None:
+    """Classify an exception of ccxt by the names of its classes; None for any other exception."""
+    names = {cls.__name__ for cls in type(error).__mro__}
+    kind = next((kind for name, kind in _KINDS if name in names), None)
+    if kind is None and "BaseError" not in names:
+        return None
+    return Outcome(kind or OutcomeKind.UNKNOWN, f"{exchange} through ccxt: {type(error).__name__}: {str(error)[:200]}")
+
+
+def guard(client: Any, context: AdapterContext) -> HostGate:
+    """Route every HTTP request of a client through a new gate, and return the gate.
+
+    One call of ccxt may make several requests, so the hook is its ``fetch``. Its own throttle stays on for the weights
+    of the endpoints.
+    """
+    clock = context.clock
+    per_minute = max(1, int(60_000 / max(1, getattr(client, "rateLimit", 1_000))))
+    budget = HostBudget(BudgetLimits(per_minute, max(1, per_minute // 60)), jitter=context.jitter)
+    gate = HostGate(context.name, budget, clock=clock, counters=context.counters)
+
+    def on_response(status: int, reason: str, url: str, method: str, headers: Any, body: str, *request: object) -> Any:
+        named = {name.lower(): value for name, value in headers.items()}
+        _RESPONSE.set(HttpAnswer(status, named.get("retry-after"), named.get("date"), text=body[:ERROR_TEXT_MAX]))
+        return type(client).on_rest_response(client, status, reason, url, method, headers, body, *request)
+
+    async def fetch(url: str, *request: object) -> Any:
+        gate.host = urlsplit(url).hostname or context.name
+        await gate.admit(1)
+        _RESPONSE.set(None)
+        client.aiohttp_proxy = proxy_for(url, context.settings.proxy_url.get_secret_value())
+        result, outcome = None, Outcome(OutcomeKind.OK)
+        try:
+            result = await type(client).fetch(client, url, *request)
+        except Exception as error:
+            if (failure := outcome_of(error, context.name)) is None:
+                raise
+            outcome = failure
+        finally:
+            budget.answered("", used_weight=None, now_ns=clock.monotonic_ns())
+        if (response := _RESPONSE.get()) is not None:
+            by_status = classify(response, wall_ns=clock.wall_ns(), body_kind=lambda _: outcome.kind)
+            is_refusal = response.status in _REFUSALS and outcome.kind is not OutcomeKind.BLOCKED
+            outcome = by_status if is_refusal else replace(outcome, wait_ns=by_status.wait_ns)
+        gate.check(outcome)
+        return result
+
+    client.on_rest_response, client.fetch = on_response, fetch
+    client.timeout = context.settings.request_timeout_seconds * 1_000
+    return gate
