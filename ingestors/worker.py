@@ -83,7 +83,7 @@ class Worker:
         self._outbox: asyncio.Queue[Message] = asyncio.Queue(_UNSENT_MAX)
         self._jobs: dict[JobKey, asyncio.Task[JobResult]] = {}
         self._is_over = False
-        self._redial = ReconnectTimer(_SILENCE_NS)
+        self._reconnect = ReconnectTimer(_SILENCE_NS)
 
     def stop(self, *, within_ns: int) -> None:
         """Take no more jobs, end within this time, then return from :meth:`run`; call from the loop's thread."""
@@ -214,14 +214,14 @@ class Worker:
 
     def _watch_broker(self, socket: AsyncSocket, endpoint: str) -> None:
         """Offers and heartbeats are always answered: after a long silence the connection is made anew."""
-        if self._redial.failed(self._clock.monotonic_ns()):
+        if self._reconnect.failed(self._clock.monotonic_ns()):
             self._counters.add("broker.reconnects")
             reconnect(socket, endpoint)
 
     async def _receive(self, socket: AsyncSocket) -> None:
         while True:
             frames = await socket.recv_multipart()
-            self._redial.worked()
+            self._reconnect.worked()
             try:
                 envelope = decode(frames, Channel.WORK_TO_INGESTOR)
             except EnvelopeError as error:

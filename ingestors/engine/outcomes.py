@@ -34,7 +34,7 @@ UNEXPLAINED_403_MAX = 5
 ERROR_TEXT_MAX = 16_384
 """How much of an error body is read; a firewall's page gives its reason far from the top."""
 _BAN_STATUS = 418
-_MARKUP = re.compile(r"<(script|style)\b.*?(?:</\1>|$)|<[^<>]*>", re.DOTALL | re.IGNORECASE)
+_MARKUP = re.compile(r"<(script|style)\b.*?(?:</\1>|$)|<[^<>]*>|[\x00-\x1f\x7f]", re.DOTALL | re.IGNORECASE)
 _LOCATION = re.compile(
     r"\b(countr(y|ies)|jurisdictions?|territor(y|ies)|geo.?(block|restrict|fenc|graphic)\w*|error (code:? )?1009"
     r"|(your|this|restricted|unsupported|current) (location|region|area)s?"

@@ -100,12 +100,14 @@ class Publisher:
         """Publish the manager's own heartbeat."""
         self._heartbeat(MANAGER_HEARTBEAT, market_pb2.Heartbeat.UP, None, now_ns=now_ns)
 
-    def heartbeat_down(self, ticker: str, *, now_ns: int) -> None:
+    def heartbeat_down(self, ticker: str, *, reason: str = "", now_ns: int) -> None:
         """Say that a wanted ticker has no ingestor now."""
         topic = market_topic(ticker, "heartbeat").encode()
-        self._heartbeat(topic, market_pb2.Heartbeat.DOWN, ticker, now_ns=now_ns)
+        self._heartbeat(topic, market_pb2.Heartbeat.DOWN, ticker, reason=reason, now_ns=now_ns)
 
-    def _heartbeat(self, topic: bytes, state: market_pb2.Heartbeat.State, ticker: str | None, *, now_ns: int) -> None:
+    def _heartbeat(
+        self, topic: bytes, state: market_pb2.Heartbeat.State, ticker: str | None, *, reason: str = "", now_ns: int
+    ) -> None:
         heartbeat = market_pb2.Heartbeat(
             source=market_pb2.Heartbeat.MANAGER,
             source_id="manager",
@@ -113,5 +115,6 @@ class Publisher:
             sent_at=now_ns,
             state=state,
             ticker=ticker,
+            reason=reason,
         )
         self.publish(topic, bytes([type_id_of(heartbeat)]) + heartbeat.SerializeToString(), now_ns=now_ns)

@@ -288,7 +288,7 @@ class ManagerService:
             self._control.set_periods(self._publisher.periods)
             self._report_refused(self._publisher.periods_refused)
             for ticker in self._realtime.unserved():
-                self._publisher.heartbeat_down(ticker, now_ns=now_ns)
+                self._publisher.heartbeat_down(ticker, reason=self._realtime.failure_of(ticker), now_ns=now_ns)
             for name, count in (
                 ("manager.jobs.unfinished", len(self._table.jobs) - self._table.refetch_count),
                 ("manager.jobs.refetches", self._table.refetch_count),

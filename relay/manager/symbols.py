@@ -41,6 +41,7 @@ class SymbolService:
         self._exchanges = exchanges
         self._new_id = new_id
         self._started_ns: dict[str, int] = {}
+        self._last_jobs: dict[str, Job] = {}
         self._fetched: dict[str, int] = {}
         self._known_ns: dict[str, int] = {}
         """Start of the last fetch that was seen whole in the table."""
@@ -67,6 +68,7 @@ class SymbolService:
         """A fetch has ended."""
         if job.kind is not JobKind.SYMBOLS:
             return
+        self._last_jobs[job.exchange] = job
         if job.error_code:
             self._schedule.failed(job.exchange, now_ns=now_ns)
         else:
@@ -100,7 +102,11 @@ class SymbolService:
             self._awaited.update(exchanges)
         is_arriving = self._is_arriving(found, exchanges, now_ns=now_ns)
         if found.stored_count and not due and not is_arriving:
-            return [self._found(found)]
+            return [self._found(found, exchanges)]
+        last = self._last_jobs.get(question.exchange)
+        is_fetching = self._is_running(question.exchange) or self._is_due(question.exchange, now_ns=now_ns)
+        if last is not None and last.error_code == ErrorCode.BLOCKED and not is_fetching:
+            return [_reply(question.routing, _Reply.ERROR, last.error_code, last.error_message)]
         commands: list[Command] = []
         # What is on its way is not fetched again: each fetch would begin another wait.
         for exchange in () if found.stored_count and is_arriving and not due else exchanges:
@@ -115,17 +121,14 @@ class SymbolService:
             return []
         return [_reply(failed.question.routing, _Reply.ERROR, failed.code, failed.text)]
 
-    def _found(self, found: SymbolsFound) -> SendReply:
+    def _found(self, found: SymbolsFound, exchanges: list[str]) -> SendReply:
+        reply = _Reply(status=_Reply.OK, markets=found.markets, snapshot_id=found.snapshot_id)
+        jobs = [self._last_jobs[exchange] for exchange in exchanges if exchange in self._last_jobs]
+        reply.notices.extend(f"{job.exchange}: {job.error_message}" for job in jobs if job.error_message)
         if not found.markets:
             asked = found.question.query.ticker or found.question.query.text or found.question.exchange
-            return _reply(
-                found.question.routing,
-                _Reply.NOT_FOUND,
-                ErrorCode.UNKNOWN_SYMBOL,
-                f"no market matches {asked[:128]!r}; ask with refresh if it was listed lately",
-                snapshot_id=found.snapshot_id,
-            )
-        reply = _Reply(status=_Reply.OK, markets=found.markets, snapshot_id=found.snapshot_id)
+            reply.status, reply.error_code = _Reply.NOT_FOUND, ErrorCode.UNKNOWN_SYMBOL
+            reply.error_message = f"no market matches {asked[:128]!r}; ask with refresh if it was listed lately"
         return SendReply(found.question.routing, reply)
 
     def _is_arriving(self, found: SymbolsFound, exchanges: list[str], *, now_ns: int) -> bool:

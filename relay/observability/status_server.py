@@ -21,6 +21,7 @@ __all__ = ["StatusServer"]
 
 _NOT_IN_A_METRIC = re.compile("[^a-zA-Z0-9_]")
 _WRONG_HOST = b'{"error": "expected a loopback Host header; add other names to the setting status_hosts"}'
+TickerGauges = Mapping[str, Callable[[], Mapping[str, int]]]
 StatusSource = Callable[[], Mapping[str, object]]
 
 
@@ -39,6 +40,18 @@ class _CounterCollector(Collector):
             yield GaugeMetricFamily(metric, text, value=value)
 
 
+class _TickerCollector(Collector):
+    def __init__(self, gauges: TickerGauges) -> None:
+        self._gauges = gauges
+
+    def collect(self) -> Iterable[Metric]:
+        for name, read in self._gauges.items():
+            family = GaugeMetricFamily(f"market_{_NOT_IN_A_METRIC.sub('_', name)}", name, labels=["ticker"])
+            for ticker, value in read().items():
+                family.add_metric([ticker], value)
+            yield family
+
+
 class StatusServer:
     """Serves counters and status of one process.
 
@@ -49,17 +62,26 @@ class StatusServer:
         status: called for each ``/status``; ``{"ready": bool, …}``. ``/health`` answers 200 when ready, else 503.
         hosts: further names that a server bound to loopback answers to. It refuses every other ``Host``, so that a
             web page cannot read it through DNS rebinding.
+        ticker_gauges: by metric name, a function that returns values by ticker; served with a ``ticker`` label.
 
     Raises:
         SettingsError: the port is taken.
     """
 
     def __init__(
-        self, *, address: str, port: int, counters: Counters, status: StatusSource, hosts: Iterable[str] = ()
+        self,
+        *,
+        address: str,
+        port: int,
+        counters: Counters,
+        status: StatusSource,
+        hosts: Iterable[str] = (),
+        ticker_gauges: TickerGauges | None = None,
     ) -> None:
         allowed = {_host_name(host) for host in (address, "localhost", *hosts)} - {""}
         registry = CollectorRegistry()
         registry.register(_CounterCollector(counters))
+        registry.register(_TickerCollector(ticker_gauges or {}))
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:

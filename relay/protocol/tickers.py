@@ -106,5 +106,7 @@ def _is_canonical(text: str) -> bool:
     return (
         all(one.isascii() or unicodedata.category(one)[0] in "LMN" for one in text)
         and text == unicodedata.normalize("NFC", text.upper())
+        # Full-width Latin letters would look like another ticker.
+        and not re.search(r"[\uff21-\uff3a]", text)
         and len(text.encode()) <= TICKER_BYTES_MAX
     )

@@ -32,6 +32,7 @@ __all__ = [
     "is_refused_subscription",
     "is_unstamped",
     "is_uuid_text",
+    "is_whole_in_sbe",
     "market_topic",
     "outcome_topic",
     "parse_market_topic",
@@ -179,6 +180,11 @@ def is_broadcast_topic(topic: bytes) -> bool:
 def has_sbe_form(topic: bytes) -> bool:
     """Return whether the messages of a topic can be written in SBE."""
     return is_broadcast_topic(topic) and topic.rpartition(b"|")[2].partition(b":")[0] in _SBE_KINDS
+
+
+def is_whole_in_sbe(topic: bytes) -> bool:
+    """Return whether SBE carries every field of a topic's messages; a heartbeat loses its lag and reason."""
+    return has_sbe_form(topic) and not topic.endswith(b"|heartbeat")
 
 
 def wanted_topic(subscription: bytes) -> bytes:

@@ -25,7 +25,7 @@ from relay.supervisor.data_folder import read_state
 from relay.supervisor.own_command import own_command
 from relay.supervisor.plan import RELAY
 from relay.supervisor.settings import UpSettings
-from relay.supervisor.status_page import describe_part, parts_table, queries_table
+from relay.supervisor.status_page import describe_part, parts_table, queries_table, tickers_table
 from relay.supervisor.supervise import Supervisor
 
 __all__ = ["down", "status", "up"]
@@ -125,6 +125,8 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
         table_console().print(parts_table(parts))
         if (queries := queries_table(parts)) is not None:
             table_console().print(queries)
+        if (tickers := tickers_table(parts)) is not None:
+            table_console().print(tickers)
     raise SystemExit(0 if parts and all(part["health"] == "ready" for part in parts) else 1)
 
 

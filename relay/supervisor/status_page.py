@@ -12,11 +12,11 @@ from rich.table import Table
 
 from relay.supervisor.children import get_json
 
-__all__ = ["describe_part", "parts_table", "queries_table", "query_errors"]
+__all__ = ["describe_part", "parts_table", "queries_table", "query_errors", "tickers_table"]
 
 
 def describe_part(part: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a part's health, memory, restarts and log; of Spark's driver its queries, too.
+    """Return a part's health, memory, restarts and log; and its streaming queries or live tickers.
 
     Args:
         part: as the supervisor notes it in the data folder.
@@ -24,10 +24,10 @@ def describe_part(part: Mapping[str, Any]) -> dict[str, Any]:
     described = {name: part[name] for name in ("name", "pid", "deaths", "log")}
     described["health"] = _health(part)
     described["memory_bytes"] = _memory_bytes(part["pid"])
-    if described["health"] in ("ready", "not ready") and (queries := _queries(part["ready_url"])):
-        described["queries"] = queries
-        if any(query.get("error") for query in queries.values()):
-            described["health"] = "not ready"
+    status = _status(part["ready_url"]) if described["health"] in ("ready", "not ready") else {}
+    described |= {name: status[name] for name in ("queries", "tickers") if status.get(name)}
+    if any(query.get("error") for query in status.get("queries", {}).values()):
+        described["health"] = "not ready"
     return described
 
 
@@ -73,6 +73,17 @@ def queries_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
     return table if table.row_count else None
 
 
+def tickers_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
+    """Return one row for each live ticker, or None when there is none."""
+    table = Table("live ticker", "state")
+    table.add_column("data age", justify="right")
+    for part in parts:
+        for ticker, feed in part.get("tickers", {}).items():
+            state = feed["state"] + (" [red]lagging[/red]" if feed["lagging"] else "")
+            table.add_row(ticker, state, f"{feed['data_age_ms'] / 1_000:.2f} s")
+    return table if table.row_count else None
+
+
 def _health(part: Mapping[str, Any]) -> str:
     if part["pid"] is None or not psutil.pid_exists(part["pid"]):
         return "dead"
@@ -100,13 +111,14 @@ def _memory_bytes(pid: int | None) -> int:
 
 def query_errors(ready_url: str) -> list[str]:
     """Return one line for each streaming query of a part that is stopped by an error."""
-    return [f"job {name} is stopped: {one['error']}" for name, one in _queries(ready_url).items() if one.get("error")]
+    queries = _status(ready_url).get("queries", {})
+    return [f"job {name} is stopped: {one['error']}" for name, one in queries.items() if one.get("error")]
 
 
-def _queries(ready_url: str) -> dict[str, Any]:
+def _status(ready_url: str) -> dict[str, Any]:
     if not ready_url:
         return {}
     try:
-        return dict(get_json(ready_url.rpartition("/")[0] + "/status").get("queries", {}))
+        return dict(get_json(ready_url.rpartition("/")[0] + "/status"))
     except OSError:
         return {}

@@ -33,6 +33,7 @@ from relay.observability import Counters
 from relay.protocol.envelope import decode_record
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range, from_wire, union
+from relay.protocol.tickers import BUILT_IN_EXCHANGES
 from relay.protocol.v1 import market_pb2, work_pb2
 
 MINUTE_NS = 60 * NANOSECONDS
@@ -53,6 +54,10 @@ class SteppedClock:
 
     def clock(self) -> Clock:
         return Clock(time.time_ns, lambda: self.now_ns, self.sleep_ns)
+
+
+FINAL_AT_ONCE = {f"{kind}_settling_seconds": dict.fromkeys(BUILT_IN_EXCHANGES, 0) for kind in ("bar", "trade")}
+"""Settings for tests of paging, whose ranges end at the exchange's clock."""
 
 
 def no_jitter(_: int) -> int:
@@ -125,9 +130,11 @@ def bench(
     coinbase_api: str = "exchange",
     limits: BatchLimits | None = None,
     log: MemoryEventLog | None = None,
+    **more: object,
 ) -> Bench:
     urls = base_urls or {}
     settings = IngestorSettings(
+        **more,
         coinbase_api=coinbase_api,
         **{f"{key.replace('-', '_')}_base_url": url for key, url in urls.items()},
     )

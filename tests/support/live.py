@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from pathlib import Path
 
-from ingestors.clock import system_clock
+from ingestors.clock import Clock, system_clock
+from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.connection_commands import PlanRules
 from ingestors.engine.feed_values import Connected, Disconnected, LiveTrade, SocketEvent, Trades
 from ingestors.engine.values import Listing
@@ -23,7 +24,7 @@ from relay.observability import Counters
 from relay.protocol.tickers import parse_ticker
 from tests.support.ingestors import no_jitter
 
-__all__ = ["SECOND_NS", "LiveBench", "captured", "listing", "live_bench"]
+__all__ = ["SECOND_NS", "LiveBench", "captured", "lift_budget", "listing", "live_bench"]
 
 SECOND_NS = 1_000_000_000
 
@@ -89,6 +90,11 @@ class LiveBench:
         await self.exchange.adapter.close()
 
 
+def lift_budget(exchange: Exchange) -> None:
+    """Spare a test on the real clock the waits of the rate budget, which has tests of its own."""
+    exchange.gate.budget.set_limits(BudgetLimits(10**6, 10**6))
+
+
 def live_bench(
     name: str,
     *,
@@ -99,10 +105,13 @@ def live_bench(
     binance_transport: str = "json",
     binance_api_key: str = SIMULATED_KEY,
     rules: PlanRules | None = None,
+    clock: Clock | None = None,
+    **more: object,
 ) -> LiveBench:
     """Return a live side by URL only; inside a running loop."""
     asyncio.get_running_loop()
     settings = IngestorSettings(
+        **more,
         coinbase_api=coinbase_api,
         binance_stream=binance_stream,
         binance_transport=binance_transport,
@@ -110,8 +119,9 @@ def live_bench(
         **{f"{key.replace('-', '_')}_base_url": url for key, url in base_urls.items()},
         **{f"{key.replace('-', '_')}_socket_url": url for key, url in socket_urls.items()},
     )
-    counters, clock, events = Counters(), system_clock(), list[SocketEvent]()
+    counters, clock, events = Counters(), clock or system_clock(), list[SocketEvent]()
     exchange = open_exchange(name, settings, clock=clock, jitter=no_jitter, counters=counters)
+    lift_budget(exchange)
     market = open_live(
         name,
         settings,

@@ -26,6 +26,7 @@ _TEXTS = (
     )
     | st.decimals(allow_nan=False, allow_infinity=False, places=8).map(lambda number: format(number, "f"))
 )
+NOT_IN_SBE = ("Heartbeat.lag_ms", "Heartbeat.reason")
 
 
 def body_of(message: Message) -> bytes:
@@ -36,7 +37,12 @@ def body_of(message: Message) -> bytes:
 def any_message(message_class: type[Message]) -> st.SearchStrategy[Message]:
     """Messages of a class."""
     return st.fixed_dictionaries(
-        {}, optional={field.name: _value(field) for field in message_class.DESCRIPTOR.fields}
+        {},
+        optional={
+            field.name: _value(field)
+            for field in message_class.DESCRIPTOR.fields
+            if not field.full_name.endswith(NOT_IN_SBE)
+        },
     ).map(lambda values: message_class(**values))
 
 

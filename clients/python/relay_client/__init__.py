@@ -18,10 +18,12 @@ from relay_client.engine.completeness import Completeness, KnownGap, MissingIds
 from relay_client.engine.items import Origin, Tick
 from relay_client.engine.live_values import (
     CallbackFailed,
+    CaughtUp,
     FeedEvent,
     FeedState,
     Gap,
     HistoryJoined,
+    Lagging,
     Loss,
     Overrun,
     Repaired,
@@ -54,7 +56,7 @@ from relay_client.triggers.api import AsyncTriggerEvents, AsyncTriggers, Trigger
 from relay_client.triggers.flows import Trigger
 from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics, TickerStatistics, UsdRate
-from relay_client.values.symbols import Symbol, SymbolState
+from relay_client.values.symbols import Symbol, SymbolList, SymbolState
 
 __all__ = [
     "CLOSE",
@@ -70,6 +72,7 @@ __all__ = [
     "AsyncTriggers",
     "Bar",
     "CallbackFailed",
+    "CaughtUp",
     "Client",
     "ClientSettings",
     "Completeness",
@@ -82,6 +85,7 @@ __all__ = [
     "History",
     "HistoryJoined",
     "KnownGap",
+    "Lagging",
     "Loss",
     "MatchedEvent",
     "MissingIds",
@@ -100,6 +104,7 @@ __all__ = [
     "StoredTicks",
     "Subscription",
     "Symbol",
+    "SymbolList",
     "SymbolState",
     "Tick",
     "TickPlayer",

@@ -28,7 +28,7 @@ from relay_client.market_flows import check_tickers, find_symbols, read_statisti
 from relay_client.triggers.api import AsyncTriggers
 from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics
-from relay_client.values.symbols import Symbol, SymbolState
+from relay_client.values.symbols import SymbolList, SymbolState
 
 __all__ = ["AsyncClient"]
 
@@ -159,7 +159,7 @@ class AsyncClient:
         refresh: bool = False,
         limit: int = SYMBOLS_MAX,
         timeout: float | None = None,  # noqa: ASYNC109
-    ) -> list[Symbol]:
+    ) -> SymbolList:
         """Return markets that match; see :meth:`relay_client.Client.symbols`."""
         return await run_async(
             find_symbols(

@@ -27,7 +27,7 @@ from relay_client.market_flows import check_tickers, find_symbols, read_statisti
 from relay_client.triggers.api import Triggers
 from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics
-from relay_client.values.symbols import Symbol, SymbolState
+from relay_client.values.symbols import SymbolList, SymbolState
 
 __all__ = ["SYMBOLS_MAX", "Client"]
 
@@ -210,12 +210,11 @@ class Client:
         refresh: bool = False,
         limit: int = SYMBOLS_MAX,
         timeout: float | None = None,
-    ) -> list[Symbol]:
+    ) -> SymbolList:
         """Return markets that match, ascending by ticker; none is an answer, not an error.
 
         Args:
-            text: part of the ticker.
-            ticker, exchange: exact.
+            text, ticker, exchange: a part of the ticker, the exact ticker, the exact exchange.
             refresh: ask the exchange again first.
             limit: at most so many.
             timeout: seconds; else ``request_timeout_seconds``.

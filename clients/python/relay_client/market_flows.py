@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from relay.errors import PeerError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.tickers import check_exchange
+from relay.protocol.tickers import alias_advice, check_exchange
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client.common.arguments import checked_ticker, flag, seconds, whole
 from relay_client.common.arguments import text as checked_text
@@ -15,7 +15,7 @@ from relay_client.common.flow import Flow, call, result_of, wait
 from relay_client.connection.context import ClientContext, Deadline, answer_of, unexpected
 from relay_client.engine.answers import error_for
 from relay_client.values.statistics import ExchangeStatistics, statistics_of
-from relay_client.values.symbols import Symbol, SymbolState, states_of
+from relay_client.values.symbols import Symbol, SymbolList, SymbolState, states_of
 
 _SYMBOLS_REPEAT_S = 10.0
 _SYMBOLS_MAX = 100_000
@@ -93,7 +93,7 @@ def read_symbol_history(context: ClientContext, ticker: str, *, timeout_s: float
 
 def find_symbols(
     context: ClientContext, *, ticker: str, exchange: str, text: str, refresh: bool, limit: int, timeout_s: float | None
-) -> Flow[list[Symbol]]:
+) -> Flow[SymbolList]:
     """Ask for markets; while they are being fetched, wait for the update and ask again."""
     deadline = Deadline(seconds("timeout", timeout_s, context.settings.request_timeout_seconds))
     query = request_pb2.SymbolQuery(
@@ -134,13 +134,16 @@ def check_tickers(
         )
         if not found:
             raise PeerError(
-                f"expected a known ticker, got {ticker}; look it up with symbols() or `relay symbols`",
+                f"expected a known ticker, got {ticker}; look it up with symbols() or `relay symbols`"
+                f"{alias_advice(ticker)}",
                 code=ErrorCode.UNKNOWN_SYMBOL,
             )
 
 
-def _symbols(answer: request_pb2.SymbolReply) -> list[Symbol]:
+def _symbols(answer: request_pb2.SymbolReply) -> SymbolList:
     reply = request_pb2.SymbolReply
     if answer.status == reply.ERROR or answer.error_code == ErrorCode.UNKNOWN_EXCHANGE:
         raise error_for(answer.error_code, answer.error_message)
-    return [Symbol.of(market) for market in answer.markets]
+    found = SymbolList(Symbol.of(market) for market in answer.markets)
+    found.notices = tuple(answer.notices)
+    return found

@@ -19,7 +19,7 @@ def _open_rest(context: AdapterContext) -> RestSide:
     return RestSide(CoinbaseAdapter(host), host.gate, host)
 
 
-def _open_live(settings: IngestorSettings, host: HostClient, clock: Clock) -> LiveSide:
+def _open_live(_settings: IngestorSettings, host: HostClient, clock: Clock) -> LiveSide:
     return LiveSide("coinbase_socket_url", CoinbaseProtocol, CoinbaseFiller(host, clock=clock))
 
 

@@ -19,7 +19,7 @@ def _open_rest(context: AdapterContext) -> RestSide:
     return RestSide(KrakenAdapter(host), host.gate, host)
 
 
-def _open_live(settings: IngestorSettings, host: HostClient, clock: Clock) -> LiveSide:
+def _open_live(_settings: IngestorSettings, host: HostClient, clock: Clock) -> LiveSide:
     return LiveSide("kraken_socket_url", KrakenProtocol, KrakenFiller(host, clock=clock))
 
 

@@ -44,6 +44,7 @@ class CoinbaseRest:
         return {
             "/time": self._time,
             "/products": self._products,
+            "/products/stats": self._all_stats,
             "/products/{product}": self._one_product,
             "/products/{product}/candles": self._candles,
             "/products/{product}/trades": self._trades,
@@ -110,6 +111,11 @@ class CoinbaseRest:
             headers = {"CB-BEFORE": str(trades[-1].trade_id), "CB-AFTER": str(trades[0].trade_id)}
         rows = [_trade_row(trade, source.listing) for trade in reversed(bent(trades, call))]
         return json_answer(rows, headers=headers)
+
+    def _all_stats(self, call: Call) -> Answer:
+        listed = {name: one for name, one in self._markets.items() if one.listing.listed_ns <= call.now_ns}
+        days = {name: coinbase_day(day_window(one, now_ns=call.now_ns)) for name, one in listed.items()}
+        return json_answer({name: {"stats_24hour": day} for name, day in days.items()})
 
     def _stats(self, call: Call) -> Answer:
         return json_answer(coinbase_day(day_window(self._market(call), now_ns=call.now_ns)))

@@ -70,7 +70,7 @@ def _parsed(topic: bytes) -> MarketTopic | None:
     if b"|" not in topic:
         return None
     try:
-        parsed = parse_market_topic(topic.decode("ascii"))
+        parsed = parse_market_topic(topic.decode())
     except (PeerError, UnicodeDecodeError):
         return None
     # Only the form that publishers use: an alias would be a demand that nobody can serve.

@@ -162,10 +162,11 @@ class JobTable:
             self.save(replace(job, logged=logged, progress_rows=max(rows, job.progress_rows), deadline_ns=deadline_ns))
         ]
 
-    def delivered(self, job: Job, *, rows: int = 0, now_ns: int) -> list[Command]:
+    def delivered(self, job: Job, *, rows: int = 0, notice: str = "", now_ns: int) -> list[Command]:
         """An attempt wrote everything to the log: the rest is the history job's, and the deadline stands still."""
         if job.is_of_exchange:
-            return self._end(replace(job, progress_rows=rows), Evidence(job.job_id, job.attempt, ()), now_ns=now_ns)
+            job = replace(job, progress_rows=rows, error_message=notice[:500])
+            return self._end(job, Evidence(job.job_id, job.attempt, ()), now_ns=now_ns)
         self.mark(job.job_id, is_urgent=True)
         return [
             self.save(replace(job, state=JobState.DELIVERED, delivered_ns=now_ns, deadline_ns=None, assignment=None))

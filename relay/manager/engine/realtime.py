@@ -72,6 +72,11 @@ class RealtimeTable:
         """Return the wanted tickers that no ingestor works on now."""
         return [t for t in sorted(self._wanted) if self._state_of(t) is not _State.RUNNING]
 
+    def failure_of(self, ticker: str) -> str:
+        """Return why a ticker's last attempt failed; empty if it did not."""
+        job = self._jobs.get(self._by_ticker.get(ticker, ""))
+        return f"{job.error_code}: {job.error_message}" if job is not None and job.failures else ""
+
     def restore(self, jobs: Iterable[RealtimeJob], *, now_ns: int) -> None:
         """Take over what was stored: demand is not known yet, so everything has one grace to be wanted again."""
         for job in jobs:

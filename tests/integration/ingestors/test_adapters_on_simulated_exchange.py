@@ -20,7 +20,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.scaled import from_scaled, plain_text
 from relay.protocol.times import parse_iso_ns
 from relay.protocol.v1 import market_pb2, work_pb2
-from tests.support.ingestors import Bench, batches, bench, covered, history_request, markets, rows
+from tests.support.ingestors import FINAL_AT_ONCE, Bench, batches, bench, covered, history_request, markets, rows
 from tests.support.simulated import APIS, GENEROUS
 
 NOW_NS = parse_iso_ns("2024-03-05T12:00:30Z")
@@ -31,7 +31,7 @@ async def _fetch(
 ) -> tuple[JobResult, Bench, SimulatedExchange]:
     server = SimulatedExchange(clock=lambda: NOW_NS, limits=GENEROUS, faults=faults)
     async with server:
-        used = bench(name, base_urls=server.base_urls, coinbase_api=api)
+        used = bench(name, base_urls=server.base_urls, coinbase_api=api, **FINAL_AT_ONCE)
         return await used.run(request), used, server
 
 
@@ -126,7 +126,7 @@ def test_a_range_that_begins_before_the_listing_is_partial_case_26(
         listed_ns = server.markets(shape)[symbol].listing.listed_ns
         span = Range(listed_ns - 3_600 * NANOSECONDS * 24 * 30, listed_ns + 7_200 * NANOSECONDS)
         async with server:
-            used = bench(name, base_urls=server.base_urls, coinbase_api=api)
+            used = bench(name, base_urls=server.base_urls, coinbase_api=api, **FINAL_AT_ONCE)
             return await used.run(history_request(f"{symbol}.{name}", span)), used, server
 
     result, used, server = asyncio.run(scene())
@@ -269,7 +269,7 @@ def test_a_replayed_recording_comes_out_row_for_row(recorded_data: Path) -> None
 
     async def scene() -> Bench:
         async with SimulatedExchange(recordings=[recording], limits=GENEROUS) as server:
-            used = bench("BINANCE", base_urls=server.base_urls)
+            used = bench("BINANCE", base_urls=server.base_urls, **FINAL_AT_ONCE)
             assert (await used.run(history_request("XRP/ETH.BINANCE", span))).success
             return used
 

@@ -75,8 +75,19 @@ def test_one_whole_market_call_is_enough_where_there_is_one() -> None:
     assert used.counters.get("binance.answers.ok") == 2  # the list of markets, and the statistics
 
 
+NO_BULK = Fault(FaultKind.ERROR, path="/products/stats", status=404)
+
+
+def test_coinbase_takes_one_call_or_a_third_of_the_budget_for_the_same_rows() -> None:
+    bulk, used, _ = asyncio.run(_fetch("COINBASE"))
+    assert used.counters.get("coinbase.answers.ok") == 2
+    single, used, _ = asyncio.run(_fetch("COINBASE", faults=[NO_BULK]))
+    assert single.rows == bulk.rows > 3
+    assert sum(used.clock.slept_ns) >= (single.rows - 1) * 300_000_000
+
+
 def test_a_failed_call_is_repeated_by_itself() -> None:
-    faults = [Fault(FaultKind.ERROR, path="*ETH-USD/stats", status=503, count=1)]
+    faults = [NO_BULK, Fault(FaultKind.ERROR, path="*ETH-USD/stats", status=503, count=1)]
     result, used, _ = asyncio.run(_fetch("COINBASE", faults=faults))
     assert result.success
     assert used.counters.get("calls.retried") == 1
@@ -84,7 +95,7 @@ def test_a_failed_call_is_repeated_by_itself() -> None:
 
 
 def test_a_product_that_the_exchange_refuses_is_left_out_and_counted() -> None:
-    faults = [Fault(FaultKind.ERROR, path="*ETH-USD/stats", status=404)]
+    faults = [NO_BULK, Fault(FaultKind.ERROR, path="*ETH-USD/stats", status=404)]
     result, used, _server = asyncio.run(_fetch("COINBASE", faults=faults))
     assert result.success
     assert used.counters.get("statistics.bad_rows") == 1

@@ -11,9 +11,10 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from ingestors.clock import Clock, system_clock
+from ingestors.clock import system_clock
 from ingestors.engine.job_state import ExchangeSlots
 from ingestors.engine.slots import SlotEngine
+from ingestors.log_writer import LOG_WAIT_NS
 from ingestors.simulation.faults import Fault, FaultKind, RetryAfter
 from ingestors.simulation.limits import Limits
 from ingestors.simulation.server import SimulatedExchange
@@ -30,6 +31,7 @@ from relay.protocol.times import parse_iso_ns
 from relay.protocol.v1 import market_pb2, work_pb2
 from relay.transport import SocketKind, new_context, open_async_socket
 from tests.support.ingestors import Bench, batches, bench, covered, rows
+from tests.support.manual_clock import ManualClock
 from tests.support.processes import eventually
 
 SPAN = Range(parse_iso_ns("2024-03-05T02:00:00Z"), parse_iso_ns("2024-03-05T08:00:00Z"))
@@ -93,6 +95,8 @@ def request(offer: work_pb2.WorkerReady, **fields: Any) -> work_pb2.DataRequest:
 class Stage:
     """Everything that a scene needs."""
 
+    clock: ManualClock
+
     def __init__(self, broker: ScriptedBroker, used: Bench, worker: Worker, server: SimulatedExchange, context: Any):
         self.broker, self.used, self.worker, self.server, self.context = broker, used, worker, server, context
         self.running: asyncio.Task[None] | None = None
@@ -101,37 +105,27 @@ class Stage:
         (first, *_) = await until(lambda: self.broker.of(work_pb2.WorkerReady))
         return first
 
-
-class FastClock:
-    """Real time made faster for intervals and leases; waits are made shorter by as much."""
-
-    def __init__(self, factor: int) -> None:
-        self._factor = factor
-        self._real = system_clock()
-        self._start_ns = self._real.monotonic_ns()
-
-    def _monotonic_ns(self) -> int:
-        return self._start_ns + (self._real.monotonic_ns() - self._start_ns) * self._factor
-
-    async def _sleep_ns(self, duration_ns: int) -> None:
-        await self._real.sleep_ns(duration_ns // self._factor)
-
-    def clock(self) -> Clock:
-        return Clock(self._real.wall_ns, self._monotonic_ns, self._sleep_ns)
+    async def sync(self) -> None:
+        """Wait until the worker has taken everything that the broker has sent."""
+        seen = self.used.counters.get("rejected.wrong_version")
+        await self.broker.say_bytes(b"\x02", b"x")
+        await until(lambda: self.used.counters.get("rejected.wrong_version") > seen)
 
 
 @contextlib.asynccontextmanager
 async def stage(
-    *, faults: tuple[Fault, ...] = (), log: MemoryEventLog | None = None, slots: int = 2, faster: int = 1
+    *, faults: tuple[Fault, ...] = (), log: MemoryEventLog | None = None, slots: int = 2
 ) -> AsyncIterator[Stage]:
     context = new_context()
     async with SimulatedExchange(faults=faults, limits=Limits(binance_weight_per_minute=10**6)) as server:
         used = bench("BINANCE", base_urls=server.base_urls, log=log)
         broker = ScriptedBroker(context)
         engine = SlotEngine(ingestor_id="i", ingestor_epoch=5, slots=[ExchangeSlots("BINANCE", slots)])
-        clock = FastClock(faster).clock()
+        manual = ManualClock()
+        clock = manual.clock()
         worker = Worker(engine, used.runner, exchanges={"BINANCE": used.exchange}, clock=clock, counters=used.counters)
         scene = Stage(broker, used, worker, server, context)
+        scene.clock = manual
         scene.running = asyncio.create_task(worker.run(context, broker.endpoint, message_bytes_max=4 * 1024 * 1024))
         try:
             yield scene
@@ -257,12 +251,16 @@ def test_while_the_log_is_away_the_job_holds_and_its_heartbeats_go_on() -> None:
     log = _away(refusals=2)
 
     async def scene() -> None:
-        async with stage(log=log, faster=20) as on:
+        async with stage(log=log) as on:
             await on.broker.say(request(await on.offer()))
             await until(lambda: log.held)
-            beats = await until(lambda: len(on.broker.of(work_pb2.WorkHeartbeat)) >= 8 and on.broker.seen)
+            for count in range(1, 9):
+                on.clock.advance(5)
+                await on.sync()
+                await until(lambda n=count: len(on.broker.of(work_pb2.WorkHeartbeat)) == n)
+                await on.sync()
             assert on.broker.of(work_pb2.WorkComplete) == []
-            assert all(b.progress_rows == 0 for b in beats if isinstance(b, work_pb2.WorkHeartbeat))
+            assert all(b.progress_rows == 0 for b in on.broker.of(work_pb2.WorkHeartbeat))
             log.come_back()
             (complete,) = await until(lambda: on.broker.of(work_pb2.WorkComplete))
             assert (complete.success, complete.rows) == (True, 360)
@@ -275,10 +273,12 @@ def test_a_silent_broker_ends_the_lease_and_the_writing() -> None:
     log = _away()
 
     async def scene() -> None:
-        async with stage(log=log, faster=20) as on:
+        async with stage(log=log) as on:
             offer = await on.offer()
             on.broker.pings = False
             await on.broker.say(request(offer))
+            await until(lambda: log.held)
+            on.clock.advance(15)
             await until(lambda: on.used.counters.get("leases.lost") == 1)
             log.come_back()
             await until(lambda: [o for o in on.broker.of(work_pb2.WorkerReady) if o.offer_sequence == 2])
@@ -322,7 +322,10 @@ def test_a_restarted_broker_hears_all_offers_again_on_a_new_connection_case_74()
             endpoint, old = on.broker.endpoint, on.broker
             await old.close()
             on.broker = await until(lambda: _rebound(on.context, endpoint))
-            offers = await until(lambda: len(on.broker.of(work_pb2.WorkerReady)) >= 2 and on.broker.seen)
+            on.clock.advance(5)
+            offers = await on.clock.advance_until(
+                lambda: len(on.broker.of(work_pb2.WorkerReady)) >= 2 and on.broker.seen, step_s=0.005, what="offers"
+            )
             assert {o.slot_id for o in offers if isinstance(o, work_pb2.WorkerReady)} == {0, 1}
             await until(lambda: on.worker.status()["broker_epoch"] == 2)
 
@@ -372,10 +375,53 @@ def test_a_drained_worker_gives_its_job_back_and_returns() -> None:
         async with stage(faults=(slow,)) as on:
             await on.broker.say(request(await on.offer()))
             await until(lambda: on.used.counters.get("jobs.running") == 1)
-            on.worker.stop(within_ns=NANOSECONDS // 10)
+            on.worker.stop(within_ns=NANOSECONDS)
+            on.clock.advance(1)
             (reject,) = await until(lambda: on.broker.of(work_pb2.WorkReject))
             assert reject.reason == work_pb2.WorkReject.SHUTTING_DOWN
             assert on.running is not None
             await asyncio.wait_for(asyncio.shield(on.running), DEADLINE_SECONDS)
+
+    asyncio.run(scene())
+
+
+def test_a_log_that_never_answers_ends_the_attempt_and_frees_its_slot() -> None:
+    log = _away()
+
+    async def scene() -> None:
+        async with stage(log=log) as on:
+            await on.broker.say(request(await on.offer()))
+            await until(lambda: log.held)
+            on.used.clock.now_ns += LOG_WAIT_NS
+            (complete,) = await until(lambda: on.broker.of(work_pb2.WorkComplete))
+            assert (complete.success, complete.error_code) == (False, "STORAGE")
+            await until(lambda: [o for o in on.broker.of(work_pb2.WorkerReady) if o.offer_sequence == 2])
+
+    asyncio.run(scene())
+
+
+def test_a_job_that_is_stopped_before_it_began_is_reported() -> None:
+    async def scene() -> None:
+        async with stage(log=_away()) as on:
+            await on.broker.say(request(await on.offer()))
+            await on.broker.say(work_pb2.WorkStop(job_id="job-1"))
+            (complete,) = await until(lambda: on.broker.of(work_pb2.WorkComplete))
+            assert complete.error_code == "CANCELLED"
+
+    asyncio.run(scene())
+
+
+def test_hundreds_of_jobs_all_send_their_heartbeats() -> None:
+    slow = Fault(FaultKind.SLOW, path="*exchangeInfo", delay_ms=60_000)
+
+    async def scene() -> None:
+        async with stage(faults=(slow,), slots=300) as on:
+            await until(lambda: len(on.broker.of(work_pb2.WorkerReady)) == 300)
+            for offer in on.broker.of(work_pb2.WorkerReady):
+                await on.broker.say(request(offer, job_id=f"job-{offer.slot_id}"))
+            await on.sync()
+            on.clock.advance(5)
+            await until(lambda: len(on.broker.of(work_pb2.WorkHeartbeat)) == 300)
+            assert on.used.counters.get("broker.unsent") == 0
 
     asyncio.run(scene())

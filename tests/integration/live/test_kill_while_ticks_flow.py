@@ -11,10 +11,9 @@ from collections.abc import Iterator
 import pytest
 
 from relay.protocol.v1 import market_pb2
-from tests.integration.live.world import LivePath, Watcher, control, watching
-from tests.support.forked import ForkedRelay
+from tests.integration.live.world import LivePath, Watcher, control, simulated_path, watching
 from tests.support.kafka import RunningKafka
-from tests.support.processes import free_port, wait_until
+from tests.support.processes import wait_until
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(600)]
 
@@ -33,25 +32,8 @@ RUNS = [
 
 @pytest.fixture(scope="module")
 def path(kafka: RunningKafka, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LivePath]:
-    folder, port = tmp_path_factory.mktemp("live"), free_port()
-    simulation = ForkedRelay(["simulation", "--port", str(port)], log=folder / "simulation.log", environment={})
-    url = f"http://127.0.0.1:{port}"
-    live_path = LivePath(folder, kafka, tickers=TICKERS)
-
-    def is_up() -> bool:
-        assert simulation.returncode is None, simulation.tail()
-        try:
-            return bool(control(url, "/control/health")["ready"])
-        except OSError:
-            return False
-
-    try:
-        wait_until(is_up, what="the simulated exchange")
-        live_path.serve(url)
-        yield live_path
-    finally:
-        live_path.close()
-        simulation.kill()
+    with simulated_path(tmp_path_factory.mktemp("live"), kafka, TICKERS) as opened:
+        yield opened
 
 
 def drive(path: LivePath, per_second: int) -> None:

@@ -33,7 +33,7 @@ from tests.support.forked import ForkedRelay
 from tests.support.kafka import RunningKafka
 from tests.support.processes import free_port, wait_until
 
-__all__ = ["PARTS", "ExchangeThread", "LivePath", "Watcher", "control", "watching"]
+__all__ = ["PARTS", "ExchangeThread", "LivePath", "Watcher", "control", "simulated_path", "watching"]
 
 PARTS = ("gateway", "manager", "ingestor")
 _PARTITIONS = 2
@@ -195,6 +195,30 @@ class LivePath:
             }
             for part, own in settings.items()
         }
+
+
+@contextlib.contextmanager
+def simulated_path(folder: Path, kafka: RunningKafka, tickers: Iterable[str], **settings: str) -> Iterator[LivePath]:
+    """A live path whose ingestor, with these settings, serves a simulated exchange in a process of its own."""
+    port = free_port()
+    simulation = ForkedRelay(["simulation", "--port", str(port)], log=folder / "simulation.log", environment={})
+    url = f"http://127.0.0.1:{port}"
+    live_path = LivePath(folder, kafka, tickers=tickers)
+
+    def is_up() -> bool:
+        assert simulation.returncode is None, simulation.tail()
+        try:
+            return bool(control(url, "/control/health")["ready"])
+        except OSError:
+            return False
+
+    try:
+        wait_until(is_up, what="the simulated exchange")
+        live_path.serve(url, **settings)
+        yield live_path
+    finally:
+        live_path.close()
+        simulation.kill()
 
 
 class Watcher:

@@ -10,6 +10,7 @@ import click
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.tickers import alias_advice
 from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.values.symbols import Symbol, SymbolState
@@ -22,8 +23,8 @@ __all__ = ["command"]
 @click.option("--ticker", default="", help="Exact ticker.")
 @click.option("--exchange", default="", help="Exact exchange, such as BINANCE.")
 @click.option("--refresh", is_flag=True, help="Ask the exchange again first.")
-@click.option("--search", default="", help="Instead of TEXT, which is the exchange then.")
-@click.option("--history", "is_history", is_flag=True, help="What the market of --ticker was, and when.")
+@click.option("--search", default="", help="Text to search for; TEXT then names the exchange.")
+@click.option("--history", "is_history", is_flag=True, help="Show how the market of --ticker has changed.")
 @click.option("--limit", type=click.IntRange(1, 100_000), default=1_000, show_default=True)
 @json_option
 @connection_options
@@ -40,7 +41,9 @@ def command(
     as_json: bool,
     **options: Any,
 ) -> None:
-    """List markets whose ticker holds TEXT.
+    """List markets whose ticker contains TEXT.
+
+    Markets that an exchange lists but the platform does not offer are counted on standard error.
 
     \b
     relay symbols BTC --exchange BINANCE
@@ -63,6 +66,10 @@ def command(
             _show_history(states, as_json=as_json)
             return
         found = client.symbols(text, ticker=ticker, exchange=exchange, refresh=refresh, limit=limit, timeout=timeout)
+    for notice in found.notices:
+        click.echo(notice, err=True)
+    if not found and (advice := alias_advice(ticker or text)):
+        click.echo(f"no market matches{advice}", err=True)
     if as_json:
         click.echo(json.dumps([asdict(symbol) for symbol in found]))
         return

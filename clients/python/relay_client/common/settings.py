@@ -37,7 +37,7 @@ class ClientSettings(ApplicationSettings):
         "auto", description="of market data: auto (shared memory where the relay is on this host, else tcp), tcp, shm"
     )
     encoding: Encoding = Field(
-        "protobuf", description="of ticks, bars, gaps and heartbeats in shared memory: protobuf or sbe"
+        "protobuf", description="of ticks, bars and gaps that come by shared memory: protobuf or sbe"
     )
     idle: Idle = Field("sleep", description="waiting for shared memory: sleep, or spin, which keeps a processor busy")
 

@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError, Message
 from relay.errors import PeerError, RelayError, SettingsError
 from relay.protocol.envelope import SBE_VERSION_FRAME, VERSION, VERSION_FRAME
 from relay.protocol.registry import MessageType
-from relay.protocol.topics import MarketTopic, StatisticsTopic, TriggerTopic, has_sbe_form, is_broadcast_topic
+from relay.protocol.topics import MarketTopic, StatisticsTopic, TriggerTopic, is_broadcast_topic, is_whole_in_sbe
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
 from relay_client.connection.buffer import ItemBuffer
 from relay_client.engine.live_values import ReplayQuestion
@@ -185,7 +185,7 @@ class LiveFeeds:
         """From now on take records of topics that have a form in SBE in that, by a reader; or in protobuf again."""
         self._sbe = reader
         for name, route in self._routes.items():
-            route.is_sbe = reader is not None and has_sbe_form(name)
+            route.is_sbe = reader is not None and is_whole_in_sbe(name)
 
     def expect_doubles(self, *, on: bool) -> None:
         """From now on messages of the socket will come by the broadcast again, once that is read; or no longer."""
@@ -332,7 +332,7 @@ class LiveFeeds:
         is_new = name not in self._routes
         if is_new:
             type_id = _type_of(name)
-            is_sbe = self._sbe is not None and has_sbe_form(name)
+            is_sbe = self._sbe is not None and is_whole_in_sbe(name)
             self._routes[name] = _Route(type_id, _PARSERS[type_id], [], VERSION_FRAME + bytes((type_id,)), is_sbe)
         self._routes[name].handlers.append((feed, feed.group.handlers[name]))
         return is_new

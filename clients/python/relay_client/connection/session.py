@@ -129,7 +129,7 @@ class Session:
 
     @property
     def encoding(self) -> str:
-        """In which form ticks, bars, gaps and heartbeats come now: ``protobuf`` or ``sbe``."""
+        """In which form ticks, bars and gaps come now: ``protobuf`` or ``sbe``."""
         return self._engine.route.encoding
 
     def ask(self, message: Message, *, timeout_s: float) -> Pending[Message]:

@@ -215,6 +215,8 @@ class FeedGroup:
         if not line.liveness.accepts(heartbeat, now_ns):
             return
         self._emit(line.liveness.on_heartbeat(heartbeat, now_ns))
+        if (lag := line.liveness.on_lag(heartbeat)) is not None:
+            self.out.append(lag)
         if line.ticks is not None and heartbeat.source == market_pb2.Heartbeat.INGESTOR:
             line.ticks.on_heartbeat(heartbeat, now_ns)
 

@@ -9,11 +9,13 @@ from relay.protocol.v1 import market_pb2, request_pb2
 
 __all__ = [
     "CallbackFailed",
+    "CaughtUp",
     "FeedEvent",
     "FeedRules",
     "FeedState",
     "Gap",
     "HistoryJoined",
+    "Lagging",
     "Loss",
     "Overrun",
     "Repaired",
@@ -114,6 +116,24 @@ class StateChanged:
 
 
 @dataclass(frozen=True, slots=True)
+class Lagging:
+    """A ticker's data arrive ``age_ms`` late, above the ingestor's ``lagging_after_ms``. They are late, not lost.
+
+    It is repeated whenever the age has doubled, and followed by :class:`CaughtUp`.
+    """
+
+    ticker: str
+    age_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class CaughtUp:
+    """A ticker that was :class:`Lagging` is current again."""
+
+    ticker: str
+
+
+@dataclass(frozen=True, slots=True)
 class Skipped:
     """``order="strict"`` waited in vain for trades and went on; should they come later, they are dropped."""
 
@@ -154,7 +174,9 @@ class CallbackFailed:
     text: str
 
 
-FeedEvent = Loss | Repaired | Gap | StateChanged | Skipped | Overrun | HistoryJoined | CallbackFailed
+FeedEvent = (
+    Loss | Repaired | Gap | StateChanged | Skipped | Overrun | HistoryJoined | CallbackFailed | Lagging | CaughtUp
+)
 """What a subscription tells beside its data."""
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from relay.protocol.v1 import market_pb2
-from relay_client.engine.live_values import FeedState, StateChanged
+from relay_client.engine.live_values import CaughtUp, FeedState, Lagging, StateChanged
 
 __all__ = ["Liveness"]
 
@@ -35,6 +35,8 @@ class Liveness:
         self._ticker, self._silence_ns = ticker, silence_ns
         self._last_seen_ns = self._attempt_ns = now_ns
         self._attempt = 0
+        self._lag_ms = 0
+        self._reason = ""
         self.state = FeedState.CONNECTING
 
     def accepts(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> bool:
@@ -51,7 +53,23 @@ class Liveness:
         self._last_seen_ns = now_ns
         state = _STATES[heartbeat.state]
         is_manager = heartbeat.source == _Heartbeat.MANAGER
+        if heartbeat.reason and heartbeat.reason != self._reason:
+            # The state is usually DOWN already when the reason becomes known.
+            before, self.state, self._reason = self.state, state, heartbeat.reason
+            return StateChanged(self._ticker, state, before, heartbeat.reason)
+        if state is FeedState.UP:
+            self._reason = ""
         return self._change(state, "no ingestor serves the ticker" if is_manager else _TEXTS[state])
+
+    def on_lag(self, heartbeat: market_pb2.Heartbeat) -> Lagging | CaughtUp | None:
+        """Return what an accepted heartbeat changes about the age of the data."""
+        if heartbeat.lag_ms > 2 * self._lag_ms:
+            self._lag_ms = heartbeat.lag_ms
+            return Lagging(self._ticker, heartbeat.lag_ms)
+        if self._lag_ms and not heartbeat.lag_ms and self.state is FeedState.UP:
+            self._lag_ms = 0
+            return CaughtUp(self._ticker)
+        return None
 
     def on_data(self, now_ns: int) -> None:
         """Data is a sign of life, too."""

@@ -8,7 +8,7 @@ from enum import Enum
 
 from relay.errors import SettingsError
 from relay.protocol.envelope import SBE_VERSION
-from relay.protocol.topics import DEMAND_PREFIX, SBE_DEMAND_PREFIX, has_sbe_form, is_broadcast_topic
+from relay.protocol.topics import DEMAND_PREFIX, SBE_DEMAND_PREFIX, is_broadcast_topic, is_whole_in_sbe
 from relay.protocol.v1 import common_pb2
 from relay_client.engine.commands import (
     CloseBroadcast,
@@ -227,7 +227,7 @@ class Route:
         return [Unsubscribe(self._demand_of(topic)) for topic in _taken(topics, self._demanded)]
 
     def _demand_of(self, topic: bytes) -> bytes:
-        return (SBE_DEMAND_PREFIX if self._is_sbe and has_sbe_form(topic) else DEMAND_PREFIX) + topic
+        return (SBE_DEMAND_PREFIX if self._is_sbe and is_whole_in_sbe(topic) else DEMAND_PREFIX) + topic
 
 
 def _taken(topics: Sequence[bytes], held: dict[bytes, None]) -> list[bytes]:

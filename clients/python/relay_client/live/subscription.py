@@ -198,8 +198,7 @@ class Subscription:
 
     @property
     def encoding(self) -> str:
-        """In which form ticks, bars, gaps and heartbeats come now: ``sbe`` or ``protobuf``, with the same values
-        either way.
+        """In which form ticks, bars and gaps come now: ``sbe`` or ``protobuf``, with the same values either way.
 
         ``sbe`` where the client was opened with it, data come by ``shm``, and the relay announces it.
         """

@@ -8,7 +8,7 @@ from itertools import pairwise
 
 from relay.protocol.v1 import market_pb2
 
-__all__ = ["Symbol", "SymbolState", "states_of"]
+__all__ = ["Symbol", "SymbolList", "SymbolState", "states_of"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +77,12 @@ class SymbolState:
     valid_from_ns: int
     valid_to_ns: int | None
     symbol: Symbol
+
+
+class SymbolList(list[Symbol]):
+    """Markets; ``notices`` says for each exchange what its last listing left out, or why fetching it failed."""
+
+    notices: tuple[str, ...] = ()
 
 
 def states_of(changes: Sequence[market_pb2.Market]) -> list[SymbolState]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -19,6 +20,7 @@ from ingestors.live.live_socket import SocketBounds
 from relay.observability import Counters
 from tests.support.ingestors import no_jitter
 from tests.support.live import SECOND_NS, listing
+from tests.support.manual_clock import ManualClock
 from tests.support.processes import eventually
 
 TICKER = "BTC/USDT.BINANCE"
@@ -106,7 +108,12 @@ class _Limited(BinanceProtocol):
 
 @asynccontextmanager
 async def _running(
-    server: Server, *, limits: LiveLimits = LIMITS, rules: PlanRules = RULES, bounds: SocketBounds | None = None
+    server: Server,
+    *,
+    limits: LiveLimits = LIMITS,
+    rules: PlanRules = RULES,
+    bounds: SocketBounds | None = None,
+    clock: ManualClock | None = None,
 ) -> AsyncIterator[Client]:
     application = web.Application()
     application.router.add_get("/stream", server.handle)
@@ -120,7 +127,7 @@ async def _running(
         "BINANCE",
         protocol,
         base_url=f"ws://127.0.0.1:{server.port}",
-        clock=system_clock(),
+        clock=clock.clock() if clock else system_clock(),
         counters=counters,
         jitter=no_jitter,
         deliver=events.append,
@@ -213,8 +220,12 @@ def test_an_end_without_a_close_frame_and_a_close_frame_are_both_a_loss_case_59(
 def test_a_mute_server_that_never_answers_pings_is_given_up() -> None:
     async def scenario() -> None:
         server = Server(autoping=False)
-        async with _running(server, limits=replace(LIMITS, silence_ns=SECOND_NS)) as client:
+        async with _running(server, clock=(clock := ManualClock())) as client:
             client.connections.add(MARKET)
+            await eventually(lambda: client.events, what="the connection")
+            clock.advance(25)
+            await eventually(lambda: server.control, what="the ping")
+            clock.advance(25)
             await eventually(lambda: len(server.sockets) == 2, what="the next connection")
             assert client.events[:2] == [Connected(TICKER), Disconnected(TICKER, LostCause.SILENCE)]
             assert WSMsgType.PING in server.control
@@ -227,9 +238,14 @@ def test_a_server_that_only_answers_pings_is_kept_case_56() -> None:
 
     async def scenario() -> None:
         server = Server()
-        async with _running(server, limits=replace(LIMITS, silence_ns=4 * SECOND_NS)) as client:
+        async with _running(server, clock=(clock := ManualClock())) as client:
             client.connections.add(MARKET)
-            await eventually(lambda: len(server.control) >= 3, what="three pings")
+            await eventually(lambda: client.events, what="the connection")
+            for _ in range(3):
+                alive_ns = client.connections.alive_ns(TICKER)
+                clock.advance(25)
+                await eventually(lambda last=alive_ns: client.connections.alive_ns(TICKER) > last, what="the pong")
+            assert len(server.control) == 3
             assert client.events == [Connected(TICKER)]
             assert len(server.sockets) == 1
             assert client.connections.alive_ns(TICKER) > 0
@@ -252,7 +268,9 @@ def test_pings_of_the_server_are_answered() -> None:
 def test_the_end_of_a_connections_life_is_handed_over_without_a_lost_trade() -> None:
     async def scenario() -> None:
         server = Server()
-        async with _running(server, limits=replace(LIMITS, lifetime_ns=3 * SECOND_NS)) as client:
+        async with _running(
+            server, limits=replace(LIMITS, lifetime_ns=3 * SECOND_NS), clock=(clock := ManualClock())
+        ) as client:
             client.connections.add(MARKET)
             await eventually(lambda: client.events, what="the connection")
             sent = 0
@@ -261,8 +279,8 @@ def test_the_end_of_a_connections_life_is_handed_over_without_a_lost_trade() -> 
                     if not socket.closed and "btcusdt@trade" in server.streams[connection]:
                         await server.trade(sent, connection=connection)
                 sent += 1
-                await asyncio.sleep(0)
                 await eventually(lambda n=sent: client.numbers()[-1:] >= [n - 1], what="the trade")
+                clock.advance(0.05)
             assert set(client.numbers()) == set(range(sent))
             assert [e for e in client.events if not isinstance(e, Trades)] == [Connected(TICKER)]
 
@@ -339,13 +357,46 @@ def test_a_consumer_that_breaks_costs_its_event_and_nothing_else() -> None:
                     raise RuntimeError("a consumer's own fault")
                 client.events.append(event)
 
-            broken._deliver = deliver
-            broken.add(MARKET)
+            broken.add(MARKET, deliver)
             await eventually(lambda: client.events, what="the connection")
             await server.trade(1)
             await server.trade(2)
             await eventually(lambda: client.numbers() == [2], what="the other trade")
             assert client.counters.get("live.binance.messages.failed") == 1
             assert len(server.sockets) == 1
+
+    _play(scenario)
+
+
+def test_a_burst_above_the_bound_of_the_backlog_arrives_whole() -> None:
+    async def scenario() -> None:
+        server = Server()
+        async with _running(server, bounds=SocketBounds(backlog_bytes_max=65_536)) as client:
+            client.connections.add(MARKET)
+            await eventually(lambda: client.events, what="the connection")
+            for number in range(5_000):
+                await server.trade(number)
+            await eventually(lambda: len(client.events) > 5_000, what="the burst")
+            assert client.numbers() == list(range(5_000))
+            assert client.counters.get("live.binance.backlog.full") > 0
+
+    _play(scenario)
+
+
+def test_trades_that_arrive_late_hold_the_watermark_back() -> None:
+    """Bars are finalised by it, so it must not follow the wall clock while older trades are on their way."""
+
+    async def scenario() -> None:
+        server = Server()
+        async with _running(server, clock=(clock := ManualClock())) as client:
+            client.connections.add(MARKET)
+            await eventually(lambda: client.events, what="the connection")
+            traded_us = time.time_ns() // 1_000 - 13_000_000
+            await server.sockets[0].send_str((TRADE % 1).replace("1700000000123450", str(traded_us)))
+            await eventually(client.numbers, what="the trade")
+            assert client.connections.alive_ns(TICKER) == traded_us * 1_000
+            assert client.connections.lag_ns(TICKER) >= 13 * SECOND_NS
+            clock.advance(2)
+            assert client.connections.lag_ns(TICKER) == 0
 
     _play(scenario)

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 import random
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Sequence
 from concurrent.futures import Future
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -30,31 +29,26 @@ from relay.protocol.registry import Channel
 from relay.protocol.v1 import market_pb2, work_pb2
 from relay.transport import SocketKind, new_context, open_socket
 from tests.support.ingestors import no_jitter
+from tests.support.live import lift_budget
 from tests.support.processes import eventually
 from tests.support.simulated import GENEROUS
+from tests.support.stand_in import in_loop
 
 BTC = "BTC/USDT.BINANCE"
 TICKERS = {"BINANCE": BTC, "KRAKEN": "BTC/USDT.KRAKEN", "COINBASE": "BTC/USD.COINBASE"}
-
-
-def in_loop(test: Callable[..., Coroutine[None, None, None]]) -> Callable[..., None]:
-    """Run a test in an event loop of its own."""
-
-    @functools.wraps(test)
-    def run(*arguments: object, **named: object) -> None:
-        asyncio.run(test(*arguments, **named))
-
-    return run
 
 
 class AwayLog(MemoryEventLog):
     """A log that can be away."""
 
     is_away = False
+    is_paused = False
 
     def append(self, topic: str, *, key: bytes, value: bytes) -> Future[LogPosition]:
         if self.is_away:
             raise RetryableError("away")
+        if self.is_paused:
+            return Future()
         return super().append(topic, key=key, value=value)
 
 
@@ -82,6 +76,8 @@ class RunningService:
             name: open_exchange(name, settings, clock=clock, jitter=no_jitter, counters=self.counters)
             for name in TICKERS
         }
+        for exchange in self.exchanges.values():
+            lift_budget(exchange)
         self.live = open_live_service(
             settings,
             self.exchanges,
@@ -351,3 +347,28 @@ async def test_a_ticker_that_the_exchange_does_not_have_is_a_failed_job_with_wor
         live.start("NO/COIN.BINANCE")
         with pytest.raises(Exception, match="NO/COIN"):
             await live.jobs["NO/COIN.BINANCE"]
+
+
+@pytest.mark.parametrize("stops", [0, 1, 2])
+@in_loop
+async def test_a_ticker_is_served_again_however_it_was_stopped_while_the_log_was_paused(
+    stops: int, tmp_path: Path
+) -> None:
+    async with running(tmp_path) as live:
+        live.server.drive("binance", "BTC/USDT", 300)
+        live.start(BTC)
+        await eventually(lambda: live.live_ids(BTC) and live.marks[BTC].trade_id, what="logged trades")
+        live.log.is_paused = True
+        await eventually(lambda: live.counters.get("live.log.outstanding") > 20, what="unacknowledged records")
+        first = live.jobs[BTC]
+        # The manager repeats its stop with every heartbeat of the job.
+        for _ in range(stops):
+            first.cancel()
+            await asyncio.sleep(0)
+        live.start(BTC, attempt=2, resume_after=live.marks[BTC])
+        live.log.is_paused = False
+        await asyncio.wait([first])
+        newest = max(live.live_ids(BTC))
+        await eventually(lambda: max(live.logged_ids(BTC)) > newest + 20, what="trades of the next attempt")
+        await eventually(lambda: is_whole(list(set(live.logged_ids(BTC)))), what="the unacknowledged trades")
+        assert not live.jobs[BTC].done()

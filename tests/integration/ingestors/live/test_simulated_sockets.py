@@ -20,7 +20,7 @@ from tests.support.live import SECOND_NS, LiveBench, listing, live_bench
 from tests.support.processes import eventually
 from tests.support.simulated import APIS, GENEROUS
 
-QUICK = PlanRules(overlap_ns=SECOND_NS // 2, stall_ns=SECOND_NS, confirm_ns=2 * SECOND_NS, poll_ns=2 * SECOND_NS)
+QUICK = PlanRules(overlap_ns=SECOND_NS // 2, stall_ns=SECOND_NS, poll_ns=2 * SECOND_NS)
 
 
 @asynccontextmanager
@@ -261,7 +261,7 @@ def test_a_mute_channel_without_heartbeats_is_found_by_a_look_at_rest_case_57() 
             server.socket_faults.add(SocketFault(SocketFaultKind.MUTE, exchange="binance", channel="trades"))
             server.drive("binance", "BTC/USDT", 50)
             await eventually(lambda: used.of_kind(Stalled), what="the watchdog")
-            assert used.counters.get("live.binance.looks") > 0
+            assert used.counters.get("live.binance.polls") > 0
 
     _run(scenario)
 
@@ -274,7 +274,7 @@ def test_a_quiet_market_is_not_dead_case_56() -> None:
         async with _running("BINANCE", rules=replace(QUICK, poll_ns=SECOND_NS // 5)) as (server, used):
             server.drive("binance", "BTC/USDT", 0)
             await used.add(ticker)
-            await eventually(lambda: used.counters.get("live.binance.looks") >= 4, what="four looks")
+            await eventually(lambda: used.counters.get("live.binance.polls") >= 4, what="four looks")
             assert used.events == [Connected(ticker)]
 
     _run(scenario)

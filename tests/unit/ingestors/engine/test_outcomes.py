@@ -39,7 +39,7 @@ def _classify(dialect: Dialect, status: int, body: str, **headers: str) -> Outco
         (503, OutcomeKind.MAINTENANCE),
         (408, OutcomeKind.TRANSIENT),
         (404, OutcomeKind.BAD_SYMBOL),
-        (451, OutcomeKind.UNKNOWN),
+        (451, OutcomeKind.BLOCKED),
     ],
 )
 def test_the_status_decides_when_the_body_is_html_case_55(dialect: Dialect, status: int, kind: OutcomeKind) -> None:

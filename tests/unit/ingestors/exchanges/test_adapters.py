@@ -27,13 +27,13 @@ from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import parse_iso_ns
 from relay.protocol.v1 import market_pb2
-from tests.support.ingestors import Bench, batches, bench, covered, history_request, minutes, rows
+from tests.support.ingestors import FINAL_AT_ONCE, Bench, batches, bench, covered, history_request, minutes, rows
 
 Handler = Callable[[httpx.Request], httpx.Response]
 
 
 def _bench(name: str, handler: Handler, **options: Any) -> Bench:
-    return bench(name, transport=httpx.MockTransport(handler), **options)
+    return bench(name, transport=httpx.MockTransport(handler), **options, **FINAL_AT_ONCE)
 
 
 def _capture(folder: Path, name: str) -> str:

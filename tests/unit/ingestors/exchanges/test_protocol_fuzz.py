@@ -9,12 +9,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ingestors.engine.connection_commands import LiveProtocol
-from ingestors.engine.feed_values import BadTrade, LatestTrade, Leave, Refused, Subscribed, Trades
+from ingestors.engine.feed_values import BadTrade, LatestTrade, Leave, Refused, RequestRejected, Subscribed, Trades
 from relay.protocol.scaled import INT64_MAX
 from tests.unit.ingestors.exchanges.messages import PROTOCOLS
 
 NAMES = pytest.mark.parametrize("name", sorted(PROTOCOLS))
-EVENTS = (Trades, LatestTrade, Subscribed, Refused, BadTrade, Leave)
+EVENTS = (Trades, LatestTrade, Subscribed, Refused, BadTrade, Leave, RequestRejected)
 SCALARS = st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=30)
 VALUES = st.recursive(SCALARS, lambda x: st.lists(x, max_size=3) | st.dictionaries(st.text(max_size=8), x, max_size=3))
 

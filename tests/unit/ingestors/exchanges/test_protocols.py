@@ -14,6 +14,7 @@ from ingestors.engine.feed_values import (
     LiveTrade,
     LostCause,
     Refused,
+    RequestRejected,
     Subscribed,
     Trades,
 )
@@ -133,7 +134,7 @@ def test_kraken_confirms_and_refuses_each_symbol_by_itself() -> None:
     assert isinstance(refused, Refused)
     assert refused.ticker == "NO/SUCH.KRAKEN"
     (leave,) = protocol.on_message(m.control(error="Exceeded msg rate", method="subscribe", success=False), 0)
-    assert isinstance(leave, Leave)
+    assert isinstance(leave, RequestRejected)
 
 
 def test_kraken_in_maintenance_is_left_for_as_long_as_asked() -> None:
@@ -181,7 +182,7 @@ def test_coinbase_refuses_the_named_product_and_the_others_are_asked_again() -> 
     assert protocol.on_message(confirmed, 0) == [Subscribed("BTC/USD.COINBASE")]
     assert protocol.on_message(confirmed, 0) == []
     (leave,) = protocol.on_message(m.control(type="error", message="Too many requests"), 0)
-    assert isinstance(leave, Leave)
+    assert isinstance(leave, RequestRejected)
 
 
 def _advanced(sequence: int, number: int = 12) -> bytes:

@@ -1,0 +1,124 @@
+"""A burst above capacity and refusing exchanges, through real ingestor, manager, gateway and broker processes."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import time
+import urllib.request
+from collections.abc import Iterator
+
+import pytest
+
+from relay.errors import RelayError
+from relay.protocol.v1 import market_pb2
+from relay.supervisor.status_page import describe_part, tickers_table
+from relay_client import CaughtUp, Lagging, StateChanged
+from tests.integration.live.test_kill_while_ticks_flow import SYMBOLS, TICKERS, drive, newest_id, received, sent
+from tests.integration.live.world import LivePath, Watcher, control, simulated_path, watching
+from tests.support.kafka import RunningKafka
+from tests.support.processes import wait_until
+
+pytestmark = [pytest.mark.kafka, pytest.mark.timeout(900)]
+LAGGING_MS = 300
+
+
+@pytest.fixture(scope="module")
+def path(kafka: RunningKafka, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LivePath]:
+    tickers = [*TICKERS, "BTC/USDT.BINANCE", "币安人生/USDT.BINANCE"]
+    with simulated_path(tmp_path_factory.mktemp("live"), kafka, tickers, lagging_after_ms=str(LAGGING_MS)) as opened:
+        yield opened
+
+
+def reasons(watcher: Watcher) -> str:
+    return " ".join(event.text for event in list(watcher.events) if isinstance(event, StateChanged))
+
+
+def test_a_block_reaches_whoever_asks_for_symbols_or_statistics(path: LivePath):
+    control(path.exchange_url, "/control/faults", {"kind": "html", "status": 451, "exchange": "kraken"})
+    with path.client() as client:
+        for ask in (
+            lambda: client.symbols(exchange="KRAKEN", timeout=120),
+            lambda: client.statistics("KRAKEN", timeout=120),
+        ):
+            with pytest.raises(RelayError, match="kraken_base_url") as caught:
+                ask()
+            assert caught.value.code == "BLOCKED"
+
+
+def test_a_job_outlasts_a_throttle_and_a_ban(path: LivePath):
+    control(
+        path.exchange_url,
+        "/control/faults",
+        [{"kind": kind, "count": 1, "exchange": "coinbase"} for kind in ("throttled", "banned")],
+    )
+    with path.client() as client:
+        assert len(client.statistics("COINBASE", timeout=120)) > 3
+    counters = path.counters("ingestor")
+    assert (counters["coinbase.answers.throttled"], counters["coinbase.answers.banned"]) == (1, 1)
+
+
+def test_subscribers_learn_why_a_feed_is_down_and_are_served_when_the_block_ends(path: LivePath):
+    control(path.exchange_url, "/control/socket-faults", {"kind": "refuse", "status": 451})
+    with path.client() as client, contextlib.closing(Watcher(client, "BTC/USDT.BINANCE")) as watcher:
+        wait_until(lambda: "binance_socket_url" in reasons(watcher), what="the reason")
+        control(path.exchange_url, "/control/socket-faults", method="DELETE")
+        watcher.wait_up()
+
+
+def test_the_demand_for_a_ticker_outside_ascii_reaches_the_ingestor(path: LivePath):
+    with path.client() as client, contextlib.closing(Watcher(client, "币安人生/USDT.BINANCE")) as watcher:
+        wait_until(lambda: "币安人生/USDT.BINANCE is not among" in reasons(watcher), what="the ingestor's answer")
+
+
+@pytest.mark.parametrize("seconds", [0, pytest.param(30, marks=pytest.mark.soak)])
+def test_a_burst_is_reported_keeps_the_leases_and_loses_nothing(path: LivePath, seconds: int):
+    url = f"http://127.0.0.1:{path.ports['ingestor_status']}"
+
+    def lagging() -> set[str]:
+        last = {e.ticker: e for e in list(watcher.events) if isinstance(e, Lagging | CaughtUp)}
+        return {ticker for ticker, event in last.items() if isinstance(event, Lagging)}
+
+    def traded() -> int:
+        return sum(newest_id(path, symbol) for symbol in SYMBOLS)
+
+    with path.client() as client, watching(client, *TICKERS) as watcher:
+        drive(path, 100)
+        wait_until(lambda: all(watcher.of(ticker) for ticker in TICKERS), what="ticks")
+        # The rate doubles until the ingestor falls behind, whatever the machine.
+        rate, before = 10_000, path.counters("ingestor")
+        while True:
+            began, count, goal = time.monotonic(), path.counters("ingestor")["live.ticks"], traded() + rate
+            drive(path, rate)
+            wait_until(lambda n=goal: traded() >= n, what="a second of trades")
+            if (counters := path.counters("ingestor"))["live.data_age_ms.max"] > LAGGING_MS:
+                break
+            rate *= 2
+        if seconds:
+            rate = round(3 * (counters["live.ticks"] - count) / (time.monotonic() - began))
+            goal = traded() + seconds * rate
+            drive(path, rate)
+            wait_until(lambda: traded() >= goal, what="the end of the burst", deadline_s=300)
+        drive(path, 0)
+        wanted = sent(path, watcher)
+        wait_until(lambda: len(watcher.ticks) >= sum(map(len, wanted.values())), what="every tick", deadline_s=600)
+        wait_until(lambda: not lagging(), what="the feeds to catch up")
+        assert any(isinstance(event, Lagging) and event.age_ms >= LAGGING_MS for event in watcher.events)
+        for ticker, numbers in wanted.items():
+            assert sorted(received(watcher, ticker)) == list(numbers)
+        after = path.counters("ingestor")
+        for name in ("leases.lost", "live.binance.connects", "feed.gaps"):
+            assert after.get(name, 0) == before.get(name, 0), name
+
+        with urllib.request.urlopen(f"{url}/metrics", timeout=60) as metrics:
+            assert f'market_live_data_age_ms{{ticker="{TICKERS[0]}"}}' in metrics.read().decode()
+        part = describe_part(
+            {"name": "ingestor", "pid": os.getpid(), "deaths": 0, "log": "", "ready_url": f"{url}/health"}
+        )
+        assert set(tickers_table([part]).columns[0].cells) >= set(TICKERS)
+
+    def is_logged() -> bool:
+        logged = {(m.ticker, int(m.trade_id)) for m in path.logged() if isinstance(m, market_pb2.Tick)}
+        return all((ticker, number) in logged for ticker, numbers in wanted.items() for number in numbers)
+
+    wait_until(is_logged, what="every tick in the log", deadline_s=300)

@@ -1,0 +1,75 @@
+"""The exchanges' real socket protocols under the connection plan, when messages are refused."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from ingestors.engine.connection_commands import CloseSocket, PlanRules, SendText
+from ingestors.engine.connection_plan import ConnectionPlan
+from ingestors.engine.feed_values import Disconnected, Refused, RequestRejected
+from ingestors.exchanges.binance.socket import BinanceProtocol
+from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
+from ingestors.exchanges.coinbase_advanced.socket import CoinbaseAdvancedProtocol
+from ingestors.exchanges.kraken.socket import KrakenProtocol
+from tests.support.ingestors import no_jitter
+from tests.support.live import SECOND_NS, listing
+
+
+def sent(plan: ConnectionPlan, seconds: float) -> list[bytes]:
+    commands = plan.on_tick(round(seconds * SECOND_NS))
+    assert not [one for one in commands if isinstance(one, CloseSocket | Disconnected)]
+    return [one.data for one in commands if isinstance(one, SendText)]
+
+
+@pytest.mark.parametrize(
+    ("protocol", "error"),
+    [
+        (KrakenProtocol, {"Error": "Exceeded msg rate"}),
+        (KrakenProtocol, {"method": "subscribe", "success": False, "error": "Exceeded msg rate"}),
+        (CoinbaseProtocol, {"type": "error", "message": "Failed to subscribe"}),
+        (CoinbaseProtocol, {"type": "error", "message": "rate limit exceeded for ABC-USD"}),
+        (CoinbaseAdvancedProtocol, {"type": "error", "message": "rate limit exceeded"}),
+        (BinanceProtocol, {"code": 3, "msg": "Too many requests", "id": 1}),
+    ],
+)
+def test_a_rejected_request_keeps_the_connection_and_is_repeated_after_a_pause(protocol, error):
+    plan = ConnectionPlan(protocol, rules=PlanRules(), jitter=no_jitter)
+    plan.add(listing("ABC/USD.X"), 0)
+    plan.on_tick(0)
+    plan.on_opened(1, 0, 0)
+    for at_s, pause_s in ((0, 1), (1, 2), (3, 4)):
+        (event,) = plan.on_message(1, json.dumps(error).encode(), 0, at_s * SECOND_NS)
+        assert isinstance(event, RequestRejected)
+        assert sent(plan, at_s + pause_s - 0.1) == []
+        if at_s < 3:
+            assert b"abc" in sent(plan, at_s + pause_s)[0].lower()
+
+
+@pytest.mark.parametrize("protocol", [CoinbaseProtocol, CoinbaseAdvancedProtocol])
+def test_all_coinbase_connections_together_stay_under_eight_messages_a_second(protocol):
+    plan = ConnectionPlan(protocol, rules=PlanRules(tickers_max=1), jitter=no_jitter)
+    for n in range(12):
+        plan.add(listing(f"A{n}/USD.X"), 0)
+    plan.on_tick(0)
+    assert sum(len(plan.on_opened(n, 0, 0)) for n in range(1, 13)) == 6
+    assert (len(sent(plan, 0.9)), len(sent(plan, 1))) == (0, 6)
+
+
+@pytest.mark.parametrize(
+    "answer", [b'{"code":2,"msg":"Invalid","id":1}', b'{"error":{"code":2,"msg":"Invalid"},"id":1}']
+)
+def test_both_shapes_of_a_binance_refusal_are_refusals(answer):
+    protocol = BinanceProtocol()
+    protocol.subscribe([listing("A/B.BINANCE")])
+    assert [type(event) for event in protocol.on_message(answer, 0)] == [Refused]
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_shared_book_is_unsubscribed_only_when_neither_name_is_wanted(order):
+    one, other = [listing("BTC/USD.COINBASE"), listing("BTC/USDC.COINBASE", alias_of="BTC/USD.COINBASE")][::order]
+    protocol = CoinbaseAdvancedProtocol()
+    protocol.subscribe([one, other])
+    assert protocol.unsubscribe([one]) == []
+    assert set(json.loads(protocol.unsubscribe([other])[0])["product_ids"]) == {"BTC-USD", "BTC-USDC"}

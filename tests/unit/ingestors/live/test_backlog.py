@@ -1,0 +1,23 @@
+"""A burst is processed in order and in slices, within a bound."""
+
+from __future__ import annotations
+
+import asyncio
+
+from ingestors.live.backlog import FrameBacklog
+from tests.support.stand_in import in_loop
+
+
+@in_loop
+async def test_a_burst_leaves_the_loop_its_turns_and_pauses_reading_above_the_bound():
+    seen, reading = [], []
+    backlog = FrameBacklog(bytes_max=100_000, set_reading=reading.append)
+    for n in range(5_000):
+        backlog.put(lambda number, *_: seen.append(number), n, b"x" * 200, n)
+    assert 0 < len(seen) <= 100
+    assert (reading, backlog.age_ns(10_000)) == ([False], 10_000 - len(seen))
+    while (before := len(seen)) < 5_000:
+        await asyncio.sleep(0)
+        assert 0 < len(seen) - before <= 100
+    assert seen == list(range(5_000))
+    assert (reading, backlog.size_bytes, backlog.age_ns(10_000)) == ([False, True], 0, 0)
