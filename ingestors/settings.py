@@ -52,10 +52,12 @@ class IngestorSettings(ApplicationSettings):
     spill_path: Path = Path(".data/ingestor/spill")
     """Where live records wait while the event log is away; one folder to an ingestor."""
     spill_bytes_max: int = Field(default=1024 * 1024 * 1024, ge=1024 * 1024)
+    gap_wait_ms: int = Field(default=50, ge=0, le=60_000)
+    """How long later trades wait for a missing trade id before a gap is declared."""
     hole_hold_ms: int = Field(default=50, ge=0, le=60_000)
-    """How long a hole in the trade ids may hold later trades up before it is declared."""
+    """Alias of gap_wait_ms."""
     fill_trades_max: int = Field(default=100_000, ge=0, le=10_000_000)
-    """A larger hole is not fetched but said to be UNFILLABLE."""
+    """A gap of more trades is not fetched, and is reported as UNFILLABLE."""
 
     binance_base_url: str = "https://api.binance.com"
     binance_fallback_url: str | None = None

@@ -98,9 +98,19 @@ class BarsReader:
         capabilities: of the exchange.
         counts: added to.
         unsettled_ns: buckets that end after this time are within the settling time.
+        is_trading: if not, empty answers are expected, and no pause is made for the exchange to recover.
     """
 
-    def __init__(self, leg: Leg, capabilities: Capabilities, *, counts: ReadCounts, unsettled_ns: int = 2**63) -> None:
+    def __init__(
+        self,
+        leg: Leg,
+        capabilities: Capabilities,
+        *,
+        counts: ReadCounts,
+        unsettled_ns: int = 2**63,
+        is_trading: bool = True,
+    ) -> None:
+        self._is_trading = is_trading
         self._unsettled_ns = align_down_ns(unsettled_ns, leg.fetch_period_seconds)
         self._capabilities = capabilities
         self._period_seconds = leg.fetch_period_seconds
@@ -271,7 +281,8 @@ class BarsReader:
             stretch.rounds += 1
             self._questions.extend(self._ladder.questions(stretch.rounds, holes, is_silent=stretch.is_silent))
             if self._questions:
-                self._pause_ns = pause_ns(stretch.rounds, is_dense=self._capabilities.sends_empty_buckets)
+                if self._is_trading or stretch.spoken:
+                    self._pause_ns = pause_ns(stretch.rounds, is_dense=self._capabilities.sends_empty_buckets)
                 return True
         return False
 

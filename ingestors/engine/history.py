@@ -8,6 +8,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from ingestors.engine.bars_reader import BarsReader, BarsWanted, ReadCounts, Settled
 from ingestors.engine.batches import BatchLimits, BatchWriter, JobIdentity, first_bars
 from ingestors.engine.commands import (
@@ -22,17 +24,18 @@ from ingestors.engine.commands import (
 )
 from ingestors.engine.plan import Leg, LegKind, plan_legs
 from ingestors.engine.rollup import Roller
+from ingestors.engine.rows import zone_offset_ns
 from ingestors.engine.trades_reader import TradesReader
 from ingestors.engine.values import BarsPage, Capabilities, TradesPage
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
+from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, format_period
 from relay.protocol.ranges import Range, subtract
 from relay.protocol.settling import NO_SETTLING, SettlingTimes
 from relay.protocol.times import format_ns
 from relay.protocol.v1 import market_pb2
 
-__all__ = ["HistoryEngine"]
+__all__ = ["CLOSING_WAIT_NS", "FLUSH_INTERVAL_NS", "HistoryEngine"]
 
 FLUSH_INTERVAL_NS = 5 * NANOSECONDS
 """Rows wait no longer for a fuller batch, so that progress is durable."""
@@ -70,6 +73,7 @@ class HistoryEngine:
         self._settling = settling
         self._unsettled_ns = 2**63
         self._job = job
+        self._market = market
         self._capabilities = capabilities
         self._limit = limit
         self._period_ns = job.period_seconds * NANOSECONDS
@@ -122,6 +126,8 @@ class HistoryEngine:
     def on_bars(self, page: BarsPage, wanted: BarsWanted, now_ns: int) -> list[Command]:
         """Take an answer to :class:`FetchBars`."""
         assert isinstance(self._reader, BarsReader)  # noqa: S101 - only asked while such a leg is read
+        if offset_ns := zone_offset_ns(page, wanted.period_seconds):
+            return self._plan_without(wanted.period_seconds, offset_ns, now_ns)
         try:
             settled = self._reader.on_page(page, wanted)
         except PeerError as error:
@@ -197,7 +203,13 @@ class HistoryEngine:
         if leg.kind is LegKind.TRADES:
             self._reader, self._roller = TradesReader(leg, counts=self.counts), None
         else:
-            self._reader = BarsReader(leg, self._capabilities, counts=self.counts, unsettled_ns=self._unsettled_ns)
+            self._reader = BarsReader(
+                leg,
+                self._capabilities,
+                counts=self.counts,
+                unsettled_ns=self._unsettled_ns,
+                is_trading=self._market.status == market_pb2.Market.ACTIVE,
+            )
             is_native = leg.fetch_period_seconds == self._job.period_seconds
             self._roller = None if is_native else Roller(self._job.period_seconds, start_ns=leg.span.start_ns)
         if self._listed_ns is not None:
@@ -210,6 +222,23 @@ class HistoryEngine:
         if first_ns > self._settled_ns:
             self._before_listing = True
             reader.skip_to(first_ns)
+
+    def _plan_without(self, period_seconds: int, offset_ns: int, now_ns: int) -> list[Command]:
+        """Plan the rest without a period that the exchange counts in another time zone; shorter bars replace it."""
+        periods = tuple(one for one in self._capabilities.native_periods if one != period_seconds)
+        self._capabilities = replace(self._capabilities, native_periods=periods)
+        spans = [Range(self._settled_ns, self._leg.span.end_ns), *(leg.span for leg in self._legs)]
+        self._legs, self._reader, self._roller = [], None, None
+        try:
+            for span in spans:
+                self._legs += plan_legs(span, self._job.period_seconds, self._capabilities, server_ns=self._server_ns)
+        except PeerError:
+            text = (
+                f"{self._capabilities.exchange} starts its {format_period(period_seconds)} bars "
+                f"{format_period(offset_ns // NANOSECONDS)} after the UTC grid and has no shorter ones"
+            )
+            return self.on_failure(ErrorCode.UNSUPPORTED_PERIOD, text, now_ns)
+        return self._next(now_ns)
 
     def _reroute(self, unserved: Range) -> None:
         """Read by trades what the candle endpoint turned out not to reach, then plan the rest anew."""
@@ -274,6 +303,9 @@ class HistoryEngine:
     def _verdict(self) -> tuple[market_pb2.OHLCBatch.Status, str, str]:
         if self._writer.problems and self._writer.problems == self.counts.unproven and not self._writer.rows:
             text = f"no bars in the range, and no answer that proves it: {self._writer.first_problem}"
+            if self._market.status in (market_pb2.Market.HALTED, market_pb2.Market.DELISTED):
+                state = market_pb2.Market.Status.Name(self._market.status).lower()
+                text = f"no bars in the range: {self._job.ticker} is {state}; ask for a time when it was traded"
             return market_pb2.OHLCBatch.NOT_FOUND, ErrorCode.NO_DATA, text
         if self._writer.problems:
             text = f"{self._writer.problems} rows left out; the first: {self._writer.first_problem}"

@@ -7,13 +7,14 @@ from decimal import Decimal
 
 from ingestors.engine.values import Bar, BarsPage
 from relay.errors import PeerError
-from relay.protocol.periods import align_down_ns
+from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import STORED_DECIMALS, decimals_needed, to_scaled
 from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
 
-__all__ = ["PlacedRows", "bar_problem", "is_sane_time", "place_rows"]
+__all__ = ["PlacedRows", "bar_problem", "is_sane_time", "place_rows", "zone_offset_ns"]
 
+_ZONE_STEP_NS = 900 * NANOSECONDS
 _STORED_INTEGER_DIGITS = 38 - STORED_DECIMALS
 
 
@@ -77,6 +78,19 @@ def place_rows(page: BarsPage, window: Range, period_seconds: int) -> PlacedRows
         # A second, sound row for the same bucket: the exchange repeated itself; the sound one stands.
         del placed.bad[bucket_ns]
     return placed
+
+
+def zone_offset_ns(page: BarsPage, period_seconds: int) -> int:
+    """Return how far a page's bars start after the UTC grid when a time zone explains it, else 0.
+
+    Zones differ by quarters of an hour. Any other offset is a glitch, such as after an outage of the exchange.
+    """
+    if period_seconds * NANOSECONDS <= _ZONE_STEP_NS:
+        return 0
+    offsets = (
+        row.start_ns - align_down_ns(row.start_ns, period_seconds) for row in page.rows if is_sane_time(row.start_ns)
+    )
+    return next((offset for offset in offsets if offset and offset % _ZONE_STEP_NS == 0), 0)
 
 
 def is_sane_time(time_ns: int) -> bool:

@@ -94,7 +94,7 @@ def open_live_service(
         log=log,
         markets=markets,
         source_id=source_id,
-        rules=GapFillRules(hold_ns=settings.hole_hold_ms * 1_000_000, fill_trades_max=settings.fill_trades_max),
+        rules=GapFillRules(hold_ns=settings.gap_wait_ms * 1_000_000, fill_trades_max=settings.fill_trades_max),
         clock=clock,
     )
     return live

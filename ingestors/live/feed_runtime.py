@@ -76,6 +76,7 @@ class FeedRuntime:
         shared: shared.
         filler: REST side of its exchange.
         watermark: begins where the engine resumed; without a number for a first attempt.
+        settling_ns: how long REST may lack a trade that it will show later.
     """
 
     def __init__(
@@ -87,7 +88,9 @@ class FeedRuntime:
         shared: FeedDependencies,
         filler: LiveFiller,
         watermark: LogWatermark,
+        settling_ns: int = 0,
     ) -> None:
+        self._settling_ns = settling_ns
         self._listing, self._engine, self._records = listing, engine, records
         self._shared, self._filler = shared, filler
         self._watermark = watermark
@@ -256,7 +259,11 @@ class FeedRuntime:
             _LOG.exception("fill_broke", ticker=self._records.ticker, first=fill.first, last=fill.last)
             self._execute(self._engine.on_fill_failed(fill, monotonic_ns(), is_final=False))
         else:
-            self._execute(self._engine.on_fill_done(fill))
+            # Trades within the settling time may still appear, so their absence proves nothing yet.
+            if fill.gap is not None and abs(self._shared.wall_ns() - fill.gap.to_ns) < self._settling_ns:
+                self._execute(self._engine.on_fill_failed(fill, monotonic_ns(), is_final=False))
+            else:
+                self._execute(self._engine.on_fill_done(fill))
 
 
 def _number(trade: LiveTrade) -> int:

@@ -14,6 +14,7 @@ from ingestors.settings import IngestorSettings
 from relay.errors import SettingsError
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
+from relay.protocol.periods import NANOSECONDS
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
 
 __all__ = ["open_live"]
@@ -67,4 +68,6 @@ def open_live(
         bounds=SocketBounds(settings.socket_message_bytes_max, settings.socket_backlog_bytes_max),
         headers=parts.headers,
     )
-    return LiveMarket(connections, parts.filler, exchange.markets.find, parts.feed)
+    return LiveMarket(
+        connections, parts.filler, exchange.markets.find, parts.feed, exchange.settling.trades_seconds * NANOSECONDS
+    )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, cast
 
 import structlog
@@ -52,6 +52,7 @@ class LiveMarket:
     filler: LiveFiller
     find: Callable[[str], Awaitable[Listing]]
     feed: str = "json trade"
+    settling_ns: int = 0
 
 
 class LiveService:
@@ -159,12 +160,14 @@ class LiveService:
         resume_after = int(text) if text.isascii() and text.isdigit() else None
         resumed_ns = request.realtime.resume_after_time
         counters = self._shared.counters
+        rules = replace(self._rules, fill_deadline_ns=self._rules.fill_deadline_ns + market.settling_ns)
         return FeedRuntime(
             listing=listing,
-            engine=FeedEngine(resume_after=resume_after, resumed_ns=resumed_ns, rules=self._rules, count=counters.add),
+            engine=FeedEngine(resume_after=resume_after, resumed_ns=resumed_ns, rules=rules, count=counters.add),
             records=FeedRecords(request.ticker, self._source_id, self._shared.stamper.epoch, request.attempt),
             shared=self._shared,
             filler=market.filler,
+            settling_ns=market.settling_ns,
             watermark=LogWatermark(resume_after, resumed_ns),
         )
 

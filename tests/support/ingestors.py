@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from decimal import Decimal
 
 import httpx
+import pytest
 
 from ingestors.clock import Clock
 from ingestors.engine.batches import BatchLimits, JobIdentity
@@ -281,3 +282,12 @@ def history(
 
 def minutes(first: int, end: int) -> Range:
     return Range(T0 + first * MINUTE_NS, T0 + end * MINUTE_NS)
+
+
+def through_ccxt(name: str, url: str) -> Bench:
+    pytest.importorskip("ccxt")
+    used = bench(name)
+    client = used.exchange.adapter._client
+    client.urls["api"] = dict.fromkeys(client.urls["api"], url)
+    client.enableRateLimit = False
+    return used

@@ -16,7 +16,7 @@ from ingestors.exchanges.binance.fills import BinanceFiller
 from ingestors.job_runner import BannedError
 from ingestors.simulation.server import SimulatedExchange
 from relay.protocol.v1 import work_pb2
-from tests.support.ingestors import T0, Bench, bench, history_request, minutes
+from tests.support.ingestors import T0, Bench, bench, history_request, minutes, through_ccxt
 from tests.support.live import SECOND_NS, listing, live_bench
 from tests.support.manual_clock import ManualClock
 from tests.support.processes import eventually
@@ -134,15 +134,6 @@ async def test_without_historical_trades_a_gap_is_filled_with_what_can_be_known_
         )
         assert [trade.number async for page in pages for trade in page] == [10, 13, 14, 15]
         await used.exchange.adapter.close()
-
-
-def through_ccxt(name: str, url: str) -> Bench:
-    pytest.importorskip("ccxt")
-    used = bench(name)
-    client = used.exchange.adapter._client
-    client.urls["api"] = dict.fromkeys(client.urls["api"], url)
-    client.enableRateLimit = False
-    return used
 
 
 @pytest.mark.parametrize("name", ["KUCOIN", "BITSTAMP"])

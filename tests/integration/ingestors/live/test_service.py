@@ -18,6 +18,7 @@ from ingestors.exchanges.exchange import open_exchange
 from ingestors.live.factory import open_live_service
 from ingestors.live.spill import LogEntry, Spill
 from ingestors.settings import IngestorSettings
+from ingestors.simulation.faults import Fault, FaultKind
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind
 from relay.errors import RetryableError
@@ -372,3 +373,24 @@ async def test_a_ticker_is_served_again_however_it_was_stopped_while_the_log_was
         await eventually(lambda: max(live.logged_ids(BTC)) > newest + 20, what="trades of the next attempt")
         await eventually(lambda: is_whole(list(set(live.logged_ids(BTC)))), what="the unacknowledged trades")
         assert not live.jobs[BTC].done()
+
+
+@pytest.mark.parametrize(
+    "fault", [Fault(FaultKind.LAGGING, path="*Trades", delay_ms=50_000), Fault(FaultKind.EMPTY, path="*ticker")]
+)
+@in_loop
+async def test_trades_that_rest_shows_late_are_fetched_again_and_not_given_up(fault: Fault, tmp_path: Path) -> None:
+    shape, ticker = ("binance", BTC) if fault.kind is FaultKind.LAGGING else ("coinbase-advanced", TICKERS["COINBASE"])
+    async with running(tmp_path, coinbase_api="advanced", trade_settling_seconds={"COINBASE": 600}) as live:
+        live.server.drive(shape, ticker.partition(".")[0], 500)
+        live.start(ticker)
+        await eventually(lambda: live.logged_ids(ticker), what="trades")
+        live.server.faults.add(fault)
+        live.server.socket_faults.add(SocketFault(SocketFaultKind.DROP, percent=50))
+        await eventually(lambda: live.counters.get("feed.gaps"), what="a gap")
+        live.server.socket_faults.clear()
+        live.server.drive(shape, ticker.partition(".")[0], 10)
+        await eventually(lambda: live.server.faults.states()[0].happened, what="a fill without the trades")
+        live.server.faults.clear()
+        await eventually(lambda: is_whole(live.logged_ids(ticker)), what="the gap to be filled")
+        assert not unfillable(live.logged(ticker))
