@@ -3,6 +3,7 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 ARGS ?=
+DIST ?= dist
 READY := $(VENV)/.ready
 SOURCES := $(wildcard proto/relay/protocol/v1/*.proto) proto/hatch_build.py pyproject.toml clients/python/pyproject.toml requirements.lock \
 	accelerator/pyproject.toml accelerator/Cargo.lock $(shell find accelerator/*/src -name "*.rs")
@@ -10,7 +11,7 @@ SOURCES := $(wildcard proto/relay/protocol/v1/*.proto) proto/hatch_build.py pypr
 # uv installs no bytecode. Without a cache, every process would compile its imports again, which takes seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: up down test check format wheel bench soak fuzz compose-test lock jars clean help
+.PHONY: up down test quick docs dist accelerator install-test check format wheel bench soak fuzz compose-test lock jars clean help
 
 help:            ## show these targets
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -24,13 +25,31 @@ down: $(READY)   ## stop it
 test: $(READY)   ## run the tests (make test ARGS="tests/unit -k relay")
 	@sh tests/run.sh $(BIN)/pytest $(ARGS)
 
+quick: $(READY)  ## the unit tests: no Java, about two minutes
+	@$(BIN)/pytest tests/unit tests/tidy -m "not (soak or spark or kafka or e2e)" $(ARGS)
+
 check: $(READY)  ## style, types, import layers; changes nothing
 	@sh tests/check.sh $(BIN)
 
-wheel: $(READY)  ## build wheels of the accelerator into accelerator/dist
+accelerator: $(READY) ## build the accelerator, for example after installing Rust
+	@MATURIN_NO_INSTALL_RUST=1 $(BIN)/uv pip install -q --python $(BIN)/python --no-deps --no-build-isolation -e accelerator
+
+docs: $(READY)   ## regenerate docs/settings.md and docs/commands.md
+	@$(BIN)/python docs/generate.py
+
+dist: $(READY)   ## build all wheels into dist/ (the accelerator's where Rust is installed)
+	@rm -f $(DIST)/market_relay*.whl $(DIST)/relay_accel-*.whl
+	@for package in . clients/python $$(command -v cargo >/dev/null && echo accelerator); do \
+		PATH="$(CURDIR)/$(BIN):$$PATH" MATURIN_NO_INSTALL_RUST=1 $(BIN)/uv build -q --wheel --no-build-isolation --python $(BIN)/python -o $(DIST) $$package || exit; done
+	@ls $(DIST)/*.whl
+
+install-test: $(READY) ## install from wheels and from git into empty environments, and start each
+	@$(BIN)/pytest -m soak tests/e2e/test_install.py $(ARGS)
+
+wheel: $(READY)  ## build portable wheels of the accelerator into accelerator/dist
 	@sh accelerator/wheel.sh $(BIN)
 
-format: $(READY) ## the only target that changes files
+format: $(READY) ## fix style and formatting
 	@$(BIN)/ruff check --fix . ; $(BIN)/ruff format . ; cd accelerator && cargo fmt
 
 bench: $(READY)  ## measure; JSON into benchmarks/results
@@ -48,8 +67,8 @@ compose-test: $(READY) ## the same platform in containers: up, history, down, up
 jars: $(READY)   ## fetch the jars of Kafka and Spark
 	@$(BIN)/relay doctor --fetch
 
-lock:            ## resolve the dependencies anew into requirements.lock
-	@$(BIN)/uv pip compile -q --universal --generate-hashes --no-annotate --no-header --python-version 3.11 --all-extras --group dev pyproject.toml clients/python/pyproject.toml --no-emit-package market-relay --no-emit-package market-relay-client -o requirements.lock
+lock:            ## resolve the dependencies again into requirements.lock
+	@$(BIN)/uv pip compile -q --universal --generate-hashes --no-annotate --no-header --python-version 3.11 --all-extras --group dev pyproject.toml clients/python/pyproject.toml --no-emit-package market-relay --no-emit-package market-relay-client --no-emit-package relay-accel -o requirements.lock
 
 clean:           ## remove the environment and what was built (never data)
 	@rm -rf $(VENV) relay/protocol/v1 .mypy_cache .ruff_cache .pytest_cache .import_linter_cache build dist

@@ -19,7 +19,7 @@ x-confined: &confined
 
 x-platform: &platform
   <<: *confined
-  image: market-relay:${MARKET_RELAY_VERSION:-0.1.0}
+  image: market-relay:${MARKET_RELAY_VERSION:-0.2.0}
   build:
     context: .
     target: platform
@@ -178,7 +178,7 @@ services:
 
   history:
     <<: *confined
-    image: market-relay-spark:${MARKET_RELAY_VERSION:-0.1.0}
+    image: market-relay-spark:${MARKET_RELAY_VERSION:-0.2.0}
     build:
       context: .
       target: spark

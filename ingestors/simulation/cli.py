@@ -45,6 +45,15 @@ _PARENT_CHECK_SECONDS = 1
 @click.option(
     "--live-from", help="Where a live replay begins, ISO 8601 with zone; default: where the recording goes live."
 )
+@click.option(
+    "--drive",
+    type=(str, click.IntRange(min=0), str),
+    multiple=True,
+    envvar="MARKET_RELAY_SIMULATION_DRIVE",
+    show_envvar=True,
+    metavar="TICKER RATE SINCE",
+    help="Give a market RATE trades a second since an ISO time. A restart serves the same trades.",
+)
 @click.option("--parent-pid", type=int, help="Exit when the parent process is no longer this one.")
 def command(
     *,
@@ -56,6 +65,7 @@ def command(
     exchange: str | None,
     live_speed: str | None,
     live_from: str | None,
+    drive: tuple[tuple[str, int, str], ...],
     parent_pid: int | None,
 ) -> None:
     """Serve Binance, Kraken and Coinbase shapes from one seeded market, or from a recording.
@@ -69,6 +79,9 @@ def command(
         server = SimulatedExchange(
             seed=seed, host=host, port=port, recordings=recordings, replay=_live_replay(live_speed, live_from)
         )
+        for driven, per_second, since in drive:
+            symbol, _, name = driven.rpartition(".")
+            server.drive(name.lower(), symbol, per_second, parse_iso_ns(since))
         asyncio.run(_serve(server, parent_pid=parent_pid))
     except RelayError as error:
         raise click.ClickException(str(error)) from error

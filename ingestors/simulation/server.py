@@ -164,8 +164,8 @@ class SimulatedExchange:
             self._markets[key] = markets
         return self._markets[key]
 
-    def drive(self, exchange: str, symbol: str, per_second: int) -> int:
-        """Give a model market a rate of trades from now on and return its first driven trade id.
+    def drive(self, exchange: str, symbol: str, per_second: int, from_ns: int | None = None) -> int:
+        """Give a model market a rate of trades, by default from now on, and return its first driven trade id.
 
         Raises:
             SettingsError: there is no such market, or it is a recording or halted.
@@ -173,7 +173,7 @@ class SimulatedExchange:
         market = self.markets(exchange).get(symbol) if exchange in EXCHANGES else None
         if not isinstance(market, DrivenMarket):
             raise SettingsError(f"expected a model market of {', '.join(EXCHANGES)}, got {symbol!r} of {exchange!r}")
-        from_ns = self._clock() + 1
+        from_ns = self._clock() + 1 if from_ns is None else from_ns
         market.drive(per_second, from_ns=from_ns)
         return market.position_at(from_ns) + 1
 

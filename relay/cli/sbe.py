@@ -70,7 +70,8 @@ def _loaded(path: Path) -> Schema:
         from relay_accel import sbe
     except ImportError as error:
         raise SettingsError(
-            f"this needs the accelerator, which is not installed ({error}); install relay-accel", code="MISSING_EXTRA"
+            f"this needs the accelerator, which is not installed ({error}); run `make accelerator`",
+            code="MISSING_EXTRA",
         ) from error
     try:
         return sbe.load(path)

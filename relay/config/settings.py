@@ -38,11 +38,12 @@ class ApplicationSettings(BaseSettings):
     application: ClassVar[str] = ""
     _toml_file: ClassVar[Path | None] = None
 
-    model_config = SettingsConfigDict(frozen=True, extra="forbid", env_nested_delimiter="__")
-
-    shared_memory: str = Field(
-        "", description="folder for shared memory; empty: this user's own below /dev/shm; off: none"
+    model_config = SettingsConfigDict(
+        frozen=True, extra="forbid", env_nested_delimiter="__", use_attribute_docstrings=True
     )
+
+    shared_memory: str = Field("")
+    """Folder for shared memory; empty for this user's own under ``/dev/shm``, ``off`` for none."""
 
     @model_validator(mode="before")
     @classmethod

@@ -28,12 +28,18 @@ class GatewaySettings(ApplicationSettings):
     manager_publish_endpoint: Endpoint = Field("tcp://127.0.0.1:5557", description="the manager's XPUB")
     manager_request_endpoint: Endpoint = Field("tcp://127.0.0.1:5560", description="the manager's ROUTER")
     request_bytes_max: int = Field(64 * 1024, ge=1024, le=16 * 1024 * 1024)
+    """Largest request that is accepted."""
     request_frames_max: int = Field(8, ge=2, le=64)
+    """Most frames in a request."""
     published_bytes_max: int = Field(1024 * 1024, ge=1024, le=64 * 1024 * 1024)
+    """Largest published frame that is accepted."""
     client_queue_max: int = Field(10_000, ge=1, le=10_000_000, description="messages kept for one slow subscriber")
     request_queue_max: int = Field(1_000, ge=1, le=1_000_000)
+    """Requests buffered for each peer."""
     connections_max: int = Field(4_096, ge=16, le=65_535)
+    """Connections to provide file descriptors for."""
     heartbeat_ms: int = Field(5_000, ge=100, le=600_000)
+    """ZeroMQ heartbeat interval; a peer that misses three is disconnected."""
     native_forwarding: bool = Field(True, description="pass market data on by the accelerator, where it is installed")
     tick_rings: bool = Field(
         True,
@@ -49,18 +55,19 @@ class GatewaySettings(ApplicationSettings):
         True,
         description="serve clients on this host through shared memory, where the accelerator is installed",
     )
-    client_broadcast_bytes: int = Field(
-        16 * 1024 * 1024,
-        ge=4096,
-        le=1024 * 1024 * 1024,
-        description="what a client may be behind there; made a power of two, and at least 8 of the longest message",
-    )
+    client_broadcast_bytes: int = Field(16 * 1024 * 1024, ge=4096, le=1024 * 1024 * 1024)
+    """How far a shared-memory client may lag; rounded up to a power of two that holds 8 of the largest messages."""
     drain_ms: int = Field(2_000, ge=0, le=60_000, description="how long SIGTERM waits for replies in flight")
     catalog_uri: str = Field("", description="Iceberg catalog as a client reaches it, without secrets")
     catalog_name: str = "lake"
+    """Name of the Iceberg catalog, as announced to clients."""
     warehouse: str = ""
+    """Location of the tables, as announced to clients."""
     object_store_endpoint: str = ""
+    """S3 endpoint, as announced to clients."""
     status_hosts: tuple[str, ...] = ()
     """Further ``Host`` names that the status endpoint answers to when it is bound to loopback."""
     status_address: str = "127.0.0.1"
+    """Address that the status endpoint binds."""
     status_port: int = Field(9101, ge=0, le=65_535)
+    """Port of ``/health``, ``/status`` and ``/metrics``; 0 picks a free one."""

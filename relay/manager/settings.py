@@ -33,75 +33,100 @@ class ManagerSettings(ApplicationSettings):
     model_config = SettingsConfigDict(env_prefix="RELAY_MANAGER_")
 
     request_endpoint: Endpoint = "tcp://127.0.0.1:5560"
+    """ROUTER for requests from gateways."""
     work_endpoint: Endpoint = "tcp://127.0.0.1:5567"
+    """ROUTER for ingestors."""
     notification_endpoint: Endpoint = "tcp://127.0.0.1:5561"
+    """PULL for commit notifications, bars and trigger events from the Spark jobs."""
     publish_endpoint: Endpoint = "tcp://127.0.0.1:5557"
+    """XPUB that gateways subscribe to."""
     status_hosts: tuple[str, ...] = ()
     """Further ``Host`` names that the status endpoint answers to when it is bound to loopback."""
     status_address: str = "127.0.0.1"
+    """Address that the status endpoint binds."""
     status_port: int = Field(default=9560, ge=0, le=65_535)
+    """Port of ``/health``, ``/status`` and ``/metrics``; 0 picks a free one."""
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"
+    """Lowest level that is logged."""
 
     store_path: Path = Path("data/manager/jobs.sqlite")
     """Job table; one manager to a file."""
     catalog_uri: str = Field(repr=False)
-    """May hold a password, so it is never printed."""
+    """Iceberg catalog. It may hold a password, so it is never printed."""
     catalog_name: str = "lake"
+    """Name of the Iceberg catalog; the same for every process."""
     warehouse: str
+    """Location of the tables."""
     catalog_properties: dict[str, str] = Field(default_factory=dict, repr=False)
+    """Further PyIceberg properties, such as object-store credentials."""
 
     log_bootstrap_servers: BootstrapServers = ""
     """Event log that replays are read from; empty for a manager that serves none."""
     topic_prefix: TopicPrefix = ""
+    """Prefix of all event-log topics; the same for every process."""
 
     exchanges: frozenset[str] = frozenset(BUILT_IN_EXCHANGES)
-    """Known before any ingestor has offered a slot of them."""
+    """Exchanges that are accepted before any ingestor has offered a slot for them."""
     lease_seconds: Seconds = 15
-    """Three missed heartbeats of 5 s."""
+    """Time without a heartbeat until a job moves to another slot; ingestors send one every 5 s."""
     offer_repeat_seconds: Seconds = 5
+    """Interval at which ingestors are expected to repeat a slot offer."""
     realtime_stop_seconds: Seconds = 60
-    """A ticker is stopped so long after its last subscriber left."""
+    """How long a live feed continues after its last subscriber has left."""
     realtime_jobs_max: int = Field(default=10_000, ge=1)
+    """Most live tickers."""
     attempts_max: int = Field(default=3, ge=1, le=100)
+    """Attempts before a job fails."""
     refusals_max: int = Field(default=5, ge=0, le=1_000)
-    """So often an ingestor may give a job back before it counts as an attempt."""
+    """Rejections by ingestors that do not count as attempts."""
     resends_max: int = Field(default=2, ge=0, le=100)
-    """So often a DataRequest is sent again to a slot that goes on offering itself."""
+    """How often a job is sent again to a slot that keeps offering itself."""
     park_max_seconds: int = Field(default=3 * 86_400, ge=1, le=30 * 86_400)
-    """An ingestor can park a slot no longer; the longest ban that exchanges impose."""
+    """Longest time for which an ingestor may suspend a slot, for example during a ban."""
     closing_grace_seconds: Seconds = 60
-    """A job whose last attempt has failed waits so long for that attempt's closing batch."""
+    """How long a failed job waits for its last batch to reach the tables."""
     backoff_seconds: Seconds = 1
+    """Delay before the second attempt; it doubles up to 30 s."""
     deadline_seconds: Seconds = 900
+    """Time without progress until a job times out."""
     reconcile_seconds: Seconds = 3
+    """Interval at which unfinished jobs are compared with the tables."""
     republish_seconds: Seconds = 60
+    """Outcomes up to this age are republished to a client that subscribes again."""
     heartbeat_seconds: Seconds = 1
+    """Interval of the manager's heartbeat."""
     symbols_every_seconds: int = Field(default=86_400, ge=0, le=30 * 86_400)
     """How often the symbols of every exchange that an ingestor serves are fetched; 0 for on demand only."""
     statistics_every_seconds: int = Field(default=3_600, ge=0, le=7 * 86_400)
     """How often the 24 h statistics of every exchange that an ingestor serves are fetched; 0 for on demand only."""
     statistics_fresh_seconds: int = Field(default=60, ge=0, le=86_400)
-    """Statistics that are younger answer a query at once."""
+    """Statistics up to this age answer a query without a fetch."""
     statistics_wait_seconds: Seconds = 10
-    """A query waits so long for statistics that are being fetched."""
+    """How long a query waits for statistics that are being fetched."""
     triggers_max: int = Field(default=TRIGGERS_MAX, ge=1, le=1_000_000)
-    """Registered at a time."""
+    """Most active triggers."""
     triggers_republish_seconds: Seconds = 3_600
     """How often all definitions are republished to the triggers job; keep it well below the log's retention."""
     triggers_tell_seconds: int = 3_600
     """Alias of ``triggers_republish_seconds``."""
     trigger_expiry_grace_seconds: int = Field(default=600, ge=0, le=7 * 86_400)
-    """So long after its expiry a trigger is still wanted: what happened before may come late."""
+    """How long an expired trigger still receives late ticks from before its expiry."""
     repair_jobs_max: int = Field(default=1_000, ge=0, le=100_000)
     """Most jobs, of up to 1,000 bars each, that a start schedules for bars that format version 1 stored too early."""
     retention_days: int = Field(default=7, ge=1, le=3650)
+    """How long finished requests and triggers are kept."""
     request_rows_max: int = Field(default=REQUEST_ROWS_MAX, ge=1, le=10_000_000)
+    """Most bars in one request."""
     unfinished_jobs_max: int = Field(default=100_000, ge=1)
+    """Most unfinished jobs; further requests get OVERLOADED."""
     request_bytes_max: int = Field(default=64 * 1024, ge=1024, le=16 * 1024 * 1024)
+    """Largest request that is accepted."""
     message_bytes_max: int = Field(default=1024 * 1024, ge=1024, le=64 * 1024 * 1024)
+    """Largest frame from another process; at least twice ``request_bytes_max``."""
     frames_max: int = Field(default=12, ge=3, le=64)
-    """A relay's frames come before the eight that a client may send."""
+    """Most frames in a message, including the gateway's routing frames."""
     queue_max: int = Field(default=10_000, ge=1)
+    """Messages buffered for each peer."""
 
     @field_validator("catalog_uri")
     @classmethod

@@ -2,17 +2,33 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 
 import pytest
 
+from relay.protocol.times import format_ns
 from tests.support.platform import Platform
+
+BUSY_TICKERS = ("POL/USDT.BINANCE", "ETH/USD.KRAKEN", "SOL/USD.COINBASE")
+BUSY_RATE, BUSY_SINCE_NS = 20, int(time.time()) * 10**9
+"""These markets trade steadily, and the exchange serves the same trades after a restart."""
+
+
+def pytest_collection_modifyitems(items):
+    """The chaos test runs last: restarting the exchange resets the trade ids of markets that other tests drive."""
+    places = [index for index, item in enumerate(items) if item.path.parent.name == "e2e"]
+    ordered = sorted((items[index] for index in places), key=lambda item: item.path.name == "test_chaos.py")
+    for index, item in zip(places, ordered, strict=True):
+        items[index] = item
 
 
 @pytest.fixture(scope="package")
 def platform(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Platform]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("RELAY_INGESTOR_BAR_SETTLING_SECONDS", '{"BINANCE": 8}')
+        busy = (f"{ticker} {BUSY_RATE} {format_ns(BUSY_SINCE_NS)}" for ticker in BUSY_TICKERS)
+        patch.setenv("MARKET_RELAY_SIMULATION_DRIVE", " ".join(busy))
         running = Platform(tmp_path_factory.mktemp("platform") / "data")
     yield running
     running.close()

@@ -216,8 +216,7 @@ class Client:
         Args:
             text, ticker, exchange: a part of the ticker, the exact ticker, the exact exchange.
             refresh: ask the exchange again first.
-            limit: at most so many.
-            timeout: seconds; else ``request_timeout_seconds``.
+            limit, timeout: most markets to return, and seconds to wait (default ``request_timeout_seconds``).
 
         Raises:
             PeerError: UNKNOWN_EXCHANGE.

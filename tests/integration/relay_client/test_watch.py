@@ -80,7 +80,7 @@ def test_after_its_seconds_it_ends_well_without_a_tick(world, live):
 def test_bars_that_do_not_come_are_told_of_at_the_end(world, live):
     done = run_command(["watch", "--topics", f"{BTC}|ohlc:60", "--seconds", "1"], environment=addresses(world))
     assert done.returncode == 0
-    assert f"{BTC}|ohlc:60: no bar has come" in done.stderr
+    assert f"{BTC}|ohlc:60: no bar has arrived" in done.stderr
     assert "relay job bars" in done.stderr
 
 

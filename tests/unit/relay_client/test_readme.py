@@ -1,4 +1,4 @@
-"""The README of the client: its samples are Python, its patterns and its trigger id are good."""
+"""The manual page on triggers: its samples are Python, its patterns and its trigger id are good."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from relay.protocol.topics import is_uuid_text
 
-README = (Path(__file__).resolve().parents[3] / "clients" / "python" / "README.md").read_text(encoding="utf-8")
+README = (Path(__file__).resolve().parents[3] / "docs" / "triggers.md").read_text(encoding="utf-8")
 SAMPLES = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
 
 

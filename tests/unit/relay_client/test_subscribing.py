@@ -57,7 +57,7 @@ def test_a_bare_ticker_means_its_ticks_and_topics_come_once():
     [
         ({"topics": "nonsense"}, "expected a ticker"),
         ({"topics": []}, "expected 1 to"),
-        ({"topics": f"{BTC}|heartbeat"}, "beats come by themselves"),
+        ({"topics": f"{BTC}|heartbeat"}, "heartbeats arrive automatically"),
         ({"topics": f"{BTC}|ohlc:60", "start": datetime(2024, 1, 1, tzinfo=UTC)}, "read by history"),
         ({"start": datetime.now(UTC) + timedelta(days=1)}, "in the future"),
         ({"start": datetime(2024, 1, 1, tzinfo=UTC), "conflate": True}, "conflate without start"),

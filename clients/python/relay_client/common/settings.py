@@ -29,7 +29,9 @@ class ClientSettings(ApplicationSettings):
 
     host: str = Field("127.0.0.1", min_length=1, description="host of the relay")
     request_port: int = Field(5559, ge=1, le=65_535)
+    """The gateway's port for requests."""
     subscribe_port: int = Field(5558, ge=1, le=65_535)
+    """The gateway's port for subscriptions."""
     request_endpoint: str = Field("", description="tcp://HOST:PORT; empty: made of host and request_port")
     subscribe_endpoint: str = Field("", description="tcp://HOST:PORT; empty: made of host and subscribe_port")
 
@@ -46,17 +48,23 @@ class ClientSettings(ApplicationSettings):
         description="numbers of the processors that the client's thread is pinned to; none leaves that to the system",
     )
 
-    history_timeout_seconds: int = Field(900, ge=1, le=86_400, description="until a history request must have ended")
-    request_timeout_seconds: int = Field(30, ge=1, le=86_400, description="until a question must be answered")
-    reply_timeout_ms: int = Field(2_000, ge=50, le=600_000, description="until a message is sent again")
+    history_timeout_seconds: int = Field(900, ge=1, le=86_400)
+    """Default timeout of ``history`` and ``wait``."""
+    request_timeout_seconds: int = Field(30, ge=1, le=86_400)
+    """Default timeout of all other calls."""
+    reply_timeout_ms: int = Field(2_000, ge=50, le=600_000)
+    """Time without a reply until a request is sent again."""
     heartbeat_timeout_ms: int = Field(
         3_000, ge=100, le=600_000, description="silence after which the client reconnects"
     )
     beat_timeout_ms: int = Field(3_000, description="alias of heartbeat_timeout_ms")
     status_query_ms: int = Field(10_000, ge=100, le=600_000, description="how often a waiting client asks the status")
     receive_queue_max: int = Field(10_000, ge=1, le=10_000_000)
+    """Messages buffered by the subscriber socket."""
     published_bytes_max: int = Field(1024 * 1024, ge=1024, le=64 * 1024 * 1024)
-    repair_timeout_ms: int = Field(15_000, ge=0, le=600_000, description="after which a loss is reported; 0: at once")
+    """Largest published frame that is accepted."""
+    repair_timeout_ms: int = Field(15_000, ge=0, le=600_000)
+    """How long a loss is repaired before it is reported; 0 reports it at once."""
     order_wait_ms: int = Field(60_000, ge=0, le=3_600_000, description="how long strict order waits for a trade")
     feed_silence_ms: int = Field(
         3_000, ge=500, le=600_000, description="time without a heartbeat until the feed is NO_BEATS"
@@ -65,6 +73,7 @@ class ClientSettings(ApplicationSettings):
     """How long stored provisional bars answer a history call without a new request to the exchange."""
     requests_max: int = Field(8, ge=1, le=1_000, description="requests for one history; closest gaps are merged")
     rows_per_request_max: int = Field(1_000_000, ge=1, le=10_000_000)
+    """Longer histories are split into several requests."""
 
     catalog_uri: str = Field("", repr=False, description="empty: the gateway's value; may hold a password")
     catalog_name: str = Field("", description="empty: the gateway's value")
@@ -72,6 +81,7 @@ class ClientSettings(ApplicationSettings):
     object_store_endpoint: str = Field("", description="empty: the gateway's value")
     catalog_user: str = Field("", description="put into an SQL catalog's address that has no user")
     catalog_password: SecretStr = SecretStr("")
+    """Password of ``catalog_user``."""
     catalog_properties: dict[str, SecretStr] = Field(
         default_factory=dict, description="further catalog properties, such as s3.access-key-id, credential"
     )

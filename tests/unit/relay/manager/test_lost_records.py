@@ -90,7 +90,7 @@ def test_records_that_are_lost_again_and_again_end_the_request_with_the_reason(w
         world.reconcile()
     told = world.published[asked.request_id]
     assert (told.status, told.error_code) == (Notification.ERROR, ErrorCode.ATTEMPTS_EXHAUSTED)
-    assert "does not hold any more" in told.error_message
+    assert "no longer holds" in told.error_message
 
 
 def test_what_an_earlier_part_of_the_attempt_had_logged_is_fetched_again_when_only_the_rest_arrives(world):

@@ -16,7 +16,7 @@ def test_of_topics_without_a_bar_it_is_said_once_and_late_what_may_be_missing() 
     silence.take(bar)
     assert silence.messages(5) == []
     (told,) = silence.messages(31)
-    assert told.startswith(f"{ETH}|ohlc:60: no bar has come")
+    assert told.startswith(f"{ETH}|ohlc:60: no bar has arrived")
     assert "relay job bars" in told
     assert silence.messages(math.inf) == []
 

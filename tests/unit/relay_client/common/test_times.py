@@ -53,7 +53,7 @@ def test_a_pandas_timestamp_keeps_its_nanosecond():
         (pd.NaT, None, "NaT"),
         (np.datetime64("2026-01-31T12:00:00"), None, "aware datetime"),
         ("2026-01-31T12:00:00", None, "add Z"),
-        ("1769860800", None, "does not say its unit"),
+        ("1769860800", None, "has no unit"),
         ("31.01.2026", None, "expected a time such as"),
         ("now", None, "expected a time such as"),
         (1_769_860_800, None, "add unit="),

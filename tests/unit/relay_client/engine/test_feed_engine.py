@@ -569,7 +569,7 @@ STEPS = st.lists(
     st.one_of(
         st.tuples(st.just("trade"), FATES),
         st.tuples(st.just("hand_over"), st.integers(0, 4)),
-        st.tuples(st.just("beat"), st.none()),
+        st.tuples(st.just("heartbeat"), st.none()),
         st.tuples(st.just("wait"), st.sampled_from([0.1, 1.0, 20.0])),
         st.tuples(st.just("cut"), st.booleans()),
     ),

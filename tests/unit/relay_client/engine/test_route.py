@@ -117,7 +117,7 @@ def test_nothing_is_opened_for_private_topics_or_before_the_relay_has_told() -> 
     assert (route.join(), route.reason) == ([], "the relay offers no shared memory")
     alone = Route("auto")
     alone.hold([PRIVATE])
-    alone.told(7, [TCP, SHM])
+    alone.on_offer(7, [TCP, SHM])
     assert alone.join() == []
 
 

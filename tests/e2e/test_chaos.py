@@ -1,0 +1,149 @@
+"""A busy platform whose log, catalog and exchange fail in a seeded random order ends up with the exchange's data."""
+
+import contextlib
+import random
+import sqlite3
+import time
+
+import pytest
+
+from ingestors.simulation.grids import FixedGrid
+from ingestors.simulation.records import Visible
+from ingestors.simulation.server import SimulatedExchange
+from relay.protocol.ranges import Range
+from relay.protocol.scaled import from_scaled
+from relay.protocol.times import parse_iso_ns
+from relay.supervisor.settings import UpSettings
+from tests.e2e.conftest import BUSY_RATE, BUSY_SINCE_NS, BUSY_TICKERS
+from tests.support.platform import MINUTE_NS
+from tests.support.processes import wait_until
+
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(3_600)]
+
+SECOND_NS = 10**9
+PERIOD = 2
+# The catalog is an SQLite file: it is paused by a lock, and killed together with the process that commits to it.
+FAULTS = [(how, part) for how in ("pause", "kill") for part in ("kafka", "history", "simulation")]
+
+
+class Truth:
+    """What the simulated exchange serves for a ticker."""
+
+    def __init__(self, ticker):
+        symbol, _, exchange = ticker.rpartition(".")
+        self._source = SimulatedExchange(seed=UpSettings.model_fields["seed"].default).markets(exchange.lower())[symbol]
+        self._source.drive(BUSY_RATE, from_ns=BUSY_SINCE_NS)
+        self._price, self._size = self._source.listing.price_decimals, self._source.listing.size_decimals
+
+    def ticks(self, span):
+        trades = self._source.trades(self._source.position_at(span.start_ns), self._source.position_at(span.end_ns))
+        return [
+            (t.trade_id, from_scaled(t.price_units, self._price), from_scaled(t.size_units, self._size)) for t in trades
+        ]
+
+    def bars(self, period, span):
+        found = self._source.candles(
+            FixedGrid(period), start_ns=span.start_ns, end_ns=span.end_ns, visible=Visible(span.end_ns)
+        )
+        return [
+            (
+                c.start_ns // SECOND_NS,
+                *(
+                    from_scaled(units, self._price)
+                    for units in (c.open_units, c.high_units, c.low_units, c.close_units)
+                ),
+                from_scaled(c.volume_units, self._size),
+                False,
+            )
+            for c in found
+        ]
+
+
+def bars_of(table):
+    names = ("open", "high", "low", "close", "volume", "incomplete")
+    return [
+        (int(row["start"].timestamp()), *(row[name] for name in names)) for row in table.to_pylist() if row["volume"]
+    ]
+
+
+def ticks_of(table):
+    return [(row["trade_number"], row["price"], row["amount"]) for row in table.to_pylist()]
+
+
+@contextlib.contextmanager
+def failing(platform, how, part):
+    wait_until(lambda: platform.is_ready(part), what=f"{part} to run", deadline_s=300)
+    if how == "kill":
+        pid = platform.parts()[part]["pid"]
+        platform.kill(part)
+        yield
+        wait_until(lambda: platform.parts()[part]["pid"] != pid, what=f"the supervisor to notice {part}")
+    elif part == "history":
+        with contextlib.closing(sqlite3.connect(platform.folder / "lake" / "catalog.db", timeout=120)) as catalog:
+            catalog.execute("BEGIN EXCLUSIVE")
+            yield
+    else:
+        with platform.stopped(part):
+            yield
+
+
+def until_traded(truth, count):
+    """An outage lasts until the market has moved on by some trades."""
+    began_ns = time.time_ns()
+    wait_until(lambda: len(truth.ticks(Range(began_ns, time.time_ns()))) >= count, what="trades", deadline_s=600)
+
+
+def assert_becomes(read, expected, what):
+    with contextlib.suppress(AssertionError):
+        wait_until(lambda: read() == expected, what=what, deadline_s=300, every_s=0.5)
+    assert read() == expected, what
+
+
+def next_boundary_ns():
+    return (time.time_ns() // (PERIOD * SECOND_NS) + 1) * PERIOD * SECOND_NS
+
+
+@pytest.mark.parametrize(
+    ("seed", "rounds", "trades_max"),
+    [(1, 1, 80), *(pytest.param(seed, 3, 800, marks=pytest.mark.soak) for seed in (2, 3, 4))],
+)
+def test_history_ticks_and_bars_equal_the_exchanges_after_random_failures(platform, seed, rounds, trades_max):
+    platform.wait_ready()
+    chance, lake = random.Random(seed), platform.lake()
+    truths = {ticker: Truth(ticker) for ticker in BUSY_TICKERS}
+    faults = [fault for _ in range(rounds) for fault in chance.sample(FAULTS, len(FAULTS))]
+    topics = [f"{ticker}|{kind}" for ticker in BUSY_TICKERS for kind in ("tick", f"ohlc:{PERIOD}")]
+    with platform.client() as client, client.subscribe(topics, timeout=180):
+        since = Range(time.time_ns(), 4 * 10**18)
+        wait_until(
+            lambda: all(len(lake.read_bars(ticker, PERIOD, within=since)) for ticker in BUSY_TICKERS),
+            what="the first bar of every ticker",
+            deadline_s=300,
+            every_s=0.5,
+        )
+        start_ns, requests = next_boundary_ns(), []
+        for index, fault in enumerate(faults):
+            first_ns = parse_iso_ns("2024-01-01") + (seed * 100 + index) * 60 * MINUTE_NS
+            ticker, span = chance.choice(BUSY_TICKERS), Range(first_ns, first_ns + 30 * MINUTE_NS)
+            with failing(platform, *fault):
+                requests.append((ticker, span, platform.submit(ticker, span)))
+                until_traded(truths[BUSY_TICKERS[0]], chance.randint(1, trades_max))
+        platform.wait_ready()
+        # A trade after the last failure shows that the ticker is served again.
+        for truth in truths.values():
+            until_traded(truth, 1)
+        live = Range(start_ns, next_boundary_ns())
+
+        for ticker, span, request_id in requests:
+            outcome = platform.outcome(request_id, deadline_s=600)
+            assert outcome.status == outcome.OK, outcome
+            assert bars_of(lake.read_bars(ticker, 60, within=span)) == truths[ticker].bars(60, span)
+        for ticker, truth in truths.items():
+            assert_becomes(
+                lambda t=ticker: ticks_of(lake.read_ticks(t, within=live)), truth.ticks(live), f"ticks of {ticker}"
+            )
+            assert_becomes(
+                lambda t=ticker: bars_of(lake.read_bars(t, PERIOD, within=live)),
+                truth.bars(PERIOD, live),
+                f"bars of {ticker}",
+            )

@@ -1,0 +1,51 @@
+"""The code blocks of the README and the user pages, run against the platform."""
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+from relay.config import load_settings
+from relay_client import ClientSettings
+
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
+
+ROOT = Path(__file__).resolve().parents[2]
+PAGES = (
+    "README.md",
+    "clients/python/README.md",
+    "docs/history.md",
+    "docs/live.md",
+    "docs/triggers.md",
+    "docs/operations.md",
+)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _busy_market(platform):
+    platform.wait_ready()
+    market = {"exchange": "binance", "symbols": ["BTC/USDT"]}
+    platform.simulation("/control/drive", market | {"per_second": 20})
+    yield
+    platform.simulation("/control/drive", market | {"per_second": 0})
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_the_code_runs_and_prints_what_the_page_shows(platform, page, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RELAY_CONFIG", str(platform.folder / "run" / "relay.toml"))
+    blocks = re.findall(r"```(\w+)\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
+    assert blocks
+    for language, code in blocks:
+        if language == "python":
+            exec(compile(code, page, "exec"), {})
+        elif language == "text":
+            # What follows "…" depends on the time of day.
+            assert code.partition("…")[0] in capsys.readouterr().out
+        elif language == "toml":
+            (tmp_path / "relay.toml").write_text(code)
+            load_settings(ClientSettings, config_file=tmp_path / "relay.toml")
+        for line in re.findall(r"^(?:\.venv/bin/)?relay (.*)", code, re.MULTILINE):
+            done = platform.command(*shlex.split(line, comments=True))
+            assert done.returncode == 0, (line, done.stdout, done.stderr)
