@@ -516,7 +516,7 @@ def test_history_is_joined_whatever_happens_meanwhile(steps: str, hold_max: int,
             model.hand_over()
         else:
             model.run(0.05)
-    if len(steps) + 5 <= begun:
+    if len(steps) + 4 <= begun:
         model.feed.on_in_force(model.now_ns, was_cut=False)
     model.trade(newest + 1)
     model.heartbeat(newest + 1)
