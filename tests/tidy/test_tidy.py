@@ -127,3 +127,29 @@ def test_links_between_documents_lead_somewhere():
         if not (p.parent / target).exists()
     ]
     assert not broken
+
+
+def test_paths_that_the_documents_name_exist():
+    named = r"`((?:relay|ingestors|spark_jobs|clients|tests|proto|docs|benchmarks|examples)/[a-z0-9_/]+(?:/|\.py))`"
+    missing = [
+        f"{name_of(p)}: {path}"
+        for p in tracked(".md")
+        for path in re.findall(named, p.read_text())
+        if not ((ROOT / path).exists() or (p.parent / path).exists())
+    ]
+    assert not missing
+
+
+def test_links_to_headings_lead_to_one():
+    def anchors(page):
+        return {
+            re.sub(r"[^\w -]", "", h.lower()).replace(" ", "-") for h in re.findall(r"(?m)^#+ (.*)", page.read_text())
+        }
+
+    broken = [
+        f"{name_of(p)}: {target}#{anchor}"
+        for p in tracked(".md")
+        for target, anchor in re.findall(r"\]\((?!https?:)([^)#]*)#([^)]+)\)", p.read_text())
+        if anchor not in anchors(p.parent / target if target else p)
+    ]
+    assert not broken
