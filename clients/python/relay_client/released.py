@@ -32,5 +32,5 @@ def install_aliases() -> None:
     for released, current in _MOVED.items():
         module = importlib.import_module(f"relay_client.{current}")
         alias = sys.modules.setdefault(f"relay_client.{released}", module)
-        vars(alias).update({name: getattr(module, name) for name in module.__all__})
+        vars(alias).update({name: value for name, value in vars(module).items() if not name.startswith("_")})
         setattr(sys.modules["relay_client"], released, alias)

@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator
 
 import pyarrow as pa
 
 from relay.errors import SettingsError
 from relay.protocol.scaled import STORED_DECIMALS, from_scaled
 from relay_client.engine.items import Tick
-
-if TYPE_CHECKING:
-    from relay_client.live.subscription import SubscriptionCore
 
 __all__ = ["DECIMAL_COLUMNS", "SCALED_COLUMNS", "batches", "record_batch"]
 
@@ -44,17 +40,18 @@ SCALED_COLUMNS = pa.schema(
 """Columns with ``numbers="scaled"``: units of ``10^-decimals``."""
 
 
-def batches(core: SubscriptionCore, *, max_rows: int, max_seconds: float) -> Iterator[pa.RecordBatch]:
-    """Yield the ticks of a subscription in batches until it ends; bars and other data are left out."""
+def batches(
+    take: Callable[[float | None, int], Iterable[object] | None], *, is_scaled: bool, max_rows: int, max_seconds: float
+) -> Iterator[pa.RecordBatch]:
+    """Yield the ticks from ``take(timeout_s, items_max)`` in batches until it returns None; other items are skipped."""
     if max_rows < 1 or max_seconds <= 0:
         raise SettingsError(f"expected max_rows and max_seconds above zero, got {max_rows} and {max_seconds}")
-    is_scaled = core.plan.is_scaled
     ticks: list[Tick] = []
     due = 0.0
     while True:
         left_s = max(0.0, due - time.monotonic()) if ticks else None
-        taken = core.buffer.take(timeout_s=left_s, items_max=max_rows - len(ticks))
-        fresh = [item for item in core.sort(taken or ()) if isinstance(item, Tick)]
+        taken = take(left_s, max_rows - len(ticks))
+        fresh = [item for item in taken or () if isinstance(item, Tick)]
         if fresh and not ticks:
             due = time.monotonic() + max_seconds
         ticks += fresh

@@ -296,7 +296,13 @@ class Subscription:
         """
         from relay_client.live.batches import batches
 
-        return batches(self._core, max_rows=max_rows, max_seconds=max_seconds)
+        core = self._core
+
+        def take(timeout_s: float | None, items_max: int) -> Iterable[object] | None:
+            taken = core.buffer.take(timeout_s=timeout_s, items_max=items_max)
+            return None if taken is None else core.sort(taken)
+
+        return batches(take, is_scaled=core.plan.is_scaled, max_rows=max_rows, max_seconds=max_seconds)
 
     def add(self, topics: TopicsLike, *, start: TimeLike | None = None, timeout: float | None = None) -> None:
         """Subscribe more topics; those that are subscribed already stay as they are.
