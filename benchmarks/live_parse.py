@@ -17,8 +17,7 @@ from ingestors.exchanges.coinbase_advanced.socket import CoinbaseAdvancedProtoco
 from ingestors.exchanges.kraken.socket import KrakenProtocol
 from ingestors.simulation.binance.sbe import trades_event
 from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.records import Listing as SimulatedListing
-from ingestors.simulation.records import Trade
+from ingestors.simulation.records import SimulatedListing, SimulatedTrade
 from ingestors.simulation.replay import Recording
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import parse_iso_ns
@@ -177,7 +176,7 @@ def _single(n: int, instant: int) -> bytes:
 
 def _binary(numbers: range) -> bytes:
     """The same trades in one message."""
-    trades = [Trade(n, 0, 35_000_000 + n % 1000 * 1_000, (n % 977 + 1) * 10**8, n % 2 == 0) for n in numbers]
+    trades = [SimulatedTrade(n, 0, 35_000_000 + n % 1000 * 1_000, (n % 977 + 1) * 10**8, n % 2 == 0) for n in numbers]
     time_us = _TIME_US + numbers[0]
     return bytes(trades_event(_FEED, trades, event_us=time_us, time_us=time_us))
 

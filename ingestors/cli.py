@@ -42,10 +42,10 @@ _LOG = structlog.get_logger(__name__)
     help="Exchange to serve, for example BINANCE; may be given several times. [default: from the settings]",
 )
 @click.option("--config", type=click.Path(path_type=Path, dir_okay=False), help="TOML file with an [ingestor] table.")
-@click.option("--broker-endpoint", metavar="URL", help="Where the manager's broker listens.")
-@click.option("--log-bootstrap-servers", metavar="HOST:PORT", help="Where the event log listens.")
+@click.option("--broker-endpoint", metavar="URL", help="Address of the manager's job broker.")
+@click.option("--log-bootstrap-servers", metavar="HOST:PORT", help="Bootstrap servers of the event log.")
 @click.option("--status-port", type=click.IntRange(0, 65_535), help="Port of /metrics, /status and /health; 0: any.")
-@click.option("--parent-pid", type=int, help="Leave when this process is no longer the parent.")
+@click.option("--parent-pid", type=int, help="Exit when this process is no longer the parent.")
 def command(
     exchanges: tuple[str, ...],
     config: Path | None,
@@ -56,7 +56,7 @@ def command(
 ) -> None:
     """Fetch history, symbols and live trades from exchanges and write them to the event log.
 
-    Offers its slots to the manager and works for it until SIGTERM, which lets running jobs end shortly.
+    Runs jobs from the manager until SIGTERM, then gives running jobs a short time to finish.
     Exit code 0 after a clean stop, 2 when the settings are wrong.
     """
     overrides = {

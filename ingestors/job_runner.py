@@ -48,7 +48,7 @@ _TOPICS = {work_pb2.DataRequest.SYMBOLS: SYMBOL_TOPIC, work_pb2.DataRequest.STAT
 
 
 class BannedError(RelayError):
-    """The exchange lets nobody in for ``duration_ns``; the job is to be given back."""
+    """The exchange has banned this address for ``duration_ns``; the job is to be given back."""
 
     default_code = ErrorCode.BANNED
 
@@ -219,8 +219,8 @@ class JobRunner:
         """Ask until there is an answer or the policy gives up.
 
         Raises:
-            BannedError: the exchange lets nobody in.
-            PeerError: given up, or the answer made no sense.
+            BannedError: the exchange has banned this address.
+            PeerError: given up, or the answer was invalid.
         """
         policy = RetryPolicy(jitter=self._jitter)
         while True:
@@ -261,7 +261,7 @@ class JobRunner:
 
     def _report(self, request: work_pb2.DataRequest, engine: HistoryEngine, result: JobResult) -> None:
         counts = engine.counts
-        for name in ("off_grid", "doubled", "outside", "quarantined", "empty_answers", "holes"):
+        for name in ("off_grid", "doubled", "outside", "quarantined", "empty_answers", "gaps"):
             self._counters.add(f"history.{name}", getattr(counts, name))
         _LOG.info(
             "history_fetched" if result.success else "history_failed",
@@ -272,7 +272,7 @@ class JobRunner:
             code=result.code,
             message=result.message,
             quarantined=counts.quarantined,
-            holes=counts.holes,
+            holes=counts.gaps,
         )
 
 

@@ -36,7 +36,7 @@ class AttemptLog:
         topic: where to.
         clock: time.
         counters: counted per record.
-        progress: told after each acknowledgement.
+        progress: called after each acknowledgement.
     """
 
     def __init__(self, log: EventLog, *, topic: str, clock: Clock, counters: Counters, progress: Progress) -> None:
@@ -51,7 +51,7 @@ class AttemptLog:
         self._newest_ns = 0
 
     async def emit(self, batch: market_pb2.OHLCBatch) -> None:
-        """Append a batch; several may be under way, except beside the last one.
+        """Append a batch; several may be in progress, except beside the last one.
 
         Raises:
             StorageError: the log refuses the record for good, or does not answer.
@@ -125,7 +125,7 @@ class AttemptLog:
         self._progress(self._rows, (), part.generated_at)
 
     async def _write(self, key: str, message: Message) -> None:
-        """Append until the log acknowledges; while it is away the record waits."""
+        """Append until the log acknowledges; while it is unreachable the record waits."""
         value = encode_record(message)
         refusals = 0
         while True:

@@ -35,8 +35,9 @@ class IngestorSettings(ApplicationSettings):
     historical_slots: dict[ExchangeName, SlotCount] = Field(
         default_factory=lambda: {"BINANCE": 3, "KRAKEN": 2, "COINBASE": 2}
     )
+    """History jobs at once, by exchange."""
     other_historical_slots: SlotCount = 1
-    """Of an exchange that ``historical_slots`` does not name."""
+    """History jobs at once for an exchange that ``historical_slots`` does not name."""
     bar_settling_seconds: dict[ExchangeName, SettlingSeconds] = Field(default_factory=dict)
     """How long a closed candle stays provisional, by exchange. Default: 300 for BINANCE and KRAKEN, else 600."""
     trade_settling_seconds: dict[ExchangeName, SettlingSeconds] = Field(default_factory=dict)
@@ -45,12 +46,12 @@ class IngestorSettings(ApplicationSettings):
     realtime_slots: dict[ExchangeName, SlotCount] = Field(default_factory=dict)
     """Live tickers at once, by exchange; a slot is a ticker, connections are shared."""
     other_realtime_slots: SlotCount = 200
-    """Of an exchange that ``realtime_slots`` does not name and that has a live feed."""
+    """Live tickers at once for an exchange that ``realtime_slots`` does not name."""
     relay_endpoints: tuple[str, ...] = ("tcp://127.0.0.1:5556",)
-    """Fast paths of the relays; every one gets every tick."""
+    """Fast-path endpoints of the gateways; each gets every tick."""
     fast_path_queue_max: int = Field(default=100_000, ge=1, le=10_000_000)
     spill_path: Path = Path(".data/ingestor/spill")
-    """Where live records wait while the event log is away; one folder to an ingestor."""
+    """Folder for live records while the event log is unreachable; each ingestor needs its own."""
     spill_bytes_max: int = Field(default=1024 * 1024 * 1024, ge=1024 * 1024)
     gap_wait_ms: int = Field(default=50, ge=0, le=60_000)
     """How long later trades wait for a missing trade id before a gap is declared."""
@@ -75,7 +76,7 @@ class IngestorSettings(ApplicationSettings):
     coinbase_socket_url: str = "wss://ws-feed.exchange.coinbase.com"
     coinbase_advanced_socket_url: str = "wss://advanced-trade-ws.coinbase.com"
     binance_stream: Literal["trade", "aggTrade"] = "trade"
-    """Single trades, or aggregates with ids of their own where single ones are not to be had.
+    """Single trades, or aggregates with ids of their own where single ones are unavailable.
 
     All ingestors of the exchange need the same, also later ones: a ticker's log goes on by the ids that it has.
     """

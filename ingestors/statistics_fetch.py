@@ -15,7 +15,7 @@ from relay.protocol.codes import ErrorCode
 __all__ = ["Retrying", "fetch_statistics"]
 
 _CALLS_MAX = 4
-"""Calls under way at once; the host's budget decides how fast they go."""
+"""Calls in progress at once; the host's budget decides how fast they go."""
 T = TypeVar("T")
 
 
@@ -28,14 +28,14 @@ class Retrying(Protocol):
 async def fetch_statistics(
     exchange: Exchange, ask: Retrying, *, now_ns: Callable[[], int]
 ) -> tuple[list[DayStatistics], int]:
-    """Return the rows of all markets, and how many could not be read or were not to be had.
+    """Return the rows of all markets, and how many could not be read or were unavailable.
 
-    One market of many that the exchange refuses to tell about is left out and counted; when it tells about none, the
+    One market of many that the exchange refuses is left out and counted; when it refuses all, the
     first refusal is raised.
 
     Raises:
         PeerError: the exchange does not answer, or nothing of what it answered makes sense.
-        BannedError: the exchange lets nobody in.
+        BannedError: the exchange has banned this address.
     """
     listings = await ask(exchange.markets.recent)
     calls = exchange.adapter.statistics_calls(listings, now_ns=now_ns)
@@ -54,7 +54,7 @@ async def fetch_statistics(
             refused[0]
             if refused
             else PeerError(
-                f"expected 24 h statistics of {exchange.name}, got {bad_count} rows that make no sense",
+                f"expected 24 h statistics of {exchange.name}, got {bad_count} invalid rows",
                 code=ErrorCode.BAD_ANSWER,
             )
         )

@@ -41,7 +41,7 @@ __all__ = ["Worker"]
 _LOG = structlog.get_logger(__name__)
 _TICK_SECONDS = 0.25
 _OFFERS_UNSENT_MAX = 200
-"""Offers are dropped above this many unsent messages: the broker is away, and they are repeated anyway."""
+"""Offers are dropped above this many unsent messages: the broker is unreachable, and they are repeated anyway."""
 _UNSENT_MAX = 50_000
 """Every message is dropped above this; the broker recovers a job whose result is lost when its lease ends."""
 _FAREWELL_MS = 1_000
@@ -213,7 +213,7 @@ class Worker:
         self._outbox.put_nowait(message)
 
     def _watch_broker(self, socket: AsyncSocket, endpoint: str) -> None:
-        """Offers and heartbeats are always answered: after a long silence the connection is made anew."""
+        """Offers and heartbeats are always answered: after a long silence the connection is made again."""
         if self._reconnect.failed(self._clock.monotonic_ns()):
             self._counters.add("broker.reconnects")
             reconnect(socket, endpoint)

@@ -1,9 +1,9 @@
-"""Reads one leg of candles page by page. The paging contract for every exchange is enforced here, once.
+"""Reads one segment of candles page by page. The paging contract for every exchange is enforced here, once.
 
-A stretch is settled when each bucket has a row, or is believed to be empty (:mod:`ingestors.engine.absence`), or
+A stretch is settled when each bucket has a row, or is accepted as empty (:mod:`ingestors.engine.absence`), or
 could not be proven in so many rounds::
 
-    MAIN window ──answer──► rows ──hole?──► round 1 … n of other windows ──► settled: rows, proven holes, unproven ones
+    MAIN window ──answer──► rows ──gap?──► round 1 … n of other windows ──► settled: rows, proven gaps, unproven ones
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from dataclasses import dataclass, field
 
 from ingestors.engine.absence import (
     Absence,
-    Ladder,
     Question,
+    SearchPlan,
     pause_ns,
     probe_question,
 )
-from ingestors.engine.plan import Leg
+from ingestors.engine.plan import PlanSegment
 from ingestors.engine.rows import PlacedRows, place_rows
-from ingestors.engine.values import Bar, BarsPage, Capabilities
+from ingestors.engine.values import BarsPage, Capabilities, FetchedBar
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS, align_down_ns
@@ -31,8 +31,8 @@ __all__ = ["BarsReader", "BarsWanted", "ReadCounts", "Settled"]
 
 _ROUNDS_MAX = 7
 _MAIN_ANSWERS_MAX = 2
-_HOLE_BUCKETS_MIN = 60
-"""A believed hole of so many buckets is worth counting where buckets without trades have no row."""
+_GAP_BUCKETS_MIN = 60
+"""A proven gap of so many buckets is worth counting where buckets without trades have no row."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class ReadCounts:
     outside: int = 0
     quarantined: int = 0
     empty_answers: int = 0
-    holes: int = 0
+    gaps: int = 0
     unproven: int = 0
 
 
@@ -70,7 +70,7 @@ class Settled:
     """
 
     span: Range
-    bars: tuple[Bar, ...]
+    bars: tuple[FetchedBar, ...]
     bad: dict[int, str]
     covered: tuple[Range, ...]
     unplaced: tuple[str, ...] = ()
@@ -78,23 +78,23 @@ class Settled:
 
 @dataclass(slots=True)
 class _Stretch:
-    """What is known of the stretch in work."""
+    """What is known of the stretch in progress."""
 
     span: Range
-    bars: dict[int, Bar] = field(default_factory=dict)
+    bars: dict[int, FetchedBar] = field(default_factory=dict)
     bad: dict[int, str] = field(default_factory=dict)
     unplaced: list[str] = field(default_factory=list)
     answers: int = 0
     rounds: int = 0
-    spoken: set[Question] = field(default_factory=set)
+    answered: set[Question] = field(default_factory=set)
     is_silent: bool = False
 
 
 class BarsReader:
-    """State of one candle leg: :meth:`wanted` says what to ask, :meth:`on_page` takes the answer.
+    """State of one candle segment: :meth:`wanted` says what to ask, :meth:`on_page` takes the answer.
 
     Args:
-        leg: what to read.
+        segment: what to read.
         capabilities: of the exchange.
         counts: added to.
         unsettled_ns: buckets that end after this time are within the settling time.
@@ -103,7 +103,7 @@ class BarsReader:
 
     def __init__(
         self,
-        leg: Leg,
+        segment: PlanSegment,
         capabilities: Capabilities,
         *,
         counts: ReadCounts,
@@ -111,14 +111,14 @@ class BarsReader:
         is_trading: bool = True,
     ) -> None:
         self._is_trading = is_trading
-        self._unsettled_ns = align_down_ns(unsettled_ns, leg.fetch_period_seconds)
+        self._unsettled_ns = align_down_ns(unsettled_ns, segment.fetch_period_seconds)
         self._capabilities = capabilities
-        self._period_seconds = leg.fetch_period_seconds
-        self._period_ns = leg.fetch_period_seconds * NANOSECONDS
-        self._ladder = Ladder(leg.fetch_period_seconds, capabilities)
+        self._period_seconds = segment.fetch_period_seconds
+        self._period_ns = segment.fetch_period_seconds * NANOSECONDS
+        self._search = SearchPlan(segment.fetch_period_seconds, capabilities)
         self._counts = counts
-        self._cursor_ns = leg.span.start_ns
-        self._end_ns = leg.span.end_ns
+        self._cursor_ns = segment.span.start_ns
+        self._end_ns = segment.span.end_ns
         self._absence = Absence(is_dense=capabilities.sends_empty_buckets)
         self._questions: deque[Question] = deque()
         self._stretch: _Stretch | None = None
@@ -127,17 +127,17 @@ class BarsReader:
         self._probe: Question | None = None
         self._probes = 0
         self.begins_empty = False
-        """Whether the first answer lacked the leg's first bucket: the market may not have been listed yet."""
+        """Whether the first answer lacked the segment's first bucket: the market may not have been listed yet."""
         self.unserved: Range | None = None
-        """What the endpoint turned out not to reach back to; the caller reads it another way, then the rest anew."""
+        """What the endpoint turned out not to reach back to; the caller reads it another way, then the rest again."""
 
     @property
     def is_done(self) -> bool:
-        """Whether the leg has been read to its end."""
+        """Whether the segment has been read to its end."""
         return self._cursor_ns >= self._end_ns and self._stretch is None
 
     def skip_to(self, time_ns: int) -> None:
-        """Go on at a bucket start; a stretch in work is begun anew from there."""
+        """Go on at a bucket start; a stretch in progress is begun again from there."""
         if time_ns <= self._cursor_ns:
             return
         self._cursor_ns = min(time_ns, self._end_ns)
@@ -152,8 +152,8 @@ class BarsReader:
     def wanted(self, *, rows_hint: int | None = None) -> BarsWanted:
         """Return the next request; ``rows_hint`` when fewer rows than a page are wanted."""
         rows_max = self._capabilities.page_rows_max
-        if self._is_lost and self._ladder.longest is not None:
-            self._probe = probe_question(self._cursor_ns, self._ladder.longest, self._capabilities)
+        if self._is_lost and self._search.longest is not None:
+            self._probe = probe_question(self._cursor_ns, self._search.longest, self._capabilities)
             return BarsWanted(self._probe.period_seconds, self._probe.window, rows_max)
         if self._stretch is None:
             self._stretch = _Stretch(self._main_window())
@@ -187,7 +187,7 @@ class BarsReader:
             self._questions.popleft()
         if wanted.period_seconds == self._period_seconds:
             self._take_rows(stretch, placed)
-        self._weigh(stretch, placed, wanted)
+        self._evaluate(stretch, placed, wanted)
         return None if self._questions or self._ask_again(stretch) else self._settle(stretch)
 
     def _main_window(self) -> Range:
@@ -229,7 +229,7 @@ class BarsReader:
         stretch.span = Range(stretch.span.start_ns, self._reach_ns(placed, wanted))
 
     def _reach_ns(self, placed: PlacedRows, wanted: BarsWanted) -> int:
-        """Return up to where an answer speaks."""
+        """Return up to where an answer is evidence."""
         buckets = placed.buckets
         is_full = self._capabilities.window_rows_max is None and placed.raw >= wanted.rows_max
         if not buckets or not is_full or placed.after:
@@ -237,7 +237,7 @@ class BarsReader:
         return min(buckets[-1] + wanted.period_seconds * NANOSECONDS, wanted.window.end_ns)
 
     def _from_ns(self, placed: PlacedRows, wanted: BarsWanted) -> int:
-        """Return from where on an answer speaks: a short history says nothing about what lies before it."""
+        """Return from where on an answer is evidence: a short history says nothing about what lies before it."""
         rows_max = self._capabilities.history_rows
         is_short = rows_max is not None and placed.raw >= rows_max and not placed.before
         return placed.buckets[0] if is_short else wanted.window.start_ns
@@ -249,24 +249,24 @@ class BarsReader:
         stretch.bad.update({b: reason for b, reason in placed.bad.items() if span.start_ns <= b < span.end_ns})
         stretch.unplaced.extend(placed.unplaced)
 
-    def _weigh(self, stretch: _Stretch, placed: PlacedRows, wanted: BarsWanted) -> None:
+    def _evaluate(self, stretch: _Stretch, placed: PlacedRows, wanted: BarsWanted) -> None:
         """Count what the answer denies, if it proves itself; a row of unknown time could belong anywhere."""
         buckets = placed.buckets
         if not buckets:
             self._counts.empty_answers += not placed.unplaced
             stretch.is_silent |= wanted.period_seconds == self._period_seconds
-            self._ladder.note(wanted.period_seconds, has_spoken=False)
+            self._search.note(wanted.period_seconds, has_rows=False)
             return
-        self._ladder.note(wanted.period_seconds, has_spoken=True)
+        self._search.note(wanted.period_seconds, has_rows=True)
         question = Question(wanted.period_seconds, wanted.window)
-        if placed.unplaced or question in stretch.spoken:
+        if placed.unplaced or question in stretch.answered:
             return
-        stretch.spoken.add(question)
-        speaks = Range(self._from_ns(placed, wanted), self._reach_ns(placed, wanted))
+        stretch.answered.add(question)
+        reach = Range(self._from_ns(placed, wanted), self._reach_ns(placed, wanted))
         length_ns = wanted.period_seconds * NANOSECONDS
-        self._absence.deny(subtract(speaks, [Range(b, b + length_ns) for b in buckets]))
+        self._absence.deny(subtract(reach, [Range(b, b + length_ns) for b in buckets]))
 
-    def _holes(self, stretch: _Stretch) -> list[Range]:
+    def _gaps(self, stretch: _Stretch) -> list[Range]:
         known = [Range(b, b + self._period_ns) for b in (*stretch.bars, *stretch.bad)]
         return subtract(stretch.span, [*known, *self._absence.proven, self._trailing_edge(known)])
 
@@ -276,18 +276,18 @@ class BarsReader:
 
     def _ask_again(self, stretch: _Stretch) -> bool:
         """Plan the next round; return False when nothing is left to ask."""
-        holes = self._holes(stretch)
-        while holes and stretch.rounds < _ROUNDS_MAX:
+        gaps = self._gaps(stretch)
+        while gaps and stretch.rounds < _ROUNDS_MAX:
             stretch.rounds += 1
-            self._questions.extend(self._ladder.questions(stretch.rounds, holes, is_silent=stretch.is_silent))
+            self._questions.extend(self._search.questions(stretch.rounds, gaps, is_silent=stretch.is_silent))
             if self._questions:
-                if self._is_trading or stretch.spoken:
+                if self._is_trading or stretch.answered:
                     self._pause_ns = pause_ns(stretch.rounds, is_dense=self._capabilities.sends_empty_buckets)
                 return True
         return False
 
     def _on_probe(self, placed: PlacedRows, probe: Question) -> Settled | None:
-        """Leap over what no answer speaks about, up to the first row of the longest period."""
+        """Leap over what no answer is evidence about, up to the first row of the longest period."""
         first_ns = min(placed.buckets, default=None)
         if first_ns is None and self._probes == 1:
             return None
@@ -301,33 +301,33 @@ class BarsReader:
 
     def _settle(self, stretch: _Stretch) -> Settled:
         span = stretch.span
-        holes = self._holes(stretch)
+        gaps = self._gaps(stretch)
         bars = tuple(stretch.bars[b] for b in sorted(stretch.bars))
         bad = {b: reason for b, reason in sorted(stretch.bad.items()) if b not in stretch.bars}
-        reasons = tuple(stretch.unplaced) if holes else ()
+        reasons = tuple(stretch.unplaced) if gaps else ()
         self._counts.quarantined += len(bad) + len(reasons)
-        if holes and not reasons:
-            reasons = tuple(self._unproven(hole) for hole in holes[:1])
-        covered = subtract(span, [*holes, *(Range(b, b + self._period_ns) for b in bad)])
-        self._count_believed(covered, stretch)
-        self._is_lost = bool(holes) and not stretch.spoken and bool(self._ladder.longest)
+        if gaps and not reasons:
+            reasons = tuple(self._unproven(gap) for gap in gaps[:1])
+        covered = subtract(span, [*gaps, *(Range(b, b + self._period_ns) for b in bad)])
+        self._count_proven_gaps(covered, stretch)
+        self._is_lost = bool(gaps) and not stretch.answered and bool(self._search.longest)
         self._cursor_ns, self._stretch = span.end_ns, None
         self._absence.forget_before(self._cursor_ns)
         return Settled(span, bars, bad, tuple(covered), reasons)
 
-    def _unproven(self, hole: Range) -> str:
+    def _unproven(self, gap: Range) -> str:
         self._counts.unproven += 1
         return (
-            f"no row at [{format_ns(hole.start_ns)}, {format_ns(hole.end_ns)}), and the answers do not prove that "
+            f"no row at [{format_ns(gap.start_ns)}, {format_ns(gap.end_ns)}), and the answers do not prove that "
             "there is none; ask again later"
         )
 
-    def _count_believed(self, covered: list[Range], stretch: _Stretch) -> None:
-        least_ns = self._period_ns * (1 if self._capabilities.sends_empty_buckets else _HOLE_BUCKETS_MIN)
+    def _count_proven_gaps(self, covered: list[Range], stretch: _Stretch) -> None:
+        least_ns = self._period_ns * (1 if self._capabilities.sends_empty_buckets else _GAP_BUCKETS_MIN)
         known = [Range(b, b + self._period_ns) for b in stretch.bars]
         known.append(self._trailing_edge(known))
-        believed = [hole for part in covered for hole in subtract(part, known)]
-        self._counts.holes += sum(hole.end_ns - hole.start_ns >= least_ns for hole in believed)
+        proven = [gap for part in covered for gap in subtract(part, known)]
+        self._counts.gaps += sum(gap.end_ns - gap.start_ns >= least_ns for gap in proven)
 
     def _count(self, placed: PlacedRows, *, is_main: bool) -> None:
         self._counts.off_grid += placed.off_grid if is_main else 0

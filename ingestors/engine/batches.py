@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from ingestors.engine.bars_reader import Settled
-from ingestors.engine.values import Bar
+from ingestors.engine.values import FetchedBar
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import LOG_RECORD_BYTES_MAX, LOG_RECORD_ROWS_MAX
 from relay.protocol.periods import NANOSECONDS
@@ -49,7 +49,7 @@ class JobIdentity:
 
 @dataclass(slots=True)
 class _Pending:
-    bars: list[Bar] = field(default_factory=list)
+    bars: list[FetchedBar] = field(default_factory=list)
     covered: list[Range] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
 
@@ -151,7 +151,7 @@ class BatchWriter:
         groups = _groups_of_one_scale(pending.bars, self._limits.rows_max)
         yield from self._with_ranges(groups, pending)
 
-    def _with_ranges(self, groups: Sequence[list[Bar]], pending: _Pending) -> Iterable[_Pending]:
+    def _with_ranges(self, groups: Sequence[list[FetchedBar]], pending: _Pending) -> Iterable[_Pending]:
         if not groups:
             yield _Pending([], pending.covered, pending.problems)
             return
@@ -189,7 +189,7 @@ class BatchWriter:
             ]
         return batch
 
-    def _row(self, bar: Bar, price_decimals: int) -> market_pb2.OHLC:
+    def _row(self, bar: FetchedBar, price_decimals: int) -> market_pb2.OHLC:
         row = market_pb2.OHLC(
             ticker=self._job.ticker,
             timestamp=bar.start_ns,
@@ -215,7 +215,7 @@ class BatchWriter:
             row.sell_volume = plain_text(bar.sell_volume)
         return row
 
-    def _scaled_market(self, bars: Sequence[Bar], price_decimals: int) -> market_pb2.Market:
+    def _scaled_market(self, bars: Sequence[FetchedBar], price_decimals: int) -> market_pb2.Market:
         market = market_pb2.Market()
         market.CopyFrom(self._market)
         if bars:
@@ -257,12 +257,12 @@ def first_bars(settled: Settled, count: int, *, period_seconds: int) -> Settled:
     return Settled(span, kept, bad, tuple(intersect(span, settled.covered)), settled.unplaced)
 
 
-def _price_decimals(bars: Sequence[Bar]) -> int:
+def _price_decimals(bars: Sequence[FetchedBar]) -> int:
     return decimals_needed(price for bar in bars for price in (bar.open, bar.high, bar.low, bar.close))
 
 
-def _groups_of_one_scale(bars: Sequence[Bar], rows_max: int) -> list[list[Bar]]:
-    groups: list[list[Bar]] = []
+def _groups_of_one_scale(bars: Sequence[FetchedBar], rows_max: int) -> list[list[FetchedBar]]:
+    groups: list[list[FetchedBar]] = []
     decimals, highest = 0, 0
     for bar in bars:
         need = max(decimals, _price_decimals((bar,)))
@@ -275,6 +275,6 @@ def _groups_of_one_scale(bars: Sequence[Bar], rows_max: int) -> list[list[Bar]]:
     return groups
 
 
-def _whole(bar: Bar) -> int:
+def _whole(bar: FetchedBar) -> int:
     """Return the bar's highest price, rounded up to a whole number."""
     return int(bar.high) + 1

@@ -1,4 +1,4 @@
-"""Rate budget of one host, shared by all slots: whole numbers, weights learned from what the host tells."""
+"""Rate budget of one host, shared by all slots: whole numbers, weights learned from what the host reports."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class HostBudget:
     callers ask :meth:`banned_ns` and give their jobs back instead of waiting.
 
     Args:
-        limits: until the host tells its own.
+        limits: until the host reports its own.
         jitter: source of randomness.
     """
 
@@ -61,7 +61,7 @@ class HostBudget:
         return self._limits
 
     def set_limits(self, limits: BudgetLimits) -> None:
-        """Take limits that the host or the settings told."""
+        """Take limits that the host or the settings give."""
         self._limits = limits
         self._tokens = min(self._tokens, limits.burst_weight * MINUTE_NS)
 
@@ -105,7 +105,7 @@ class HostBudget:
     def refused(self, retry_after_ns: int | None, now_ns: int) -> int:
         """Pause all callers; return until when (same clock as ``now_ns``)."""
         if now_ns < self._paused_until_ns and retry_after_ns is None:
-            # Requests that were under way when the pause began are one refusal, not many.
+            # Requests that were in progress when the pause began are one refusal, not many.
             return self._paused_until_ns
         backoff_ns = min(BACKOFF_FIRST_NS << min(self._refusals, 10), BACKOFF_MAX_NS)
         self._refusals += 1

@@ -26,7 +26,7 @@ _SECOND_NS = 1_000_000_000
 class LiveProtocol(Protocol):
     """One connection's side of an exchange's protocol: messages and time in, events and messages out; no socket.
 
-    Whatever the bytes, nothing is raised: a trade that makes no sense is a ``BadTrade`` of its ticker, a message that
+    Whatever the bytes, nothing is raised: a trade that is invalid is a ``BadTrade`` of its ticker, a message that
     cannot be read a ``BadTrade`` of the ticker "", and kinds of messages that were not asked for are ignored.
     """
 
@@ -65,7 +65,7 @@ class PlanRules:
         confirm_ns: a subscription that is not confirmed within this is stalled.
         stall_ns: silence of a ticker after evidence of newer trades that makes it stalled.
         poll_ns, poll_max_ns: silence of a ticker after which the exchange is asked, doubled up to the bound.
-        sweep_ns: how often tickers are looked through.
+        sweep_ns: how often tickers are checked.
     """
 
     tickers_max: int = 200
@@ -92,7 +92,7 @@ class OpenSocket:
 
 @dataclass(frozen=True, slots=True)
 class CloseSocket:
-    """Close a connection, or stop connecting; nothing is to be told about it any more."""
+    """Close a connection, or stop connecting; no further event follows."""
 
     connection: int
     text: str

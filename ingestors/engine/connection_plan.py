@@ -37,7 +37,7 @@ from ingestors.engine.feed_values import (
     Subscribed,
     Trades,
 )
-from ingestors.engine.outcomes import Outcome, OutcomeKind
+from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from ingestors.engine.reconnect import ConnectGate, retry_wait_ns
 from ingestors.engine.ticker_watch import TickerWatch
 from ingestors.engine.values import Listing
@@ -116,7 +116,7 @@ class ConnectionPlan:
             connection.end_ns = now_ns + life_ns - margin_ns - self._jitter(margin_ns + 1)
         return connection.send_due(now_ns)
 
-    def on_open_failed(self, number: int, outcome: Outcome, now_ns: int) -> list[PlanCommand]:
+    def on_open_failed(self, number: int, outcome: CallOutcome, now_ns: int) -> list[PlanCommand]:
         """A connection did not come up; a refusal of this address makes all others wait as well."""
         connection = self._connections.get(number)
         if connection is None:
@@ -166,7 +166,7 @@ class ConnectionPlan:
         return [] if connection is None else self._lost(connection, LostCause.DISCONNECT, now_ns)
 
     def on_poll(self, ticker: str, last_number: int | None, now_ns: int) -> None:
-        """The exchange said which trade is a silent market's newest; None when it could not be asked."""
+        """The exchange reported which trade is a silent market's newest; None when it could not be asked."""
         watch = self._watches.get(ticker)
         if watch is not None and last_number is not None:
             watch.on_evidence(last_number, now_ns)
@@ -236,7 +236,7 @@ class ConnectionPlan:
         return []
 
     def _stall(self, watch: TickerWatch, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
-        """Report it, and subscribe again; when that was in vain before, on a new connection."""
+        """Report it, and subscribe again; when that has failed before, on a new connection."""
         ticker, connection = str(watch.listing.ticker), connections[-1]
         watch.stalled(now_ns)
         for each in connections:

@@ -149,7 +149,7 @@ class ConnectionState:
             self._outbox.extend(self.protocol.unsubscribe([listing]))
 
     def subscribe_again(self, ticker: str, now_ns: int) -> None:
-        """End a subscription and begin it anew."""
+        """End a subscription and begin it again."""
         listings = [self.listings[ticker]]
         self.confirmed.discard(ticker)
         self.awaiting[ticker] = now_ns

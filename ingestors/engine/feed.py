@@ -112,7 +112,7 @@ class FeedEngine:
         return commands
 
     def on_latest(self, latest: LatestTrade, now_ns: int) -> list[FeedCommand]:
-        """The exchange said which trade is its newest."""
+        """The exchange reported which trade is its newest."""
         if not self._has_started:
             return []
         if latest.last_number < self._next:
@@ -197,7 +197,7 @@ class FeedEngine:
         return []
 
     def on_tick(self, now_ns: int) -> list[FeedCommand]:
-        """Do what is due: declare gaps, fetch again, look after a silent reconnect."""
+        """Do what is due: declare gaps, fetch again, poll after a silent reconnect."""
         commands: list[FeedCommand] = []
         if self._buffered or self._latest is not None:
             commands += self._declare(now_ns)
@@ -223,7 +223,7 @@ class FeedEngine:
         return commands
 
     def _begin(self, first: LiveTrade) -> list[FeedCommand]:
-        """The ticker's first trade ever: what the day traded before it is missing, and said so."""
+        """The ticker's first trade ever: what the day traded before it is missing, and reported as a gap."""
         self._has_started, self._next = True, first.number
         day_ns = first.time_ns // _DAY_NS * _DAY_NS
         before = (LostCause.DISCONNECT, None, first.number - 1, day_ns, first.time_ns)

@@ -38,11 +38,11 @@ class GapFillRules:
     Attributes:
         hold_ns: how long a gap in the ids may hold the later trades up.
         buffered_max: trades buffered at most; over it the gap is declared at once.
-        fill_trades_max: a larger gap is not filled but said to be UNFILLABLE.
+        fill_trades_max: a larger gap is not filled but reported as UNFILLABLE.
         fill_deadline_ns: after it a gap that could not be fetched is UNFILLABLE.
         retry_ns, retry_max_ns: wait after a failed fetch, doubled each time.
         poll_ns: so long after a reconnect without a trade the exchange is asked for what was missed.
-        quiet_ns: how far behind the newest frame of its connection a silent ticker's time is said to be.
+        quiet_ns: how far behind the newest frame of its connection a silent ticker's time is reported as.
     """
 
     hold_ns: int = 50 * _MS

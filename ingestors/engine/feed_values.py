@@ -96,7 +96,7 @@ class Refused:
 
 @dataclass(frozen=True, slots=True)
 class BadTrade:
-    """A trade that makes no sense (text, price or amount not above zero, time out of range); never emitted."""
+    """A trade that is invalid (text, price or amount not above zero, time out of range); never emitted."""
 
     ticker: str
     text: str
@@ -153,7 +153,7 @@ class Stalled:
 
 
 SocketEvent = Trades | LatestTrade | Refused | BadTrade | Connected | Disconnected | Stalled
-"""What a ticker's feed is told."""
+"""Events for a ticker's feed."""
 
 
 @dataclass(frozen=True, slots=True)

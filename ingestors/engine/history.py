@@ -2,7 +2,7 @@
 
 ::
 
-    start ─► FetchClock ─► legs: FetchBars | FetchTrades ─► EmitBatch … ─► Finish
+    start ─► FetchClock ─► segments: FetchBars | FetchTrades ─► EmitBatch … ─► Finish
                  ▲ Wait       └─► FindListing (nothing at the beginning: is it before the listing?)
 """
 
@@ -22,7 +22,7 @@ from ingestors.engine.commands import (
     Finish,
     Wait,
 )
-from ingestors.engine.plan import Leg, LegKind, plan_legs
+from ingestors.engine.plan import PlanSegment, SegmentKind, plan_segments
 from ingestors.engine.rollup import Roller
 from ingestors.engine.rows import zone_offset_ns
 from ingestors.engine.trades_reader import TradesReader
@@ -82,11 +82,11 @@ class HistoryEngine:
         whole = Range(align_up_ns(job.span.start_ns, job.period_seconds), job.span.end_ns)
         self._whole = Range(whole.start_ns, max(whole.start_ns, align_up_ns(whole.end_ns, job.period_seconds)))
         self._delivered = () if limit is not None else delivered
-        self._legs: list[Leg] = []
+        self._segments: list[PlanSegment] = []
         self._reader: BarsReader | TradesReader | None = None
         self._roller: Roller | None = None
-        self._held: Settled | None = None
-        self._leg = Leg(LegKind.BARS, job.period_seconds, Range(0, 0))
+        self._pending: Settled | None = None
+        self._segment = PlanSegment(SegmentKind.BARS, job.period_seconds, Range(0, 0))
         self._settled_ns = 0
         self._listed_ns: int | None = None
         self._asked_listing = self._waited = False
@@ -106,7 +106,7 @@ class HistoryEngine:
         return [self._fetch_clock()]
 
     def on_clock(self, server_ns: int, now_ns: int) -> list[Command]:
-        """Take the exchange's time, plan the legs and ask for the first page."""
+        """Take the exchange's time, plan the segments and ask for the first page."""
         missing_ns = self._whole.end_ns - server_ns
         if 0 < missing_ns <= CLOSING_WAIT_NS and not self._waited:
             self._waited = True
@@ -117,7 +117,7 @@ class HistoryEngine:
         spans = subtract(Range(self._whole.start_ns, closed_ns), self._aligned(self._delivered))
         try:
             for span in spans:
-                self._legs += plan_legs(span, self._job.period_seconds, self._capabilities, server_ns=server_ns)
+                self._segments += plan_segments(span, self._job.period_seconds, self._capabilities, server_ns=server_ns)
         except PeerError as error:
             return self.on_failure(error.code, str(error), now_ns)
         self._apply_settling(server_ns)
@@ -125,7 +125,7 @@ class HistoryEngine:
 
     def on_bars(self, page: BarsPage, wanted: BarsWanted, now_ns: int) -> list[Command]:
         """Take an answer to :class:`FetchBars`."""
-        assert isinstance(self._reader, BarsReader)  # noqa: S101 - only asked while such a leg is read
+        assert isinstance(self._reader, BarsReader)  # noqa: S101 - only asked while such a segment is read
         if offset_ns := zone_offset_ns(page, wanted.period_seconds):
             return self._plan_without(wanted.period_seconds, offset_ns, now_ns)
         try:
@@ -140,7 +140,7 @@ class HistoryEngine:
 
     def on_trades(self, page: TradesPage, now_ns: int) -> list[Command]:
         """Take an answer to :class:`FetchTrades`."""
-        assert isinstance(self._reader, TradesReader)  # noqa: S101 - only asked while such a leg is read
+        assert isinstance(self._reader, TradesReader)  # noqa: S101 - only asked while such a segment is read
         try:
             settled = self._reader.on_page(page)
         except PeerError as error:
@@ -153,10 +153,10 @@ class HistoryEngine:
         """Take an answer to :class:`FindListing`; None when the exchange does not know."""
         self._asked_listing = True
         self._listed_ns = listed_ns
-        held, self._held = self._held, None
+        pending, self._pending = self._pending, None
         if listed_ns is not None and self._reader is not None:
             self._start_at_listing(self._reader, listed_ns)
-        return self._next(now_ns) if held is None else self._accept(held, now_ns)
+        return self._next(now_ns) if pending is None else self._accept(pending, now_ns)
 
     def on_failure(self, code: str, message: str, now_ns: int) -> list[Command]:
         """End the attempt with the error marker; rows fetched before it are kept."""
@@ -174,18 +174,18 @@ class HistoryEngine:
 
     def _apply_settling(self, server_ns: int) -> None:
         """The endpoint that serves the newest bars decides how long they are provisional."""
-        is_from_trades = bool(self._legs) and self._legs[-1].kind is LegKind.TRADES
+        is_from_trades = bool(self._segments) and self._segments[-1].kind is SegmentKind.TRADES
         seconds = self._settling.trades_seconds if is_from_trades else self._settling.bars_seconds
         self._unsettled_ns = server_ns - seconds * NANOSECONDS
         from_ns = align_down_ns(self._unsettled_ns, self._job.period_seconds)
         self._writer.set_settling(provisional_from_ns=from_ns, seconds=seconds)
 
     def _next(self, now_ns: int) -> list[Command]:
-        """Ask for the next page of the current leg, open the next leg, or end."""
+        """Ask for the next page of the current segment, open the next segment, or end."""
         while self._reader is None or self._reader.is_done:
-            if not self._legs or self._is_full():
+            if not self._segments or self._is_full():
                 return self._end(now_ns)
-            self._open(self._legs.pop(0))
+            self._open(self._segments.pop(0))
         pause_ns = self._reader.take_pause_ns()
         return [*self._due_batches(now_ns), *([Wait(pause_ns)] if pause_ns else []), self._question()]
 
@@ -198,20 +198,20 @@ class HistoryEngine:
             hint = self._limit - self._writer.rows
         return FetchBars(self._reader.wanted(rows_hint=hint))
 
-    def _open(self, leg: Leg) -> None:
-        self._leg, self._settled_ns = leg, leg.span.start_ns
-        if leg.kind is LegKind.TRADES:
-            self._reader, self._roller = TradesReader(leg, counts=self.counts), None
+    def _open(self, segment: PlanSegment) -> None:
+        self._segment, self._settled_ns = segment, segment.span.start_ns
+        if segment.kind is SegmentKind.TRADES:
+            self._reader, self._roller = TradesReader(segment, counts=self.counts), None
         else:
             self._reader = BarsReader(
-                leg,
+                segment,
                 self._capabilities,
                 counts=self.counts,
                 unsettled_ns=self._unsettled_ns,
                 is_trading=self._market.status == market_pb2.Market.ACTIVE,
             )
-            is_native = leg.fetch_period_seconds == self._job.period_seconds
-            self._roller = None if is_native else Roller(self._job.period_seconds, start_ns=leg.span.start_ns)
+            is_native = segment.fetch_period_seconds == self._job.period_seconds
+            self._roller = None if is_native else Roller(self._job.period_seconds, start_ns=segment.span.start_ns)
         if self._listed_ns is not None:
             self._start_at_listing(self._reader, self._listed_ns)
 
@@ -227,11 +227,13 @@ class HistoryEngine:
         """Plan the rest without a period that the exchange counts in another time zone; shorter bars replace it."""
         periods = tuple(one for one in self._capabilities.native_periods if one != period_seconds)
         self._capabilities = replace(self._capabilities, native_periods=periods)
-        spans = [Range(self._settled_ns, self._leg.span.end_ns), *(leg.span for leg in self._legs)]
-        self._legs, self._reader, self._roller = [], None, None
+        spans = [Range(self._settled_ns, self._segment.span.end_ns), *(segment.span for segment in self._segments)]
+        self._segments, self._reader, self._roller = [], None, None
         try:
             for span in spans:
-                self._legs += plan_legs(span, self._job.period_seconds, self._capabilities, server_ns=self._server_ns)
+                self._segments += plan_segments(
+                    span, self._job.period_seconds, self._capabilities, server_ns=self._server_ns
+                )
         except PeerError:
             text = (
                 f"{self._capabilities.exchange} starts its {format_period(period_seconds)} bars "
@@ -241,13 +243,13 @@ class HistoryEngine:
         return self._next(now_ns)
 
     def _reroute(self, unserved: Range) -> None:
-        """Read by trades what the candle endpoint turned out not to reach, then plan the rest anew."""
-        edge_ns = min(align_up_ns(unserved.end_ns, self._job.period_seconds), self._leg.span.end_ns)
-        rest = Range(edge_ns, self._leg.span.end_ns)
-        legs = [Leg(LegKind.TRADES, self._job.period_seconds, Range(self._settled_ns, edge_ns))]
+        """Read by trades what the candle endpoint turned out not to reach, then plan the rest again."""
+        edge_ns = min(align_up_ns(unserved.end_ns, self._job.period_seconds), self._segment.span.end_ns)
+        rest = Range(edge_ns, self._segment.span.end_ns)
+        segments = [PlanSegment(SegmentKind.TRADES, self._job.period_seconds, Range(self._settled_ns, edge_ns))]
         if rest:
-            legs.append(Leg(LegKind.BARS, self._leg.fetch_period_seconds, rest))
-        self._legs[:0] = legs
+            segments.append(PlanSegment(SegmentKind.BARS, self._segment.fetch_period_seconds, rest))
+        self._segments[:0] = segments
         self._reader = self._roller = None
 
     def _on_settled(self, settled: Settled | None, now_ns: int) -> list[Command]:
@@ -258,7 +260,7 @@ class HistoryEngine:
         self._settled_ns = settled.span.end_ns
         first_ns = settled.bars[0].start_ns if settled.bars else settled.span.end_ns
         if first_ns > settled.span.start_ns and not self._asked_listing and not settled.bad:
-            self._held = settled
+            self._pending = settled
             return [FindListing(settled.span.start_ns)]
         self._asked_listing = True
         return self._accept(settled, now_ns)

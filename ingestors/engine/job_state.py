@@ -74,10 +74,10 @@ class WorkerSlot:
 
 @dataclass(slots=True)
 class RunningJob:
-    """One attempt in work.
+    """One attempt in progress.
 
     Attributes:
-        lease_until_ns: when writing stops unless the broker is heard.
+        lease_until_ns: when writing stops unless the broker answers.
         heartbeat_ns, previous_heartbeat_ns: the newest heartbeat, and the one before it.
         rows, covered: what the log has acknowledged.
         logged: of a realtime job, up to where everything is logged or given up.

@@ -13,7 +13,7 @@ _TIMES_MAX = 65_536
 
 
 class Logged(NamedTuple):
-    """The watermark as the next attempt is told of it.
+    """The watermark that the next attempt resumes from.
 
     Attributes:
         trade_id: everything up to it is in the log or given up; empty while nothing is known.

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from email.utils import parsedate_to_datetime
 from enum import StrEnum
 
+from ingestors.released import add_aliases
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
@@ -18,9 +19,9 @@ __all__ = [
     "ERROR_TEXT_MAX",
     "UNEXPLAINED_403_MAX",
     "BodyKind",
+    "CallOutcome",
     "ExchangeError",
     "HttpAnswer",
-    "Outcome",
     "OutcomeKind",
     "blocked",
     "classify",
@@ -76,7 +77,7 @@ class HttpAnswer:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class CallOutcome:
     """A classified answer; ``wait_ns`` is None where the exchange named no time, ``status`` 0 without HTTP."""
 
     kind: OutcomeKind
@@ -117,7 +118,7 @@ class ExchangeError(RetryableError):
 
     default_code = ErrorCode.EXCHANGE_ERROR
 
-    def __init__(self, outcome: Outcome) -> None:
+    def __init__(self, outcome: CallOutcome) -> None:
         super().__init__(outcome.message, code=outcome.code)
         self.outcome = outcome
 
@@ -129,7 +130,7 @@ def classify(
     body_kind: BodyKind,
     ban_until_ns: int | None = None,
     retry_at_ns: int | None = None,
-) -> Outcome:
+) -> CallOutcome:
     """Classify an answer.
 
     Args:
@@ -150,19 +151,21 @@ def classify(
     if kind is OutcomeKind.BANNED and wait_ns is None:
         wait_ns = BAN_DEFAULT_NS
     if kind is OutcomeKind.OK:
-        return Outcome(kind)
+        return CallOutcome(kind)
     body = " ".join(_MARKUP.sub(" ", answer.text).split())
     if answer.status == 403 and _LOCATION.search(body.replace("_", " ")):
         kind = OutcomeKind.BLOCKED
-    return Outcome(kind, f"the exchange answered HTTP {answer.status} ({kind}): {body[:200]}", wait_ns, answer.status)
+    return CallOutcome(
+        kind, f"the exchange answered HTTP {answer.status} ({kind}): {body[:200]}", wait_ns, answer.status
+    )
 
 
-def blocked(outcome: Outcome, *, host: str, setting: str) -> Outcome:
+def blocked(outcome: CallOutcome, *, host: str, setting: str) -> CallOutcome:
     """Return a refusal as BLOCKED, with the settings that help; ``setting`` names the host's URL, if one does."""
     elsewhere = f"ingestor.{setting} to a host that serves it, or " if setting else ""
     advice = f"set {elsewhere}ingestor.proxy_url (or HTTPS_PROXY) to a proxy that may reach the exchange"
     text = f"{host} has blocked this country or network; {advice}; {outcome.message}"
-    return Outcome(OutcomeKind.BLOCKED, text, status=outcome.status)
+    return CallOutcome(OutcomeKind.BLOCKED, text, status=outcome.status)
 
 
 def parse_retry_after(text: str | None, *, date: str | None, wall_ns: int) -> int | None:
@@ -205,3 +208,6 @@ def _by_status(status: int) -> OutcomeKind:  # noqa: PLR0911 - a table reads bes
     if status == 404:
         return OutcomeKind.BAD_SYMBOL
     return OutcomeKind.UNKNOWN
+
+
+add_aliases(globals())

@@ -5,27 +5,27 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from ingestors.engine.values import BarSource, Capabilities
+from ingestors.engine.values import BarOrigin, Capabilities
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, format_period, origin_seconds
 from relay.protocol.ranges import Range
 
-__all__ = ["Leg", "LegKind", "divisor_period", "plan_legs"]
+__all__ = ["PlanSegment", "SegmentKind", "divisor_period", "plan_segments"]
 
 _HISTORY_ROWS_SLACK = 4
 """Rows kept away from the edge of a short history, which moves on while we ask."""
 
 
-class LegKind(Enum):
-    """From what the bars of a leg are made."""
+class SegmentKind(Enum):
+    """From what the bars of a segment are made."""
 
     BARS = "bars"
     TRADES = "trades"
 
 
 @dataclass(frozen=True, slots=True)
-class Leg:
+class PlanSegment:
     """A part of the range that one endpoint serves.
 
     Attributes:
@@ -33,15 +33,15 @@ class Leg:
         span: aligned to the wanted period.
     """
 
-    kind: LegKind
+    kind: SegmentKind
     fetch_period_seconds: int
     span: Range
 
-    def source(self, period_seconds: int) -> BarSource:
-        """Return what bars of the wanted period made by this leg must say about themselves."""
-        if self.kind is LegKind.TRADES:
-            return BarSource.TICKS
-        return BarSource.EXCHANGE if self.fetch_period_seconds == period_seconds else BarSource.ROLLUP
+    def source(self, period_seconds: int) -> BarOrigin:
+        """Return what bars of the wanted period made by this segment must say about themselves."""
+        if self.kind is SegmentKind.TRADES:
+            return BarOrigin.TICKS
+        return BarOrigin.EXCHANGE if self.fetch_period_seconds == period_seconds else BarOrigin.ROLLUP
 
 
 def divisor_period(period_seconds: int, native_periods: tuple[int, ...]) -> int | None:
@@ -50,8 +50,8 @@ def divisor_period(period_seconds: int, native_periods: tuple[int, ...]) -> int 
     return max(fitting, default=None)
 
 
-def plan_legs(span: Range, period_seconds: int, capabilities: Capabilities, *, server_ns: int) -> list[Leg]:
-    """Split a range into legs, ascending.
+def plan_segments(span: Range, period_seconds: int, capabilities: Capabilities, *, server_ns: int) -> list[PlanSegment]:
+    """Split a range into segments, ascending.
 
     Args:
         span: aligned to the period and closed at ``server_ns``.
@@ -70,9 +70,9 @@ def plan_legs(span: Range, period_seconds: int, capabilities: Capabilities, *, s
                 f"multiples of {', '.join(map(format_period, capabilities.native_periods))}",
                 code=ErrorCode.UNSUPPORTED_PERIOD,
             )
-        return [Leg(LegKind.TRADES, period_seconds, span)]
+        return [PlanSegment(SegmentKind.TRADES, period_seconds, span)]
     if capabilities.history_rows is None:
-        return [Leg(LegKind.BARS, native, span)]
+        return [PlanSegment(SegmentKind.BARS, native, span)]
     reach_rows = capabilities.history_rows - 1 - _HISTORY_ROWS_SLACK
     edge_ns = align_down_ns(server_ns, native) - reach_rows * native * NANOSECONDS
     edge_ns = min(max(align_up_ns(edge_ns, period_seconds), span.start_ns), span.end_ns)
@@ -83,8 +83,8 @@ def plan_legs(span: Range, period_seconds: int, capabilities: Capabilities, *, s
             f"{format_period(native)}; ask for a later start",
             code=ErrorCode.NO_DATA,
         )
-    legs = [Leg(LegKind.TRADES, period_seconds, old)] if old else []
-    return [*legs, Leg(LegKind.BARS, native, recent)] if recent else legs
+    segments = [PlanSegment(SegmentKind.TRADES, period_seconds, old)] if old else []
+    return [*segments, PlanSegment(SegmentKind.BARS, native, recent)] if recent else segments
 
 
 def _divides(native_seconds: int, period_seconds: int) -> bool:

@@ -50,7 +50,7 @@ class ConnectGate:
         """The exchange wants no connections from here; pause all, and return until when.
 
         Args:
-            wait_ns: as the exchange said; None when it did not.
+            wait_ns: as the exchange reported; None when it did not.
             now_ns: monotonic.
         """
         if wait_ns is None:

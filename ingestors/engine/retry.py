@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from ingestors.engine.outcomes import Outcome, OutcomeKind
+from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["GiveUp", "Park", "RetryPolicy", "TryAgain"]
@@ -33,7 +33,7 @@ class GiveUp:
 
 @dataclass(frozen=True, slots=True)
 class Park:
-    """Give the job back: the exchange lets nobody in for this time."""
+    """Give the job back: the exchange has banned this address for this time."""
 
     duration_ns: int
 
@@ -49,7 +49,7 @@ class RetryPolicy:
         self._jitter = jitter
         self._failures = 0
 
-    def judge(self, outcome: Outcome) -> TryAgain | GiveUp | Park:
+    def judge(self, outcome: CallOutcome) -> TryAgain | GiveUp | Park:
         """Return how to go on."""
         if outcome.kind is OutcomeKind.THROTTLED:
             return TryAgain(0)

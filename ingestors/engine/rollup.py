@@ -7,7 +7,7 @@ from dataclasses import replace
 from decimal import Decimal
 
 from ingestors.engine.bars_reader import Settled
-from ingestors.engine.values import EXACT, Bar, BarSource
+from ingestors.engine.values import EXACT, BarOrigin, FetchedBar
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range, subtract, union
 
@@ -26,7 +26,7 @@ class Roller:
         self._period_seconds = period_seconds
         self._period_ns = period_seconds * NANOSECONDS
         self._start_ns = start_ns
-        self._bars: list[Bar] = []
+        self._bars: list[FetchedBar] = []
         self._covered: list[Range] = []
         self._bad: dict[int, str] = {}
         self._unplaced: list[str] = []
@@ -43,9 +43,9 @@ class Roller:
         return self._roll(Range(self._start_ns, until_ns)) if until_ns > self._start_ns else None
 
     def _roll(self, span: Range) -> Settled:
-        unknown = {align_down_ns(r.start_ns, self._period_seconds): "" for r in self._holes(span)}
+        unknown = {align_down_ns(r.start_ns, self._period_seconds): "" for r in self._gaps(span)}
         bad = {align_down_ns(b, self._period_seconds): reason for b, reason in self._bad.items() if b < span.end_ns}
-        groups: dict[int, list[Bar]] = {}
+        groups: dict[int, list[FetchedBar]] = {}
         for bar in self._bars:
             if bar.start_ns < span.end_ns:
                 groups.setdefault(align_down_ns(bar.start_ns, self._period_seconds), []).append(bar)
@@ -59,33 +59,33 @@ class Roller:
         self._unplaced = []
         return settled
 
-    def _holes(self, span: Range) -> list[Range]:
+    def _gaps(self, span: Range) -> list[Range]:
         """Return what is not proven, cut at bucket bounds so that each piece names its bucket."""
         pieces = []
-        for hole in subtract(span, self._covered):
-            cursor_ns = hole.start_ns
-            while cursor_ns < hole.end_ns:
+        for gap in subtract(span, self._covered):
+            cursor_ns = gap.start_ns
+            while cursor_ns < gap.end_ns:
                 next_ns = align_down_ns(cursor_ns, self._period_seconds) + self._period_ns
-                pieces.append(Range(cursor_ns, min(next_ns, hole.end_ns)))
+                pieces.append(Range(cursor_ns, min(next_ns, gap.end_ns)))
                 cursor_ns = next_ns
         return pieces
 
 
-def _merge(start_ns: int, group: Sequence[Bar]) -> Bar:
-    told = [bar for bar in group if bar.is_traded] or group
-    first, last = told[0], told[-1]
+def _merge(start_ns: int, group: Sequence[FetchedBar]) -> FetchedBar:
+    priced = [bar for bar in group if bar.is_traded] or group
+    first, last = priced[0], priced[-1]
     return replace(
         first,
         start_ns=start_ns,
         close=last.close,
-        high=max(bar.high for bar in told),
-        low=min(bar.low for bar in told),
+        high=max(bar.high for bar in priced),
+        low=min(bar.low for bar in priced),
         volume=_total([bar.volume for bar in group]) or Decimal(0),
         quote_volume=_total([bar.quote_volume for bar in group]),
         buy_volume=_total([bar.buy_volume for bar in group]),
         sell_volume=_total([bar.sell_volume for bar in group]),
         trades=None if any(bar.trades is None for bar in group) else sum(bar.trades or 0 for bar in group),
-        source=BarSource.ROLLUP,
+        source=BarOrigin.ROLLUP,
         last_trade_id=last.last_trade_id,
         incomplete=any(bar.incomplete for bar in group),
     )

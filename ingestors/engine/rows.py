@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
 
-from ingestors.engine.values import Bar, BarsPage
+from ingestors.engine.values import BarsPage, FetchedBar
 from relay.errors import PeerError
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range
@@ -31,7 +31,7 @@ class PlacedRows:
         raw: rows in the answer.
     """
 
-    bars: dict[int, Bar] = field(default_factory=dict)
+    bars: dict[int, FetchedBar] = field(default_factory=dict)
     bad: dict[int, str] = field(default_factory=dict)
     unplaced: list[str] = field(default_factory=list)
     before: int = 0
@@ -54,7 +54,7 @@ def place_rows(page: BarsPage, window: Range, period_seconds: int) -> PlacedRows
     placed = PlacedRows(raw=len(page.rows) + len(page.bad))
     on_grid: set[int] = set()
     for row in page.rows:
-        bucket_ns = _bucket(placed, row.start_ns, window, period_seconds, reason="time out of any sense")
+        bucket_ns = _bucket(placed, row.start_ns, window, period_seconds, reason="time out of range")
         if bucket_ns is None:
             continue
         problem = bar_problem(row)
@@ -98,7 +98,7 @@ def is_sane_time(time_ns: int) -> bool:
     return TIME_NS_MIN <= time_ns <= TIME_NS_MAX
 
 
-def bar_problem(bar: Bar) -> str | None:
+def bar_problem(bar: FetchedBar) -> str | None:
     """Return why a bar cannot be stored exactly, or None."""
     prices = (bar.open, bar.high, bar.low, bar.close)
     if any(price <= 0 for price in prices):

@@ -63,7 +63,7 @@ class SlotTable:
         return max(0, self._parked_until_ns.get(exchange, 0) - now_ns)
 
     def forget_offers(self) -> None:
-        """Let every free slot be offered again: whoever knew the offers does not know them any more."""
+        """Let every free slot be offered again: the broker has forgotten the offers."""
         for slot in self._slots.values():
             slot.offered_ns = None
 

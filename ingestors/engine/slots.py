@@ -55,7 +55,7 @@ class SlotCounts:
 
 @dataclass(slots=True)
 class _Drain:
-    """A shutdown under way."""
+    """A shutdown in progress."""
 
     until_ns: int | None = None
 
@@ -81,7 +81,7 @@ class SlotEngine:
 
     @property
     def running(self) -> Mapping[JobKey, RunningJob]:
-        """Jobs in work."""
+        """Jobs in progress."""
         return self._jobs
 
     @property
@@ -91,7 +91,7 @@ class SlotEngine:
 
     @property
     def broker_epoch(self) -> int | None:
-        """Epoch of the broker heard last, None before the first answer."""
+        """Epoch of the most recent broker, None before the first answer."""
         return self._broker_epoch
 
     @property
@@ -146,7 +146,7 @@ class SlotEngine:
         return self._end(key, message, now_ns)
 
     def on_banned(self, key: JobKey, *, exchange: str, duration_ns: int, now_ns: int) -> list[SlotCommand]:
-        """Give a job back because its exchange lets nobody in; park all slots of that exchange."""
+        """Give a job back because its exchange has banned this address; park all slots of that exchange."""
         self._slots.park(exchange, now_ns + duration_ns)
         job = self._jobs.get(key)
         covered = job.covered if job else ()

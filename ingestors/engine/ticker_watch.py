@@ -20,14 +20,14 @@ class TickerWatch:
     Attributes:
         listing: the market.
         serving: numbers of the connections on which it is confirmed.
-        is_connected: its feed was told last that it is connected.
-        newest: highest trade id that a socket delivered, or the first that the exchange was heard to have.
+        is_connected: its feed last got a Connected event.
+        newest: highest trade id that a socket delivered, or the first that the exchange reported.
         trade_ns: when it last rose.
-        active_ns: when the exchange last said anything about its trades.
+        active_ns: when the exchange last reported its trades.
         evidence: highest trade id that the exchange is known to have.
         behind_ns: since when it has newer trades than the socket delivered.
         stalls: how often it was stalled since the last new trade.
-        looks, polled_ns: REST polls since it was last heard of, and when the last one was.
+        polls, polled_ns: REST polls since its last trade, and when the last one was.
     """
 
     listing: Listing
@@ -56,7 +56,7 @@ class TickerWatch:
             self.behind_ns = None
 
     def on_evidence(self, number: int, now_ns: int) -> None:
-        """The exchange was heard to have a trade of this number."""
+        """The exchange reported a trade of this number."""
         self.evidence = max(self.evidence, number)
         if self.newest is None:
             self.newest = number
@@ -70,7 +70,7 @@ class TickerWatch:
         return now_ns - max(self.behind_ns, self.trade_ns) >= self.patience_ns(rules.stall_ns)
 
     def is_poll_due(self, now_ns: int, rules: PlanRules) -> bool:
-        """Return whether nothing at all has been heard of its trades for so long that the exchange is to be asked."""
+        """Return whether it has been silent for long enough to poll the exchange."""
         wait_ns = min(rules.poll_ns << min(self.polls, 16), rules.poll_max_ns)
         return now_ns - max(self.active_ns, self.polled_ns) >= wait_ns
 
@@ -87,5 +87,5 @@ class TickerWatch:
             self.behind_ns = now_ns
 
     def patience_ns(self, wait_ns: int) -> int:
-        """Return a wait that grows with each time that it was stalled in vain."""
+        """Return a wait that grows with each stall since the last trade."""
         return wait_ns << min(self.stalls, _DOUBLINGS_MAX)

@@ -7,7 +7,7 @@ from decimal import Decimal
 
 from ingestors.engine.bars_reader import ReadCounts, Settled
 from ingestors.engine.rows import bar_problem, is_sane_time
-from ingestors.engine.values import EXACT, Bar, BarSource, Trade
+from ingestors.engine.values import EXACT, BarOrigin, FetchedBar, Trade
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range, intersect, subtract
 from relay.protocol.scaled import STORED_DECIMALS, decimals_needed
@@ -31,7 +31,7 @@ class _Bucket:
 
 
 class TradeBars:
-    """Open buckets of one leg.
+    """Open buckets of one segment.
 
     Open and close follow (time, trade id), whatever the order of arrival.
 
@@ -49,7 +49,7 @@ class TradeBars:
         self._buckets: dict[int, _Bucket] = {}
         self._bad: dict[int, str] = {}
         self._unplaced: list[str] = []
-        self._holes: list[Range] = []
+        self._gaps: list[Range] = []
         self.settled_ns = span.start_ns
         """Everything before it has been given away."""
 
@@ -60,7 +60,7 @@ class TradeBars:
     def add(self, trade: Trade) -> None:
         """Take a trade that was not taken before."""
         if not is_sane_time(trade.time_ns):
-            self.note_bad(None, f"trade {trade.trade_id}: time out of any sense")
+            self.note_bad(None, f"trade {trade.trade_id}: time out of range")
             return
         start_ns = align_down_ns(trade.time_ns, self._period_seconds)
         if not self.settled_ns <= start_ns < self._span.end_ns:
@@ -84,12 +84,12 @@ class TradeBars:
         else:
             self._bad[align_down_ns(time_ns, self._period_seconds)] = reason
 
-    def note_hole(self, first_ns: int, last_ns: int, reason: str) -> None:
+    def note_gap(self, first_ns: int, last_ns: int, reason: str) -> None:
         """Take note of lost trades between two known ones: every bucket that they may belong to is not proven."""
         start_ns = align_down_ns(first_ns, self._period_seconds)
-        hole = Range(max(start_ns, self.settled_ns), align_down_ns(last_ns, self._period_seconds) + self._period_ns)
-        for part in intersect(self._span, [hole]):
-            self._holes.append(part)
+        gap = Range(max(start_ns, self.settled_ns), align_down_ns(last_ns, self._period_seconds) + self._period_ns)
+        for part in intersect(self._span, [gap]):
+            self._gaps.append(part)
             self._bad.setdefault(part.start_ns, reason)
 
     def settle(self, until_ns: int) -> Settled | None:
@@ -106,12 +106,12 @@ class TradeBars:
             if problem is not None and bar.start_ns not in bad:
                 bad[bar.start_ns] = problem
                 self._counts.quarantined += 1
-        unproven = [*self._holes, *(Range(b, b + self._period_ns) for b in bad)]
+        unproven = [*self._gaps, *(Range(b, b + self._period_ns) for b in bad)]
         covered = subtract(span, unproven)
         # A bar with a trade left out would be a wrong bar: the whole bucket waits for a better answer.
         bars = tuple(bar for bar in made if any(r.start_ns <= bar.start_ns < r.end_ns for r in covered))
         unplaced, self._unplaced = tuple(self._unplaced), []
-        self._holes = [hole for hole in self._holes if hole.end_ns > until_ns]
+        self._gaps = [gap for gap in self._gaps if gap.end_ns > until_ns]
         self.settled_ns = until_ns
         return Settled(span, () if unplaced else bars, bad, () if unplaced else tuple(covered), unplaced)
 
@@ -135,8 +135,8 @@ def _extend(bucket: _Bucket, trade: Trade, key: tuple[int, int, str]) -> None:
     bucket.trades += 1
 
 
-def _bar(bucket: _Bucket) -> Bar:
-    return Bar(
+def _bar(bucket: _Bucket) -> FetchedBar:
+    return FetchedBar(
         start_ns=bucket.start_ns,
         open=bucket.open,
         high=bucket.high,
@@ -147,7 +147,7 @@ def _bar(bucket: _Bucket) -> Bar:
         buy_volume=bucket.buy,
         sell_volume=bucket.sell,
         trades=bucket.trades,
-        source=BarSource.TICKS,
+        source=BarOrigin.TICKS,
         first_trade_id=_id_text(bucket.first),
         last_trade_id=_id_text(bucket.last),
     )

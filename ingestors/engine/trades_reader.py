@@ -1,12 +1,12 @@
-"""Reads one leg of trades page by page. An answer counts only when it joins what is known.
+"""Reads one segment of trades page by page. An answer counts only when it joins what is known.
 
-Trade ids of a market have no holes, so a page proves itself::
+Trade ids of a market have no gaps, so a page proves itself::
 
-    first page   begins before the leg (looked for ever farther back), or with the market's first trade
+    first page   begins before the segment (looked for ever farther back), or with the market's first trade
     next page    goes on at the next id, or holds the newest known trade
     the end      a page that holds the newest known trade and nothing newer; an empty one says nothing
 
-Trades of before ids existed are believed when the same question is answered twice alike.
+Trades without ids are accepted when two identical requests return the same page.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from ingestors.engine.bars_reader import ReadCounts, Settled
-from ingestors.engine.plan import Leg
+from ingestors.engine.plan import PlanSegment
 from ingestors.engine.rows import is_sane_time
 from ingestors.engine.trade_bars import TradeBars
 from ingestors.engine.values import Trade, TradesPage
@@ -30,7 +30,7 @@ __all__ = ["TradesReader", "TradesWanted"]
 _LOOKBACK_NS = 60 * NANOSECONDS
 _LOOKBACK_FACTOR = 8
 _TRIES_MAX = 5
-"""Answers to one question that do not join, before the hole is taken as one."""
+"""Answers to one question that do not join, before the gap is taken as one."""
 _STARTS_MAX = 16
 """Answers to the first question: eleven reach back forty years."""
 _PAUSES_NS = (0, 0, NANOSECONDS, 5 * NANOSECONDS, 15 * NANOSECONDS)
@@ -45,13 +45,13 @@ class TradesWanted:
 
 
 class TradesReader:
-    """State of one trade leg: :meth:`wanted` says what to ask, :meth:`on_page` takes the answer."""
+    """State of one trade segment: :meth:`wanted` says what to ask, :meth:`on_page` takes the answer."""
 
-    def __init__(self, leg: Leg, *, counts: ReadCounts) -> None:
-        self._period_seconds = leg.fetch_period_seconds
-        self._span = leg.span
+    def __init__(self, segment: PlanSegment, *, counts: ReadCounts) -> None:
+        self._period_seconds = segment.fetch_period_seconds
+        self._span = segment.span
         self._counts = counts
-        self._bars = TradeBars(leg.span, period_seconds=leg.fetch_period_seconds, counts=counts)
+        self._bars = TradeBars(segment.span, period_seconds=segment.fetch_period_seconds, counts=counts)
         self._lookback_ns = _LOOKBACK_NS
         self._listed_ns: int | None = None
         self._last: Trade | None = None
@@ -66,7 +66,7 @@ class TradesReader:
 
     @property
     def is_done(self) -> bool:
-        """Whether the leg has been read to its end."""
+        """Whether the segment has been read to its end."""
         return self._bars.settled_ns >= self._span.end_ns
 
     def skip_to(self, time_ns: int) -> None:
@@ -186,7 +186,7 @@ class TradesReader:
             self._bars.note_bad(bad.start_ns, bad.reason)
         for left, right in gaps:
             reason = f"trades between {left.trade_id} and {right.trade_id} are lost, in {self._tries} answers"
-            self._bars.note_hole(left.time_ns, right.time_ns, reason)
+            self._bars.note_gap(left.time_ns, right.time_ns, reason)
         for trade in fresh:
             self._bars.add(trade)
         sane = [trade for trade in fresh if is_sane_time(trade.time_ns)]

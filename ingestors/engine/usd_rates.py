@@ -77,7 +77,7 @@ class _Edge:
 
 
 @dataclass(frozen=True, slots=True)
-class _Way:
+class _Path:
     rate: Fraction
     path: tuple[str, ...]
     time_ns: int
@@ -92,7 +92,7 @@ def usd_rates(rows: Iterable[TradedMarket], *, known_at_ns: int) -> Mapping[str,
     """
     markets = list(rows)
     edges = _edges(markets)
-    anchors = {name: _Way(_ONE, (), known_at_ns) for name in ("USD", *USD_COINS)}
+    anchors = {name: _Path(_ONE, (), known_at_ns) for name in ("USD", *USD_COINS)}
     near = {**_reached(edges, anchors), **anchors}
     far = {**_reached(edges, near), **near}
     quotes = {row.ticker.quote for row in markets}
@@ -104,19 +104,19 @@ def usd_volume(quote_volume: Decimal, rate: DerivedRate) -> Decimal:
     return _WIDE.multiply(quote_volume, rate.rate).quantize(Decimal(1).scaleb(-USD_DECIMALS), context=_WIDE)
 
 
-def _reached(edges: Mapping[str, list[_Edge]], known: Mapping[str, _Way]) -> dict[str, _Way]:
-    """Return the ways of all currencies that a market joins to a known one: through the most liquid."""
+def _reached(edges: Mapping[str, list[_Edge]], known: Mapping[str, _Path]) -> dict[str, _Path]:
+    """Return the conversion paths of all currencies that a market joins to a known one: through the most liquid."""
     found = {}
     for name, candidates in edges.items():
         usable = [edge for edge in candidates if edge.other in known]
         if usable:
             best = min(usable, key=lambda edge: (-edge.turnover * known[edge.other].rate, edge.ticker))
             rest = known[best.other]
-            found[name] = _Way(best.price * rest.rate, (best.ticker, *rest.path), _oldest(best, rest))
+            found[name] = _Path(best.price * rest.rate, (best.ticker, *rest.path), _oldest(best, rest))
     return found
 
 
-def _oldest(edge: _Edge, rest: _Way) -> int:
+def _oldest(edge: _Edge, rest: _Path) -> int:
     return min(edge.time_ns, rest.time_ns) if rest.path else edge.time_ns
 
 
@@ -156,6 +156,6 @@ def _inverse(price: Fraction) -> Fraction:
     return Fraction(price.denominator, price.numerator)
 
 
-def _published(currency: str, way: _Way) -> DerivedRate:
-    rate = _ROUNDED.divide(Decimal(way.rate.numerator), Decimal(way.rate.denominator))
-    return DerivedRate(currency, rate, way.path, way.time_ns)
+def _published(currency: str, route: _Path) -> DerivedRate:
+    rate = _ROUNDED.divide(Decimal(route.rate.numerator), Decimal(route.rate.denominator))
+    return DerivedRate(currency, rate, route.path, route.time_ns)

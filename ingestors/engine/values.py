@@ -6,15 +6,16 @@ from dataclasses import dataclass
 from decimal import Context, Decimal, Inexact, InvalidOperation
 from enum import Enum, IntEnum
 
+from ingestors.released import add_aliases
 from relay.protocol.tickers import Ticker
 
 __all__ = [
     "EXACT",
     "BadRow",
-    "Bar",
-    "BarSource",
+    "BarOrigin",
     "BarsPage",
     "Capabilities",
+    "FetchedBar",
     "Fidelity",
     "Listing",
     "ListingStatus",
@@ -27,7 +28,7 @@ EXACT = Context(prec=130, traps=[Inexact, InvalidOperation])
 """Arithmetic that raises instead of rounding."""
 
 
-class BarSource(IntEnum):
+class BarOrigin(IntEnum):
     """Where a bar comes from; the numbers are those of the wire."""
 
     EXCHANGE = 0
@@ -59,7 +60,7 @@ class RowOrder(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Bar:
+class FetchedBar:
     """One bar as fetched. What the exchange does not send is None, never zero.
 
     Attributes:
@@ -77,7 +78,7 @@ class Bar:
     buy_volume: Decimal | None = None
     sell_volume: Decimal | None = None
     trades: int | None = None
-    source: BarSource = BarSource.EXCHANGE
+    source: BarOrigin = BarOrigin.EXCHANGE
     first_trade_id: str | None = None
     last_trade_id: str | None = None
     incomplete: bool = False
@@ -90,7 +91,7 @@ class Bar:
 
 @dataclass(frozen=True, slots=True)
 class BadRow:
-    """A row that is not to be stored, with its reason; ``start_ns`` is None when its time makes no sense."""
+    """A row that is not to be stored, with its reason; ``start_ns`` is None when its time is invalid."""
 
     start_ns: int | None
     reason: str
@@ -111,7 +112,7 @@ class Trade:
 class BarsPage:
     """One answer of a candle endpoint, rows in whatever order they came."""
 
-    rows: tuple[Bar, ...]
+    rows: tuple[FetchedBar, ...]
     bad: tuple[BadRow, ...] = ()
 
 
@@ -146,7 +147,7 @@ class Capabilities:
         order: of the endpoint's rows.
         history_rows: candles reach back this many rows only; None when they reach back to the listing.
         trades_by_time: trades can be paged from any time on.
-        sends_empty_buckets: a bucket without trades has a row too, so that a hole is an outage.
+        sends_empty_buckets: a bucket without trades has a row too, so that a gap is an outage.
     """
 
     exchange: str
@@ -184,3 +185,6 @@ class Listing:
     history_start_ns: int | None = None
     socket_symbol: str = ""
     asset_class: str = ""
+
+
+add_aliases(globals())

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import MINUTE_NS, HostBudget
-from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, ExchangeError, Outcome, OutcomeKind, blocked
+from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, CallOutcome, ExchangeError, OutcomeKind, blocked
 from relay.observability import Counters
 
 __all__ = ["HostGate", "optional_endpoint"]
@@ -49,7 +49,9 @@ class HostGate:
             while True:
                 now_ns = self._clock.monotonic_ns()
                 if banned_ns := self.budget.banned_ns(now_ns):
-                    raise ExchangeError(Outcome(OutcomeKind.BANNED, f"{self.host} has banned this address", banned_ns))
+                    raise ExchangeError(
+                        CallOutcome(OutcomeKind.BANNED, f"{self.host} has banned this address", banned_ns)
+                    )
                 wait_ns = self.budget.wait_ns(weight, now_ns)
                 if wait_ns == 0:
                     self.budget.take(weight, now_ns)
@@ -57,7 +59,7 @@ class HostGate:
                 self._counters.add(f"{self._name}.waits")
                 await self._clock.sleep_ns(wait_ns)
 
-    def check(self, outcome: Outcome) -> None:
+    def check(self, outcome: CallOutcome) -> None:
         """Apply an outcome to the whole host.
 
         Raises:

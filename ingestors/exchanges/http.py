@@ -14,9 +14,9 @@ from ingestors.engine.budget import HostBudget
 from ingestors.engine.outcomes import (
     ERROR_TEXT_MAX,
     BodyKind,
+    CallOutcome,
     ExchangeError,
     HttpAnswer,
-    Outcome,
     OutcomeKind,
     classify,
 )
@@ -165,12 +165,12 @@ class HostClient:
 
     async def _request(
         self, url: str, params: Mapping[str, str | int] | None, endpoint: str, sent: Mapping[str, str] | None
-    ) -> tuple[Outcome, JsonResponse]:
+    ) -> tuple[CallOutcome, JsonResponse]:
         try:
             answer, headers = await self._fetch(url, params, endpoint, sent)
         except (httpx.HTTPError, httpx.InvalidURL) as error:
             text = f"no answer from {urlsplit(url).hostname}: {type(error).__name__} {error}".strip()
-            return Outcome(OutcomeKind.TRANSIENT, text), JsonResponse(None, {})
+            return CallOutcome(OutcomeKind.TRANSIENT, text), JsonResponse(None, {})
         outcome = classify(
             answer,
             wall_ns=self._clock.wall_ns(),
@@ -179,7 +179,9 @@ class HostClient:
             retry_at_ns=self._dialect.retry_at_ns(answer),
         )
         if outcome.kind is OutcomeKind.OK and answer.json is None:
-            outcome = Outcome(OutcomeKind.TRANSIENT, f"expected JSON, got {answer.text[:120]!r}", status=answer.status)
+            outcome = CallOutcome(
+                OutcomeKind.TRANSIENT, f"expected JSON, got {answer.text[:120]!r}", status=answer.status
+            )
         return outcome, JsonResponse(answer.json, headers)
 
     async def _fetch(

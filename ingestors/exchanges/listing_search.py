@@ -9,7 +9,7 @@ from ingestors.engine.values import BarsPage
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range
 
-__all__ = ["ListingSearch"]
+__all__ = ["Fetch", "ListingSearch"]
 
 _DAY, _HOUR, _MINUTE = 86_400, 3_600, 60
 
@@ -72,7 +72,7 @@ async def _refine(fetch: Fetch, first_ns: int) -> int:
 async def _first_ns(fetch: Fetch, period_seconds: int, window: Range) -> int | None:
     rows = (window.end_ns - window.start_ns) // (period_seconds * NANOSECONDS)
     for _ in range(2):
-        # An empty answer is believed only when it comes twice.
+        # An empty answer is accepted only when it comes twice.
         page = await fetch(BarsWanted(period_seconds, window, rows))
         inside = [row.start_ns for row in page.rows if window.start_ns <= row.start_ns < window.end_ns]
         if inside:

@@ -73,13 +73,13 @@ class MarketList:
         self._turn = asyncio.Lock()
 
     async def all(self) -> Listings:
-        """Fetch the list anew and return it."""
+        """Fetch the list again and return it."""
         self._listings = await self._fetch()
         self._fetched_ns = self._clock.monotonic_ns()
         return self._listings
 
     async def recent(self) -> Listings:
-        """Return the list, fetched anew when it is old."""
+        """Return the list, fetched again when it is old."""
         async with self._turn:
             if self._fetched_ns is None or self._age_ns() > FRESH_NS:
                 await self.all()

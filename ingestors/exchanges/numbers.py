@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 from decimal import Decimal
 from typing import Any
 
-from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
-from ingestors.engine.values import EXACT, BadRow, Bar, BarsPage, Trade
+from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
+from ingestors.engine.values import EXACT, BadRow, BarsPage, FetchedBar, Trade
 from relay.errors import PeerError
 from relay.protocol.scaled import parse_number
 
@@ -101,7 +101,7 @@ def as_object(value: object, what: str) -> dict[str, Any]:
     raise _misshapen(f"expected {what} as an object", value)
 
 
-def read_bars(rows: Sequence[Any], read: Callable[[Any], Bar], *, start_ns: Callable[[Any], int]) -> BarsPage:
+def read_bars(rows: Sequence[Any], read: Callable[[Any], FetchedBar], *, start_ns: Callable[[Any], int]) -> BarsPage:
     """Read rows one by one; a row that does not parse becomes a bad row of its bucket, the others stand."""
     bars, bad = [], []
     for row in rows:
@@ -133,4 +133,4 @@ def _time_or_none(row: object, read_ns: Callable[[Any], int]) -> int | None:
 
 
 def _misshapen(expected: str, value: object) -> ExchangeError:
-    return ExchangeError(Outcome(OutcomeKind.TRANSIENT, f"{expected}, got {str(value)[:120]!r}"))
+    return ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, f"{expected}, got {str(value)[:120]!r}"))

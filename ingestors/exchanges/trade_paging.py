@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from ingestors.engine.feed_values import LiveTrade
-from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
+from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_parsing import BAD, Scale
 from relay.protocol.periods import NANOSECONDS
@@ -76,9 +76,13 @@ async def page_by_id(
                 raise not_shown(newest, last)
             return
         if newest < wanted:
-            raise ExchangeError(Outcome(OutcomeKind.TRANSIENT, f"expected trades from {wanted} on, got up to {newest}"))
+            raise ExchangeError(
+                CallOutcome(OutcomeKind.TRANSIENT, f"expected trades from {wanted} on, got up to {newest}")
+            )
         wanted = newest + 1
-    raise ExchangeError(Outcome(OutcomeKind.UNKNOWN, f"expected the end within {PAGES_MAX} pages, reached {wanted}"))
+    raise ExchangeError(
+        CallOutcome(OutcomeKind.UNKNOWN, f"expected the end within {PAGES_MAX} pages, reached {wanted}")
+    )
 
 
 def read_rows(
@@ -98,4 +102,6 @@ def read_rows(
 
 def not_shown(newest: int, last: int) -> ExchangeError:
     """Return the error that makes the range be asked for again: REST lags behind the sockets by up to a second."""
-    return ExchangeError(Outcome(OutcomeKind.TRANSIENT, f"the exchange shows trades up to {newest} yet, not {last}"))
+    return ExchangeError(
+        CallOutcome(OutcomeKind.TRANSIENT, f"the exchange shows trades up to {newest} yet, not {last}")
+    )

@@ -45,7 +45,7 @@ T = TypeVar("T")
 
 
 class Scale(msgspec.Struct, frozen=True, gc=False):
-    """A market's ticker and the fewest decimals that its numbers are said with."""
+    """A market's ticker and the fewest decimals that its numbers are written with."""
 
     ticker: str
     price_decimals: int
@@ -82,7 +82,7 @@ class IsoTimes:
 
 
 def ticks_ns(value: int) -> int:
-    """Return nanoseconds of a time in milliseconds or microseconds, told by its magnitude.
+    """Return nanoseconds of a time in milliseconds or microseconds, recognised by its magnitude.
 
     Raises:
         ValueError: it is a time of 1985 to 2100 in neither.
@@ -164,7 +164,7 @@ def make_trade(
     """Return a trade out of an exchange's texts.
 
     Raises:
-        ValueError: price, amount or id make no sense.
+        ValueError: price, amount or id are invalid.
     """
     if not 0 <= number <= INT64_MAX:
         raise ValueError(f"expected a trade id in 64 bits, got {number}")

@@ -22,7 +22,7 @@ from ingestors.engine.connection_commands import (
 )
 from ingestors.engine.connection_plan import ConnectionPlan
 from ingestors.engine.feed_values import BadTrade, Disconnected, RequestRejected, SocketEvent, Stalled, Trades
-from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, Outcome, OutcomeKind, blocked
+from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, CallOutcome, OutcomeKind, blocked
 from ingestors.engine.values import Listing
 from ingestors.live.backlog import FrameBacklog
 from ingestors.live.live_socket import LiveSocket, SocketBounds, open_socket
@@ -32,7 +32,7 @@ from relay.observability import Counters
 __all__ = ["EventConsumer", "FetchLatestId", "LiveConnections"]
 
 FetchLatestId = Callable[[Listing], Awaitable[int | None]]
-"""Returns the id of a market's newest trade as REST tells it; raises ``ExchangeError``."""
+"""Returns the id of a market's newest trade as REST reports it; raises ``ExchangeError``."""
 
 _LOG = structlog.get_logger(__name__)
 _TURN_NS = 20_000_000
@@ -233,7 +233,7 @@ class LiveConnections:
             socket.close()
             raise
         except Exception as error:  # noqa: BLE001 - whatever the library raises, the plan must hear of it
-            outcome = Outcome(OutcomeKind.UNKNOWN, f"{type(error).__name__} {error}")
+            outcome = CallOutcome(OutcomeKind.UNKNOWN, f"{type(error).__name__} {error}")
         finally:
             self._opening.pop(number, None)
         if outcome is None:

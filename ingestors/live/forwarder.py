@@ -1,4 +1,4 @@
-"""Live records on their way to the event log: straight, or over the spill while the log is away."""
+"""Live records on their way to the event log: straight, or over the spill while the log is unreachable."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ from typing import Protocol
 
 from picows import WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WSTransport, ws_connect
 
-from ingestors.engine.outcomes import ERROR_TEXT_MAX, HttpAnswer, Outcome, OutcomeKind, classify
+from ingestors.engine.outcomes import ERROR_TEXT_MAX, CallOutcome, HttpAnswer, OutcomeKind, classify
 from ingestors.exchanges.proxy import proxy_for
 
 __all__ = ["LiveSocket", "SocketBounds", "SocketOwner", "open_socket"]
@@ -39,7 +39,7 @@ class SocketBounds:
 
 
 class SocketOwner(Protocol):
-    """Whom a socket tells; every call returns at once."""
+    """Receives a socket's events; every call returns at once."""
 
     def socket_opened(self, number: int, socket: LiveSocket) -> None:
         """It is up."""
@@ -59,7 +59,7 @@ class LiveSocket(WSListener):
 
     Args:
         number: of the connection, handed back with every call.
-        owner: told what happens.
+        owner: receives its events.
         wall_ns: the clock that messages are stamped with, before anything reads them.
         bounds: of the connection.
     """
@@ -145,7 +145,7 @@ class LiveSocket(WSListener):
 
 
 async def _ended(transport: WSTransport) -> None:
-    """Wait for the end and take its error, which is told by the frames already."""
+    """Wait for the end and take its error, which the frames have reported already."""
     with contextlib.suppress(WSError):
         await transport.wait_disconnected()
 
@@ -158,11 +158,11 @@ async def open_socket(
     bounds: SocketBounds,
     headers: Mapping[str, str] | None = None,
     proxy_url: str = "",
-) -> Outcome | None:
+) -> CallOutcome | None:
     """Connect a socket; None when it is up, else what the exchange or the network answered.
 
     Args:
-        socket: told when it is up.
+        socket: notified when it is up.
         url: ``ws`` or ``wss``.
         wall_ns: for dates in headers.
         bounds: of the connection.
@@ -185,15 +185,15 @@ async def open_socket(
     except WSHandshakeError as error:
         return _refusal(error, wall_ns)
     except (OSError, TimeoutError, WSError, ValueError) as error:
-        return Outcome(OutcomeKind.TRANSIENT, f"no connection: {type(error).__name__} {error}".strip())
+        return CallOutcome(OutcomeKind.TRANSIENT, f"no connection: {type(error).__name__} {error}".strip())
     return None
 
 
-def _refusal(error: WSHandshakeError, wall_ns: int) -> Outcome:
+def _refusal(error: WSHandshakeError, wall_ns: int) -> CallOutcome:
     """Classify the HTTP answer by its status; its body may be anything."""
     response = error.response
     if response is None or response.status == 101:
-        return Outcome(OutcomeKind.TRANSIENT, f"no WebSocket answer: {error}")
+        return CallOutcome(OutcomeKind.TRANSIENT, f"no WebSocket answer: {error}")
     answer = HttpAnswer(
         status=int(response.status),
         retry_after=response.headers.get("Retry-After"),
@@ -201,4 +201,6 @@ def _refusal(error: WSHandshakeError, wall_ns: int) -> Outcome:
         text=(error.raw_body or b"")[:ERROR_TEXT_MAX].decode("utf-8", "replace"),
     )
     outcome = classify(answer, wall_ns=wall_ns, body_kind=lambda _: None)
-    return outcome if outcome.kind is not OutcomeKind.OK else Outcome(OutcomeKind.TRANSIENT, f"HTTP {answer.status}")
+    return (
+        outcome if outcome.kind is not OutcomeKind.OK else CallOutcome(OutcomeKind.TRANSIENT, f"HTTP {answer.status}")
+    )

@@ -44,7 +44,7 @@ class LiveMarket:
     """One exchange's live side.
 
     Attributes:
-        find: looks a listing up by ticker; raises ``RelayError`` when it is unknown or the exchange is away.
+        find: looks a listing up by ticker; raises ``RelayError`` when it is unknown or the exchange is unreachable.
         feed: how trades come and whose ids they have, such as ``sbe trade`` or ``json aggTrade``.
     """
 

@@ -1,4 +1,4 @@
-"""Records that wait on disk while the event log is away: bounded, in order, kept over a restart.
+"""Records that wait on disk while the event log is unreachable: bounded, in order, kept over a restart.
 
 A segment is a file of frames; the newest is appended to, the oldest read and then deleted::
 

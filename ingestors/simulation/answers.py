@@ -8,18 +8,29 @@ from typing import Protocol, TypeVar
 
 import msgspec
 
-from ingestors.simulation.faults import Fault, FaultKind
-from ingestors.simulation.records import Candle, Trade, Visible
+from ingestors.simulation.faults import FaultKind, HttpFault
+from ingestors.simulation.records import Candle, SimulatedTrade, Visible
 
-__all__ = ["JSON", "Answer", "Call", "Handler", "RefusedCall", "RestShape", "bent", "json_answer"]
+__all__ = [
+    "JSON",
+    "OFF_GRID_NS",
+    "Handler",
+    "RefusedCall",
+    "RestRequest",
+    "RestResponse",
+    "RestShape",
+    "RowT",
+    "bent",
+    "json_answer",
+]
 
 JSON = "application/json"
 OFF_GRID_NS = 28_115_000_000
-RowT = TypeVar("RowT", Candle, Trade)
+RowT = TypeVar("RowT", Candle, SimulatedTrade)
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class RestRequest:
     """One request.
 
     Attributes:
@@ -38,7 +49,7 @@ class Call:
     parameters: Mapping[str, str] = field(default_factory=dict)
     parts: Mapping[str, str] = field(default_factory=dict)
     headers: Mapping[str, str] = field(default_factory=dict)
-    faults: Sequence[Fault] = ()
+    faults: Sequence[HttpFault] = ()
 
     @property
     def visible(self) -> Visible:
@@ -46,7 +57,7 @@ class Call:
         lag = self.fault(FaultKind.LAGGING)
         return Visible(self.now_ns + 1 - (lag.delay_ms * 1_000_000 if lag else 0))
 
-    def fault(self, kind: FaultKind) -> Fault | None:
+    def fault(self, kind: FaultKind) -> HttpFault | None:
         """Return the fault of a kind that happens to this call."""
         return next((fault for fault in self.faults if fault.kind == kind), None)
 
@@ -57,7 +68,7 @@ class Call:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class RestResponse:
     """Status, body and headers."""
 
     status: int
@@ -69,12 +80,12 @@ class Answer:
 class RefusedCall(Exception):  # noqa: N818 - a way out of a handler, not a failure of the program
     """Leaves a handler with an answer that refuses the call."""
 
-    def __init__(self, answer: Answer) -> None:
+    def __init__(self, answer: RestResponse) -> None:
         super().__init__(answer.status)
         self.answer = answer
 
 
-Handler = Callable[[Call], Answer]
+Handler = Callable[[RestRequest], RestResponse]
 
 
 class RestShape(Protocol):
@@ -87,23 +98,23 @@ class RestShape(Protocol):
     def routes(self) -> Mapping[str, Handler]:
         """Return the handlers by path below the base; ``{product}`` names a part."""
 
-    def admit(self, call: Call) -> Answer | None:
+    def admit(self, call: RestRequest) -> RestResponse | None:
         """Count the call against the rate limits; return the refusal when they are exceeded."""
 
     def headers(self) -> Mapping[str, str]:
         """Return headers that every answer carries."""
 
-    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> Answer:
+    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
         """Return an error in the exchange's shape; status 0 takes its usual one."""
 
 
-def json_answer(value: object, *, status: int = 200, headers: Mapping[str, str] | None = None) -> Answer:
+def json_answer(value: object, *, status: int = 200, headers: Mapping[str, str] | None = None) -> RestResponse:
     """Return a value as JSON."""
-    return Answer(status, msgspec.json.encode(value), headers or {})
+    return RestResponse(status, msgspec.json.encode(value), headers or {})
 
 
-def bent(rows: list[RowT], call: Call) -> list[RowT]:
-    """Return rows with the call's row faults done to them: emptied, with a hole, off the grid, repeated."""
+def bent(rows: list[RowT], call: RestRequest) -> list[RowT]:
+    """Return rows with the call's row faults done to them: emptied, with a gap, off the grid, repeated."""
     for fault in call.faults:
         if fault.kind == FaultKind.EMPTY:
             return []
@@ -116,14 +127,14 @@ def bent(rows: list[RowT], call: Call) -> list[RowT]:
     return rows
 
 
-def _without(rows: list[RowT], fault: Fault) -> list[RowT]:
+def _without(rows: list[RowT], fault: HttpFault) -> list[RowT]:
     if fault.start_ns is None or fault.end_ns is None:
         third = max(len(rows) // 3, 1)
         return rows[:third] + rows[2 * third :]
     return [row for row in rows if not fault.start_ns <= _time_ns(row) < fault.end_ns]
 
 
-def _time_ns(row: Candle | Trade) -> int:
+def _time_ns(row: Candle | SimulatedTrade) -> int:
     return row.start_ns if isinstance(row, Candle) else row.time_ns
 
 

@@ -6,12 +6,12 @@ from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from itertools import groupby
 
-from ingestors.simulation.records import Candle, Trade
+from ingestors.simulation.records import Candle, SimulatedTrade
 
-__all__ = ["candles_of_trades", "flat_candle", "rolled_up", "telling"]
+__all__ = ["candles_of_trades", "flat_candle", "rolled_up", "with_trades"]
 
 
-def candles_of_trades(trades: Iterable[Trade], edges_ns: Sequence[int]) -> list[Candle]:
+def candles_of_trades(trades: Iterable[SimulatedTrade], edges_ns: Sequence[int]) -> list[Candle]:
     """Return one candle for each bar that holds a trade.
 
     Args:
@@ -25,7 +25,7 @@ def candles_of_trades(trades: Iterable[Trade], edges_ns: Sequence[int]) -> list[
     return [_candle(edges_ns[bar], list(group)) for bar, group in bars]
 
 
-def _candle(start_ns: int, trades: Sequence[Trade]) -> Candle:
+def _candle(start_ns: int, trades: Sequence[SimulatedTrade]) -> Candle:
     prices = [trade.price_units for trade in trades]
     bought = [trade for trade in trades if trade.taker_buy]
     return Candle(
@@ -51,19 +51,19 @@ def rolled_up(candles: Iterable[Candle], edges_ns: Sequence[int]) -> list[Candle
     return [_joined(edges_ns[bar], list(group)) for bar, group in bars]
 
 
-def telling(parts: Sequence[Candle]) -> Sequence[Candle]:
+def with_trades(parts: Sequence[Candle]) -> Sequence[Candle]:
     """Return the candles that make the prices of a longer one: those with trades, or all where none has any."""
     return [part for part in parts if part.is_traded] or parts
 
 
 def _joined(start_ns: int, parts: Sequence[Candle]) -> Candle:
-    told = telling(parts)
+    priced = with_trades(parts)
     return Candle(
         start_ns=start_ns,
-        open_units=told[0].open_units,
-        high_units=max(part.high_units for part in told),
-        low_units=min(part.low_units for part in told),
-        close_units=told[-1].close_units,
+        open_units=priced[0].open_units,
+        high_units=max(part.high_units for part in priced),
+        low_units=min(part.low_units for part in priced),
+        close_units=priced[-1].close_units,
         volume_units=sum(part.volume_units for part in parts),
         quote_units=_sum_known(part.quote_units for part in parts),
         trades=_sum_known(part.trades for part in parts),

@@ -28,9 +28,7 @@ _PARENT_CHECK_SECONDS = 1
 @click.option(
     "--port", type=click.IntRange(0, 65_535), default=0, show_default=True, help="TCP port; 0 takes a free one."
 )
-@click.option(
-    "--seed", type=click.IntRange(min=0), default=1, show_default=True, help="Another seed is another market."
-)
+@click.option("--seed", type=click.IntRange(min=0), default=1, show_default=True, help="Seed of the simulated market.")
 @click.option(
     "--replay",
     type=click.Path(path_type=Path),

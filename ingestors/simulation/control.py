@@ -13,7 +13,7 @@ import msgspec
 from aiohttp import web
 
 from ingestors.simulation.answers import JSON
-from ingestors.simulation.faults import FaultBook, parse_fault
+from ingestors.simulation.faults import FaultSchedule, parse_fault
 from ingestors.simulation.request_log import RequestLog
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
@@ -22,12 +22,12 @@ __all__ = ["control_application"]
 
 
 def control_application(
-    *, faults: FaultBook, requests: RequestLog, health: Callable[[], Mapping[str, object]]
+    *, faults: FaultSchedule, requests: RequestLog, health: Callable[[], Mapping[str, object]]
 ) -> web.Application:
     """Return the application to be mounted at ``/control``.
 
     Args:
-        faults: the book that requests change.
+        faults: the schedule that requests change.
         requests: the log that is shown.
         health: called for each health request.
     """

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingestors.simulation.candle_builder import telling
+from ingestors.simulation.candle_builder import with_trades
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.records import Listing, MarketSource, Visible
+from ingestors.simulation.records import MarketSource, SimulatedListing, Visible
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["DAY_NS", "DAY_PLACES", "PERCENT_PLACES", "DayWindow", "day_window"]
@@ -27,7 +27,7 @@ class DayWindow:
         today_open_units: first price of the UTC day, or the last price.
     """
 
-    listing: Listing
+    listing: SimulatedListing
     end_ns: int
     open_units: int
     high_units: int
@@ -49,14 +49,14 @@ def day_window(source: MarketSource, *, now_ns: int) -> DayWindow:
     newest = source.trades(end - 1, end)
     last_units = newest[-1].price_units if newest else rows[-1].close_units if rows else 0
     midnight_ns = now_ns // DAY_NS * DAY_NS
-    told, today = telling(rows), telling([row for row in rows if row.start_ns >= midnight_ns])
+    priced, today = with_trades(rows), with_trades([row for row in rows if row.start_ns >= midnight_ns])
     count = sum(row.trades or 0 for row in rows)
     return DayWindow(
         listing=source.listing,
         end_ns=now_ns,
-        open_units=told[0].open_units if told else last_units,
-        high_units=max((row.high_units for row in told), default=last_units),
-        low_units=min((row.low_units for row in told), default=last_units),
+        open_units=priced[0].open_units if priced else last_units,
+        high_units=max((row.high_units for row in priced), default=last_units),
+        low_units=min((row.low_units for row in priced), default=last_units),
         last_units=last_units,
         today_open_units=today[0].open_units if today else last_units,
         volume_units=sum(row.volume_units for row in rows),

@@ -13,7 +13,7 @@ import numpy as np
 
 from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.grids import FixedGrid, Grid
-from ingestors.simulation.records import Candle, Listing, MarketSource, Trade, Visible
+from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, SimulatedTrade, Visible
 from ingestors.simulation.week_pattern import MINUTE_NS, Integers, draw, purpose_key
 from relay.errors import SettingsError
 
@@ -53,11 +53,11 @@ class DrivenMarket:
         self._keys = {name: purpose_key(seed, symbol, f"driven {name}") for name in ("knot", "price", "size", "side")}
         self._drives: list[_Drive] = []
         self._closed: dict[int, Candle | None] = {}
-        self._blocks: dict[int, list[Trade]] = {}
+        self._blocks: dict[int, list[SimulatedTrade]] = {}
         self._anchor_units = 0
 
     @property
-    def listing(self) -> Listing:
+    def listing(self) -> SimulatedListing:
         """The market's facts."""
         return self._base.listing
 
@@ -100,7 +100,7 @@ class DrivenMarket:
         """Return how many trades have a smaller id."""
         return max(trade_id - 1, 0)
 
-    def trades(self, start: int, end: int) -> list[Trade]:
+    def trades(self, start: int, end: int) -> list[SimulatedTrade]:
         """Return the trades at positions [start, end), ascending; ids are positions counted from 1."""
         if not self._drives:
             return self._base.trades(start, end)
@@ -114,7 +114,7 @@ class DrivenMarket:
             trades += self._block(number)[max(start - low, 0) : max(end - low, 0)]
         return trades
 
-    def _block(self, number: int) -> list[Trade]:
+    def _block(self, number: int) -> list[SimulatedTrade]:
         """Return an aligned run of trades, made ahead: a turn of the sockets needs a few of them at a time."""
         block = self._blocks.get(number)
         if block is None:
@@ -124,11 +124,11 @@ class DrivenMarket:
             block = self._blocks[number] = self._made(low, (number + 1) * _BLOCK_TRADES)
         return block
 
-    def _made(self, start: int, end: int) -> list[Trade]:
+    def _made(self, start: int, end: int) -> list[SimulatedTrade]:
         times, prices, sizes, sides = self._columns(start, end)
         columns = (times.tolist(), prices.tolist(), sizes.tolist(), (sides == 1).tolist())
         ids = range(start + 1, start + 1 + len(times))
-        return [Trade(*row) for row in zip(ids, *columns, strict=True)]
+        return [SimulatedTrade(*row) for row in zip(ids, *columns, strict=True)]
 
     def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: Visible) -> list[Candle]:
         """Return the candles with trades that start in [start_ns, end_ns); driven ones by the minute, closed once."""

@@ -10,10 +10,11 @@ from hashlib import blake2b
 
 import msgspec
 
+from ingestors.released import add_aliases
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["ANSWERING", "Fault", "FaultBook", "FaultKind", "FaultState", "RetryAfter", "parse_fault"]
+__all__ = ["ANSWERING", "FaultKind", "FaultSchedule", "FaultState", "HttpFault", "RetryAfter", "parse_fault"]
 
 
 class FaultKind(StrEnum):
@@ -56,11 +57,11 @@ class RetryAfter(StrEnum):
 
 
 ANSWERING = frozenset({FaultKind.THROTTLED, FaultKind.BANNED, FaultKind.HTML, FaultKind.ERROR, FaultKind.DISCONNECT})
-"""Kinds that replace the answer; the others bend it."""
+"""Kinds that replace the answer; the others alter it."""
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class HttpFault:
     """One fault to happen.
 
     Attributes:
@@ -68,12 +69,12 @@ class Fault:
         exchange: its name (``binance``), or ``*``.
         path: pattern of the path below the exchange's base, ``/api/v3/klines`` or ``*``.
         count: happens so often, then never again; None means until cleared.
-        percent: chance for each matching request, drawn from the book's seed.
+        percent: chance for each matching request, drawn from the schedule's seed.
         retry_after, retry_after_seconds: header of a 429 or 418.
         status: of an HTML page or an error; 0 takes the usual one.
         code, message: of an error.
         delay_ms: of a slow answer, or the lag.
-        start_ns, end_ns: range of a hole.
+        start_ns, end_ns: range of a gap.
     """
 
     kind: FaultKind
@@ -93,10 +94,10 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class FaultState:
-    """A fault in the book: how often it may still happen (None: no limit) and how often it did."""
+    """A fault in the schedule: how often it may still happen (None: no limit) and how often it did."""
 
     number: int
-    fault: Fault
+    fault: HttpFault
     remaining: int | None
     happened: int
 
@@ -104,19 +105,19 @@ class FaultState:
 @dataclass(slots=True)
 class _Entry:
     number: int
-    fault: Fault
+    fault: HttpFault
     remaining: int | None
     asked: int = 0
     happened: int = 0
 
 
-def parse_fault(value: object) -> Fault:
+def parse_fault(value: object) -> HttpFault:
     """Return the fault that a JSON object describes.
 
     Raises:
         PeerError: INVALID_REQUEST, with what was expected.
     """
-    names = {field.name for field in fields(Fault)}
+    names = {field.name for field in fields(HttpFault)}
     unknown = set(value) - names if isinstance(value, Mapping) else set()
     if unknown:
         raise PeerError(
@@ -124,7 +125,7 @@ def parse_fault(value: object) -> Fault:
             code=ErrorCode.INVALID_REQUEST,
         )
     try:
-        fault = msgspec.convert(value, Fault)
+        fault = msgspec.convert(value, HttpFault)
     except msgspec.ValidationError as error:
         raise PeerError(f"expected a fault as a JSON object: {error}", code=ErrorCode.INVALID_REQUEST) from error
     if not 1 <= fault.percent <= 100 or (fault.count is not None and fault.count < 1) or fault.delay_ms < 0:
@@ -134,10 +135,10 @@ def parse_fault(value: object) -> Fault:
     return fault
 
 
-class FaultBook:
+class FaultSchedule:
     """The faults in force, in the order in which they were added.
 
-    A request takes at most one answering fault (then nothing else), and otherwise at most one of each bending kind:
+    A request takes at most one answering fault (then nothing else), and otherwise at most one of each altering kind:
     so scripts such as "429, then 503, then an empty page" are three faults with count 1.
 
     Args:
@@ -145,14 +146,14 @@ class FaultBook:
         seed: of the chances.
     """
 
-    def __init__(self, faults: Iterable[Fault] = (), *, seed: int = 1) -> None:
+    def __init__(self, faults: Iterable[HttpFault] = (), *, seed: int = 1) -> None:
         self._seed = seed
         self._entries: list[_Entry] = []
         self._added = 0
         for fault in faults:
             self.add(fault)
 
-    def add(self, fault: Fault) -> int:
+    def add(self, fault: HttpFault) -> int:
         """Put a fault into force and return its number."""
         self._added += 1
         self._entries.append(_Entry(self._added, fault, fault.count))
@@ -166,9 +167,9 @@ class FaultBook:
         """Return every fault added since the last clearing."""
         return [FaultState(e.number, e.fault, e.remaining, e.happened) for e in self._entries]
 
-    def take(self, exchange: str, path: str) -> tuple[Fault, ...]:
+    def take(self, exchange: str, path: str) -> tuple[HttpFault, ...]:
         """Return the faults that happen to one request, counting them."""
-        taken: list[Fault] = []
+        taken: list[HttpFault] = []
         for entry in self._entries:
             fault = entry.fault
             if entry.remaining == 0 or not _matches(fault, exchange, path):
@@ -190,5 +191,8 @@ class FaultBook:
         return number % 100 < entry.fault.percent
 
 
-def _matches(fault: Fault, exchange: str, path: str) -> bool:
+def _matches(fault: HttpFault, exchange: str, path: str) -> bool:
     return fault.exchange in ("*", exchange) and fnmatchcase(path, fault.path)
+
+
+add_aliases(globals())

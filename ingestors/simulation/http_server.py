@@ -1,4 +1,4 @@
-"""The HTTP rim of a shape: an aiohttp application that counts, delays, breaks and answers requests."""
+"""The HTTP server of a simulated exchange: an aiohttp application that counts, delays, breaks and answers requests."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from email.utils import formatdate
 
 from aiohttp import web
 
-from ingestors.simulation.answers import Answer, Call, Handler, RefusedCall, RestShape
-from ingestors.simulation.faults import Fault, FaultBook, FaultKind, RetryAfter
+from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, RestShape
+from ingestors.simulation.faults import FaultKind, FaultSchedule, HttpFault, RetryAfter
 from ingestors.simulation.request_log import RequestLog, SeenRequest
 from relay.protocol.periods import NANOSECONDS
 
@@ -35,11 +35,11 @@ class ShapeApplication:
         clock: the exchange's time.
         wall_clock: real time, for limits and for dates in headers.
         faults: asked for each request.
-        requests: told of each request.
+        requests: records each request.
     """
 
     def __init__(
-        self, shape: RestShape, *, clock: Clock, wall_clock: Clock, faults: FaultBook, requests: RequestLog
+        self, shape: RestShape, *, clock: Clock, wall_clock: Clock, faults: FaultSchedule, requests: RequestLog
     ) -> None:
         self._shape = shape
         self._clock = clock
@@ -78,9 +78,9 @@ class ShapeApplication:
 
         return serve
 
-    def _call(self, request: web.Request) -> Call:
+    def _call(self, request: web.Request) -> RestRequest:
         path = request.path.removeprefix(self._base)
-        return Call(
+        return RestRequest(
             path=path,
             now_ns=self._clock(),
             wall_ns=self._wall_clock(),
@@ -90,7 +90,7 @@ class ShapeApplication:
             faults=self._faults.take(self._shape.name, path),
         )
 
-    def _answer(self, call: Call, handler: Handler) -> Answer:
+    def _answer(self, call: RestRequest, handler: Handler) -> RestResponse:
         broken = self._broken(call)
         if broken is not None:
             return broken
@@ -105,11 +105,11 @@ class ShapeApplication:
             return replace(answer, body=answer.body[: len(answer.body) // 2])
         return answer
 
-    def _broken(self, call: Call) -> Answer | None:
+    def _broken(self, call: RestRequest) -> RestResponse | None:
         for fault in call.faults:
             if fault.kind == FaultKind.HTML:
                 status = fault.status or 503
-                return Answer(status, _HTML % (status, status), content_type="text/html")
+                return RestResponse(status, _HTML % (status, status), content_type="text/html")
             if fault.kind == FaultKind.ERROR:
                 return self._shape.failure(fault.status, code=fault.code, message=fault.message)
             if fault.kind in (FaultKind.THROTTLED, FaultKind.BANNED):
@@ -119,7 +119,7 @@ class ShapeApplication:
                 return replace(answer, headers=self._retry_after(fault))
         return None
 
-    def _retry_after(self, fault: Fault) -> dict[str, str]:
+    def _retry_after(self, fault: HttpFault) -> dict[str, str]:
         if fault.retry_after == RetryAfter.MISSING:
             return {}
         if fault.retry_after == RetryAfter.SECONDS:
@@ -127,6 +127,6 @@ class ShapeApplication:
         at = self._wall_clock() // NANOSECONDS + fault.retry_after_seconds
         return {"Retry-After": formatdate(at, usegmt=True)}
 
-    def _note(self, call: Call, status: int) -> None:
+    def _note(self, call: RestRequest, status: int) -> None:
         kinds = tuple(fault.kind.value for fault in call.faults)
         self._requests.add(self._base + call.path, SeenRequest(call.parameters, status, kinds))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingestors.simulation.records import Listing
+from ingestors.simulation.records import SimulatedListing
 from relay.protocol.times import parse_iso_ns
 
 __all__ = [
@@ -45,7 +45,7 @@ class ModelMarket:
         quiet_percent: minutes without any trade.
     """
 
-    listing: Listing
+    listing: SimulatedListing
     exchanges: frozenset[str]
     price_units: int
     size_units: int
@@ -65,7 +65,7 @@ def _market(
     busy: int = 3,
     quiet_percent: int = 20,
 ) -> ModelMarket:
-    listing = Listing(
+    listing = SimulatedListing(
         symbol=symbol,
         price_decimals=price[1],
         size_decimals=size[1],

@@ -14,7 +14,7 @@ from ingestors.simulation.candle_builder import candles_of_trades
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.listings import MODEL_MARKETS, ModelMarket
 from ingestors.simulation.minute_columns import MinuteColumns, grouped
-from ingestors.simulation.records import Candle, Listing, Trade, Visible
+from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade, Visible
 from ingestors.simulation.week_pattern import (
     MINUTE_NS,
     WEEK_MINUTES,
@@ -61,7 +61,7 @@ class ModelledMarket:
         self._listed_minute = market.listing.listed_ns // MINUTE_NS
 
     @property
-    def listing(self) -> Listing:
+    def listing(self) -> SimulatedListing:
         """The market's facts."""
         return self._market.listing
 
@@ -107,7 +107,7 @@ class ModelledMarket:
         """Return how many trades have a smaller id."""
         return max(trade_id - 1, 0)
 
-    def trades(self, start: int, end: int) -> list[Trade]:
+    def trades(self, start: int, end: int) -> list[SimulatedTrade]:
         """Return the trades at positions [start, end), ascending; ids are positions counted from 1."""
         start = max(start, 0)
         if self.listing.halted_ns is not None:
@@ -124,9 +124,9 @@ class ModelledMarket:
         times = minutes * MINUTE_NS + week.offset_ns[places]
         sides = week.taker_buy[places] == 1
         columns = (times.tolist(), prices.tolist(), sizes.tolist(), sides.tolist())
-        return [Trade(start + 1 + n, *row) for n, row in enumerate(zip(*columns, strict=True))]
+        return [SimulatedTrade(start + 1 + n, *row) for n, row in enumerate(zip(*columns, strict=True))]
 
-    def _between(self, start_ns: int, end_ns: int) -> Sequence[Trade]:
+    def _between(self, start_ns: int, end_ns: int) -> Sequence[SimulatedTrade]:
         return self.trades(self.position_at(start_ns), self.position_at(end_ns))
 
     def _until_ns(self, time_ns: int) -> int:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from ingestors.simulation.records import MarketSource, Trade
+from ingestors.simulation.records import MarketSource, SimulatedTrade
 
 if TYPE_CHECKING:
     from ingestors.simulation.socket_values import SocketSession
@@ -69,11 +69,11 @@ class MarketFeed:
         """Return whether the market exists at a time."""
         return self.source.listing.listed_ns <= now_ns
 
-    def newest(self, count: int) -> list[Trade]:
+    def newest(self, count: int) -> list[SimulatedTrade]:
         """Return the last ``count`` trades that have gone out, oldest first."""
         return self.source.trades(max(self.position - count, 0), self.position)
 
-    def advance(self, now_ns: int, *, count_max: int) -> Sequence[Trade]:
+    def advance(self, now_ns: int, *, count_max: int) -> Sequence[SimulatedTrade]:
         """Return trades that came to exist since the last call, at most ``count_max``, and move past them."""
         end = self.source.position_at(now_ns + 1)
         if end <= self.position:

@@ -7,11 +7,11 @@ from typing import Protocol
 
 from ingestors.simulation.grids import Grid
 
-__all__ = ["Candle", "Listing", "MarketSource", "Trade", "Visible"]
+__all__ = ["Candle", "MarketSource", "SimulatedListing", "SimulatedTrade", "Visible"]
 
 
 @dataclass(frozen=True, slots=True)
-class Listing:
+class SimulatedListing:
     """Facts of one market.
 
     Attributes:
@@ -47,7 +47,7 @@ class Listing:
 
 
 @dataclass(frozen=True, slots=True)
-class Trade:
+class SimulatedTrade:
     """One trade; prices and sizes in units of the listing's decimals."""
 
     trade_id: int
@@ -102,7 +102,7 @@ class MarketSource(Protocol):
     """One market's trades, addressed by position from its first trade, and its candles."""
 
     @property
-    def listing(self) -> Listing:
+    def listing(self) -> SimulatedListing:
         """The market's facts."""
 
     @property
@@ -118,5 +118,5 @@ class MarketSource(Protocol):
     def position_of(self, trade_id: int) -> int:
         """Return how many trades have a smaller id."""
 
-    def trades(self, start: int, end: int) -> list[Trade]:
+    def trades(self, start: int, end: int) -> list[SimulatedTrade]:
         """Return the trades at positions [start, end), cut to those that exist, ascending."""

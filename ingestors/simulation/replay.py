@@ -15,7 +15,7 @@ from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.recorded_files import read_table
 from ingestors.simulation.recorded_rows import CandleRow, TradeRow, candle_rows, is_candles, trade_rows
-from ingestors.simulation.records import Candle, Listing, Trade, Visible
+from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade, Visible
 from relay.errors import PeerError, SettingsError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import decimals_needed
@@ -48,9 +48,9 @@ class Recording:
         self,
         *,
         ticker: Ticker,
-        listing: Listing,
+        listing: SimulatedListing,
         end_ns: int,
-        trades: Sequence[Trade] = (),
+        trades: Sequence[SimulatedTrade] = (),
         candles: Sequence[Candle] = (),
         period_seconds: int = 0,
         live_ns: int | None = None,
@@ -112,7 +112,7 @@ class Recording:
         """Return how many trades have a smaller id."""
         return bisect_left(self._ids, trade_id)
 
-    def trades(self, start: int, end: int) -> list[Trade]:
+    def trades(self, start: int, end: int) -> list[SimulatedTrade]:
         """Return the trades at positions [start, end)."""
         return self._trades[max(start, 0) : max(end, 0)]
 
@@ -152,7 +152,7 @@ def recording_of_trades(ticker: Ticker, rows: Sequence[TradeRow], *, live_ns: in
     price_decimals = decimals_needed(row.price for row in rows)
     size_decimals = decimals_needed(row.size for row in rows)
     by_id = {
-        row.trade_id: Trade(
+        row.trade_id: SimulatedTrade(
             row.trade_id,
             row.time_ns,
             _units(row.price, price_decimals),
@@ -163,7 +163,7 @@ def recording_of_trades(ticker: Ticker, rows: Sequence[TradeRow], *, live_ns: in
     }
     trades = sorted(by_id.values(), key=lambda trade: (trade.time_ns, trade.trade_id))
     end_ns = (trades[-1].time_ns // _MINUTE_NS + 1) * _MINUTE_NS  # the minute of the last trade counts as complete
-    listing = Listing(ticker.symbol, price_decimals, size_decimals, trades[0].time_ns)
+    listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, trades[0].time_ns)
     return Recording(ticker=ticker, listing=listing, end_ns=end_ns, trades=trades, live_ns=live_ns)
 
 
@@ -176,7 +176,7 @@ def _of_candles(ticker: Ticker, rows: Sequence[CandleRow], *, cursor_ns: int | N
     size_decimals = decimals_needed(volumes)
     quotes = [quote for row in rows for quote in (row.quote_volume, row.buy_quote_volume) if quote is not None]
     size_decimals = max(size_decimals, decimals_needed(quotes) - price_decimals)
-    listing = Listing(ticker.symbol, price_decimals, size_decimals, min(row.start_ns for row in rows))
+    listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, min(row.start_ns for row in rows))
     candles = sorted((_candle(row, listing) for row in rows), key=lambda candle: candle.start_ns)
     period_seconds = _period_seconds(candles)
     last_ns = candles[-1].start_ns
@@ -186,7 +186,7 @@ def _of_candles(ticker: Ticker, rows: Sequence[CandleRow], *, cursor_ns: int | N
     return Recording(ticker=ticker, listing=listing, end_ns=end_ns, candles=candles, period_seconds=period_seconds)
 
 
-def _candle(row: CandleRow, listing: Listing) -> Candle:
+def _candle(row: CandleRow, listing: SimulatedListing) -> Candle:
     def optional(number: Decimal | None, decimals: int) -> int | None:
         return None if number is None else _units(number, decimals)
 

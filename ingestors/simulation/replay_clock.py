@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from fractions import Fraction
 
+from ingestors.released import add_aliases
 from ingestors.simulation.replay import Recording
 from relay.errors import SettingsError
 
@@ -128,3 +129,6 @@ class ReplayClock:
         """Move to the ``count``-th next trade (those of the same nanosecond come with it), or to the end."""
         place = bisect_right(self._times_ns, self._now_ns) + count - 1
         self.advance_to(self._times_ns[place] if place < len(self._times_ns) else self._end_ns)
+
+
+add_aliases(globals())

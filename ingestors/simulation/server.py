@@ -35,7 +35,7 @@ from ingestors.simulation.coinbase.rest import CoinbaseRest
 from ingestors.simulation.coinbase_advanced.rest import CoinbaseAdvancedRest
 from ingestors.simulation.control import control_application
 from ingestors.simulation.driven_market import DrivenMarket
-from ingestors.simulation.faults import Fault, FaultBook
+from ingestors.simulation.faults import FaultSchedule, HttpFault
 from ingestors.simulation.http_server import Clock, ShapeApplication
 from ingestors.simulation.kraken.rest import KrakenRest
 from ingestors.simulation.limits import Limits
@@ -101,7 +101,7 @@ class SimulatedExchange:
         clock: Clock | None = None,
         wall_clock: Clock = time.time_ns,
         recordings: Iterable[Recording] = (),
-        faults: Iterable[Fault] = (),
+        faults: Iterable[HttpFault] = (),
         limits: Limits | None = None,
         replay: LiveReplay | None = None,
         socket_faults: Iterable[SocketFault] = (),
@@ -123,7 +123,7 @@ class SimulatedExchange:
         self._sides: list[SocketSide] = []
         self._pumping: asyncio.Task[None] | None = None
         self._runner: web.AppRunner | None = None
-        self.faults = FaultBook(faults, seed=seed)
+        self.faults = FaultSchedule(faults, seed=seed)
         self.socket_faults = SocketFaultSchedule(socket_faults, seed=seed)
         self.requests = RequestLog()
 

@@ -58,7 +58,7 @@ def socket_side(
         faults: asked at every turn.
         clock: the exchange's time.
         wall_clock: real time.
-        requests: told of each handshake.
+        requests: records each handshake.
     """
     feeds = {symbol: MarketFeed(_own_name(exchange, symbol), source) for symbol, source in markets.items()}
     if exchange == BINANCE:

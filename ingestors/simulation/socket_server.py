@@ -1,4 +1,4 @@
-"""The network rim of an exchange's sockets: handshakes, reading, and frames written in one go."""
+"""The server of an exchange's sockets: handshakes, reading, and frames written in one go."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class SocketSide:
         make_session: called for each handshake.
         clock: the exchange's time.
         wall_clock: real time.
-        requests: told of each handshake, under the path without its last part.
+        requests: records each handshake, under the path without its last part.
     """
 
     def __init__(

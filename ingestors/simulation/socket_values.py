@@ -1,4 +1,4 @@
-"""What an exchange's WebSocket side is made of: limits, what a session is told and what it wants done."""
+"""What an exchange's WebSocket side is made of: limits, and a session's inputs and commands."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from ingestors.released import add_aliases
 from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.records import Trade
+from ingestors.simulation.records import SimulatedTrade
 
 __all__ = ["ABRUPT", "Binary", "CloseSession", "Moment", "Ping", "SessionLimits", "SocketSession", "ToSend"]
 
@@ -102,10 +103,10 @@ class SocketSession(Protocol):
     def turned(self, moment: Moment) -> Sequence[ToSend]:
         """Return heartbeats, pings and ends that are due; called often."""
 
-    def traded(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:
+    def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return the messages that carry trades of a subscribed market, oldest first."""
 
-    def snapshot(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:
+    def snapshot(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return the messages that repeat known trades of a subscribed market, as after subscribing."""
 
     def notice(self, kind: str, moment: Moment) -> Sequence[bytes]:
@@ -113,3 +114,6 @@ class SocketSession(Protocol):
 
     def left(self) -> None:
         """Give every subscription back: the connection is gone."""
+
+
+add_aliases(globals())

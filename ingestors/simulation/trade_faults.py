@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.records import Trade
+from ingestors.simulation.records import SimulatedTrade
 from ingestors.simulation.socket_faults import SocketFaultKind, SocketFaultSchedule
 
 __all__ = ["OutgoingTrades", "TradeFaultInjector"]
@@ -26,14 +26,14 @@ class OutgoingTrades:
         ends_with: close code of the disconnect that follows, else None.
     """
 
-    trades: Sequence[Trade]
+    trades: Sequence[SimulatedTrade]
     spoiled: SocketFaultKind | None = None
     ends_with: int | None = None
 
 
 @dataclass(slots=True)
 class _Delayed:
-    trade: Trade
+    trade: SimulatedTrade
     after: int
     until_ns: int
 
@@ -58,12 +58,12 @@ class TradeFaultInjector:
         """Whether trades wait for their turn."""
         return bool(self._delayed)
 
-    def inject(self, trades: Sequence[Trade], *, wall_ns: int) -> list[OutgoingTrades]:
+    def inject(self, trades: Sequence[SimulatedTrade], *, wall_ns: int) -> list[OutgoingTrades]:
         """Return what goes out of new trades and of held ones whose time has come."""
         if not self._faults.has_trade_faults and not self._delayed:
             return [OutgoingTrades(trades)] if trades else []
         batches: list[OutgoingTrades] = []
-        whole: list[Trade] = []
+        whole: list[SimulatedTrade] = []
         for trade in trades:
             self._one(trade, whole, batches, wall_ns)
         whole += self._due(0, wall_ns)
@@ -71,7 +71,9 @@ class TradeFaultInjector:
             batches.append(OutgoingTrades(whole))
         return batches
 
-    def _one(self, trade: Trade, whole: list[Trade], batches: list[OutgoingTrades], wall_ns: int) -> None:
+    def _one(
+        self, trade: SimulatedTrade, whole: list[SimulatedTrade], batches: list[OutgoingTrades], wall_ns: int
+    ) -> None:
         counts = self._feed.counts
         faults = self._faults.take_for_trade(self._exchange, self._feed.source.listing.symbol, trade.trade_id)
         kinds = {fault.kind: fault for fault in faults}
@@ -100,7 +102,7 @@ class TradeFaultInjector:
                 whole.append(trade)
         whole += self._due(1, wall_ns)
 
-    def _due(self, passed: int, wall_ns: int) -> list[Trade]:
+    def _due(self, passed: int, wall_ns: int) -> list[SimulatedTrade]:
         for delayed in self._delayed:
             delayed.after -= passed
         due = [delayed.trade for delayed in self._delayed if delayed.after <= 0 or wall_ns >= delayed.until_ns]

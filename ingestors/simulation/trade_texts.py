@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from ingestors.simulation.records import Listing, Trade
+from ingestors.simulation.records import SimulatedListing, SimulatedTrade
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import format_ns
 
@@ -36,7 +36,7 @@ def number_writer(decimals: int, places: int = 0, *, is_shortest: bool = False) 
     return (lambda units: write(units).rstrip("0").rstrip(".")) if is_shortest else write
 
 
-def iso_texts(trades: Sequence[Trade]) -> list[str]:
+def iso_texts(trades: Sequence[SimulatedTrade]) -> list[str]:
     """Return each trade's time as ISO 8601 text in UTC with six decimals."""
     texts: list[str] = []
     known, head = -1, ""
@@ -53,7 +53,7 @@ def sequence_of(trade_id: int) -> int:
     return trade_id * _SEQUENCE_STEP + (trade_id * trade_id * _MIX >> 40) % _SEQUENCE_STEP
 
 
-def order_id(trade_id: int, listing: Listing, *, role: int) -> str:
+def order_id(trade_id: int, listing: SimulatedListing, *, role: int) -> str:
     """Return the maker's (0) or taker's (1) order id of a trade, in UUID form; always the same one."""
     seed = (trade_id * 2 + role + 1) * _MIX & _WORD
     text = f"{seed:016x}{(seed ^ len(listing.symbol)) * _MIX & _WORD:016x}"

@@ -19,6 +19,7 @@ RELEASED_METRICS: Final[dict[str, str]] = {
     #
     # Ingestor
     "broker.reconnects": "broker.redialled",
+    "history.gaps": "history.holes",
     "feed.gaps": "feed.holes",
     "live.*.polls": "live.*.looks",
     "live.*.polls.failed": "live.*.looks.failed",

@@ -24,7 +24,7 @@ from ingestors.engine.commands import (
 from ingestors.engine.history import HistoryEngine
 from ingestors.engine.job_state import JobResult
 from ingestors.engine.trades_reader import TradesWanted
-from ingestors.engine.values import Bar, BarsPage, Capabilities, TradesPage
+from ingestors.engine.values import BarsPage, Capabilities, FetchedBar, TradesPage
 from ingestors.exchanges.exchange import Exchange, open_exchange
 from ingestors.job_runner import JobRunner
 from ingestors.settings import IngestorSettings
@@ -155,9 +155,9 @@ def bench(
     return Bench(exchange, clock, counters, log, runner)
 
 
-def minute(index: int, *, price: str = "10", volume: str = "1", offset_ns: int = 0) -> Bar:
+def minute(index: int, *, price: str = "10", volume: str = "1", offset_ns: int = 0) -> FetchedBar:
     number = Decimal(price)
-    return Bar(T0 + index * MINUTE_NS + offset_ns, number, number, number, number, Decimal(volume))
+    return FetchedBar(T0 + index * MINUTE_NS + offset_ns, number, number, number, number, Decimal(volume))
 
 
 BINANCE_LIKE = Capabilities("BINANCE", (60, 300, 3_600, 86_400), 1_000, sends_empty_buckets=True)
@@ -226,7 +226,7 @@ class Script:
 
 
 def serving(
-    bars: list[Bar], *, page_rows_max: int = 1_000, bucket_seconds: int = 60
+    bars: list[FetchedBar], *, page_rows_max: int = 1_000, bucket_seconds: int = 60
 ) -> Callable[[FetchBars], BarsPage]:
     """Serve bars as a seeking endpoint does: the first rows inside the window."""
 
@@ -242,10 +242,10 @@ def serving(
     return answer
 
 
-def serving_periods(bars: list[Bar]) -> Callable[[FetchBars], BarsPage]:
+def serving_periods(bars: list[FetchedBar]) -> Callable[[FetchBars], BarsPage]:
     """Serve minute bars, and for longer periods one row for each bucket that has any."""
 
-    by_period: dict[int, list[Bar]] = {}
+    by_period: dict[int, list[FetchedBar]] = {}
 
     def answer(command: FetchBars) -> BarsPage:
         wanted = command.wanted

@@ -24,7 +24,7 @@ _CODES = {
 }
 _BANNED_UNTIL = re.compile(r"banned until (\d{13})")
 DEFAULT_LIMITS = BudgetLimits(weight_per_minute=1_200, burst_weight=1_200)
-"""The smallest limit that was ever published; exchangeInfo tells the one in force."""
+"""The smallest limit that was ever published; exchangeInfo gives the one in force."""
 
 
 def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:

@@ -21,7 +21,7 @@ MARKET_DATA_HOST = "data-api.binance.vision"
 """Serves public data where the main host does not, but has no ``historicalTrades``."""
 _PAGE_ROWS_MAX = 1_000
 _MICROSECONDS = {"X-MBX-TIME-UNIT": "MICROSECOND"}
-"""As the socket sends them: one trade has one time, whichever way it came."""
+"""As the socket sends them: one trade has one time, whether by socket or REST."""
 
 
 class BinanceFiller:

@@ -11,7 +11,7 @@ from ingestors.engine.bars_reader import BarsWanted
 from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.trades_reader import TradesWanted
-from ingestors.engine.values import EXACT, Bar, BarsPage, Capabilities, Listing, ListingStatus, Trade, TradesPage
+from ingestors.engine.values import EXACT, BarsPage, Capabilities, FetchedBar, Listing, ListingStatus, Trade, TradesPage
 from ingestors.exchanges.host_gate import optional_endpoint
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
@@ -200,9 +200,9 @@ def _time_ns(value: object) -> int:
     return units * _UNIT_NS[magnitude_unit(units)]
 
 
-def _bar(row: list[Any]) -> Bar:
+def _bar(row: list[Any]) -> FetchedBar:
     volume, buy_volume = number(row[5]), optional_number(row[9])
-    return Bar(
+    return FetchedBar(
         start_ns=_time_ns(row[0]),
         open=number(row[1]),
         high=number(row[2]),

@@ -77,7 +77,7 @@ class BinanceProtocol:
     """Implements :class:`~ingestors.engine.connection_commands.LiveProtocol`.
 
     Args:
-        stream: ``trade``, or ``aggTrade`` where single trades are not to be had.
+        stream: ``trade``, or ``aggTrade`` where single trades are unavailable.
     """
 
     def __init__(self, *, stream: BinanceStream = "trade") -> None:

@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from ingestors.engine.budget import BudgetLimits, HostBudget
-from ingestors.engine.outcomes import ERROR_TEXT_MAX, HttpAnswer, Outcome, OutcomeKind, classify
+from ingestors.engine.outcomes import ERROR_TEXT_MAX, CallOutcome, HttpAnswer, OutcomeKind, classify
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.proxy import proxy_for
@@ -30,13 +30,15 @@ _RESPONSE: ContextVar[HttpAnswer | None] = ContextVar("ccxt_response", default=N
 """The response to the current task's request: ccxt's exceptions carry neither status nor headers."""
 
 
-def outcome_of(error: Exception, exchange: str) -> Outcome | None:
+def outcome_of(error: Exception, exchange: str) -> CallOutcome | None:
     """Classify an exception of ccxt by the names of its classes; None for any other exception."""
     names = {cls.__name__ for cls in type(error).__mro__}
     kind = next((kind for name, kind in _KINDS if name in names), None)
     if kind is None and "BaseError" not in names:
         return None
-    return Outcome(kind or OutcomeKind.UNKNOWN, f"{exchange} through ccxt: {type(error).__name__}: {str(error)[:200]}")
+    return CallOutcome(
+        kind or OutcomeKind.UNKNOWN, f"{exchange} through ccxt: {type(error).__name__}: {str(error)[:200]}"
+    )
 
 
 def guard(client: Any, context: AdapterContext) -> HostGate:
@@ -60,7 +62,7 @@ def guard(client: Any, context: AdapterContext) -> HostGate:
         await gate.admit(1)
         _RESPONSE.set(None)
         client.aiohttp_proxy = proxy_for(url, context.settings.proxy_url.get_secret_value())
-        result, outcome = None, Outcome(OutcomeKind.OK)
+        result, outcome = None, CallOutcome(OutcomeKind.OK)
         try:
             result = await type(client).fetch(client, url, *request)
         except Exception as error:

@@ -13,9 +13,9 @@ from typing import Any
 from ingestors.clock import system_clock
 from ingestors.engine.bars_reader import BarsWanted
 from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
-from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
+from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.trades_reader import TradesWanted
-from ingestors.engine.values import Bar, BarsPage, Capabilities, Fidelity, Listing, ListingStatus, TradesPage
+from ingestors.engine.values import BarsPage, Capabilities, FetchedBar, Fidelity, Listing, ListingStatus, TradesPage
 from ingestors.exchanges.ccxt.errors import guard, outcome_of
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
@@ -48,7 +48,7 @@ def open_ccxt(exchange: str, context: AdapterContext | None = None) -> CcxtAdapt
         code=ErrorCode.UNKNOWN_EXCHANGE,
     )
     try:
-        # Importing it takes ten seconds: a misspelt name is told before.
+        # Importing it takes ten seconds: a misspelt name is refused first.
         if not _is_there(exchange_id):
             raise unknown
         module: Any = importlib.import_module("ccxt.async_support")
@@ -110,7 +110,7 @@ class CcxtAdapter:
         return self._capabilities
 
     async def server_time_ns(self) -> int:
-        """The local clock where the exchange tells none."""
+        """The local clock where the exchange offers none."""
         if self._client.has.get("fetchTime"):
             return whole(await self._call("fetch_time")) * _MILLISECOND_NS
         return whole(self._client.milliseconds()) * _MILLISECOND_NS
@@ -130,7 +130,7 @@ class CcxtAdapter:
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
         """Refuse: how trades are paged differs by exchange, so nothing can be proven here."""
         del wanted
-        raise ExchangeError(Outcome(OutcomeKind.UNKNOWN, f"{listing.ticker}: trades cannot be paged through ccxt"))
+        raise ExchangeError(CallOutcome(OutcomeKind.UNKNOWN, f"{listing.ticker}: trades cannot be paged through ccxt"))
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int) -> int | None:
         """Unknown."""
@@ -140,12 +140,14 @@ class CcxtAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """Only where the exchange tells of all markets at once."""
+        """Only where the exchange reports all markets at once."""
         known = by_native_symbol(listings)
 
         async def fetch() -> StatisticsPage:
             if not self._client.has.get("fetchTickers"):
-                raise ExchangeError(Outcome(OutcomeKind.UNKNOWN, f"{self._exchange}: no 24 h statistics through ccxt"))
+                raise ExchangeError(
+                    CallOutcome(OutcomeKind.UNKNOWN, f"{self._exchange}: no 24 h statistics through ccxt")
+                )
             entries: Mapping[str, Any] = await self._call("fetch_tickers")
             spot = ((symbol, entry) for symbol, entry in entries.items() if symbol in known)
             return read_statistics(spot, known, partial(read_ccxt_row, time_ns=now_ns()))
@@ -201,8 +203,8 @@ def _fixed_timeframes(timeframes: Mapping[str, Any]) -> dict[int, str]:
     return known
 
 
-def _bar(row: list[Any]) -> Bar:
-    return Bar(
+def _bar(row: list[Any]) -> FetchedBar:
+    return FetchedBar(
         start_ns=from_unit(whole(row[0]), "ms"),
         open=number(row[1]),
         high=number(row[2]),
@@ -214,10 +216,10 @@ def _bar(row: list[Any]) -> Bar:
 
 def read_ccxt_row(row: Mapping[str, Any], listing: Listing, *, time_ns: int) -> DayStatistics:
     """Read a ticker of ccxt, whose numbers are text."""
-    told_ms = row.get("timestamp")
+    time_ms = row.get("timestamp")
     return DayStatistics(
         ticker=listing.ticker,
-        time_ns=time_ns if told_ms is None else from_unit(whole(told_ms), "ms"),
+        time_ns=time_ns if time_ms is None else from_unit(whole(time_ms), "ms"),
         last=optional_number(row.get("last")),
         change_percent=optional_number(row.get("percentage")),
         quote_volume=optional_number(row.get("quoteVolume")),

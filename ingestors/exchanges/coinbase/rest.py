@@ -8,12 +8,12 @@ from typing import Any
 
 from ingestors.engine.bars_reader import BarsWanted
 from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
-from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
+from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.trades_reader import TradesWanted
 from ingestors.engine.values import (
-    Bar,
     BarsPage,
     Capabilities,
+    FetchedBar,
     Listing,
     ListingStatus,
     RowOrder,
@@ -90,8 +90,8 @@ class CoinbaseAdapter:
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
         """Pages by trade id only: the cursor is the newest id that is known."""
         if wanted.cursor is None:
-            raise ExchangeError(Outcome(OutcomeKind.UNKNOWN, "trades are served by trade id, not from a time on"))
-        # Trades come newest first below ``after``; ids have no holes, so this asks for the thousand after the cursor.
+            raise ExchangeError(CallOutcome(OutcomeKind.UNKNOWN, "trades are served by trade id, not from a time on"))
+        # Trades come newest first below ``after``; ids have no gaps, so this asks for the thousand after the cursor.
         after = whole(wanted.cursor) + _TRADES_MAX + 1
         answer = await self._host.get(
             f"/products/{listing.native_symbol}/trades", {"after": after, "limit": _TRADES_MAX}, endpoint="trades"
@@ -168,9 +168,9 @@ def product_status(entry: Mapping[str, Any]) -> ListingStatus:
     return ListingStatus.PRE if entry.get("post_only") or entry.get("auction_mode") else ListingStatus.ACTIVE
 
 
-def _bar(row: list[Any]) -> Bar:
+def _bar(row: list[Any]) -> FetchedBar:
     """Read time, LOW, HIGH, OPEN, CLOSE, volume."""
-    return Bar(
+    return FetchedBar(
         start_ns=whole(row[0]) * NANOSECONDS,
         open=number(row[3]),
         high=number(row[2]),

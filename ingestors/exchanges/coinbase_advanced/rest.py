@@ -8,9 +8,9 @@ from typing import Any
 
 from ingestors.engine.bars_reader import BarsWanted
 from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
-from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
+from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.trades_reader import TradesWanted
-from ingestors.engine.values import Bar, BarsPage, Capabilities, Listing, RowOrder, TradesPage
+from ingestors.engine.values import BarsPage, Capabilities, FetchedBar, Listing, RowOrder, TradesPage
 from ingestors.exchanges.coinbase.rest import product_status
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.listing_search import ListingSearch
@@ -35,7 +35,7 @@ _GRANULARITIES = {
     86_400: "ONE_DAY",
 }
 _WINDOW_ROWS_MAX = 300
-"""The documented most is 350; whether both bounds count is not said, so a window stays well below."""
+"""The documented most is 350; whether both bounds count is not documented, so a window stays well below."""
 
 
 class CoinbaseAdvancedAdapter:
@@ -84,7 +84,9 @@ class CoinbaseAdvancedAdapter:
         """Refuse: the endpoint cuts off a window's oldest trades, so that nothing can be proven with it."""
         del wanted
         raise ExchangeError(
-            Outcome(OutcomeKind.UNKNOWN, f"{listing.native_symbol}: trades cannot be paged here; use the Exchange API")
+            CallOutcome(
+                OutcomeKind.UNKNOWN, f"{listing.native_symbol}: trades cannot be paged here; use the Exchange API"
+            )
         )
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int) -> int | None:
@@ -144,8 +146,8 @@ def _is_spot(entry: Mapping[str, Any]) -> bool:
     return bool(entry.get("product_type", "SPOT") == "SPOT")
 
 
-def _bar(row: Mapping[str, Any]) -> Bar:
-    return Bar(
+def _bar(row: Mapping[str, Any]) -> FetchedBar:
+    return FetchedBar(
         start_ns=whole(row["start"]) * NANOSECONDS,
         open=number(row["open"]),
         high=number(row["high"]),

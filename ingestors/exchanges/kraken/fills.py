@@ -7,7 +7,7 @@ from typing import Any
 
 from ingestors.clock import Clock
 from ingestors.engine.feed_values import LiveTrade
-from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
+from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.kraken.rest import pair_parameters
@@ -55,7 +55,9 @@ class KrakenFiller:
                 # Short pages occur in the middle of history, so only an empty one is an end.
                 raise not_shown(reached, last)
             since = cursor
-        raise ExchangeError(Outcome(OutcomeKind.UNKNOWN, f"expected the end within {PAGES_MAX} pages, got to {since}"))
+        raise ExchangeError(
+            CallOutcome(OutcomeKind.UNKNOWN, f"expected the end within {PAGES_MAX} pages, got to {since}")
+        )
 
     async def newest(self, listing: Listing) -> int | None:
         trades, _ = await self._trades(listing, None)
@@ -91,7 +93,7 @@ def _kraken_trade(row: Sequence[Any], scale: Scale, received_ns: int) -> LiveTra
     return make_trade(
         scale,
         whole(row[6]),
-        # Finer than the socket's microseconds here: one trade has one time, whichever way it came.
+        # Finer than the socket's microseconds here: one trade has one time, whether by socket or REST.
         seconds_ns(row[2]) // 1_000 * 1_000,
         price=str(row[0]),
         amount=str(row[1]),

@@ -9,9 +9,9 @@ from typing import Any
 
 from ingestors.engine.bars_reader import BarsWanted
 from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
-from ingestors.engine.outcomes import ExchangeError, Outcome, OutcomeKind
+from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.trades_reader import TradesWanted
-from ingestors.engine.values import EXACT, Bar, BarsPage, Capabilities, Listing, ListingStatus, Trade, TradesPage
+from ingestors.engine.values import EXACT, BarsPage, Capabilities, FetchedBar, Listing, ListingStatus, Trade, TradesPage
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
 from ingestors.exchanges.numbers import (
@@ -191,11 +191,11 @@ def _of_pair(result: object) -> object:
     for key, value in entries.items():
         if key != "last":
             return value
-    raise ExchangeError(Outcome(OutcomeKind.TRANSIENT, "expected a result with the pair's name, got none"))
+    raise ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, "expected a result with the pair's name, got none"))
 
 
-def _bar(row: list[Any]) -> Bar:
-    return Bar(
+def _bar(row: list[Any]) -> FetchedBar:
+    return FetchedBar(
         start_ns=whole(row[0]) * NANOSECONDS,
         open=number(row[1]),
         high=number(row[2]),
@@ -207,7 +207,7 @@ def _bar(row: list[Any]) -> Bar:
 
 
 class _TradeRows:
-    """Reads the trades of one page; those of before trade ids existed are named by what they are and an ordinal."""
+    """Reads the trades of one page; one without an id is named by its values and an ordinal."""
 
     def __init__(self) -> None:
         self._alike: dict[str, int] = {}

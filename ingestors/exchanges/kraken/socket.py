@@ -100,7 +100,7 @@ class KrakenProtocol:
     """Implements :class:`~ingestors.engine.connection_commands.LiveProtocol`.
 
     Args:
-        maintenance_wait_ns: how long to stay away after the exchange said that it is in maintenance.
+        maintenance_wait_ns: how long to stay away after the exchange reported that it is in maintenance.
     """
 
     def __init__(self, *, maintenance_wait_ns: int = 30 * NANOSECONDS) -> None:

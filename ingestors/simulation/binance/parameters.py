@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from ingestors.simulation.answers import Answer, Call, RefusedCall, json_answer
+from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse, json_answer
 from ingestors.simulation.grids import FixedGrid, Grid, MonthGrid
 from relay.protocol.periods import WEEK_ORIGIN_SECONDS, WEEK_SECONDS, parse_period
 
@@ -38,7 +38,7 @@ class Bounds:
     end_ns: int | None
 
 
-def failure(status: int, code: int | str, message: str) -> Answer:
+def failure(status: int, code: int | str, message: str) -> RestResponse:
     """Return ``{"code": …, "msg": …}``."""
     return json_answer({"code": code, "msg": message}, status=status)
 
@@ -48,25 +48,25 @@ def refused(code: int, message: str) -> RefusedCall:
     return RefusedCall(failure(400, code, message))
 
 
-def check_known(call: Call, *known: str) -> None:
+def check_known(call: RestRequest, *known: str) -> None:
     """Refuse parameters that the endpoint does not read."""
     read, sent = sum(name in known for name in call.parameters), len(call.parameters)
     if read < sent:
         raise refused(-1104, f"Not all sent parameters were read; read '{read}' parameter(s) but was sent '{sent}'.")
 
 
-def symbol_of(call: Call) -> str:
+def symbol_of(call: RestRequest) -> str:
     """Return the mandatory symbol, as sent."""
     name = call.parameters.get("symbol", "")
     if not name:
         raise refused(-1102, _MISSING.format("symbol"))
-    if re.fullmatch(r"[A-Z0-9-_.]{1,20}", name, re.ASCII) is None:
+    if re.fullmatch(r"[A-Z0-9-_.\x80-\U0010ffff]{1,20}", name, re.ASCII) is None:
         legal = "legal range is '^[A-Z0-9-_.]{1,20}$'"
         raise refused(-1100, f"Illegal characters found in parameter 'symbol'; {legal}.")
     return name
 
 
-def grid_of(call: Call) -> Grid:
+def grid_of(call: RestRequest) -> Grid:
     """Return the bars of the mandatory interval, in the zone of timeZone."""
     interval = call.parameters.get("interval", "")
     if not interval:
@@ -81,7 +81,7 @@ def grid_of(call: Call) -> Grid:
     return FixedGrid(period_seconds, origin_seconds - offset_seconds)
 
 
-def _zone_seconds(call: Call) -> int:
+def _zone_seconds(call: RestRequest) -> int:
     match = _ZONE.fullmatch(call.parameters.get("timeZone", "0").strip())
     if match is not None:
         seconds = int(match[2]) * 3_600 + int(match[3] or 0) * 60
@@ -91,14 +91,14 @@ def _zone_seconds(call: Call) -> int:
     raise refused(-1130, "Data sent for parameter 'timeZone' is not valid.")
 
 
-def bounds_of(call: Call) -> Bounds:
+def bounds_of(call: RestRequest) -> Bounds:
     """Return startTime and endTime, milliseconds or microseconds by size; none when the start is to be ignored."""
     start, end = _instant(call, "startTime"), _instant(call, "endTime")
     bounds = Bounds(None if start is None else start[0], None if end is None else end[1])
     return Bounds(None, None) if call.ignores_start else bounds
 
 
-def _instant(call: Call, name: str) -> tuple[int, int] | None:
+def _instant(call: RestRequest, name: str) -> tuple[int, int] | None:
     """Return first and last nanosecond of what was sent: 5 ms is the whole millisecond when it is an end."""
     value = integer_of(call, name)
     if value is None:
@@ -107,7 +107,7 @@ def _instant(call: Call, name: str) -> tuple[int, int] | None:
     return value * unit_ns, (value + 1) * unit_ns - 1
 
 
-def integer_of(call: Call, name: str) -> int | None:
+def integer_of(call: RestRequest, name: str) -> int | None:
     """Return a whole number, None when it was not sent."""
     text = call.parameters.get(name)
     if text is None:
@@ -118,7 +118,7 @@ def integer_of(call: Call, name: str) -> int | None:
     return int(text)
 
 
-def limit_of(call: Call) -> int:
+def limit_of(call: RestRequest) -> int:
     """Return the page size: 500 by default, never above 1,000."""
     limit = integer_of(call, "limit")
     if limit == 0:
@@ -126,7 +126,7 @@ def limit_of(call: Call) -> int:
     return min(limit or _LIMIT, _LIMIT_MAX)
 
 
-def unit_ns_of(call: Call) -> int:
+def unit_ns_of(call: RestRequest) -> int:
     """Return the unit of times in the answer, in nanoseconds."""
     unit = call.headers.get("x-mbx-time-unit", "MILLISECOND").upper()
     if unit not in ("MILLISECOND", "MICROSECOND"):

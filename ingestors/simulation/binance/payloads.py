@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from ingestors.simulation.day_window import DAY_NS, DAY_PLACES, PERCENT_PLACES, DayWindow
 from ingestors.simulation.number_text import fixed_text, ratio_units
-from ingestors.simulation.records import Candle, Listing, Trade
+from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade
 
 __all__ = ["PLACES", "agg_trade_row", "binance_day", "kline_row", "symbol_entry", "trade_row"]
 
 PLACES = 8
 
 
-def kline_row(row: Candle, listing: Listing, *, end_ns: int, unit_ns: int) -> list[object]:
+def kline_row(row: Candle, listing: SimulatedListing, *, end_ns: int, unit_ns: int) -> list[object]:
     """Return the twelve columns of a kline.
 
     What a recording does not hold (quote and taker volumes, count) is 0: the shape has no way to leave it out.
@@ -33,7 +33,7 @@ def kline_row(row: Candle, listing: Listing, *, end_ns: int, unit_ns: int) -> li
     ]
 
 
-def trade_row(trade: Trade, listing: Listing, *, unit_ns: int) -> dict[str, object]:
+def trade_row(trade: SimulatedTrade, listing: SimulatedListing, *, unit_ns: int) -> dict[str, object]:
     """Return a row of trades and historicalTrades."""
     return {
         "id": trade.trade_id,
@@ -46,7 +46,7 @@ def trade_row(trade: Trade, listing: Listing, *, unit_ns: int) -> dict[str, obje
     }
 
 
-def agg_trade_row(trade: Trade, listing: Listing, *, unit_ns: int) -> dict[str, object]:
+def agg_trade_row(trade: SimulatedTrade, listing: SimulatedListing, *, unit_ns: int) -> dict[str, object]:
     """Return a row of aggTrades: each trade is an aggregate of its own."""
     return {
         "a": trade.trade_id,
@@ -60,7 +60,7 @@ def agg_trade_row(trade: Trade, listing: Listing, *, unit_ns: int) -> dict[str, 
     }
 
 
-def symbol_entry(listing: Listing, *, now_ns: int) -> dict[str, object]:
+def symbol_entry(listing: SimulatedListing, *, now_ns: int) -> dict[str, object]:
     """Return an entry of exchangeInfo's ``symbols``."""
     halted = listing.halted_ns is not None and listing.halted_ns <= now_ns
     tick = fixed_text(1, listing.price_decimals, PLACES)

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Protocol
 
-from ingestors.simulation.answers import Answer, Call, Handler, bent, json_answer
+from ingestors.simulation.answers import Handler, RestRequest, RestResponse, bent, json_answer
 from ingestors.simulation.binance.parameters import (
     bounds_of,
     check_known,
@@ -24,7 +24,7 @@ from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.limits import Limits, WeightWindow
 from ingestors.simulation.listings import BINANCE
-from ingestors.simulation.records import Candle, Listing, MarketSource, Trade
+from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, SimulatedTrade
 
 __all__ = ["BinanceRest"]
 
@@ -42,7 +42,7 @@ _WEIGHTS = {
 
 
 class _TradeRow(Protocol):
-    def __call__(self, trade: Trade, listing: Listing, *, unit_ns: int) -> dict[str, object]: ...
+    def __call__(self, trade: SimulatedTrade, listing: SimulatedListing, *, unit_ns: int) -> dict[str, object]: ...
 
 
 class BinanceRest:
@@ -73,7 +73,7 @@ class BinanceRest:
             "/api/v3/ticker/24hr": self._day,
         }
 
-    def admit(self, call: Call) -> Answer | None:
+    def admit(self, call: RestRequest) -> RestResponse | None:
         """Count the path's weight: 429 above the limit, 418 for who goes on."""
         if self._window.banned_seconds(wall_ns=call.wall_ns) == 0:
             self._window.spend(_WEIGHTS.get(call.path, 1), wall_ns=call.wall_ns)
@@ -93,16 +93,16 @@ class BinanceRest:
         """Return the used weight."""
         return {"X-MBX-USED-WEIGHT": str(self._window.used), "X-MBX-USED-WEIGHT-1M": str(self._window.used)}
 
-    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> Answer:
+    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
         """Return ``{"code": …, "msg": …}``."""
         usual = (-1003, "Too many requests.") if status in (418, 429) else (-1000, "An unknown error occurred.")
         return failure(status or 400, usual[0] if code is None else code, message or usual[1])
 
-    def _time(self, call: Call) -> Answer:
+    def _time(self, call: RestRequest) -> RestResponse:
         check_known(call)
         return json_answer({"serverTime": call.now_ns // unit_ns_of(call)})
 
-    def _exchange_info(self, call: Call) -> Answer:
+    def _exchange_info(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "symbols", "permissions", "symbolStatus", "showPermissionSets")
         if "symbol" in call.parameters and "symbols" in call.parameters:
             raise refused(-1128, "Combination of optional parameters invalid.")
@@ -128,7 +128,7 @@ class BinanceRest:
             }
         )
 
-    def _klines(self, call: Call) -> Answer:
+    def _klines(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "interval", "startTime", "endTime", "timeZone", "limit")
         source, grid = self._market(symbol_of(call), call), grid_of(call)
         unit_ns = unit_ns_of(call)
@@ -138,7 +138,7 @@ class BinanceRest:
         ]
         return json_answer(rows)
 
-    def _agg_trades(self, call: Call) -> Answer:
+    def _agg_trades(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "fromId", "startTime", "endTime", "limit")
         source, bounds = self._market(symbol_of(call), call), bounds_of(call)
         if "fromId" in call.parameters and (bounds.start_ns is not None or bounds.end_ns is not None):
@@ -149,36 +149,36 @@ class BinanceRest:
         start = _from_id(call, source) if bounds.start_ns is None else source.position_at(bounds.start_ns)
         return _trade_page(call, source, start=start, end=end, row=agg_trade_row)
 
-    def _trades(self, call: Call) -> Answer:
+    def _trades(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "limit")
         source = self._market(symbol_of(call), call)
         return _trade_page(call, source, start=None, end=source.position_at(call.visible.until_ns), row=trade_row)
 
-    def _historical_trades(self, call: Call) -> Answer:
+    def _historical_trades(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "fromId", "limit")
         source = self._market(symbol_of(call), call)
         end = source.position_at(call.visible.until_ns)
         return _trade_page(call, source, start=_from_id(call, source), end=end, row=trade_row)
 
-    def _day(self, call: Call) -> Answer:
+    def _day(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "type")
         if "symbol" in call.parameters:
             return json_answer(binance_day(day_window(self._market(symbol_of(call), call), now_ns=call.now_ns)))
         listed = [source for source in self._markets.values() if source.listing.listed_ns <= call.now_ns]
         return json_answer([binance_day(day_window(source, now_ns=call.now_ns)) for source in listed])
 
-    def _market(self, name: str, call: Call) -> MarketSource:
+    def _market(self, name: str, call: RestRequest) -> MarketSource:
         source = self._markets.get(name)
         if source is None or source.listing.listed_ns > call.now_ns:
             raise refused(-1121, "Invalid symbol.")
         return source
 
 
-def _limited(status: int, seconds: int, message: str) -> Answer:
-    return Answer(status, failure(status, -1003, message).body, {"Retry-After": str(seconds)})
+def _limited(status: int, seconds: int, message: str) -> RestResponse:
+    return RestResponse(status, failure(status, -1003, message).body, {"Retry-After": str(seconds)})
 
 
-def _candles(call: Call, source: MarketSource, grid: Grid) -> list[Candle]:
+def _candles(call: RestRequest, source: MarketSource, grid: Grid) -> list[Candle]:
     """Range rule: no start = the newest up to the end; with a start = the oldest from it, capped at the end."""
     bounds, limit, visible = bounds_of(call), limit_of(call), call.visible
     end_ns = visible.until_ns if bounds.end_ns is None else bounds.end_ns + 1
@@ -186,12 +186,14 @@ def _candles(call: Call, source: MarketSource, grid: Grid) -> list[Candle]:
     return choose(source, grid, start_ns=bounds.start_ns or 0, end_ns=end_ns, limit=limit, visible=visible, flat=True)
 
 
-def _from_id(call: Call, source: MarketSource) -> int | None:
+def _from_id(call: RestRequest, source: MarketSource) -> int | None:
     from_id = integer_of(call, "fromId")
     return None if from_id is None or call.ignores_start else source.position_of(from_id)
 
 
-def _trade_page(call: Call, source: MarketSource, *, start: int | None, end: int, row: _TradeRow) -> Answer:
+def _trade_page(
+    call: RestRequest, source: MarketSource, *, start: int | None, end: int, row: _TradeRow
+) -> RestResponse:
     limit, unit_ns = limit_of(call), unit_ns_of(call)
     first = max(end - limit, 0) if start is None else start
     trades = bent(source.trades(first, min(first + limit, end)), call)

@@ -13,7 +13,7 @@ from itertools import groupby
 from ingestors.simulation.binance.payloads import PLACES
 from ingestors.simulation.binance.socket import BinanceSession
 from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.records import Trade
+from ingestors.simulation.records import SimulatedTrade
 from ingestors.simulation.socket_values import Binary, Moment
 
 __all__ = ["KEY_HEADER", "SIMULATED_KEY", "BinanceSbeSession", "trades_event"]
@@ -32,7 +32,7 @@ _ENTRY = struct.Struct("<qqqB")
 class BinanceSbeSession(BinanceSession):
     """One connection: like that of JSON, but for the events. Aggregates do not exist and stay silent."""
 
-    def traded(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:
+    def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return an event for the trades of each instant: one order that met several others."""
         if not self.has_stream(f"{feed.name.lower()}@trade"):
             return []
@@ -41,7 +41,7 @@ class BinanceSbeSession(BinanceSession):
         return [trades_event(feed, list(part), event_us=event_us, time_us=time_us) for time_us, part in instants]
 
 
-def trades_event(feed: MarketFeed, trades: Sequence[Trade], *, event_us: int, time_us: int) -> Binary:
+def trades_event(feed: MarketFeed, trades: Sequence[SimulatedTrade], *, event_us: int, time_us: int) -> Binary:
     """Return a ``TradesStreamEvent``; times in microseconds, numbers with eight decimals or those of the listing."""
     listing, symbol = feed.source.listing, feed.name.encode()
     price_decimals, size_decimals = max(listing.price_decimals, PLACES), max(listing.size_decimals, PLACES)

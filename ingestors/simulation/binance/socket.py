@@ -9,7 +9,7 @@ import msgspec
 
 from ingestors.simulation.binance.payloads import PLACES
 from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.records import Trade
+from ingestors.simulation.records import SimulatedTrade
 from ingestors.simulation.socket_values import CloseSession, Moment, Ping, SessionLimits, SocketSession, ToSend
 from ingestors.simulation.trade_texts import number_writer
 
@@ -98,7 +98,7 @@ class BinanceSession(SocketSession):
             self._waits_since_ns = wall_ns
         return [Ping(self._ping)]
 
-    def traded(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:
+    def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return an event for each trade and subscribed stream."""
         low = feed.name.lower()
         texts: list[bytes] = []
@@ -108,7 +108,7 @@ class BinanceSession(SocketSession):
                 texts += self._events(feed, trades, stream, moment)
         return texts
 
-    def snapshot(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:
+    def snapshot(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return the trades again as events: there is no snapshot here."""
         return self.traded(feed, trades, moment)
 
@@ -128,7 +128,7 @@ class BinanceSession(SocketSession):
         for feed in self._feeds.values():
             feed.leave(self)
 
-    def _events(self, feed: MarketFeed, trades: Sequence[Trade], stream: str, moment: Moment) -> list[bytes]:
+    def _events(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], stream: str, moment: Moment) -> list[bytes]:
         listing, unit_ns = feed.source.listing, self._unit_ns
         price, size = number_writer(listing.price_decimals, PLACES), number_writer(listing.size_decimals, PLACES)
         is_trade = stream.endswith("@trade")

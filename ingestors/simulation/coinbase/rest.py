@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from ingestors.simulation.answers import Answer, Call, Handler, RefusedCall, bent, json_answer
+from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, bent, json_answer
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.coinbase.payloads import coinbase_day
 from ingestors.simulation.day_window import day_window
@@ -12,7 +12,7 @@ from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.limits import Limits, TokenBucket
 from ingestors.simulation.listings import COINBASE
 from ingestors.simulation.number_text import fixed_text, json_number, seconds_number, shortest_text
-from ingestors.simulation.records import Candle, Listing, MarketSource, Trade
+from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, SimulatedTrade
 from relay.errors import PeerError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import format_ns, parse_iso_ns
@@ -51,7 +51,7 @@ class CoinbaseRest:
             "/products/{product}/stats": self._stats,
         }
 
-    def admit(self, call: Call) -> Answer | None:
+    def admit(self, call: RestRequest) -> RestResponse | None:
         """Take a token; 429 without Retry-After when there is none."""
         return None if self._bucket.take(wall_ns=call.wall_ns) else self.failure(429)
 
@@ -59,23 +59,23 @@ class CoinbaseRest:
         """Return no header of its own."""
         return {}
 
-    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> Answer:
+    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
         """Return ``{"message": …}``."""
         usual = {404: "NotFound", 429: "Public rate limit exceeded", 418: "Forbidden"}
         text = message or (str(code) if code is not None else usual.get(status, "Internal server error"))
         return json_answer({"message": text}, status=status or 500)
 
-    def _time(self, call: Call) -> Answer:
+    def _time(self, call: RestRequest) -> RestResponse:
         return json_answer({"iso": iso_microseconds(call.now_ns), "epoch": seconds_number(call.now_ns, 3)})
 
-    def _products(self, call: Call) -> Answer:
+    def _products(self, call: RestRequest) -> RestResponse:
         listings = [source.listing for source in self._markets.values()]
         return json_answer([_product(x, now_ns=call.now_ns) for x in listings if x.listed_ns <= call.now_ns])
 
-    def _one_product(self, call: Call) -> Answer:
+    def _one_product(self, call: RestRequest) -> RestResponse:
         return json_answer(_product(self._market(call).listing, now_ns=call.now_ns))
 
-    def _candles(self, call: Call) -> Answer:
+    def _candles(self, call: RestRequest) -> RestResponse:
         source = self._market(call)
         granularity = call.parameters.get("granularity", "60")
         if not granularity.isascii() or not granularity.isdigit() or int(granularity) not in _GRANULARITIES:
@@ -95,7 +95,7 @@ class CoinbaseRest:
         )
         return json_answer([_candle_row(row, source.listing) for row in reversed(bent(rows, call))])
 
-    def _trades(self, call: Call) -> Answer:
+    def _trades(self, call: RestRequest) -> RestResponse:
         source = self._market(call)
         limit = _integer(call, "limit", default=_TRADES_MAX)
         if not 1 <= limit <= _TRADES_MAX:
@@ -112,15 +112,15 @@ class CoinbaseRest:
         rows = [_trade_row(trade, source.listing) for trade in reversed(bent(trades, call))]
         return json_answer(rows, headers=headers)
 
-    def _all_stats(self, call: Call) -> Answer:
+    def _all_stats(self, call: RestRequest) -> RestResponse:
         listed = {name: one for name, one in self._markets.items() if one.listing.listed_ns <= call.now_ns}
         days = {name: coinbase_day(day_window(one, now_ns=call.now_ns)) for name, one in listed.items()}
         return json_answer({name: {"stats_24hour": day} for name, day in days.items()})
 
-    def _stats(self, call: Call) -> Answer:
+    def _stats(self, call: RestRequest) -> RestResponse:
         return json_answer(coinbase_day(day_window(self._market(call), now_ns=call.now_ns)))
 
-    def _market(self, call: Call) -> MarketSource:
+    def _market(self, call: RestRequest) -> MarketSource:
         source = self._markets.get(call.parts["product"])
         if source is None or source.listing.listed_ns > call.now_ns:
             raise RefusedCall(self.failure(404))
@@ -133,7 +133,7 @@ def iso_microseconds(time_ns: int) -> str:
     return f"{format_ns(seconds * NANOSECONDS)[:-1]}.{rest // 1_000:06d}Z"
 
 
-def _range(call: Call, grid: FixedGrid) -> tuple[int, int]:
+def _range(call: RestRequest, grid: FixedGrid) -> tuple[int, int]:
     """Return first and last wanted start; start or end alone are both ignored, more than 300 bars are refused."""
     start, end = call.parameters.get("start"), call.parameters.get("end")
     if not start or not end or call.ignores_start:
@@ -160,7 +160,7 @@ def _instant_ns(text: str, name: str) -> int:
     raise _refused(f"Invalid {name}")
 
 
-def _integer(call: Call, name: str, *, default: int) -> int:
+def _integer(call: RestRequest, name: str, *, default: int) -> int:
     text = call.parameters.get(name)
     if text is None:
         return default
@@ -169,7 +169,7 @@ def _integer(call: Call, name: str, *, default: int) -> int:
     return int(text)
 
 
-def _candle_row(row: Candle, listing: Listing) -> list[object]:
+def _candle_row(row: Candle, listing: SimulatedListing) -> list[object]:
     """Return time, LOW, HIGH, OPEN, CLOSE, volume."""
     prices = (row.low_units, row.high_units, row.open_units, row.close_units)
     return [
@@ -179,7 +179,7 @@ def _candle_row(row: Candle, listing: Listing) -> list[object]:
     ]
 
 
-def _trade_row(trade: Trade, listing: Listing) -> dict[str, object]:
+def _trade_row(trade: SimulatedTrade, listing: SimulatedListing) -> dict[str, object]:
     return {
         "trade_id": trade.trade_id,
         "side": "sell" if trade.taker_buy else "buy",  # the maker's
@@ -189,7 +189,7 @@ def _trade_row(trade: Trade, listing: Listing) -> dict[str, object]:
     }
 
 
-def _product(listing: Listing, *, now_ns: int) -> dict[str, object]:
+def _product(listing: SimulatedListing, *, now_ns: int) -> dict[str, object]:
     halted = listing.halted_ns is not None and listing.halted_ns <= now_ns
     name = listing.symbol.replace("/", "-")
     return {

@@ -9,7 +9,7 @@ import msgspec
 from ingestors.simulation.coinbase.rest import iso_microseconds
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.plain_session import PlainSession
-from ingestors.simulation.records import Trade
+from ingestors.simulation.records import SimulatedTrade
 from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import iso_texts, number_writer, order_id, sequence_of
 
@@ -78,11 +78,11 @@ class CoinbaseSession(PlainSession):
         self._heartbeat_ns = moment.wall_ns
         return [self._heartbeat(product, moment) for product in self._products["heartbeat"]]
 
-    def traded(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
+    def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
         """Return a ``match`` for each trade."""
         return _match_messages(feed, trades, "match")
 
-    def snapshot(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
+    def snapshot(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
         """Return the newest trade as ``last_match``."""
         return _match_messages(feed, trades[-1:], "last_match")
 
@@ -147,7 +147,7 @@ def _names(value: object) -> list[str]:
     return [name for name in value if isinstance(name, str)] if isinstance(value, list) else []
 
 
-def _match_messages(feed: MarketFeed, trades: Sequence[Trade], kind: str) -> list[bytes]:
+def _match_messages(feed: MarketFeed, trades: Sequence[SimulatedTrade], kind: str) -> list[bytes]:
     listing, product = feed.source.listing, feed.name
     price = number_writer(listing.price_decimals, _PRICE_PLACES)
     size = number_writer(listing.size_decimals, _SIZE_PLACES)

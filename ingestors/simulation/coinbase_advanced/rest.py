@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from ingestors.simulation.answers import Answer, Call, Handler, RefusedCall, bent, json_answer
+from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, bent, json_answer
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.coinbase.rest import iso_microseconds
 from ingestors.simulation.coinbase_advanced.payloads import product_entry
@@ -12,7 +12,7 @@ from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.limits import Limits, TokenBucket
 from ingestors.simulation.listings import COINBASE_ADVANCED
 from ingestors.simulation.number_text import shortest_text
-from ingestors.simulation.records import Candle, Listing, MarketSource, Trade
+from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, SimulatedTrade
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["CoinbaseAdvancedRest"]
@@ -57,7 +57,7 @@ class CoinbaseAdvancedRest:
             f"{_BASE}/market/products/{{product}}/ticker": self._ticker,
         }
 
-    def admit(self, call: Call) -> Answer | None:
+    def admit(self, call: RestRequest) -> RestResponse | None:
         """Take a token; 429 without Retry-After when there is none."""
         return None if self._bucket.take(wall_ns=call.wall_ns) else self.failure(429)
 
@@ -65,7 +65,7 @@ class CoinbaseAdvancedRest:
         """Return no header of its own."""
         return {}
 
-    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> Answer:
+    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
         """Return error, error_details and message."""
         usual = {404: "NOT_FOUND", 400: "INVALID_ARGUMENT", 429: "RESOURCE_EXHAUSTED", 418: "PERMISSION_DENIED"}
         name = str(code) if code is not None else usual.get(status, "INTERNAL")
@@ -75,7 +75,7 @@ class CoinbaseAdvancedRest:
     def _refused(self, message: str) -> RefusedCall:
         return RefusedCall(self.failure(400, message=message))
 
-    def _time(self, call: Call) -> Answer:
+    def _time(self, call: RestRequest) -> RestResponse:
         return json_answer(
             {
                 "iso": iso_microseconds(call.now_ns),
@@ -84,7 +84,7 @@ class CoinbaseAdvancedRest:
             }
         )
 
-    def _products(self, call: Call) -> Answer:
+    def _products(self, call: RestRequest) -> RestResponse:
         listed = [source for source in self._markets.values() if source.listing.listed_ns <= call.now_ns]
         wanted_type = call.parameters.get("product_type", "SPOT")
         entries = [self._entry(source, call) for source in listed if wanted_type == "SPOT"]
@@ -92,15 +92,15 @@ class CoinbaseAdvancedRest:
         entries = entries[offset : offset + self._integer(call, "limit", default=len(entries))]
         return json_answer({"products": entries, "num_products": len(entries), "pagination": None})
 
-    def _one_product(self, call: Call) -> Answer:
+    def _one_product(self, call: RestRequest) -> RestResponse:
         return json_answer(self._entry(self._market(call), call))
 
-    def _entry(self, source: MarketSource, call: Call) -> dict[str, object]:
+    def _entry(self, source: MarketSource, call: RestRequest) -> dict[str, object]:
         listings = [other.listing for other in self._markets.values()]
         aliases = [x.symbol.replace("/", "-") for x in listings if x.alias_of == source.listing.symbol]
         return product_entry(source, aliases=aliases, now_ns=call.now_ns)
 
-    def _candles(self, call: Call) -> Answer:
+    def _candles(self, call: RestRequest) -> RestResponse:
         source = self._market(call)
         period_seconds = _GRANULARITY_SECONDS.get(call.parameters.get("granularity", ""))
         if period_seconds is None:
@@ -121,7 +121,7 @@ class CoinbaseAdvancedRest:
         )
         return json_answer({"candles": [_candle_entry(row, source.listing) for row in reversed(bent(rows, call))]})
 
-    def _ticker(self, call: Call) -> Answer:
+    def _ticker(self, call: RestRequest) -> RestResponse:
         source = self._market(call)
         limit = self._integer(call, "limit", default=_TICKER_TRADES)
         if not 1 <= limit <= _TICKER_TRADES_MAX:
@@ -139,13 +139,13 @@ class CoinbaseAdvancedRest:
         rows = [_trade_entry(trade, source.listing) for trade in reversed(trades)]
         return json_answer({"trades": rows, "best_bid": price, "best_ask": price})
 
-    def _market(self, call: Call) -> MarketSource:
+    def _market(self, call: RestRequest) -> MarketSource:
         source = self._markets.get(call.parts["product"])
         if source is None or source.listing.listed_ns > call.now_ns:
             raise RefusedCall(self.failure(404, message="valid product_id is required"))
         return source
 
-    def _integer(self, call: Call, name: str, *, default: int) -> int:
+    def _integer(self, call: RestRequest, name: str, *, default: int) -> int:
         text = call.parameters.get(name)
         if text is None:
             return default
@@ -154,7 +154,7 @@ class CoinbaseAdvancedRest:
         return int(text)
 
 
-def _candle_entry(row: Candle, listing: Listing) -> dict[str, str]:
+def _candle_entry(row: Candle, listing: SimulatedListing) -> dict[str, str]:
     price = listing.price_decimals
     return {
         "start": str(row.start_ns // NANOSECONDS),
@@ -166,7 +166,7 @@ def _candle_entry(row: Candle, listing: Listing) -> dict[str, str]:
     }
 
 
-def _trade_entry(trade: Trade, listing: Listing) -> dict[str, str]:
+def _trade_entry(trade: SimulatedTrade, listing: SimulatedListing) -> dict[str, str]:
     return {
         "trade_id": str(trade.trade_id),
         "product_id": (listing.alias_of or listing.symbol).replace("/", "-"),  # one feed answers for both names

@@ -11,7 +11,7 @@ import msgspec
 
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.plain_session import PlainSession
-from ingestors.simulation.records import Trade
+from ingestors.simulation.records import SimulatedTrade
 from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import iso_texts, number_writer
 from relay.protocol.periods import NANOSECONDS
@@ -84,12 +84,12 @@ class CoinbaseAdvancedSession(PlainSession):
         event = {"current_time": _go_time(moment.now_ns), "heartbeat_counter": str(self._heartbeats)}
         return [self._message(_HEARTBEATS, [event], moment)]
 
-    def traded(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:
+    def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return updates of at most a hundred trades each, newest first inside a message."""
         pages = (trades[n : n + _MESSAGE_TRADES_MAX] for n in range(0, len(trades), _MESSAGE_TRADES_MAX))
         return [self._message(_TRADES, [_event(feed, page, "update")], moment) for page in pages]
 
-    def snapshot(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:
+    def snapshot(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return one snapshot message."""
         return [self._message(_TRADES, [_event(feed, trades, "snapshot")], moment)]
 
@@ -135,7 +135,7 @@ class CoinbaseAdvancedSession(PlainSession):
         return msgspec.json.encode(message)
 
 
-def _event(feed: MarketFeed, trades: Sequence[Trade], kind: str) -> msgspec.Raw:
+def _event(feed: MarketFeed, trades: Sequence[SimulatedTrade], kind: str) -> msgspec.Raw:
     listing = feed.source.listing
     product = (listing.alias_of or listing.symbol).replace("/", "-")  # one feed answers for both names
     price = number_writer(listing.price_decimals, is_shortest=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingestors.simulation.records import Listing
+from ingestors.simulation.records import SimulatedListing
 
 __all__ = ["PairNames", "pair_names"]
 
@@ -40,7 +40,7 @@ class PairNames:
         return frozenset({self.key, self.altname, self.wsname, self.display, self.display.replace("/", "")})
 
 
-def pair_names(listing: Listing) -> PairNames:
+def pair_names(listing: SimulatedListing) -> PairNames:
     """Return the names of a listing's pair."""
     short_base, short_quote = _SHORT.get(listing.base, listing.base), _SHORT.get(listing.quote, listing.quote)
     base, quote = _LEGACY_BASES.get(listing.base), _LEGACY_QUOTES.get(listing.quote)

@@ -7,7 +7,7 @@ import msgspec
 from ingestors.simulation.day_window import DAY_PLACES, DayWindow
 from ingestors.simulation.kraken.names import PairNames
 from ingestors.simulation.number_text import fixed_text, ratio_units, seconds_number
-from ingestors.simulation.records import Candle, Listing, Trade
+from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["asset_pair", "kraken_day", "ohlc_row", "trade_row"]
@@ -19,7 +19,7 @@ _FEES = msgspec.Raw(b"[[0,0.4],[10000,0.35],[50000,0.24],[100000,0.22]]")
 _MAKER_FEES = msgspec.Raw(b"[[0,0.25],[10000,0.2],[50000,0.14],[100000,0.12]]")
 
 
-def ohlc_row(row: Candle, listing: Listing) -> list[object]:
+def ohlc_row(row: Candle, listing: SimulatedListing) -> list[object]:
     """Return the eight columns: time, open, high, low, close, vwap, volume, count.
 
     A recording without the average price or the count has 0 there, as Kraken itself has in bars without trades.
@@ -40,7 +40,7 @@ def ohlc_row(row: Candle, listing: Listing) -> list[object]:
     ]
 
 
-def trade_row(trade: Trade, listing: Listing) -> list[object]:
+def trade_row(trade: SimulatedTrade, listing: SimulatedListing) -> list[object]:
     """Return the seven columns: price, volume, time, side, order type, miscellaneous, id."""
     return [
         fixed_text(trade.price_units, listing.price_decimals, _TRADE_PRICE_PLACES),
@@ -53,7 +53,7 @@ def trade_row(trade: Trade, listing: Listing) -> list[object]:
     ]
 
 
-def asset_pair(names: PairNames, listing: Listing, *, now_ns: int) -> dict[str, object]:
+def asset_pair(names: PairNames, listing: SimulatedListing, *, now_ns: int) -> dict[str, object]:
     """Return an entry of AssetPairs."""
     halted = listing.halted_ns is not None and listing.halted_ns <= now_ns
     return {

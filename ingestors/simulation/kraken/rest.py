@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from email.utils import formatdate
 
-from ingestors.simulation.answers import Answer, Call, Handler, RefusedCall, bent, json_answer
+from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, bent, json_answer
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import FixedGrid
@@ -13,7 +13,7 @@ from ingestors.simulation.kraken.names import PairNames, pair_names
 from ingestors.simulation.kraken.payloads import asset_pair, kraken_day, ohlc_row, trade_row
 from ingestors.simulation.limits import Limits, TokenBucket
 from ingestors.simulation.listings import KRAKEN
-from ingestors.simulation.records import MarketSource, Trade
+from ingestors.simulation.records import MarketSource, SimulatedTrade
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import format_ns
 
@@ -54,7 +54,7 @@ class KrakenRest:
             "/0/public/Trades": self._trades,
         }
 
-    def admit(self, call: Call) -> Answer | None:
+    def admit(self, call: RestRequest) -> RestResponse | None:
         """Take a token of the pair; without one the answer is an error with HTTP 200 and no Retry-After."""
         name = call.parameters.get("pair", "")
         key = self._by_name[name][0].key if name in self._by_name else call.path
@@ -68,35 +68,35 @@ class KrakenRest:
         """Return no header of its own."""
         return {}
 
-    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> Answer:
+    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
         """Return ``{"error": [code]}``, with HTTP 200 unless a status is given."""
         usual = {429: "EAPI:Rate limit exceeded", 418: "EGeneral:Temporary lockout", 404: "EGeneral:Unknown method"}
         text = str(code) if code is not None else message or usual.get(status, "EService:Unavailable")
         return _error(text, status=200 if status in (0, 404) else status)
 
-    def _time(self, call: Call) -> Answer:
+    def _time(self, call: RestRequest) -> RestResponse:
         seconds = call.now_ns // NANOSECONDS
         text = formatdate(seconds, usegmt=True)
         short_year = text[:12] + text[14:].replace("GMT", "+0000")
         return _result({"unixtime": seconds, "rfc1123": short_year})
 
-    def _system_status(self, call: Call) -> Answer:
+    def _system_status(self, call: RestRequest) -> RestResponse:
         return _result({"status": "online", "timestamp": format_ns(call.now_ns // NANOSECONDS * NANOSECONDS)})
 
-    def _asset_pairs(self, call: Call) -> Answer:
+    def _asset_pairs(self, call: RestRequest) -> RestResponse:
         pairs = [pair for pair in self._pairs if pair[1].listing.listed_ns <= call.now_ns]
         if "pair" in call.parameters:
             pairs = [self._pair(name, call) for name in call.parameters["pair"].split(",")]
         result = {_key(names, call): asset_pair(names, source.listing, now_ns=call.now_ns) for names, source in pairs}
         return _result(result)
 
-    def _ticker(self, call: Call) -> Answer:
+    def _ticker(self, call: RestRequest) -> RestResponse:
         pairs = [pair for pair in self._pairs if pair[1].listing.listed_ns <= call.now_ns]
         if "pair" in call.parameters:
             pairs = [self._pair(name, call) for name in call.parameters["pair"].split(",")]
         return _result({_key(names, call): kraken_day(day_window(x, now_ns=call.now_ns)) for names, x in pairs})
 
-    def _ohlc(self, call: Call) -> Answer:
+    def _ohlc(self, call: RestRequest) -> RestResponse:
         names, source = self._pair(call.parameters.get("pair", ""), call)
         minutes = _integer(call, "interval", default=1)
         if minutes not in _INTERVAL_MINUTES:
@@ -122,7 +122,7 @@ class KrakenRest:
         shaped = [ohlc_row(row, source.listing) for row in rows]
         return _result({_key(names, call): shaped, "last": last_ns // NANOSECONDS})
 
-    def _trades(self, call: Call) -> Answer:
+    def _trades(self, call: RestRequest) -> RestResponse:
         names, source = self._pair(call.parameters.get("pair", ""), call)
         count = _integer(call, "count", default=_TRADES_MAX)
         if not 1 <= count <= _TRADES_MAX:
@@ -137,7 +137,7 @@ class KrakenRest:
         rows = [trade_row(trade, source.listing) for trade in bent(trades, call)]
         return _result({_key(names, call): rows, "last": str(last_ns)})
 
-    def _pair(self, name: str, call: Call) -> tuple[PairNames, MarketSource]:
+    def _pair(self, name: str, call: RestRequest) -> tuple[PairNames, MarketSource]:
         if not name:
             raise _invalid()
         pair = self._by_name.get(name)
@@ -146,7 +146,7 @@ class KrakenRest:
         return pair
 
 
-def _page_after(source: MarketSource, since_ns: int, *, count: int, end: int) -> list[Trade]:
+def _page_after(source: MarketSource, since_ns: int, *, count: int, end: int) -> list[SimulatedTrade]:
     """Return trades after the cursor; those of the last nanosecond stay together, or the cursor would skip some."""
     start = source.position_at(since_ns + 1)
     trades = source.trades(start, min(start + count, end))
@@ -155,14 +155,14 @@ def _page_after(source: MarketSource, since_ns: int, *, count: int, end: int) ->
     return trades + source.trades(start + len(trades), min(source.position_at(trades[-1].time_ns + 1), end))
 
 
-def _since_ns(call: Call) -> int | None:
+def _since_ns(call: RestRequest) -> int | None:
     if "since" not in call.parameters:
         return None
     since = _integer(call, "since", default=0)
     return since * NANOSECONDS if since < _SECONDS_BELOW else since
 
 
-def _integer(call: Call, name: str, *, default: int) -> int:
+def _integer(call: RestRequest, name: str, *, default: int) -> int:
     text = call.parameters.get(name)
     if text is None:
         return default
@@ -171,15 +171,15 @@ def _integer(call: Call, name: str, *, default: int) -> int:
     return int(text)
 
 
-def _key(names: PairNames, call: Call) -> str:
+def _key(names: PairNames, call: RestRequest) -> str:
     return names.display if call.parameters.get("assetVersion") == "1" else names.key
 
 
-def _result(result: object) -> Answer:
+def _result(result: object) -> RestResponse:
     return json_answer({"error": [], "result": result})
 
 
-def _error(text: str, *, status: int = 200) -> Answer:
+def _error(text: str, *, status: int = 200) -> RestResponse:
     return json_answer({"error": [text]}, status=status)
 
 

@@ -13,7 +13,7 @@ import msgspec
 from ingestors.simulation.coinbase.rest import iso_microseconds
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.plain_session import PlainSession
-from ingestors.simulation.records import Trade
+from ingestors.simulation.records import SimulatedTrade
 from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import iso_texts, number_writer
 
@@ -77,13 +77,13 @@ class KrakenSession(PlainSession):
         self._sent_ns = moment.wall_ns
         return [_HEARTBEAT]
 
-    def traded(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:
+    def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return updates of at most fifty trades each."""
         self._sent_ns = moment.wall_ns
         pages = (trades[n : n + _MESSAGE_TRADES_MAX] for n in range(0, len(trades), _MESSAGE_TRADES_MAX))
         return [_trade_message(feed, page, "update") for page in pages]
 
-    def snapshot(self, feed: MarketFeed, trades: Sequence[Trade], moment: Moment) -> Sequence[bytes]:
+    def snapshot(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return one snapshot message."""
         self._sent_ns = moment.wall_ns
         return [_trade_message(feed, trades, "snapshot")]
@@ -126,7 +126,7 @@ def _asked(text: bytes) -> dict[str, object]:
     return value if isinstance(value, dict) else {}
 
 
-def _trade_message(feed: MarketFeed, trades: Sequence[Trade], kind: str) -> bytes:
+def _trade_message(feed: MarketFeed, trades: Sequence[SimulatedTrade], kind: str) -> bytes:
     listing = feed.source.listing
     price, size = number_writer(listing.price_decimals), number_writer(listing.size_decimals, _LOT_PLACES)
     rows = [

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from ingestors.engine.job_state import JobResult
-from ingestors.simulation.faults import Fault, FaultKind, RetryAfter
+from ingestors.simulation.faults import FaultKind, HttpFault, RetryAfter
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.records import Visible
 from ingestors.simulation.replay import load_recording
@@ -27,7 +27,7 @@ NOW_NS = parse_iso_ns("2024-03-05T12:00:30Z")
 
 
 async def _fetch(
-    name: str, request: work_pb2.DataRequest, *, api: str = "exchange", faults: Iterable[Fault] = ()
+    name: str, request: work_pb2.DataRequest, *, api: str = "exchange", faults: Iterable[HttpFault] = ()
 ) -> tuple[JobResult, Bench, SimulatedExchange]:
     server = SimulatedExchange(clock=lambda: NOW_NS, limits=GENEROUS, faults=faults)
     async with server:
@@ -140,23 +140,23 @@ def test_a_range_that_begins_before_the_listing_is_partial_case_26(
 
 
 FAULTS = [
-    Fault(FaultKind.THROTTLED, retry_after=RetryAfter.SECONDS, retry_after_seconds=35, count=2),
-    Fault(FaultKind.THROTTLED, retry_after=RetryAfter.DATE, retry_after_seconds=35, count=2),
-    Fault(FaultKind.THROTTLED, retry_after=RetryAfter.MISSING, count=2),
-    Fault(FaultKind.HTML, status=429, count=1),
-    Fault(FaultKind.HTML, status=403, count=1),
-    Fault(FaultKind.HTML, status=502, count=2),
-    Fault(FaultKind.ERROR, count=1),
-    Fault(FaultKind.DISCONNECT, count=2),
-    Fault(FaultKind.TRUNCATED, count=2),
-    Fault(FaultKind.DUPLICATES),
+    HttpFault(FaultKind.THROTTLED, retry_after=RetryAfter.SECONDS, retry_after_seconds=35, count=2),
+    HttpFault(FaultKind.THROTTLED, retry_after=RetryAfter.DATE, retry_after_seconds=35, count=2),
+    HttpFault(FaultKind.THROTTLED, retry_after=RetryAfter.MISSING, count=2),
+    HttpFault(FaultKind.HTML, status=429, count=1),
+    HttpFault(FaultKind.HTML, status=403, count=1),
+    HttpFault(FaultKind.HTML, status=502, count=2),
+    HttpFault(FaultKind.ERROR, count=1),
+    HttpFault(FaultKind.DISCONNECT, count=2),
+    HttpFault(FaultKind.TRUNCATED, count=2),
+    HttpFault(FaultKind.DUPLICATES),
 ]
 
 
 @pytest.mark.parametrize(("name", "api", "symbol", "shape"), APIS)
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: f"{fault.kind}-{fault.retry_after}-{fault.status}")
 def test_passing_faults_change_nothing_in_the_result_case_34_case_55(
-    name: str, api: str, symbol: str, shape: str, fault: Fault
+    name: str, api: str, symbol: str, shape: str, fault: HttpFault
 ) -> None:
     """Cases 34 (spurious empty page), 51 (Retry-After) and 55 (HTML body with 429) over real HTTP."""
     span = Range(parse_iso_ns("2024-03-05T02:00:00Z"), parse_iso_ns("2024-03-05T08:00:00Z"))
@@ -176,19 +176,19 @@ PAGES = [
 ]
 """Every path that history is read from; Kraken's trades serve what is older than its 720 candles."""
 LIES = [
-    *(Fault(kind, count=n) for kind in (FaultKind.EMPTY, FaultKind.HOLE) for n in (1, 2, 3)),
-    Fault(FaultKind.IGNORE_START, count=1),
-    Fault(FaultKind.EMPTY, percent=20),
-    Fault(FaultKind.HOLE, percent=20),
-    Fault(FaultKind.DUPLICATES),
-    Fault(FaultKind.TRUNCATED, count=4),
+    *(HttpFault(kind, count=n) for kind in (FaultKind.EMPTY, FaultKind.HOLE) for n in (1, 2, 3)),
+    HttpFault(FaultKind.IGNORE_START, count=1),
+    HttpFault(FaultKind.EMPTY, percent=20),
+    HttpFault(FaultKind.HOLE, percent=20),
+    HttpFault(FaultKind.DUPLICATES),
+    HttpFault(FaultKind.TRUNCATED, count=4),
 ]
 
 
 @pytest.mark.parametrize(("name", "api", "symbol", "shape", "path"), PAGES, ids=lambda value: str(value).strip("*"))
 @pytest.mark.parametrize("fault", LIES, ids=lambda fault: f"{fault.kind}-{fault.count}-{fault.percent}")
 def test_no_lie_of_an_endpoint_loses_a_bar_or_spoils_one_case_25_case_34(
-    name: str, api: str, symbol: str, shape: str, path: str, fault: Fault
+    name: str, api: str, symbol: str, shape: str, path: str, fault: HttpFault
 ) -> None:
     """Cases 25 and 34, the whole kind: each fault on each path, compared with the market itself."""
     end_ns = parse_iso_ns("2024-03-05T12:00:00Z" if "Trades" not in path else "2024-03-01T12:00:00Z")
@@ -210,7 +210,7 @@ def test_a_lie_that_never_ends_is_not_stored_as_the_truth(
     end_ns = parse_iso_ns("2024-03-05T11:00:00Z" if "Trades" not in path else "2024-03-01T12:00:00Z")
     span = Range(end_ns - 120 * 60 * NANOSECONDS, end_ns)
     request = history_request(f"{symbol}.{name}", span)
-    lie = Fault(kind, path=path, exchange=shape)
+    lie = HttpFault(kind, path=path, exchange=shape)
     result, used, server = asyncio.run(_fetch(name, request, api=api, faults=[lie]))
     truth = _expected(server, shape, symbol, span)
     got = _got(batches(used.log))
@@ -224,7 +224,7 @@ def test_off_grid_rows_are_accepted_floored_and_flagged_case_16() -> None:
     """Case 16: no crash, no doubled bucket."""
     span = Range(parse_iso_ns("2024-03-05T02:00:00Z"), parse_iso_ns("2024-03-05T04:00:00Z"))
     request = history_request("BTC/USDT.BINANCE", span)
-    faults = [Fault(FaultKind.OFF_GRID, path="*klines")]
+    faults = [HttpFault(FaultKind.OFF_GRID, path="*klines")]
     result, used, _ = asyncio.run(_fetch("BINANCE", request, faults=faults))
     starts = [row.timestamp for row in rows(batches(used.log))]
     assert result.success
@@ -238,7 +238,7 @@ def test_an_endpoint_that_ignores_the_start_for_ever_ends_in_an_error_case_23() 
     """Case 23: no mixed data."""
     span = Range(parse_iso_ns("2023-03-05T02:00:00Z"), parse_iso_ns("2023-03-05T04:00:00Z"))
     request = history_request("BTC/USDT.BINANCE", span)
-    faults = [Fault(FaultKind.IGNORE_START, path="*klines")]
+    faults = [HttpFault(FaultKind.IGNORE_START, path="*klines")]
     result, used, _ = asyncio.run(_fetch("BINANCE", request, faults=faults))
     (marker,) = batches(used.log)
     assert (result.success, result.code) == (False, "NO_PROGRESS")

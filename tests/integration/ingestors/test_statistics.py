@@ -10,7 +10,7 @@ import pytest
 
 from ingestors.engine.job_state import JobResult
 from ingestors.simulation.day_window import day_window
-from ingestors.simulation.faults import Fault, FaultKind
+from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.server import SimulatedExchange
 from relay.eventlog import TICKER_STATS_TOPIC
 from relay.protocol.envelope import decode_record
@@ -24,7 +24,7 @@ NOW_NS = parse_iso_ns("2024-03-05T12:00:30Z")
 
 
 async def _fetch(
-    name: str, *, api: str = "exchange", faults: Iterable[Fault] = ()
+    name: str, *, api: str = "exchange", faults: Iterable[HttpFault] = ()
 ) -> tuple[JobResult, Bench, SimulatedExchange]:
     server = SimulatedExchange(clock=lambda: NOW_NS, limits=GENEROUS, faults=faults)
     async with server:
@@ -75,7 +75,7 @@ def test_one_whole_market_call_is_enough_where_there_is_one() -> None:
     assert used.counters.get("binance.answers.ok") == 2  # the list of markets, and the statistics
 
 
-NO_BULK = Fault(FaultKind.ERROR, path="/products/stats", status=404)
+NO_BULK = HttpFault(FaultKind.ERROR, path="/products/stats", status=404)
 
 
 def test_coinbase_takes_one_call_or_a_third_of_the_budget_for_the_same_rows() -> None:
@@ -87,7 +87,7 @@ def test_coinbase_takes_one_call_or_a_third_of_the_budget_for_the_same_rows() ->
 
 
 def test_a_failed_call_is_repeated_by_itself() -> None:
-    faults = [NO_BULK, Fault(FaultKind.ERROR, path="*ETH-USD/stats", status=503, count=1)]
+    faults = [NO_BULK, HttpFault(FaultKind.ERROR, path="*ETH-USD/stats", status=503, count=1)]
     result, used, _ = asyncio.run(_fetch("COINBASE", faults=faults))
     assert result.success
     assert used.counters.get("calls.retried") == 1
@@ -95,7 +95,7 @@ def test_a_failed_call_is_repeated_by_itself() -> None:
 
 
 def test_a_product_that_the_exchange_refuses_is_left_out_and_counted() -> None:
-    faults = [NO_BULK, Fault(FaultKind.ERROR, path="*ETH-USD/stats", status=404)]
+    faults = [NO_BULK, HttpFault(FaultKind.ERROR, path="*ETH-USD/stats", status=404)]
     result, used, _server = asyncio.run(_fetch("COINBASE", faults=faults))
     assert result.success
     assert used.counters.get("statistics.bad_rows") == 1
@@ -103,7 +103,7 @@ def test_a_product_that_the_exchange_refuses_is_left_out_and_counted() -> None:
 
 
 def test_an_exchange_that_does_not_answer_fails_the_job_with_the_reason() -> None:
-    result, used, _ = asyncio.run(_fetch("BINANCE", faults=[Fault(FaultKind.HTML, path="*24hr", status=503)]))
+    result, used, _ = asyncio.run(_fetch("BINANCE", faults=[HttpFault(FaultKind.HTML, path="*24hr", status=503)]))
     assert not result.success
     assert result.code in ("EXCHANGE_ERROR", "MAINTENANCE")
     assert "503" in result.message

@@ -15,7 +15,7 @@ from ingestors.clock import system_clock
 from ingestors.engine.job_state import ExchangeSlots
 from ingestors.engine.slots import SlotEngine
 from ingestors.log_writer import LOG_WAIT_NS
-from ingestors.simulation.faults import Fault, FaultKind, RetryAfter
+from ingestors.simulation.faults import FaultKind, HttpFault, RetryAfter
 from ingestors.simulation.limits import Limits
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.worker import Worker
@@ -114,7 +114,7 @@ class Stage:
 
 @contextlib.asynccontextmanager
 async def stage(
-    *, faults: tuple[Fault, ...] = (), log: MemoryEventLog | None = None, slots: int = 2
+    *, faults: tuple[HttpFault, ...] = (), log: MemoryEventLog | None = None, slots: int = 2
 ) -> AsyncIterator[Stage]:
     context = new_context()
     async with SimulatedExchange(faults=faults, limits=Limits(binance_weight_per_minute=10**6)) as server:
@@ -194,7 +194,7 @@ def test_a_failed_job_leaves_its_marker_before_it_is_reported() -> None:
 
 def test_a_ban_gives_the_job_back_with_its_length_and_parks_the_exchange_case_52() -> None:
     """Case 52: 418 with Retry-After 720."""
-    ban = Fault(FaultKind.BANNED, path="*klines", retry_after=RetryAfter.SECONDS, retry_after_seconds=720)
+    ban = HttpFault(FaultKind.BANNED, path="*klines", retry_after=RetryAfter.SECONDS, retry_after_seconds=720)
 
     async def scene() -> None:
         async with stage(faults=(ban,)) as on:
@@ -289,7 +289,7 @@ def test_a_silent_broker_ends_the_lease_and_the_writing() -> None:
 
 
 def test_a_cancelled_job_is_reported_and_writes_nothing_more() -> None:
-    slow = Fault(FaultKind.SLOW, path="*klines", delay_ms=60_000)
+    slow = HttpFault(FaultKind.SLOW, path="*klines", delay_ms=60_000)
 
     async def scene() -> None:
         async with stage(faults=(slow,)) as on:
@@ -369,7 +369,7 @@ def test_two_workers_of_one_name_are_told_apart_by_their_epoch_case_73() -> None
 
 
 def test_a_drained_worker_gives_its_job_back_and_returns() -> None:
-    slow = Fault(FaultKind.SLOW, path="*klines", delay_ms=60_000)
+    slow = HttpFault(FaultKind.SLOW, path="*klines", delay_ms=60_000)
 
     async def scene() -> None:
         async with stage(faults=(slow,)) as on:
@@ -412,7 +412,7 @@ def test_a_job_that_is_stopped_before_it_began_is_reported() -> None:
 
 
 def test_hundreds_of_jobs_all_send_their_heartbeats() -> None:
-    slow = Fault(FaultKind.SLOW, path="*exchangeInfo", delay_ms=60_000)
+    slow = HttpFault(FaultKind.SLOW, path="*exchangeInfo", delay_ms=60_000)
 
     async def scene() -> None:
         async with stage(faults=(slow,), slots=300) as on:

@@ -139,6 +139,14 @@ def test_submit_prints_an_id_that_request_status_knows(world):
     assert relay(world, "request-status", submitted).stdout.startswith(f"OK  {BTC}")
 
 
+def test_symbols_say_what_was_left_out_and_suggest_the_usual_name(world):
+    world.manager.symbols = lambda _: request_pb2.SymbolReply(status="NOT_FOUND", notices=["KRAKEN: 2 left out"])
+    done = relay(world, "symbols", "--ticker", "XBT/USD.KRAKEN", "--json")
+    assert json.loads(done.stdout) == []
+    assert "KRAKEN: 2 left out" in done.stderr
+    assert "did you mean BTC/USD.KRAKEN?" in done.stderr
+
+
 def test_symbols_are_listed_and_told_as_json(world):
     world.manager.symbols = symbols
     assert BTC in relay(world, "symbols", "BTC", "--exchange", "BINANCE").stdout

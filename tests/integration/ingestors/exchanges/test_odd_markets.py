@@ -10,6 +10,7 @@ import pytest
 from aiohttp import web
 
 from ingestors.engine.values import BarsPage, Capabilities
+from ingestors.exchanges.ccxt.rest import keep_numbers_as_text
 from relay.protocol.ranges import Range
 from tests.support.ingestors import (
     Script,
@@ -80,3 +81,13 @@ async def test_a_range_after_the_end_of_trading_is_answered_without_pauses_and_w
         result = await used.run(history_request("A/B.BINANCE", minutes(0, 60)))
     assert (result.code, used.clock.slept_ns) == ("NO_DATA", [])
     assert "A/B.BINANCE is halted" in result.message
+
+
+def test_a_real_ccxt_client_parses_numbers_as_text() -> None:
+    ccxt = pytest.importorskip("ccxt.async_support")
+    client = ccxt.okx()
+    keep_numbers_as_text(client)
+    parsed = client.parse_json('{"a": 0.1234567890123456789}')
+    assert parsed == {"a": "0.1234567890123456789"}
+    row = client.parse_ohlcv(["1700000040000", "0.0000001", "2", "1", "1", "123456789012345678"], None)
+    assert row[1:] == ["0.0000001", "2", "1", "1", "123456789012345678"]

@@ -18,7 +18,7 @@ from ingestors.exchanges.exchange import open_exchange
 from ingestors.live.factory import open_live_service
 from ingestors.live.spill import LogEntry, Spill
 from ingestors.settings import IngestorSettings
-from ingestors.simulation.faults import Fault, FaultKind
+from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind
 from relay.errors import RetryableError
@@ -198,7 +198,7 @@ async def test_dropped_doubled_and_reordered_trades_arrive_once_and_holes_are_sa
 ) -> None:
     ticker = TICKERS[exchange]
     async with running(tmp_path) as live:
-        live.server.drive(exchange.lower(), ticker.partition(".")[0], 200)
+        live.server.drive(exchange.lower(), ticker.partition(".")[0], 600)
         kinds = (SocketFaultKind.DROP, SocketFaultKind.DOUBLE, SocketFaultKind.REORDER)
         numbers = [live.server.socket_faults.add(SocketFault(kind, percent=3, delay_ms=20)) for kind in kinds]
         assert len(numbers) == 3
@@ -227,7 +227,7 @@ async def test_dropped_doubled_and_reordered_trades_arrive_once_and_holes_are_sa
 @in_loop
 async def test_a_connection_that_ends_is_a_gap_that_is_filled_case_59(tmp_path: Path) -> None:
     async with running(tmp_path) as live:
-        live.server.drive("binance", "BTC/USDT", 200)
+        live.server.drive("binance", "BTC/USDT", 600)
         live.start(BTC)
         await eventually(lambda: len(live.logged_ids(BTC)) >= 100, what="trades")
         for _ in range(3):
@@ -266,7 +266,7 @@ async def test_a_trade_is_the_same_whichever_way_it_came(tmp_path: Path) -> None
 async def test_the_next_attempt_goes_on_behind_the_mark_of_the_last_one(tmp_path: Path) -> None:
     log = new_log()
     async with SimulatedExchange(limits=GENEROUS) as server:
-        server.drive("binance", "BTC/USDT", 200)
+        server.drive("binance", "BTC/USDT", 600)
         first = RunningService(server, tmp_path / "a", log)
         first.start(BTC)
         await eventually(lambda: len(first.logged_ids(BTC)) >= 100, what="trades")
@@ -376,10 +376,10 @@ async def test_a_ticker_is_served_again_however_it_was_stopped_while_the_log_was
 
 
 @pytest.mark.parametrize(
-    "fault", [Fault(FaultKind.LAGGING, path="*Trades", delay_ms=50_000), Fault(FaultKind.EMPTY, path="*ticker")]
+    "fault", [HttpFault(FaultKind.LAGGING, path="*Trades", delay_ms=50_000), HttpFault(FaultKind.EMPTY, path="*ticker")]
 )
 @in_loop
-async def test_trades_that_rest_shows_late_are_fetched_again_and_not_given_up(fault: Fault, tmp_path: Path) -> None:
+async def test_trades_that_rest_shows_late_are_fetched_again_and_not_given_up(fault: HttpFault, tmp_path: Path) -> None:
     shape, ticker = ("binance", BTC) if fault.kind is FaultKind.LAGGING else ("coinbase-advanced", TICKERS["COINBASE"])
     async with running(tmp_path, coinbase_api="advanced", trade_settling_seconds={"COINBASE": 600}) as live:
         live.server.drive(shape, ticker.partition(".")[0], 500)

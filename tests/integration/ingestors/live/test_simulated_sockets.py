@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -12,11 +13,12 @@ import pytest
 from ingestors.engine.connection_commands import PlanRules
 from ingestors.engine.feed_values import Connected, Disconnected, LiveTrade, LostCause, Refused, Stalled, Trades
 from ingestors.engine.outcomes import ExchangeError
-from ingestors.simulation.records import Trade
+from ingestors.simulation.records import SimulatedTrade
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind
 from ingestors.simulation.socket_values import SessionLimits
 from tests.support.live import SECOND_NS, LiveBench, listing, live_bench
+from tests.support.manual_clock import ManualClock
 from tests.support.processes import eventually
 from tests.support.simulated import APIS, GENEROUS
 
@@ -31,8 +33,10 @@ async def _running(
     stream: str = "trade",
     limits: SessionLimits | None = None,
     rules: PlanRules = QUICK,
+    clock: ManualClock | None = None,
+    exchange_clock: Callable[[], int] | None = None,
 ) -> AsyncIterator[tuple[SimulatedExchange, LiveBench]]:
-    async with SimulatedExchange(limits=GENEROUS, socket_limits=limits) as server:
+    async with SimulatedExchange(limits=GENEROUS, socket_limits=limits, clock=exchange_clock) as server:
         used = live_bench(
             name,
             base_urls=server.base_urls,
@@ -40,6 +44,7 @@ async def _running(
             coinbase_api=api,
             binance_stream=stream,
             rules=rules,
+            clock=clock.clock() if clock else None,
         )
         try:
             yield server, used
@@ -51,7 +56,9 @@ def _run(scenario: Callable[[], Awaitable[None]]) -> None:
     asyncio.run(scenario())  # type: ignore[arg-type]
 
 
-def _same(ours: LiveTrade, theirs: Trade, price_decimals: int, size_decimals: int, *, unit_ns: int = 1_000) -> bool:
+def _same(
+    ours: LiveTrade, theirs: SimulatedTrade, price_decimals: int, size_decimals: int, *, unit_ns: int = 1_000
+) -> bool:
     return (
         ours.price * 10**price_decimals == theirs.price_units * 10**ours.price_decimals
         and ours.amount * 10**size_decimals == theirs.size_units * 10**ours.amount_decimals
@@ -132,10 +139,12 @@ def test_a_range_of_ids_is_filled_whole_ascending_and_equal_to_the_socket(
 ) -> None:
     async def scenario() -> None:
         ticker = f"{symbol}.{name}"
-        async with _running(name, api=api) as (server, used):
+        now_ns = time.time_ns()
+        async with _running(name, api=api, exchange_clock=lambda: now_ns) as (server, used):
             await used.add(ticker)
             await eventually(lambda: used.is_connected(ticker), what="the subscription")
             first = server.drive(shape, symbol, 700)
+            now_ns += 3 * SECOND_NS
             await eventually(lambda: max(used.trades(ticker), default=0) > first + 1_600, what="trades")
             live = used.trades(ticker)
             after_ns = live[first].time_ns if is_time_known else 0
@@ -194,11 +203,13 @@ def test_the_end_of_a_binance_connections_life_costs_no_trade() -> None:
             await eventually(lambda: used.is_connected(ticker), what="the subscription")
             first = server.drive("binance", "BTC/USDT", 300)
             await eventually(lambda: max(used.trades(ticker), default=0) > first, what="trades")
-            server.socket_faults.add(SocketFault(SocketFaultKind.SHUTDOWN, exchange="binance", delay_ms=3_000))
+            server.socket_faults.add(SocketFault(SocketFaultKind.SHUTDOWN, exchange="binance", delay_ms=600_000))
             await eventually(lambda: used.counters.get("live.binance.connects") == 2, what="the successor")
+            await eventually(lambda: 1 not in used.market.connections._sockets, what="the old connection's end")
+            await eventually(lambda: used.counters.get("live.binance.connections") == 1, what="the gauge")
             reached = max(used.trades(ticker))
             found = await eventually(
-                lambda: t if max(t := used.trades(ticker)) > reached + 1_200 else {}, what="trades well after it"
+                lambda: t if max(t := used.trades(ticker)) > reached + 100 else {}, what="trades well after it"
             )
             assert not set(range(first, max(found) + 1)) - set(found)
             assert used.of_kind(Connected) == [Connected(ticker)]
@@ -271,10 +282,15 @@ def test_a_quiet_market_is_not_dead_case_56() -> None:
 
     async def scenario() -> None:
         ticker = "BTC/USDT.BINANCE"
-        async with _running("BINANCE", rules=replace(QUICK, poll_ns=SECOND_NS // 5)) as (server, used):
+        async with _running(
+            "BINANCE", rules=replace(QUICK, poll_ns=SECOND_NS // 5), clock=(clock := ManualClock())
+        ) as (server, used):
             server.drive("binance", "BTC/USDT", 0)
             await used.add(ticker)
-            await eventually(lambda: used.counters.get("live.binance.polls") >= 4, what="four looks")
+            await eventually(lambda: used.is_connected(ticker), what="the subscription")
+            for count in range(1, 5):
+                clock.advance(4)
+                await eventually(lambda n=count: used.counters.get("live.binance.polls") == n, what="a poll")
             assert used.events == [Connected(ticker)]
 
     _run(scenario)

@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from ingestors.simulation.faults import Fault, FaultKind
+from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.limits import Limits
 from ingestors.simulation.replay import load_recording
 from ingestors.simulation.server import SimulatedExchange
@@ -135,7 +135,7 @@ def test_an_html_page_comes_with_its_status(status: int) -> None:
     """Case 55: the body is no JSON, so only the status tells."""
 
     async def steps(browser: Browser) -> None:
-        browser.server.faults.add(Fault(FaultKind.HTML, exchange="kraken", status=status, count=1))
+        browser.server.faults.add(HttpFault(FaultKind.HTML, exchange="kraken", status=status, count=1))
         assert (await browser.get(KLINES)).status == 200
         reply = await browser.get(OHLC)
         assert reply.status == status
@@ -148,8 +148,10 @@ def test_an_html_page_comes_with_its_status(status: int) -> None:
 
 def test_an_exchanges_own_error_comes_in_its_own_shape() -> None:
     async def steps(browser: Browser) -> None:
-        browser.server.faults.add(Fault(FaultKind.ERROR, exchange="kraken", code="EService:Busy"))
-        browser.server.faults.add(Fault(FaultKind.ERROR, exchange="binance", code=-1008, message="Busy", status=503))
+        browser.server.faults.add(HttpFault(FaultKind.ERROR, exchange="kraken", code="EService:Busy"))
+        browser.server.faults.add(
+            HttpFault(FaultKind.ERROR, exchange="binance", code=-1008, message="Busy", status=503)
+        )
         kraken, binance = await browser.get(OHLC), await browser.get(KLINES)
         assert (kraken.status, kraken.value) == (200, {"error": ["EService:Busy"]})
         assert (binance.status, binance.value) == (503, {"code": -1008, "msg": "Busy"})
@@ -159,7 +161,7 @@ def test_an_exchanges_own_error_comes_in_its_own_shape() -> None:
 
 def test_a_slow_answer_takes_its_time_while_others_do_not_wait() -> None:
     async def steps(browser: Browser) -> None:
-        browser.server.faults.add(Fault(FaultKind.SLOW, exchange="binance", delay_ms=300, count=1))
+        browser.server.faults.add(HttpFault(FaultKind.SLOW, exchange="binance", delay_ms=300, count=1))
         began_ns = time.monotonic_ns()
         slow = asyncio.create_task(browser.get(KLINES))
         async with asyncio.timeout(60):
@@ -174,7 +176,7 @@ def test_a_slow_answer_takes_its_time_while_others_do_not_wait() -> None:
 
 def test_a_dropped_connection_has_no_answer() -> None:
     async def steps(browser: Browser) -> None:
-        browser.server.faults.add(Fault(FaultKind.DISCONNECT))
+        browser.server.faults.add(HttpFault(FaultKind.DISCONNECT))
         with pytest.raises(aiohttp.ClientError):
             await browser.get(KLINES)
         assert browser.server.requests.last("/binance/api/v3/klines")[0].status == 0
@@ -185,7 +187,7 @@ def test_a_dropped_connection_has_no_answer() -> None:
 def test_truncated_json_is_no_json() -> None:
     async def steps(browser: Browser) -> None:
         whole = await browser.get(KLINES)
-        browser.server.faults.add(Fault(FaultKind.TRUNCATED, count=1))
+        browser.server.faults.add(HttpFault(FaultKind.TRUNCATED, count=1))
         reply = await browser.get(KLINES)
         assert reply.body == whole.body[: len(whole.body) // 2]
         with pytest.raises(json.JSONDecodeError):
@@ -210,7 +212,7 @@ def test_pages_come_empty_doubled_and_with_holes(path: str) -> None:
         whole = rows(await browser.get(path))
         for kind in (FaultKind.EMPTY, FaultKind.DUPLICATES, FaultKind.HOLE):
             browser.server.faults.clear()
-            browser.server.faults.add(Fault(kind, count=1))
+            browser.server.faults.add(HttpFault(kind, count=1))
             bent = rows(await browser.get(path))
             if kind == FaultKind.EMPTY:
                 assert bent == []
@@ -229,7 +231,7 @@ def test_candles_come_off_their_grid() -> None:
     """Case 16: open times at :28.115."""
 
     async def steps(browser: Browser) -> None:
-        browser.server.faults.add(Fault(FaultKind.OFF_GRID))
+        browser.server.faults.add(HttpFault(FaultKind.OFF_GRID))
         assert {row[0] % 60_000 for row in (await browser.get(KLINES)).value} == {28_115}
         assert {row[0] % 60 for row in (await browser.get(CANDLES)).value} == {28}
 
@@ -244,7 +246,7 @@ def test_an_endpoint_ignores_its_start() -> None:
         asked = f"{CANDLES}?start={old_s}&end={old_s + 600}"
         before = (await browser.get(asked)).value
         newest = (await browser.get(CANDLES)).value
-        browser.server.faults.add(Fault(FaultKind.IGNORE_START))
+        browser.server.faults.add(HttpFault(FaultKind.IGNORE_START))
         assert (await browser.get(asked)).value == newest != before
         klines = (await browser.get(f"{KLINES}&startTime={old_s * 1_000}")).value
         assert klines[-1][0] == NOW_NS // 10**6 // 60_000 * 60_000
@@ -262,7 +264,7 @@ def test_faults_given_to_the_constructor_are_listed_and_cleared() -> None:
         assert (await browser.send("DELETE", "/control/faults")).value == {"faults": []}
         assert (await browser.get(KLINES)).status == 200
 
-    browse(steps, faults=[Fault(FaultKind.HTML, count=2)])
+    browse(steps, faults=[HttpFault(FaultKind.HTML, count=2)])
 
 
 @pytest.mark.parametrize("value", [{"kind": "nothing"}, {"kind": "slow", "speed": 1}, ["slow"]])
@@ -278,7 +280,7 @@ def test_a_wrong_fault_is_refused_and_none_is_added(value: object) -> None:
 
 def test_requests_are_counted_with_their_queries_and_faults() -> None:
     async def steps(browser: Browser) -> None:
-        browser.server.faults.add(Fault(FaultKind.THROTTLED, count=1))
+        browser.server.faults.add(HttpFault(FaultKind.THROTTLED, count=1))
         for _ in range(3):
             await browser.get(KLINES)
         await browser.get(OHLC)

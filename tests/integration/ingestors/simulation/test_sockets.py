@@ -306,20 +306,23 @@ def test_an_address_may_connect_300_times_in_five_minutes() -> None:
 
 def test_binance_pings_and_cuts_off_who_does_not_answer() -> None:
     """A client that answers lives; one that does not is closed."""
-    limits = SessionLimits(ping_ms=30, pong_within_ms=100, binance_messages_per_second=1_000)
+    wall = HandClock(NOW_NS)
 
     async def steps(conversation: Conversation) -> None:
         async with conversation.listen("binance", "/ws", autoping=False) as listener:
-            pings = 0
-            for _ in range(8):
+            for number in range(9):
+                # The answer shows that the pong before it has been read.
+                await listener.say({"method": "LIST_SUBSCRIPTIONS", "id": number})
+                assert (await listener.frame()).type == aiohttp.WSMsgType.TEXT
+                wall.now_ns += 20 * 10**9
                 frame = await listener.frame()
                 assert frame.type == aiohttp.WSMsgType.PING
-                pings += 1
-                await listener.socket.pong(frame.data)
-            assert pings == 8
+                if number < 8:
+                    await listener.socket.pong(frame.data)
+            wall.now_ns += 61 * 10**9
             assert await listener.end() == 1008
 
-    converse(steps, socket_limits=limits)
+    converse(steps, wall_clock=wall, clock=lambda: NOW_NS)
 
 
 def test_binance_ends_a_connection_of_its_full_age() -> None:

@@ -322,3 +322,19 @@ def test_symbols_are_fetched_once_then_answered(
     nowhere = relay.ask(request_pb2.SymbolQuery(exchange="NOWHERE"), SymbolReply)
     assert (nowhere.status, nowhere.error_code) == (SymbolReply.NOT_FOUND, "UNKNOWN_EXCHANGE")
     wait_until(lambda: manager.counters.get("manager.jobs.unfinished") == 0, what="the gauge of the turn after the end")
+
+
+def test_what_a_listing_left_out_comes_with_the_symbols(
+    relay: Relay, ingestor: Ingestor, tables: MemoryTables, manager: ManagerThread
+) -> None:
+    relay.ask(request_pb2.SymbolQuery(ticker=BTC), SymbolReply)
+    data = ingestor.work()
+    ingestor.send(
+        work_pb2.WorkComplete(
+            job_id=data.job_id, attempt=data.attempt, success=True, rows=1, error_message="2 left out"
+        )
+    )
+    wait_until(lambda: manager.counters.get("manager.jobs.ended") == 1, what="the symbols job's end")
+    tables.commit_markets([market_pb2.Market(market_id=BTC, exchange_id="BINANCE")])
+    for ticker in (BTC, "NO/COIN.BINANCE"):
+        assert relay.ask(request_pb2.SymbolQuery(ticker=ticker), SymbolReply).notices == ["BINANCE: 2 left out"]

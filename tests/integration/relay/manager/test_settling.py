@@ -6,7 +6,7 @@ from dataclasses import replace
 import pyarrow as pa
 import pytest
 
-from ingestors.simulation.faults import Fault, FaultKind
+from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.records import Visible
 from ingestors.simulation.server import SimulatedExchange
@@ -31,7 +31,7 @@ from tests.unit.relay.manager.world import MINUTE, SECOND, World, request
 
 NOON = parse_iso_ns("2024-03-05T12:00:00Z")
 LAST_30 = Range(NOON - 30 * MINUTE, NOON)
-LAG = Fault(FaultKind.LAGGING, delay_ms=220_000)
+LAG = HttpFault(FaultKind.LAGGING, delay_ms=220_000)
 OFFSETS = SourceOffsets("history", "cluster", "topic", {0: 1})
 
 
@@ -144,7 +144,7 @@ def test_recent_provisional_bars_answer_a_repeated_call_unless_some_were_absent(
 def test_a_refetch_that_fails_is_tried_again(tmp_path):
     pipeline = Pipeline(tmp_path)
     pipeline.history()
-    pipeline.faults = [Fault(FaultKind.HTML, status=503)]
+    pipeline.faults = [HttpFault(FaultKind.HTML, status=503)]
     for _ in range(4):
         pipeline.advance(310)
     assert pipeline.read().provisional

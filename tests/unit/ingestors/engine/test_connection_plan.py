@@ -20,7 +20,7 @@ from ingestors.engine.feed_values import (
     Subscribed,
     Trades,
 )
-from ingestors.engine.outcomes import Outcome, OutcomeKind
+from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from tests.support.live import SECOND_NS
 from tests.unit.ingestors.engine.plans import LIMITS, PlannedExchange, market, trades
 
@@ -150,7 +150,7 @@ def test_waits_between_attempts_double_up_to_a_minute_case_56() -> None:
         ((connection, at),) = exchange.opening.items()
         starts.append(at)
         exchange.opening.clear()
-        exchange.do(exchange.plan.on_open_failed(connection, Outcome(OutcomeKind.TRANSIENT, "no"), exchange.now_ns))
+        exchange.do(exchange.plan.on_open_failed(connection, CallOutcome(OutcomeKind.TRANSIENT, "no"), exchange.now_ns))
     waits = [round((b - a) / SECOND_NS) for a, b in itertools.pairwise(starts)]
     assert waits == [0, 1, 2, 4, 8, 16, 32, 60, 60, 60, 60]
 
@@ -165,7 +165,9 @@ def test_half_of_each_wait_is_drawn_so_that_many_do_not_return_together() -> Non
                 exchange.tick()
             ((connection, at),) = exchange.opening.items()
             exchange.opening.clear()
-            exchange.do(exchange.plan.on_open_failed(connection, Outcome(OutcomeKind.TRANSIENT, "no"), exchange.now_ns))
+            exchange.do(
+                exchange.plan.on_open_failed(connection, CallOutcome(OutcomeKind.TRANSIENT, "no"), exchange.now_ns)
+            )
         waits.add(at)
     assert len(waits) == 4
 
@@ -191,7 +193,7 @@ def test_a_refused_address_makes_all_connections_wait_and_then_go_one_by_one(kin
     first, *others = exchange.opening
     exchange.opening.clear()
     for connection in (first, *others):
-        exchange.do(exchange.plan.on_open_failed(connection, Outcome(kind, "no", 120 * SECOND_NS), exchange.now_ns))
+        exchange.do(exchange.plan.on_open_failed(connection, CallOutcome(kind, "no", 120 * SECOND_NS), exchange.now_ns))
     refused_ns = exchange.now_ns
     exchange.tick(119)
     assert exchange.opening == {}
@@ -213,7 +215,9 @@ def test_a_refusal_without_a_time_pauses_longer_each_time() -> None:
         ((connection, at),) = exchange.opening.items()
         starts.append(at)
         exchange.opening.clear()
-        exchange.do(exchange.plan.on_open_failed(connection, Outcome(OutcomeKind.THROTTLED, "429"), exchange.now_ns))
+        exchange.do(
+            exchange.plan.on_open_failed(connection, CallOutcome(OutcomeKind.THROTTLED, "429"), exchange.now_ns)
+        )
     waits = [round((b - a) / SECOND_NS) for a, b in itertools.pairwise(starts)]
     assert waits == [5, 10, 20, 40, 60, 60]
 
@@ -290,7 +294,7 @@ def test_a_successor_that_fails_is_tried_again_while_the_old_one_serves() -> Non
     exchange, old = _connected(0)
     exchange.say(old, Leave(LostCause.DISCONNECT, "planned", is_planned=True))
     exchange.tick()
-    exchange.do(exchange.plan.on_open_failed(exchange.opening.popitem()[0], Outcome(OutcomeKind.TRANSIENT), 0))
+    exchange.do(exchange.plan.on_open_failed(exchange.opening.popitem()[0], CallOutcome(OutcomeKind.TRANSIENT), 0))
     exchange.tick(1)
     new = exchange.open()
     exchange.lose(new)

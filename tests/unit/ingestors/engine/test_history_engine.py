@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from ingestors.engine.batches import BatchLimits
 from ingestors.engine.commands import FetchBars
 from ingestors.engine.trades_reader import TradesWanted
-from ingestors.engine.values import BadRow, Bar, BarsPage, Capabilities, Trade, TradesPage
+from ingestors.engine.values import BadRow, BarsPage, Capabilities, FetchedBar, Trade, TradesPage
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, subtract
 from relay.protocol.scaled import from_scaled
@@ -67,7 +67,7 @@ def test_an_outage_hour_is_asked_for_again_then_covered_and_paging_goes_on_case_
     assert any(window.end_ns == minutes(3, 63).end_ns for window in windows)
     assert any(window.start_ns == minutes(3, 63).start_ns and window.end_ns > T0 + 63 * MINUTE_NS for window in windows)
     assert covered(found) == [minutes(0, 66)]
-    assert (end.success, engine.counts.holes) == (True, 1)
+    assert (end.success, engine.counts.gaps) == (True, 1)
 
 
 def test_a_jump_is_refetched_in_smaller_windows_before_it_is_believed_case_25() -> None:
@@ -321,7 +321,7 @@ def test_ranges_of_earlier_attempts_are_not_fetched_again() -> None:
         (replace(minute(3), close=Decimal(9)), "outside of low"),
     ],
 )
-def test_a_row_that_cannot_be_stored_is_left_out_and_its_bucket_not_covered(bad: Bar, reason: str) -> None:
+def test_a_row_that_cannot_be_stored_is_left_out_and_its_bucket_not_covered(bad: FetchedBar, reason: str) -> None:
     bars = [bad if i == 3 else minute(i) for i in range(10)]
     engine = history(minutes(0, 10))
     found, end = Script(serving(bars)).play(engine)

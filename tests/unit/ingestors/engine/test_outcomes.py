@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from ingestors.engine.outcomes import HttpAnswer, Outcome, OutcomeKind, classify, parse_retry_after
+from ingestors.engine.outcomes import CallOutcome, HttpAnswer, OutcomeKind, classify, parse_retry_after
 from ingestors.engine.retry import GiveUp, Park, RetryPolicy, TryAgain
 from ingestors.exchanges.binance import errors as binance
 from ingestors.exchanges.coinbase import errors as coinbase
@@ -17,7 +17,7 @@ WALL_NS = 1_750_000_000 * NANOSECONDS
 HTML = "<html><body>Too much</body></html>"
 
 
-def _classify(dialect: Dialect, status: int, body: str, **headers: str) -> Outcome:
+def _classify(dialect: Dialect, status: int, body: str, **headers: str) -> CallOutcome:
     try:
         decoded = decode_json(body)
     except ValueError:
@@ -95,15 +95,15 @@ def test_throttling_never_ends_a_job_and_a_ban_parks_it_case_52() -> None:
     """Case 52: 418 with Retry-After 720 is kept whole, whatever other caps are."""
     policy = RetryPolicy(jitter=no_jitter)
     for _ in range(1_000):
-        assert policy.judge(Outcome(OutcomeKind.THROTTLED)) == TryAgain(0)
-    assert policy.judge(Outcome(OutcomeKind.BANNED, wait_ns=720 * NANOSECONDS)) == Park(720 * NANOSECONDS)
+        assert policy.judge(CallOutcome(OutcomeKind.THROTTLED)) == TryAgain(0)
+    assert policy.judge(CallOutcome(OutcomeKind.BANNED, wait_ns=720 * NANOSECONDS)) == Park(720 * NANOSECONDS)
 
 
 def test_passing_trouble_is_tried_again_with_growing_waits_and_then_given_up() -> None:
     policy = RetryPolicy(jitter=no_jitter)
-    decisions = [policy.judge(Outcome(OutcomeKind.TRANSIENT, "x")) for _ in range(5)]
+    decisions = [policy.judge(CallOutcome(OutcomeKind.TRANSIENT, "x")) for _ in range(5)]
     waits = [decision.wait_ns for decision in decisions if isinstance(decision, TryAgain)]
     assert len(waits) == 4
     assert waits == sorted(waits)
     assert decisions[-1] == GiveUp("EXCHANGE_ERROR", "x")
-    assert policy.judge(Outcome(OutcomeKind.BAD_SYMBOL, "y")) == GiveUp("UNKNOWN_SYMBOL", "y")
+    assert policy.judge(CallOutcome(OutcomeKind.BAD_SYMBOL, "y")) == GiveUp("UNKNOWN_SYMBOL", "y")

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from ingestors.engine.plan import LegKind, divisor_period, plan_legs
+from ingestors.engine.plan import SegmentKind, divisor_period, plan_segments
 from relay.errors import PeerError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
@@ -39,8 +39,8 @@ def test_weeks_begin_on_monday_so_a_thursday_grid_never_serves_them_case_10() ->
 def test_kraken_is_routed_by_what_its_candles_reach_case_27_case_41() -> None:
     """Cases 27 and 41: the capability table is consulted before anything is asked."""
     server_ns = T0 + 10_000 * MINUTE_NS
-    old, recent = plan_legs(minutes(0, 10_000), 60, KRAKEN_LIKE, server_ns=server_ns)
-    assert (old.kind, recent.kind) == (LegKind.TRADES, LegKind.BARS)
+    old, recent = plan_segments(minutes(0, 10_000), 60, KRAKEN_LIKE, server_ns=server_ns)
+    assert (old.kind, recent.kind) == (SegmentKind.TRADES, SegmentKind.BARS)
     assert old.span.end_ns == recent.span.start_ns
     assert server_ns - recent.span.start_ns < 720 * MINUTE_NS
 
@@ -48,14 +48,14 @@ def test_kraken_is_routed_by_what_its_candles_reach_case_27_case_41() -> None:
 def test_a_short_history_without_trades_is_refused_up_front() -> None:
     capabilities = replace(KRAKEN_LIKE, trades_by_time=False)
     with pytest.raises(PeerError) as caught:
-        plan_legs(minutes(0, 5_000), 60, capabilities, server_ns=T0 + 10_000 * MINUTE_NS)
+        plan_segments(minutes(0, 5_000), 60, capabilities, server_ns=T0 + 10_000 * MINUTE_NS)
     assert caught.value.code == "NO_DATA"
 
 
 def test_a_period_below_every_native_one_is_made_of_trades_or_refused() -> None:
     span = Range(T0, T0 + 60 * NANOSECONDS)
-    (leg,) = plan_legs(span, 5, KRAKEN_LIKE, server_ns=span.end_ns)
-    assert leg.kind is LegKind.TRADES
+    (segment,) = plan_segments(span, 5, KRAKEN_LIKE, server_ns=span.end_ns)
+    assert segment.kind is SegmentKind.TRADES
     with pytest.raises(PeerError) as caught:
-        plan_legs(span, 5, COINBASE_LIKE, server_ns=span.end_ns)
+        plan_segments(span, 5, COINBASE_LIKE, server_ns=span.end_ns)
     assert caught.value.code == "UNSUPPORTED_PERIOD"

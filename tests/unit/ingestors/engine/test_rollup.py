@@ -10,21 +10,21 @@ from hypothesis import strategies as st
 
 from ingestors.engine.bars_reader import Settled
 from ingestors.engine.rollup import Roller
-from ingestors.engine.values import Bar
+from ingestors.engine.values import FetchedBar
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 
 seconds = st.lists(st.lists(st.integers(1, 50), max_size=3), min_size=1, max_size=60)
 
 
-def candle(start_ns: int, prices: list[int], before: int) -> Bar:
+def candle(start_ns: int, prices: list[int], before: int) -> FetchedBar:
     """The bar of trades of the amount 1; without any, one that repeats the close before."""
     told = [Decimal(price) for price in prices or [before]]
     count = len(prices)
-    return Bar(start_ns, told[0], max(told), min(told), told[-1], Decimal(count), trades=count)
+    return FetchedBar(start_ns, told[0], max(told), min(told), told[-1], Decimal(count), trades=count)
 
 
-def folded(found: list[list[int]], size: int, before: int) -> list[Bar]:
+def folded(found: list[list[int]], size: int, before: int) -> list[FetchedBar]:
     """Bars of some seconds each, from their trades."""
     bars = []
     for first in range(0, len(found) // size * size, size):
@@ -34,13 +34,13 @@ def folded(found: list[list[int]], size: int, before: int) -> list[Bar]:
     return bars
 
 
-def rolled(bars: list[Bar], size: int) -> tuple[Bar, ...]:
+def rolled(bars: list[FetchedBar], size: int) -> tuple[FetchedBar, ...]:
     span = Range(0, len(bars) * NANOSECONDS)
     settled = Roller(size, start_ns=0).add(Settled(span, tuple(bars), {}, (span,)))
     return settled.bars if settled is not None else ()
 
 
-def prices_of(bar: Bar) -> tuple[Decimal, ...]:
+def prices_of(bar: FetchedBar) -> tuple[Decimal, ...]:
     return (bar.open, bar.high, bar.low, bar.close, bar.volume)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gzip
+import importlib.util
 import json
 import sys
 import time
@@ -20,7 +21,7 @@ from ingestors.engine.bars_reader import BarsWanted
 from ingestors.engine.outcomes import parse_retry_after
 from ingestors.engine.trades_reader import TradesWanted
 from ingestors.engine.values import Capabilities, Fidelity, Listing, ListingStatus
-from ingestors.exchanges.ccxt.rest import CcxtAdapter, keep_numbers_as_text, open_ccxt
+from ingestors.exchanges.ccxt.rest import CcxtAdapter, open_ccxt
 from relay.errors import PeerError, SettingsError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
@@ -330,7 +331,8 @@ def test_a_missing_extra_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_an_exchange_that_ccxt_does_not_know_is_named() -> None:
-    pytest.importorskip("ccxt")
+    if importlib.util.find_spec("ccxt") is None:
+        pytest.skip("ccxt is not installed")
     with pytest.raises(SettingsError) as caught:
         open_ccxt("NO_SUCH_PLACE")
     assert caught.value.code == "UNKNOWN_EXCHANGE"
@@ -354,16 +356,6 @@ def test_the_generic_adapter_keeps_text_and_says_that_its_fidelity_is_lower() ->
     (bar,) = asyncio.run(adapter.fetch_bars_page(listing, BarsWanted(60, minutes(0, 5), 100))).rows
     assert (bar.open, bar.volume) == (Decimal("0.0000001"), Decimal(123456789012345678))
     assert listing.price_increment == Decimal("0.01")
-
-
-def test_a_real_ccxt_client_parses_numbers_as_text() -> None:
-    ccxt = pytest.importorskip("ccxt.async_support")
-    client = ccxt.okx()
-    keep_numbers_as_text(client)
-    parsed = client.parse_json('{"a": 0.1234567890123456789}')
-    assert parsed == {"a": "0.1234567890123456789"}
-    row = client.parse_ohlcv(["1700000040000", "0.0000001", "2", "1", "1", "123456789012345678"], None)
-    assert row[1:] == ["0.0000001", "2", "1", "1", "123456789012345678"]
 
 
 def test_one_jobs_bad_answers_do_not_reach_another_job_case_31() -> None:

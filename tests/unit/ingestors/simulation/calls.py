@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any
 
-from ingestors.simulation.answers import Answer, Call, RefusedCall, RestShape
-from ingestors.simulation.faults import Fault
+from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse, RestShape
+from ingestors.simulation.faults import HttpFault
 from relay.protocol.times import parse_iso_ns
 
 NOW_NS = parse_iso_ns("2026-03-04T12:34:56.789Z")
@@ -21,11 +21,11 @@ def ask(
     parameters: Mapping[str, object] | None = None,
     parts: Mapping[str, str] | None = None,
     headers: Mapping[str, str] | None = None,
-    faults: tuple[Fault, ...] = (),
+    faults: tuple[HttpFault, ...] = (),
     now_ns: int = NOW_NS,
-) -> Answer:
+) -> RestResponse:
     """Return the answer of one handler, refusals included; the path is the route's template."""
-    call = Call(
+    call = RestRequest(
         path=path.format(**(parts or {})),
         now_ns=now_ns,
         wall_ns=now_ns,
@@ -40,6 +40,6 @@ def ask(
         return refused.answer
 
 
-def value_of(answer: Answer) -> Any:
+def value_of(answer: RestResponse) -> Any:
     """Return the answer's JSON with exact numbers."""
     return json.loads(answer.body, parse_float=Decimal)

@@ -11,7 +11,7 @@ import pytest
 from ingestors.simulation.binance.rest import BinanceRest
 from ingestors.simulation.coinbase.rest import CoinbaseRest
 from ingestors.simulation.coinbase_advanced.rest import CoinbaseAdvancedRest
-from ingestors.simulation.faults import Fault, FaultKind
+from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.kraken.rest import KrakenRest
 from ingestors.simulation.limits import Limits
 from ingestors.simulation.market import modelled_markets
@@ -161,7 +161,7 @@ def test_binance_exchange_info_names_limits_filters_and_halted_symbols() -> None
 def test_an_endpoint_that_ignores_its_start_serves_the_newest_page() -> None:
     """Case 23."""
     start = NOW_MS - 10**9
-    faults = (Fault(FaultKind.IGNORE_START),)
+    faults = (HttpFault(FaultKind.IGNORE_START),)
     parameters = {"symbol": "BTCUSDT", "interval": "1m", "startTime": start, "limit": 10}
     assert value_of(ask(binance, KLINES, parameters=parameters, faults=faults)) == klines(limit=10)
 

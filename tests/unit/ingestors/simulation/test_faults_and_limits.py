@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from ingestors.simulation.answers import Call, bent
+from ingestors.simulation.answers import RestRequest, bent
 from ingestors.simulation.binance.rest import BinanceRest
-from ingestors.simulation.faults import Fault, FaultBook, FaultKind, parse_fault
+from ingestors.simulation.faults import FaultKind, FaultSchedule, HttpFault, parse_fault
 from ingestors.simulation.kraken.rest import KrakenRest
 from ingestors.simulation.limits import Limits, TokenBucket
 from ingestors.simulation.market import modelled_markets
@@ -21,29 +21,35 @@ KLINES = "/api/v3/klines"
 ROWS = [Candle(n * 60 * SECOND_NS, 1, 1, 1, 1, 1) for n in range(30)]
 
 
-def call(**changes: object) -> Call:
-    return replace(Call(path=KLINES, now_ns=NOW_NS, wall_ns=NOW_NS), **changes)  # type: ignore[arg-type]
+def call(**changes: object) -> RestRequest:
+    return replace(RestRequest(path=KLINES, now_ns=NOW_NS, wall_ns=NOW_NS), **changes)  # type: ignore[arg-type]
 
 
-def kinds(book: FaultBook, count: int) -> list[tuple[str, ...]]:
+def kinds(book: FaultSchedule, count: int) -> list[tuple[str, ...]]:
     return [tuple(fault.kind.value for fault in book.take("binance", KLINES)) for _ in range(count)]
 
 
 def test_scripted_faults_happen_in_order_and_then_never_again() -> None:
-    book = FaultBook(
-        [Fault(FaultKind.THROTTLED, count=2), Fault(FaultKind.HTML, count=1), Fault(FaultKind.EMPTY, count=1)]
+    book = FaultSchedule(
+        [
+            HttpFault(FaultKind.THROTTLED, count=2),
+            HttpFault(FaultKind.HTML, count=1),
+            HttpFault(FaultKind.EMPTY, count=1),
+        ]
     )
     assert kinds(book, 5) == [("throttled",), ("throttled",), ("html",), ("empty",), ()]
     assert [(state.remaining, state.happened) for state in book.states()] == [(0, 2), (0, 1), (0, 1)]
 
 
 def test_bending_faults_combine_and_the_same_kind_waits() -> None:
-    book = FaultBook([Fault(FaultKind.SLOW, count=1), Fault(FaultKind.EMPTY, count=1), Fault(FaultKind.EMPTY, count=1)])
+    book = FaultSchedule(
+        [HttpFault(FaultKind.SLOW, count=1), HttpFault(FaultKind.EMPTY, count=1), HttpFault(FaultKind.EMPTY, count=1)]
+    )
     assert kinds(book, 3) == [("slow", "empty"), ("empty",), ()]
 
 
 def test_a_fault_keeps_to_its_exchange_and_path() -> None:
-    book = FaultBook([Fault(FaultKind.HTML, exchange="binance", path="/api/v3/k*")])
+    book = FaultSchedule([HttpFault(FaultKind.HTML, exchange="binance", path="/api/v3/k*")])
     assert book.take("kraken", KLINES) == ()
     assert book.take("binance", "/api/v3/time") == ()
     assert len(book.take("binance", KLINES)) == 1
@@ -51,10 +57,10 @@ def test_a_fault_keeps_to_its_exchange_and_path() -> None:
 
 def test_a_chance_is_drawn_from_the_seed() -> None:
     """Case 34: one request in five answers an empty page."""
-    fault = Fault(FaultKind.EMPTY, percent=20)
-    drawn = kinds(FaultBook([fault], seed=3), 1_000)
-    assert drawn == kinds(FaultBook([fault], seed=3), 1_000)
-    assert drawn != kinds(FaultBook([fault], seed=4), 1_000)
+    fault = HttpFault(FaultKind.EMPTY, percent=20)
+    drawn = kinds(FaultSchedule([fault], seed=3), 1_000)
+    assert drawn == kinds(FaultSchedule([fault], seed=3), 1_000)
+    assert drawn != kinds(FaultSchedule([fault], seed=4), 1_000)
     assert 120 < drawn.count(("empty",)) < 280
 
 
@@ -76,14 +82,16 @@ def test_a_fault_that_is_none_is_refused_with_what_was_expected(value: object) -
 
 
 def test_rows_are_bent_as_asked() -> None:
-    def of(fault: Fault) -> list[Candle]:
+    def of(fault: HttpFault) -> list[Candle]:
         return bent(list(ROWS), call(faults=(fault,)))
 
-    assert of(Fault(FaultKind.EMPTY)) == []
-    assert of(Fault(FaultKind.HOLE)) == ROWS[:10] + ROWS[20:]
-    assert of(Fault(FaultKind.HOLE, start_ns=0, end_ns=120 * SECOND_NS)) == ROWS[2:]
-    assert of(Fault(FaultKind.DUPLICATES)) == sorted([*ROWS, ROWS[0], ROWS[10], ROWS[20]], key=lambda row: row.start_ns)
-    assert [row.start_ns % (60 * SECOND_NS) for row in of(Fault(FaultKind.OFF_GRID))] == [28_115_000_000] * 30
+    assert of(HttpFault(FaultKind.EMPTY)) == []
+    assert of(HttpFault(FaultKind.HOLE)) == ROWS[:10] + ROWS[20:]
+    assert of(HttpFault(FaultKind.HOLE, start_ns=0, end_ns=120 * SECOND_NS)) == ROWS[2:]
+    assert of(HttpFault(FaultKind.DUPLICATES)) == sorted(
+        [*ROWS, ROWS[0], ROWS[10], ROWS[20]], key=lambda row: row.start_ns
+    )
+    assert [row.start_ns % (60 * SECOND_NS) for row in of(HttpFault(FaultKind.OFF_GRID))] == [28_115_000_000] * 30
     assert bent(list(ROWS), call()) == ROWS
 
 

@@ -16,7 +16,7 @@ from ingestors.simulation.coinbase_advanced.socket import CoinbaseAdvancedSessio
 from ingestors.simulation.kraken.socket import KrakenSession
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.number_text import fixed_text, shortest_text
-from ingestors.simulation.records import Listing, Trade
+from ingestors.simulation.records import SimulatedListing, SimulatedTrade
 from ingestors.simulation.replay import Recording
 from ingestors.simulation.socket_frames import PING, TEXT, frame
 from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits, SocketSession
@@ -52,13 +52,13 @@ ORDERS = st.fixed_dictionaries(
 )
 
 
-def recording(*trades: Trade, price_decimals: int = 2, size_decimals: int = 8) -> Recording:
-    listing = Listing("BTC/USD", price_decimals, size_decimals, NOW_NS - 10**12)
+def recording(*trades: SimulatedTrade, price_decimals: int = 2, size_decimals: int = 8) -> Recording:
+    listing = SimulatedListing("BTC/USD", price_decimals, size_decimals, NOW_NS - 10**12)
     return Recording(ticker=parse_ticker("BTC/USD.KRAKEN"), listing=listing, end_ns=NOW_NS + 10**12, trades=trades)
 
 
 def feeds() -> dict[str, MarketFeed]:
-    source = recording(Trade(5, NOW_NS - 7, 12_345, 67, True))
+    source = recording(SimulatedTrade(5, NOW_NS - 7, 12_345, 67, True))
     return {name: MarketFeed(name, source) for name in ("btcusdt", "BTC/USD", "BTC-USD")}
 
 
@@ -84,7 +84,7 @@ def test_fast_numbers_are_those_of_rest(units: int, decimals: int, places: int) 
 
 def test_kraken_writes_bare_numbers_with_all_their_digits() -> None:
     """Case 70: 0.0000001 and 18 digits stay whole."""
-    trade = Trade(9, NOW_NS, 1, 123_456_789_012_345_678, False)
+    trade = SimulatedTrade(9, NOW_NS, 1, 123_456_789_012_345_678, False)
     feed = MarketFeed("BTC/USD", recording(trade, price_decimals=7, size_decimals=18))
     text = KrakenSession({"BTC/USD": feed}, limits=LIMITS).traded(feed, [trade], MOMENT)[0]
     assert b'"price":0.0000001,"qty":0.123456789012345678,' in text
