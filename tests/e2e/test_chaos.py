@@ -123,7 +123,7 @@ def test_history_ticks_and_bars_equal_the_exchanges_after_random_failures(platfo
         )
         start_ns, requests = next_boundary_ns(), []
         for index, fault in enumerate(faults):
-            first_ns = parse_iso_ns("2024-01-01") + (seed * 100 + index) * 60 * MINUTE_NS
+            first_ns = parse_iso_ns("2025-01-01") + (seed * 100 + index) * 60 * MINUTE_NS
             ticker, span = chance.choice(BUSY_TICKERS), Range(first_ns, first_ns + 30 * MINUTE_NS)
             with failing(platform, *fault):
                 requests.append((ticker, span, platform.submit(ticker, span)))
