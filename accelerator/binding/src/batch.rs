@@ -1,12 +1,14 @@
 //! Messages in one buffer that Python owns.
 
-use std::ffi::{c_int, c_void};
+use std::ffi::c_int;
 
-use pyo3::exceptions::{PyBufferError, PyIndexError};
+use pyo3::exceptions::PyIndexError;
 use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use relay_accel_core::ring::FrameBatch;
+
+use crate::buffers::show;
 
 /// Never changed once it is made, so that a view of it stays right as long as it lives.
 #[pyclass(frozen, sequence, module = "relay_accel")]
@@ -111,23 +113,4 @@ impl Batch {
         // SAFETY: the object is frozen and its vector never moves or changes.
         unsafe { show(slf.as_any(), &slf.get().bytes, view, flags) }
     }
-}
-
-/// Fills a view of bytes, read-only; it keeps their owner alive.
-///
-/// # Safety
-/// The view is null or the caller's to fill. The bytes stay where they are as long as their owner lives.
-pub(crate) unsafe fn show(
-    owner: &Bound<'_, PyAny>,
-    bytes: &[u8],
-    view: *mut ffi::Py_buffer,
-    flags: c_int,
-) -> PyResult<()> {
-    if view.is_null() {
-        return Err(PyBufferError::new_err("expected a view"));
-    }
-    let (first, length) = (bytes.as_ptr().cast_mut().cast::<c_void>(), bytes.len() as ffi::Py_ssize_t);
-    // SAFETY: the caller's promise; the view takes a reference to the owner.
-    let filled = unsafe { ffi::PyBuffer_FillInfo(view, owner.as_ptr(), first, length, 1, flags) };
-    if filled == 0 { Ok(()) } else { Err(PyErr::fetch(owner.py())) }
 }

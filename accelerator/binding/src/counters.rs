@@ -7,8 +7,7 @@ use relay_accel_core::counters::{
 };
 
 use crate::errors::{detached, raised};
-use crate::memory::{named_segment, not_shared};
-use crate::segments::{created, mapped, place};
+use crate::rings::segments::{created, mapped, named_segment, not_shared, place};
 
 /// Counters that other processes read while they are counted.
 #[pyclass(frozen, module = "relay_accel")]

@@ -12,8 +12,8 @@ use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 
-use crate::consumer::Consumer;
-use crate::producer::Producer;
+use crate::rings::consumer::Consumer;
+use crate::rings::producer::Producer;
 
 const OFFER_DOC: &CStr = c"offer($self, payload, type_id=1)
 --

@@ -9,29 +9,14 @@
 #![allow(missing_docs, reason = "the stubs are the documentation, and a test compares both")]
 
 mod batch;
-mod bell;
-mod broadcast;
-mod claim;
-mod consumer;
+mod buffers;
 mod counters;
-mod decimals;
 mod errors;
 mod fast;
-mod fixed;
 mod forwarder;
-mod market;
-mod memory;
-mod producer;
+mod rings;
 mod sbe;
-mod sbe_dtype;
-mod sbe_encode;
-mod sbe_plan;
-mod sbe_unpack;
-mod sbe_view;
-mod segments;
-mod state;
 mod wire;
-mod wire_values;
 
 use pyo3::prelude::*;
 
@@ -39,25 +24,10 @@ use pyo3::prelude::*;
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
     errors::register(module)?;
-    segments::register(module)?;
+    rings::register(module)?;
     sbe::register(module)?;
-    decimals::register(module)?;
-    market::register(module)?;
     wire::register(module)?;
     module.add_class::<batch::Batch>()?;
-    module.add_class::<producer::Producer>()?;
-    module.add_class::<claim::Claim>()?;
-    module.add_class::<consumer::Consumer>()?;
-    fast::register(module)?;
-    module.add_class::<fixed::FixedRing>()?;
-    module.add_class::<fixed::FixedProducer>()?;
-    module.add_class::<fixed::FixedConsumer>()?;
-    module.add_class::<memory::Ring>()?;
-    module.add_class::<memory::Channel>()?;
-    module.add_class::<memory::MpscRing>()?;
-    module.add_class::<broadcast::Broadcast>()?;
-    module.add_class::<broadcast::Transmitter>()?;
-    module.add_class::<broadcast::Receiver>()?;
     module.add_class::<counters::Counters>()?;
     module.add_class::<counters::Counter>()?;
     module.add_class::<forwarder::Forwarder>()?;

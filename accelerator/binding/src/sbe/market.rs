@@ -5,7 +5,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyString};
 use relay_accel_codec::market::{self, Head, MarketError, Message, Record};
 
-use crate::producer::with_bytes;
+use crate::buffers::with_bytes;
 use crate::sbe::{DecodeError, EncodeError};
 
 const DEFINITION_ID: u32 = 256;

@@ -11,9 +11,10 @@ use pyo3::types::{PyTuple, PyType};
 use relay_accel_codec::sbe::{Encoder, Presence, Primitive, Scalar};
 
 use crate::fast::bytes_of;
+use crate::sbe::buffer::Held;
+use crate::sbe::codec::codec;
+use crate::sbe::plan::{BlockPlan, Kind};
 use crate::sbe::{decode_error, encode_error};
-use crate::sbe_plan::{BlockPlan, Kind};
-use crate::sbe_view::{Held, codec};
 
 /// A field that is asked for.
 struct Pick {

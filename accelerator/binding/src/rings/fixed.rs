@@ -8,12 +8,11 @@ use relay_accel_core::ring::{
 };
 
 use crate::batch::Batch;
-use crate::consumer::stopped;
+use crate::buffers::with_bytes;
 use crate::errors::{closed, detached, raised, refused_as};
-use crate::memory::{named_segment, not_shared};
-use crate::producer::with_bytes;
-use crate::segments::{created, mapped, place};
-use crate::state::{described, timeout};
+use crate::rings::consumer::stopped;
+use crate::rings::segments::{created, mapped, named_segment, not_shared, place};
+use crate::rings::state::{described, timeout};
 
 /// A ring of items of one size: whole batches are pushed and popped with one release.
 #[pyclass(module = "relay_accel")]

@@ -10,10 +10,10 @@ use relay_accel_core::ring::{
 };
 
 use crate::batch::Batch;
-use crate::bell::Ringer;
 use crate::errors::{closed, forked};
-use crate::memory::not_shared;
-use crate::state::{described, timeout};
+use crate::rings::bell::Ringer;
+use crate::rings::segments::not_shared;
+use crate::rings::state::{described, timeout};
 
 pub(crate) enum End {
     Ring(FrameConsumer<RingGeometry>),

@@ -6,8 +6,8 @@ use relay_accel_codec::sbe::{
     Block, ByteOrder, Composite, Constant, DecodeError as WireError, Encoded, Field, Note, Presence, Primitive, Type,
 };
 
+use crate::sbe::plan::{BlockPlan, Kind, Part};
 use crate::sbe::{decode_error, list_of, note_dict};
-use crate::sbe_plan::{BlockPlan, Kind, Part};
 
 /// Names, formats and offsets of the fields that are on the wire in `version`, for rows of `length` bytes.
 pub(crate) fn of_block<'py>(

@@ -5,7 +5,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyByteArray, PyList, PyString};
 use relay_accel_codec::decimal::{Decimal64, DecimalError, Rounding};
 
-use crate::producer::with_bytes;
+use crate::buffers::with_bytes;
 use crate::sbe::EncodeError;
 
 pub(crate) fn register(module: &Bound<'_, PyModule>) -> PyResult<()> {

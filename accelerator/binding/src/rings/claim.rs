@@ -3,7 +3,8 @@
 use pyo3::exceptions::{PyIndexError, PyRuntimeError};
 use pyo3::prelude::*;
 
-use crate::producer::{Producer, Reserved, with_bytes};
+use crate::buffers::with_bytes;
+use crate::rings::producer::{Producer, Reserved};
 
 /// Holds its producer, never a view of the ring: after its end every use raises.
 #[pyclass(module = "relay_accel")]

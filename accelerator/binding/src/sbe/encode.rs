@@ -9,10 +9,11 @@ use relay_accel_codec::sbe::{
     Block, ByteOrder, Encoded, Encoder, Member, Presence, Primitive, Scalar, Type, Value, member_slot, write_value,
 };
 
-use crate::producer::with_bytes;
+use crate::buffers::with_bytes;
+use crate::sbe::block::BlockView;
+use crate::sbe::composite::CompositeView;
+use crate::sbe::plan::{BlockPlan, CompositePlan, EnumPlan, Kind, Part, SetPlan};
 use crate::sbe::{EncodeError, encode_error, name_of};
-use crate::sbe_plan::{BlockPlan, CompositePlan, EnumPlan, Kind, Part, SetPlan};
-use crate::sbe_view::{BlockView, CompositeView};
 
 /// Of a message without a given buffer.
 const LENGTH_MAX: usize = 1 << 31;

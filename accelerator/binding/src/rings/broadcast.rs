@@ -12,12 +12,11 @@ use relay_accel_core::broadcast::{
 use relay_accel_core::ring::FrameBatch;
 
 use crate::batch::Batch;
-use crate::bell::Ringer;
+use crate::buffers::with_bytes;
 use crate::errors::{closed, detached, outcome, raised, refused_as};
-use crate::memory::{named_segment, not_shared};
-use crate::producer::with_bytes;
-use crate::segments::{created, mapped, place};
-use crate::state::{described, timeout};
+use crate::rings::bell::Ringer;
+use crate::rings::segments::{created, mapped, named_segment, not_shared, place};
+use crate::rings::state::{described, timeout};
 
 /// Looks of a spinning receiver between two looks at the clock.
 const SPINS: usize = 64;

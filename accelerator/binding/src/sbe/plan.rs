@@ -3,7 +3,6 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyString, PyTuple, PyType};
 use relay_accel_codec::sbe::{
@@ -11,86 +10,14 @@ use relay_accel_codec::sbe::{
     Presence, Primitive, Scalar, Schema, Type, ValidValue,
 };
 
-use crate::sbe::{DecodeError, decode_error};
+use crate::sbe::decode_error;
+use crate::sbe::text::Text;
 
 /// Flag values that are kept as objects, for each set.
 const FLAGS_KEPT_MAX: usize = 1_024;
 
 /// Values of an enum that a message names.
 const CHOICES_SHOWN_MAX: usize = 12;
-
-/// How bytes become text.
-#[derive(Clone, Debug)]
-pub(crate) enum Text {
-    Ascii,
-    Utf8,
-    Latin1,
-    /// By Python, and how many bytes its units have.
-    Other(String, usize),
-}
-
-impl Text {
-    fn named(py: Python<'_>, name: &str) -> Option<Self> {
-        let known = match name.to_ascii_uppercase().replace('_', "-").as_str() {
-            "" | "ASCII" | "US-ASCII" => Some(Self::Ascii),
-            "UTF-8" | "UTF8" => Some(Self::Utf8),
-            "ISO-8859-1" | "ISO8859-1" | "LATIN-1" | "LATIN1" => Some(Self::Latin1),
-            _ => None,
-        };
-        known.or_else(|| {
-            let found = py.import("codecs").ok()?.call_method1("lookup", (name,)).ok()?;
-            let python_name = found.getattr("name").ok()?.extract::<String>().ok()?;
-            let unit = if python_name.starts_with("utf-16") {
-                2
-            } else if python_name.starts_with("utf-32") {
-                4
-            } else {
-                1
-            };
-            Some(Self::Other(name.into(), unit))
-        })
-    }
-
-    /// The bytes before the first zero, which ends a text in an array.
-    pub(crate) fn before_end<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
-        let unit = if let Self::Other(_, unit) = self { *unit } else { 1 };
-        let units = bytes.chunks_exact(unit).take_while(|unit| unit.iter().any(|byte| *byte != 0)).count();
-        &bytes[..units * unit]
-    }
-
-    pub(crate) fn decoded<'py>(&self, py: Python<'py>, name: &str, bytes: &[u8]) -> PyResult<Bound<'py, PyAny>> {
-        let wrong = |encoding: &str| DecodeError::new_err(format!("{name}: the bytes are no text in {encoding}"));
-        match self {
-            Self::Ascii if bytes.is_ascii() => {}
-            Self::Ascii => return Err(wrong("ASCII")),
-            Self::Utf8 => {}
-            Self::Latin1 => {
-                let text: String = bytes.iter().map(|byte| char::from(*byte)).collect();
-                return Ok(PyString::new(py, &text).into_any());
-            }
-            Self::Other(encoding, _) => {
-                return PyBytes::new(py, bytes)
-                    .call_method1(intern!(py, "decode"), (encoding,))
-                    .map_err(|_| wrong(encoding));
-            }
-        }
-        let text = std::str::from_utf8(bytes).map_err(|_| wrong("UTF-8"))?;
-        Ok(PyString::new(py, text).into_any())
-    }
-
-    pub(crate) fn encoded(&self, py: Python<'_>, name: &str, text: &Bound<'_, PyString>) -> PyResult<Vec<u8>> {
-        let encoding = match self {
-            Self::Ascii => "ascii",
-            Self::Utf8 => "utf-8",
-            Self::Latin1 => "latin-1",
-            Self::Other(encoding, _) => encoding,
-        };
-        let bytes = text.call_method1(intern!(py, "encode"), (encoding,)).map_err(|_| {
-            crate::sbe::EncodeError::new_err(format!("{name}: expected text that {encoding} can hold, got {text:?}"))
-        })?;
-        Ok(bytes.cast::<PyBytes>()?.as_bytes().to_vec())
-    }
-}
 
 /// An enum's members by their value on the wire.
 pub(crate) struct EnumPlan {
@@ -247,7 +174,7 @@ impl BlockPlan {
         for (index, group) in block.groups.iter().enumerate() {
             let inside: Vec<usize> = path.iter().copied().chain([index]).collect();
             let plan = Self::of(py, schema, message, inside, &group.name, &group.block, plans)?;
-            let class = crate::sbe_view::block_class(py, &plan)?;
+            let class = crate::sbe::classes::block_class(py, &plan)?;
             let _ = plan.class.set(class);
             groups.push((PyString::intern(py, &group.name).unbind(), plan));
         }
@@ -395,7 +322,7 @@ impl Plans {
             let key = PyString::intern(py, &member.name).unbind();
             parts.push(Part { key, kind: self.kind(py, &member.kind)?, is_optional: false });
         }
-        let class = crate::sbe_view::composite_class(py, one, &parts)?;
+        let class = crate::sbe::classes::composite_class(py, one, &parts)?;
         let plan = Arc::new(CompositePlan { kind: kind.clone(), parts, class });
         self.composites.insert(address, plan.clone());
         Ok(plan)

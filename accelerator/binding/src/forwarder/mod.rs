@@ -6,127 +6,23 @@
 //!
 //! A topic may be marked for a broadcast, too: its messages are written there as one record each before they are sent on.
 
+mod libzmq;
+
 use std::collections::HashMap;
 use std::ffi::{c_int, c_void};
 use std::ptr;
 
-use libloading::Library;
 use pyo3::exceptions::{PyOSError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use relay_accel_core::broadcast::Transmitter as CoreTransmitter;
 
-use crate::broadcast::Transmitter;
-use crate::consumer::Consumer;
+use self::libzmq::{AGAIN, DONT_WAIT, Frame, Functions, INTERRUPTED, SEND_MORE};
+use crate::rings::broadcast::Transmitter;
+use crate::rings::consumer::Consumer;
 
-/// `zmq_msg_t`: 64 opaque bytes, part of the library's stable interface.
-#[repr(C, align(8))]
-struct Message([u8; 64]);
-
-type Plain = unsafe extern "C" fn(*mut Message) -> c_int;
-type Transfer = unsafe extern "C" fn(*mut Message, *mut c_void, c_int) -> c_int;
-
-const DONT_WAIT: c_int = 1;
-const SEND_MORE: c_int = 2;
-const AGAIN: c_int = 11;
-const INTERRUPTED: c_int = 4;
 /// Frames of one message that are kept for the caller; a message of more is nothing that he would pass on.
 const FRAMES_MAX: usize = 8;
-
-struct Functions {
-    init: Plain,
-    close: Plain,
-    more: Plain,
-    receive: Transfer,
-    send: Transfer,
-    send_bytes: unsafe extern "C" fn(*mut c_void, *const c_void, usize, c_int) -> c_int,
-    data: unsafe extern "C" fn(*mut Message) -> *mut c_void,
-    size: unsafe extern "C" fn(*const Message) -> usize,
-    errno: unsafe extern "C" fn() -> c_int,
-    // Keeps the functions loaded.
-    _library: Library,
-}
-
-impl Functions {
-    fn load(path: &str) -> PyResult<Self> {
-        // SAFETY: the caller's binding has loaded this library already, so its initialisers have run.
-        let library = unsafe { Library::new(path) }
-            .map_err(|error| PyOSError::new_err(format!("{path} is no usable libzmq: {error}")))?;
-        Ok(Self {
-            init: function(&library, path, b"zmq_msg_init\0")?,
-            close: function(&library, path, b"zmq_msg_close\0")?,
-            more: function(&library, path, b"zmq_msg_more\0")?,
-            receive: function(&library, path, b"zmq_msg_recv\0")?,
-            send: function(&library, path, b"zmq_msg_send\0")?,
-            send_bytes: function(&library, path, b"zmq_send\0")?,
-            data: function(&library, path, b"zmq_msg_data\0")?,
-            size: function(&library, path, b"zmq_msg_size\0")?,
-            errno: function(&library, path, b"zmq_errno\0")?,
-            _library: library,
-        })
-    }
-}
-
-/// One function of libzmq's stable interface, whose signature is that of the field it goes to.
-fn function<T: Copy>(library: &Library, path: &str, name: &'static [u8]) -> PyResult<T> {
-    // SAFETY: names and signatures are those of libzmq's interface since 4.0.
-    let found = unsafe { library.get::<T>(name) };
-    found.map(|symbol| *symbol).map_err(|error| PyOSError::new_err(format!("{path} is no usable libzmq: {error}")))
-}
-
-/// One frame: initialised when it is made, closed when it is dropped.
-struct Frame<'a> {
-    message: Message,
-    functions: &'a Functions,
-}
-
-impl<'a> Frame<'a> {
-    fn new(functions: &'a Functions) -> Self {
-        let mut message = Message([0; 64]);
-        // SAFETY: initialising an owned message cannot fail.
-        unsafe { (functions.init)(&raw mut message) };
-        Self { message, functions }
-    }
-
-    /// Receives into it; the error is libzmq's number.
-    fn receive(&mut self, socket: *mut c_void) -> Result<(), c_int> {
-        // SAFETY: the message is initialised; the caller of `forward` vouches for the socket.
-        let received = unsafe { (self.functions.receive)(&raw mut self.message, socket, DONT_WAIT) };
-        // SAFETY: reads this thread's error number.
-        if received < 0 { Err(unsafe { (self.functions.errno)() }) } else { Ok(()) }
-    }
-
-    fn send(&mut self, socket: *mut c_void, flags: c_int) -> Result<(), c_int> {
-        // SAFETY: as above; after a success the message is empty and may be closed.
-        let sent = unsafe { (self.functions.send)(&raw mut self.message, socket, flags) };
-        // SAFETY: as above.
-        if sent < 0 { Err(unsafe { (self.functions.errno)() }) } else { Ok(()) }
-    }
-
-    fn has_more(&mut self) -> bool {
-        // SAFETY: the message is initialised.
-        unsafe { (self.functions.more)(&raw mut self.message) != 0 }
-    }
-
-    fn bytes(&mut self) -> &[u8] {
-        // SAFETY: the message is initialised.
-        let length = unsafe { (self.functions.size)(&raw const self.message) };
-        if length == 0 {
-            return &[];
-        }
-        // SAFETY: as above.
-        let data = unsafe { (self.functions.data)(&raw mut self.message) }.cast::<u8>();
-        // SAFETY: the data are there, of that length, and belong to the message.
-        unsafe { std::slice::from_raw_parts(data, length) }
-    }
-}
-
-impl Drop for Frame<'_> {
-    fn drop(&mut self) {
-        // SAFETY: initialised once, closed once.
-        unsafe { (self.functions.close)(&raw mut self.message) };
-    }
-}
 
 /// How many were sent on, whether there may be more, and a message that was not sent.
 type Forwarded<'py> = (usize, bool, Option<Vec<Bound<'py, PyBytes>>>);

@@ -1,5 +1,7 @@
 //! `relay_accel._wire`: frames of other systems as tuples, and compressed frames. Its face is `relay_accel/wire`.
 
+mod values;
+
 use pyo3::create_exception;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -9,9 +11,9 @@ use relay_accel_codec::wire::aeron::{TermPositions as Positions, frames};
 use relay_accel_codec::wire::compression::Compression;
 use relay_accel_codec::wire::{self, Fault, nanomq, nbmq, zigbolt};
 
+use crate::buffers::with_bytes;
 use crate::errors::AccelError;
-use crate::producer::with_bytes;
-use crate::wire_values::{bytes_of, frame_tuple, tuple_of};
+use crate::wire::values::{bytes_of, frame_tuple, tuple_of};
 
 create_exception!(relay_accel.wire, WireError, AccelError);
 

@@ -1,5 +1,20 @@
 //! `relay_accel._sbe`: schemas, and the classes that each message's layout makes. Its face is `relay_accel/sbe.py`.
 
+mod block;
+mod buffer;
+mod classes;
+mod codec;
+mod composite;
+mod decimals;
+mod dtype;
+mod encode;
+mod group;
+mod market;
+mod plan;
+mod text;
+mod unpack;
+mod values;
+
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -10,9 +25,16 @@ use pyo3::types::{PyBytes, PyDict, PyList, PyString, PyTuple, PyType};
 use relay_accel_codec::sbe::{self, Fault, NoIncludes, Schema as Layout, SchemaFaults, Sofh};
 
 use crate::errors::AccelError;
-use crate::sbe_plan::{BlockPlan, Plans};
-use crate::sbe_unpack::Unpacker;
-use crate::sbe_view::{BlockView, Codec, CompositeView, GroupIterator, GroupView, Held, SectionDescriptor, Seed};
+use crate::sbe::block::BlockView;
+use crate::sbe::buffer::Held;
+use crate::sbe::classes::SectionDescriptor;
+use crate::sbe::classes::Seed;
+use crate::sbe::codec::Codec;
+use crate::sbe::composite::CompositeView;
+use crate::sbe::group::GroupIterator;
+use crate::sbe::group::GroupView;
+use crate::sbe::plan::{BlockPlan, Plans};
+use crate::sbe::unpack::Unpacker;
 
 create_exception!(relay_accel.sbe, SchemaError, AccelError);
 create_exception!(relay_accel.sbe, DecodeError, AccelError);
@@ -37,8 +59,10 @@ pub(crate) fn register(parent: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<CompositeView>()?;
     module.add_class::<SectionDescriptor>()?;
     module.add_class::<Unpacker>()?;
-    crate::sbe_unpack::register(py)?;
+    crate::sbe::unpack::register(py)?;
     py.import("sys")?.getattr("modules")?.set_item("relay_accel._sbe", &module)?;
+    decimals::register(parent)?;
+    market::register(parent)?;
     parent.add("_sbe", module)
 }
 
@@ -88,7 +112,7 @@ impl Schema {
             return Ok(class.clone_ref(py));
         }
         let made = BlockPlan::of_message(py, &self.layout, index, &mut plans)?;
-        let class = crate::sbe_view::block_class(py, &made)?;
+        let class = crate::sbe::classes::block_class(py, &made)?;
         self.codecs.lock().unwrap_or_else(PoisonError::into_inner)[index] = Some(class.clone_ref(py));
         Ok(class)
     }

@@ -2,94 +2,17 @@
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use relay_accel_core::memory::HugePages;
 use relay_accel_core::ring::{
     FrameConsumer, FrameProducer, IpcChannel, Mpsc, RingGeometry, SharedMpscRing, SharedRing, TermGeometry, log_buffer,
     spsc,
 };
 
-use crate::bell::Ringer;
-use crate::consumer::{self, Consumer};
 use crate::errors::{detached, raised};
-use crate::producer::{self, Producer};
-use crate::segments::{created, mapped, place};
-use crate::state::described;
-
-/// What came of asking for huge pages, in words.
-pub(crate) fn pages(of: &HugePages) -> String {
-    match of {
-        HugePages::NotAsked => "not asked for".into(),
-        HugePages::Advised { mapped_bytes } => format!("{mapped_bytes} bytes in huge pages"),
-        HugePages::Unavailable { reason } => format!("unavailable: {reason}"),
-    }
-}
-
-/// What every named segment can be asked.
-macro_rules! named_segment {
-    ($class:ident, $field:ident) => {
-        #[pymethods]
-        impl $class {
-            /// Name of the segment; None on the heap.
-            #[getter]
-            fn name(&self) -> Option<String> {
-                self.$field.as_ref().map(|_| self.name.clone())
-            }
-
-            /// When the segment was made, since 1970: tells it from a later one of the same name.
-            #[getter]
-            fn epoch_ns(&self) -> PyResult<u64> {
-                Ok(self.shared()?.epoch_ns())
-            }
-
-            /// Return state and process id of who made the segment.
-            fn creator(&self) -> PyResult<(&'static str, u32)> {
-                Ok(crate::state::described(self.shared()?.creator()))
-            }
-
-            /// Whether its creator and all who held an end are proven dead or have left.
-            #[getter]
-            fn is_stale(&self) -> PyResult<bool> {
-                Ok(self.shared()?.is_stale())
-            }
-
-            /// Whether the name still leads to this segment.
-            #[getter]
-            fn is_named(&self) -> PyResult<bool> {
-                Ok(self.shared()?.is_named())
-            }
-
-            /// Remove the name if it still leads here; return whether it did.
-            ///
-            /// Args: timeout: seconds to wait, at most, for a process that changes the directory; others run meanwhile.
-            ///
-            /// Raises StorageError: LOCK_BUSY, and the name stays: `create(replace_stale=True)` replaces it when
-            /// everybody who used the segment is gone.
-            #[pyo3(signature = (*, timeout=1.0))]
-            fn unlink(slf: &Bound<'_, Self>, timeout: f64) -> PyResult<bool> {
-                let wait = crate::state::timeout(Some(timeout))?;
-                // Not borrowed while it waits: other threads may use it.
-                let shared = slf.borrow().shared()?.clone();
-                crate::errors::detached(slf.py(), || shared.unlink_within(wait))
-            }
-
-            /// Raise SegmentError (TERM_LENGTH_MISMATCH) when the file was cut: stop using it then.
-            fn verify_length(&self, py: Python<'_>) -> PyResult<()> {
-                self.shared()?.verify_length().map_err(|error| crate::errors::raised(py, error))
-            }
-
-            /// What came of asking for huge pages, in words.
-            #[getter]
-            fn huge_pages(&self) -> PyResult<String> {
-                Ok(crate::memory::pages(self.shared()?.huge_pages()))
-            }
-        }
-    };
-}
-pub(crate) use named_segment;
-
-pub(crate) fn not_shared() -> PyErr {
-    PyValueError::new_err("expected a named segment; this one is memory of this process alone")
-}
+use crate::rings::bell::Ringer;
+use crate::rings::consumer::{self, Consumer};
+use crate::rings::producer::{self, Producer};
+use crate::rings::segments::{created, mapped, named_segment, not_shared, place};
+use crate::rings::state::described;
 
 /// An end of a ring on the heap is there once: it is taken, and given back by nobody.
 fn taken(what: &str) -> PyErr {
