@@ -19,7 +19,7 @@ from benchmarks import rings_aeron, rings_pipes
 from benchmarks.java_peer import MissingPeerError
 from benchmarks.report import Report
 from benchmarks.rings_broadcast import received_by_each
-from benchmarks.rings_pipes import BATCH, Ceiling, Pipe, RelayChannel, RelayRing
+from benchmarks.rings_pipes import BATCH, Ceiling, Pipe, RelayChannel, RelayMpscRing, RelayRing
 from benchmarks.rings_work import Work, best_tenth, median, stretches_of
 
 __all__ = ["run"]
@@ -34,7 +34,8 @@ ROUND_TRIP = Work("round trip, 64 B", "round_trip", 64, 2_000)
 ASLEEP = Work("asleep, 64 B", "sleeping", 64, 300)
 IN_TURN = Work("in turn, 64 B", "in_turn", 64, 2_000)
 BATCHES_IN_TURN = Work("in turn, batches", "batches_in_turn", 64, BATCH * 50)
-WORKS = (ONE_CALL, BATCHES, LONG_BATCHES, ROUND_TRIP, ASLEEP, IN_TURN, BATCHES_IN_TURN)
+SIZES = tuple(Work(f"one call, {size} B", "single", size, 5_000) for size in (16, 256, 4096, 16384))
+WORKS = (ONE_CALL, *SIZES, BATCHES, LONG_BATCHES, ROUND_TRIP, ASLEEP, IN_TURN, BATCHES_IN_TURN)
 FLOOR_WORKS = {
     ONE_CALL: ("single", 60_000),
     BATCHES: ("batched", 200_000),
@@ -104,6 +105,8 @@ def suits(pipe: type[Pipe], work: Work) -> bool:
     """Whether a pipe can do this work, and it says something."""
     if work.payload_bytes > pipe.payload_bytes_max or (work.kind == "batched" and not pipe.has_batches):
         return False
+    if work in SIZES:
+        return issubclass(pipe, RelayChannel)
     if work.kind == "sleeping":
         return pipe is not Ceiling
     return not work.kind.endswith("in_turn") or issubclass(pipe, (RelayChannel, Ceiling))
@@ -128,7 +131,13 @@ def run(*, quick: bool) -> Report:
     with tempfile.TemporaryDirectory(prefix="rings-") as folder:
         floor = compiled(Path(folder))
         sys.path.insert(0, folder)
-        pipes: list[type[Pipe]] = [RelayRing, RelayChannel, *([Ceiling] if floor else []), *([] if quick else peers)]
+        pipes: list[type[Pipe]] = [
+            RelayRing,
+            RelayChannel,
+            RelayMpscRing,
+            *([Ceiling] if floor else []),
+            *([] if quick else peers),
+        ]
         rust = None if quick else rust_program()
         aeron, report.notes["Aeron IPC"] = (None, "not in quick runs") if quick else aeron_pair(Path(folder))
         for _ in range(rounds):
@@ -211,6 +220,7 @@ def _tell_ratios(report: Report, figures: Figures) -> None:
     tell("round_trip_p50_ours_to_ceiling", 1.25, ours(ROUND_TRIP), ceiling(ROUND_TRIP))
     tell("round_trip_p99_ours_to_ceiling", 1.43, ours(ROUND_TRIP, 1), ceiling(ROUND_TRIP, 1))
     tell("c_floor_to_ours_1_kib_batches", 1.25, best(LONG_BATCHES, FLOOR), ours(LONG_BATCHES))
+    tell("ring_to_mpsc_one_call", None, ours(ONE_CALL), best(ONE_CALL, RelayMpscRing.name))
     tell("in_turn_ours_to_ceiling", None, ours(IN_TURN), ceiling(IN_TURN))
     tell("batches_in_turn_ours_to_ceiling", None, ours(BATCHES_IN_TURN), ceiling(BATCHES_IN_TURN))
     tell("rust_round_trip_to_c_floor", 1.1, best(ROUND_TRIP, "Rust ring"), best(ROUND_TRIP, FLOOR))

@@ -14,7 +14,7 @@ import uuid
 from collections.abc import Callable
 from typing import Any
 
-__all__ = ["BATCH", "PEERS", "Ceiling", "Pipe", "RelayChannel", "RelayRing", "found"]
+__all__ = ["BATCH", "PEERS", "Ceiling", "Pipe", "RelayChannel", "RelayMpscRing", "RelayRing", "found"]
 
 BATCH = 64
 CAPACITY = 1 << 18
@@ -102,6 +102,13 @@ class RelayRing(RelayChannel):
     name = "relay_accel ring"
     kind = "Ring"
     length = CAPACITY
+
+
+class RelayMpscRing(RelayRing):
+    """This library's ring for many producers, with one of them."""
+
+    name = "relay_accel MPSC ring"
+    kind = "MpscRing"
 
 
 class Ceiling(Pipe):

@@ -78,7 +78,8 @@ uint32_t ra_version(void);
  */
 const char *ra_last_error(void);
 
-/* The same as a stable name: END_TAKEN, NOT_FOUND, UNSUPPORTED_VERSION, CORRUPT_CHANNEL, TOO_LONG, ... */
+/* The same as a stable name: END_TAKEN, NOT_FOUND, UNSUPPORTED_VERSION, CORRUPT_CHANNEL, TOO_LONG, ...
+ * The string is static: the pointer stays valid after later calls. */
 const char *ra_last_error_code(void);
 
 /*
@@ -145,7 +146,8 @@ int64_t ra_poll(ra_ipc *ipc, ra_handler handler, void *context, size_t limit);
  */
 int ra_wait(const ra_ipc *ipc, uint64_t timeout_ns);
 
-/* Sleeps until a payload of length bytes fits; as ra_wait, with RA_CLOSED when the reader has left or is dead. */
+/* Sleeps until a payload of length bytes fits; as ra_wait, with RA_CLOSED when the reader has left or is dead,
+ * and RA_BAD_ARGUMENT (TOO_LONG) for a length that can never fit. */
 int ra_wait_for_room(const ra_ipc *ipc, size_t length, uint64_t timeout_ns);
 
 /*
@@ -155,10 +157,14 @@ int ra_wait_for_room(const ra_ipc *ipc, size_t length, uint64_t timeout_ns);
 int ra_ipc_state(const ra_ipc *ipc, uint32_t end, uint32_t *pid);
 
 /* Notes, for those who cannot look this process up, that an end of this handle is alive; now_ns is since 1970. */
-int ra_ipc_beat(const ra_ipc *ipc, uint32_t end, uint64_t now_ns);
+int ra_ipc_heartbeat(const ra_ipc *ipc, uint32_t end, uint64_t now_ns);
 
-/* When an end last beat, since 1970, into *beat_ns; 0 for never. */
-int ra_ipc_last_beat(const ra_ipc *ipc, uint32_t end, uint64_t *beat_ns);
+/* The time of an end's last heartbeat, since 1970, into *heartbeat_ns; 0 for never. */
+int ra_ipc_last_heartbeat(const ra_ipc *ipc, uint32_t end, uint64_t *heartbeat_ns);
+
+/* Aliases of the two functions above. */
+int ra_ipc_beat(const ra_ipc *ipc, uint32_t end, uint64_t now_ns);
+int ra_ipc_last_beat(const ra_ipc *ipc, uint32_t end, uint64_t *heartbeat_ns);
 
 #ifdef __cplusplus
 }

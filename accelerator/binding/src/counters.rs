@@ -3,16 +3,16 @@
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use relay_accel_core::counters::{
-    Counter as CoreCounter, CounterSet, LABEL_LENGTH_MAX, STANDARD, SharedCounters, is_label,
+    Counter as CoreCounter, CounterSet, LABEL_LENGTH_MAX, Meter, STANDARD, SharedCounters, is_label,
 };
 
 use crate::errors::{detached, raised};
-use crate::rings::segments::{created, mapped, named_segment, not_shared, place};
+use crate::rings::segments::{Origin, created, mapped, named_segment, not_shared, place};
 
 /// Counters that other processes read while they are counted.
 #[pyclass(frozen, module = "relay_accel")]
 pub(crate) struct Counters {
-    name: String,
+    origin: Origin,
     shared: Option<SharedCounters>,
     set: CounterSet,
 }
@@ -22,8 +22,14 @@ impl Counters {
         self.shared.as_ref().ok_or_else(not_shared)
     }
 
-    fn over(name: &str, shared: SharedCounters) -> Self {
-        Self { name: name.into(), set: CounterSet::clone(&shared), shared: Some(shared) }
+    pub(crate) fn meter<const N: usize>(&self, type_ids: [i32; N]) -> PyResult<Meter<N>> {
+        Meter::new(&self.set, type_ids).ok_or_else(|| {
+            PyValueError::new_err(format!("expected room for {N} standard counters; create a larger set"))
+        })
+    }
+
+    fn over(origin: Origin, shared: SharedCounters) -> Self {
+        Self { origin, set: CounterSet::clone(&shared), shared: Some(shared) }
     }
 }
 
@@ -34,7 +40,7 @@ impl Counters {
     #[pyo3(signature = (count=64))]
     fn heap(py: Python<'_>, count: usize) -> PyResult<Self> {
         let set = CounterSet::heap(count).map_err(|error| raised(py, error))?;
-        Ok(Self { name: String::new(), shared: None, set })
+        Ok(Self { origin: Origin::default(), shared: None, set })
     }
 
     /// Make a named set of `count` counters (1 to 65,536); see `Ring.create`.
@@ -53,7 +59,7 @@ impl Counters {
         detached(py, || {
             SharedCounters::create(&directory, &segment, count, created(pre_fault, huge_pages, replace_stale))
         })
-        .map(|shared| Self::over(name, shared))
+        .map(|shared| Self::over(Origin::created(&directory, name), shared))
     }
 
     /// Open a named set, to read or to count in; see `Ring.open`.
@@ -62,7 +68,7 @@ impl Counters {
     fn open(py: Python<'_>, name: &str, directory: Option<&str>, pre_fault: bool, huge_pages: bool) -> PyResult<Self> {
         let (directory, segment) = place(py, directory, name)?;
         detached(py, || SharedCounters::open(&directory, &segment, mapped(pre_fault, huge_pages)))
-            .map(|shared| Self::over(name, shared))
+            .map(|shared| Self::over(Origin::opened(&directory, name), shared))
     }
 
     /// Return type id and label of the standard counters.
@@ -98,6 +104,11 @@ impl Counters {
     /// characters and bytes that are no UTF-8.
     fn snapshot(&self) -> Vec<(i32, String, i64)> {
         self.set.snapshot().into_iter().map(|one| (one.type_id, one.label, one.value)).collect()
+    }
+
+    /// Return all counters as text, one a line, by group.
+    fn report(&self) -> String {
+        self.set.report()
     }
 
     /// Set all counters to 0.
@@ -146,3 +157,33 @@ impl Counter {
         self.counter.clone().free();
     }
 }
+
+/// Standard counters of a writing end: messages, bytes, back-pressure.
+pub(crate) const PUBLISHED: [i32; 3] = [0, 2, 4];
+/// Standard counters of a reading end: messages, bytes.
+pub(crate) const RECEIVED: [i32; 2] = [1, 3];
+
+/// Gives an end with a `meter` field its `count_into`, and `measure` to call after each operation.
+macro_rules! metered {
+    ($class:ident, $type_ids:ident, $end:ident => $totals:expr) => {
+        impl $class {
+            #[inline]
+            pub(crate) fn measure(&mut self) {
+                if let (Some(meter), Some($end)) = (&mut self.meter, &self.end) {
+                    meter.update($totals);
+                }
+            }
+        }
+
+        #[pymethods]
+        impl $class {
+            /// Add this end's traffic, past and future, to the standard `ipc.*` counters of a set. Call it once.
+            fn count_into(&mut self, counters: &crate::counters::Counters) -> PyResult<()> {
+                self.meter = Some(counters.meter(crate::counters::$type_ids)?);
+                self.measure();
+                Ok(())
+            }
+        }
+    };
+}
+pub(crate) use metered;

@@ -1,7 +1,7 @@
 //! The core's errors as exceptions: one root, branches by what the caller can do, a stable code on each.
 
 use pyo3::create_exception;
-use pyo3::exceptions::{PyException, PyRuntimeError, PyValueError};
+use pyo3::exceptions::{PyException, PyOverflowError, PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
 use relay_accel_core::ring::Refusal;
 use relay_accel_core::{Code, Error};
@@ -12,6 +12,8 @@ create_exception!(relay_accel, SegmentError, AccelError);
 create_exception!(relay_accel, BusyError, AccelError);
 create_exception!(relay_accel, StorageError, AccelError);
 create_exception!(relay_accel, AccessError, AccelError);
+pyo3::import_exception!(queue, Empty);
+pyo3::import_exception!(queue, Full);
 
 pub(crate) fn register(module: &Bound<'_, PyModule>) -> PyResult<()> {
     let py = module.py();
@@ -81,4 +83,25 @@ pub(crate) fn forked() -> PyErr {
 
 pub(crate) fn closed() -> PyErr {
     PyRuntimeError::new_err("this end was closed")
+}
+
+/// Reads a `type_id` argument. Values below 1 are refused by the ring.
+pub(crate) fn type_id(value: &Bound<'_, PyAny>) -> PyResult<i32> {
+    value.extract().map_err(|error: PyErr| {
+        if error.is_instance_of::<PyOverflowError>(value.py()) {
+            PyOverflowError::new_err(format!("type_id: expected 1 to {}, got {value}", i32::MAX))
+        } else {
+            error
+        }
+    })
+}
+
+pub(crate) fn corrupt(py: Python<'_>) -> PyErr {
+    let error = SegmentError::new_err("the ring is corrupt: unlink it and create it again");
+    let _ = error.value(py).setattr("code", "CORRUPT_CHANNEL");
+    error
+}
+
+pub(crate) fn too_long(longest: usize, length: usize) -> PyErr {
+    PyValueError::new_err(format!("expected at most {longest} bytes, got {length}"))
 }

@@ -14,8 +14,10 @@ mod counters;
 mod errors;
 mod fast;
 mod forwarder;
+mod released;
 mod rings;
 mod sbe;
+mod waiting;
 mod wire;
 
 use pyo3::prelude::*;
@@ -31,5 +33,5 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<counters::Counters>()?;
     module.add_class::<counters::Counter>()?;
     module.add_class::<forwarder::Forwarder>()?;
-    Ok(())
+    released::register(module)
 }

@@ -22,56 +22,56 @@ pub(crate) const INTERNAL: c_int = -4;
 pub(crate) struct Failure {
     /// What a call that returns numbers returns.
     pub(crate) number: c_int,
-    code: &'static str,
+    code: &'static CStr,
     text: String,
 }
 
 impl Failure {
     /// A failure that the core does not know.
-    pub(crate) fn new(number: c_int, code: &'static str, text: impl Into<String>) -> Self {
+    pub(crate) fn new(number: c_int, code: &'static CStr, text: impl Into<String>) -> Self {
         Self { number, code, text: text.into() }
     }
 
     /// The caller's fault.
     pub(crate) fn argument(text: impl Into<String>) -> Self {
-        Self::new(BAD_ARGUMENT, "INVALID_ARGUMENT", text)
+        Self::new(BAD_ARGUMENT, c"INVALID_ARGUMENT", text)
     }
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let (number, code) = match error.code() {
-            Code::InvalidArgument => (BAD_ARGUMENT, "INVALID_ARGUMENT"),
-            Code::InvalidName => (BAD_ARGUMENT, "INVALID_NAME"),
-            Code::InvalidTermLength => (BAD_ARGUMENT, "INVALID_TERM_LENGTH"),
-            Code::InvalidChannel => (CLOSED, "INVALID_CHANNEL"),
-            Code::NotReady => (CLOSED, "NOT_READY"),
-            Code::UnsupportedVersion => (CLOSED, "UNSUPPORTED_VERSION"),
-            Code::WrongKind => (CLOSED, "WRONG_KIND"),
-            Code::TermLengthMismatch => (CLOSED, "TERM_LENGTH_MISMATCH"),
-            Code::CorruptChannel => (CLOSED, "CORRUPT_CHANNEL"),
-            Code::EndTaken => (CLOSED, "END_TAKEN"),
-            Code::NoFreeSlot => (CLOSED, "NO_FREE_SLOT"),
-            Code::AlreadyExists => (CLOSED, "ALREADY_EXISTS"),
-            Code::NotFound => (CLOSED, "NOT_FOUND"),
-            Code::AccessDenied => (CLOSED, "ACCESS_DENIED"),
-            Code::NoSpace => (CLOSED, "NO_SPACE"),
-            Code::LockBusy => (CLOSED, "LOCK_BUSY"),
-            _ => (CLOSED, "SYSTEM"),
+            Code::InvalidArgument => (BAD_ARGUMENT, c"INVALID_ARGUMENT"),
+            Code::InvalidName => (BAD_ARGUMENT, c"INVALID_NAME"),
+            Code::InvalidTermLength => (BAD_ARGUMENT, c"INVALID_TERM_LENGTH"),
+            Code::InvalidChannel => (CLOSED, c"INVALID_CHANNEL"),
+            Code::NotReady => (CLOSED, c"NOT_READY"),
+            Code::UnsupportedVersion => (CLOSED, c"UNSUPPORTED_VERSION"),
+            Code::WrongKind => (CLOSED, c"WRONG_KIND"),
+            Code::TermLengthMismatch => (CLOSED, c"TERM_LENGTH_MISMATCH"),
+            Code::CorruptChannel => (CLOSED, c"CORRUPT_CHANNEL"),
+            Code::EndTaken => (CLOSED, c"END_TAKEN"),
+            Code::NoFreeSlot => (CLOSED, c"NO_FREE_SLOT"),
+            Code::AlreadyExists => (CLOSED, c"ALREADY_EXISTS"),
+            Code::NotFound => (CLOSED, c"NOT_FOUND"),
+            Code::AccessDenied => (CLOSED, c"ACCESS_DENIED"),
+            Code::NoSpace => (CLOSED, c"NO_SPACE"),
+            Code::LockBusy => (CLOSED, c"LOCK_BUSY"),
+            _ => (CLOSED, c"SYSTEM"),
         };
         Self::new(number, code, error.to_string())
     }
 }
 
 thread_local! {
-    static LAST: RefCell<(CString, CString)> = RefCell::default();
+    static LAST: RefCell<(&'static CStr, CString)> = RefCell::default();
 }
 
 fn remember(failure: &Failure) {
     // A text with a zero byte inside can only come from a name; names with one cannot come from C.
     let text = |bytes: &str| CString::new(bytes.replace('\0', " ")).unwrap_or_default();
     // A thread that is ending has no place for it any more.
-    let _ = LAST.try_with(|last| last.replace((text(failure.code), text(&failure.text))));
+    let _ = LAST.try_with(|last| last.replace((failure.code, text(&failure.text))));
 }
 
 /// Runs the inside of a call. A failure is remembered for this thread, a panic becomes one.
@@ -79,7 +79,7 @@ pub(crate) fn enter<T>(inside: impl FnOnce() -> Result<T, Failure>, failed: impl
     // What a panic leaves half done is never used unchecked: positions are validated at every step.
     let done = catch_unwind(AssertUnwindSafe(inside)).unwrap_or_else(|panic| {
         let said = panic.downcast_ref::<&str>().copied().or(panic.downcast_ref::<String>().map(String::as_str));
-        Err(Failure::new(INTERNAL, "INTERNAL", format!("the library panicked: {}", said.unwrap_or("no text"))))
+        Err(Failure::new(INTERNAL, c"INTERNAL", format!("the library panicked: {}", said.unwrap_or("no text"))))
     });
     done.unwrap_or_else(|failure| {
         remember(&failure);

@@ -22,9 +22,6 @@ const LAZY_PAGES: u32 = 8;
 const HUGE_PAGES: u32 = 16;
 const FLAGS: u32 = PRODUCER | CONSUMER | REPLACE_STALE | LAZY_PAGES | HUGE_PAGES;
 
-/// While a channel is full its reader is looked up at this refusal in a row, and then at every so many.
-const LOOK_AT_REFUSAL: u32 = 16;
-const LOOK_EVERY: u32 = 1024;
 /// Longest sleep in one go.
 const SLEEP_MAX: Duration = Duration::from_secs(86_400);
 
@@ -69,14 +66,13 @@ pub(crate) struct Ipc {
     channel: IpcChannel,
     producer: Option<Guarded<LogProducer>>,
     consumer: Option<Guarded<LogConsumer>>,
-    refusals_in_a_row: Cell<u32>,
 }
 
 impl Ipc {
     fn over(channel: IpcChannel, flags: u32) -> Result<*mut Self, Failure> {
         let producer = if flags & PRODUCER != 0 { Some(Guarded::new(channel.producer()?)) } else { None };
         let consumer = if flags & CONSUMER != 0 { Some(Guarded::new(channel.consumer()?)) } else { None };
-        Ok(Box::into_raw(Box::new(Self { channel, producer, consumer, refusals_in_a_row: Cell::new(0) })))
+        Ok(Box::into_raw(Box::new(Self { channel, producer, consumer })))
     }
 
     #[inline]
@@ -91,34 +87,22 @@ impl Ipc {
 
     fn publish(&self, type_id: i32, payload: &[u8]) -> Result<c_int, Failure> {
         match self.producer()?.with(|one| one.try_write(type_id, payload))? {
-            Ok(()) => {
-                self.refusals_in_a_row.set(0);
-                Ok(OK)
-            }
-            Err(Refusal::BackPressured) => self.back_pressured(),
+            Ok(()) => Ok(OK),
+            Err(Refusal::BackPressured) => Ok(BACK_PRESSURED),
+            // A new reader may have taken the end since the refusal.
+            Err(Refusal::Closed) => refuse_gone("reader", self.channel.consumer_state()).map(|()| BACK_PRESSURED),
             Err(refusal) => Err(refused(refusal)),
         }
-    }
-
-    /// The room may be waited for, unless its reader is dead. Asking the system costs more than a message: rarely, then.
-    #[cold]
-    fn back_pressured(&self) -> Result<c_int, Failure> {
-        let refusals = self.refusals_in_a_row.get().wrapping_add(1);
-        self.refusals_in_a_row.set(refusals);
-        if refusals == LOOK_AT_REFUSAL || refusals.is_multiple_of(LOOK_EVERY) {
-            refuse_gone("reader", self.channel.consumer_state())?;
-        }
-        Ok(BACK_PRESSURED)
     }
 }
 
 /// Fails where nobody is on the other side any more. Nobody *yet* may still come.
 fn refuse_gone(who: &str, state: EndState) -> Result<(), Failure> {
     match state {
-        EndState::Left => Err(Failure::new(CLOSED, "CLOSED", format!("the {who} has left; wait for another"))),
+        EndState::Left => Err(Failure::new(CLOSED, c"CLOSED", format!("the {who} has left; wait for another"))),
         EndState::Held(owner, Liveness::Dead) => {
             let text = format!("the {who}, process {}, is dead; wait for another", owner.pid());
-            Err(Failure::new(CLOSED, "PEER_DEAD", text))
+            Err(Failure::new(CLOSED, c"PEER_DEAD", text))
         }
         _ => Ok(()),
     }
@@ -130,13 +114,13 @@ fn refused(refusal: Refusal) -> Failure {
         Refusal::BadType => Failure::argument("type_id: expected more than 0"),
         Refusal::Forked => forked(),
         Refusal::Corrupt => corrupt("the reader's position contradicts the writer's"),
-        _ => Failure::new(CLOSED, "CLOSED", "the channel is full and its reader has left; wait for another"),
+        _ => Failure::new(CLOSED, c"CLOSED", "the channel is full and its reader has left; wait for another"),
     }
 }
 
 fn too_long() -> Failure {
     let text = "payload: expected at most ra_ipc_payload_length_max() bytes; send it in parts, or use longer terms";
-    Failure::new(BAD_ARGUMENT, "TOO_LONG", text)
+    Failure::new(BAD_ARGUMENT, c"TOO_LONG", text)
 }
 
 fn forked() -> Failure {
@@ -144,7 +128,7 @@ fn forked() -> Failure {
 }
 
 fn corrupt(what: &str) -> Failure {
-    Failure::new(CLOSED, "CORRUPT_CHANNEL", format!("{what}; make the channel anew"))
+    Failure::new(CLOSED, c"CORRUPT_CHANNEL", format!("{what}; create the channel again"))
 }
 
 fn segment_options(flags: u32) -> Result<SegmentOptions, Failure> {
@@ -274,7 +258,9 @@ pub(crate) unsafe extern "C" fn ra_poll(
         })?;
         match polled.stop {
             _ if polled.frames > 0 => Ok(polled.frames as i64),
-            Stop::Closed => Err(Failure::new(CLOSED, "CLOSED", "all was read, and the writer has left")),
+            Stop::Closed => {
+                Err(Failure::new(CLOSED, c"CLOSED", "everything was read, and the writer has closed the channel"))
+            }
             Stop::Corrupt => Err(corrupt("the next header or the writer's position is impossible")),
             Stop::Forked => Err(forked()),
             Stop::Limit | Stop::Empty | Stop::InProgress => Ok(0),
@@ -310,6 +296,9 @@ pub(crate) unsafe extern "C" fn ra_wait_for_room(ipc: *const Ipc, length: usize,
         // SAFETY: the header asks for a live handle.
         let ipc = unsafe { handle(ipc, "ipc") }?;
         let limit = Duration::from_nanos(timeout_ns).min(SLEEP_MAX);
+        if length > ipc.producer()?.with(|one| one.payload_length_max())? {
+            return Err(too_long());
+        }
         let has_room = ipc.producer()?.with(|one| one.wait_for_room_or_left(length, limit))?;
         if !has_room {
             refuse_gone("reader", ipc.channel.consumer_state())?;
@@ -351,13 +340,13 @@ fn wrong_end(end: u32) -> Failure {
 
 /// Says that an end of this handle is alive.
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn ra_ipc_beat(ipc: *const Ipc, end: u32, now_ns: u64) -> c_int {
+pub(crate) unsafe extern "C" fn ra_ipc_heartbeat(ipc: *const Ipc, end: u32, now_ns: u64) -> c_int {
     number(|| {
         // SAFETY: the header asks for a live handle.
         let ipc = unsafe { handle(ipc, "ipc") }?;
         match end {
-            PRODUCER => ipc.producer()?.with(|one| one.beat(now_ns))?,
-            CONSUMER => ipc.consumer()?.with(|one| one.beat(now_ns))?,
+            PRODUCER => ipc.producer()?.with(|one| one.heartbeat(now_ns))?,
+            CONSUMER => ipc.consumer()?.with(|one| one.heartbeat(now_ns))?,
             other => return Err(wrong_end(other)),
         }
         Ok(OK)
@@ -366,18 +355,18 @@ pub(crate) unsafe extern "C" fn ra_ipc_beat(ipc: *const Ipc, end: u32, now_ns: u
 
 /// When an end last said so.
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn ra_ipc_last_beat(ipc: *const Ipc, end: u32, beat_ns: *mut u64) -> c_int {
+pub(crate) unsafe extern "C" fn ra_ipc_last_heartbeat(ipc: *const Ipc, end: u32, heartbeat_ns: *mut u64) -> c_int {
     number(|| {
         // SAFETY: the header asks for a live handle.
-        let beats = unsafe { handle(ipc, "ipc") }?.channel.beats_ns();
-        check(beat_ns, "beat_ns")?;
+        let heartbeats = unsafe { handle(ipc, "ipc") }?.channel.heartbeats_ns();
+        check(heartbeat_ns, "heartbeat_ns")?;
         let found = match end {
-            PRODUCER => beats.0,
-            CONSUMER => beats.1,
+            PRODUCER => heartbeats.0,
+            CONSUMER => heartbeats.1,
             other => return Err(wrong_end(other)),
         };
         // SAFETY: the header asks for a number that can be written.
-        unsafe { beat_ns.write(found) };
+        unsafe { heartbeat_ns.write(found) };
         Ok(OK)
     })
 }

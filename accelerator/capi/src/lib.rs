@@ -8,6 +8,7 @@
 
 mod border;
 mod ipc;
+mod released;
 mod transport;
 
 /// Version: major << 16 | minor << 8 | patch.

@@ -44,7 +44,7 @@ pub(crate) unsafe extern "C" fn ra_transport_open(directory: *const c_char) -> *
         let path = unsafe { path_of(directory) }?;
         if !path.exists() {
             let text = format!("directory {} does not exist; create it first", path.display());
-            return Err(Failure::new(CLOSED, "NOT_FOUND", text));
+            return Err(Failure::new(CLOSED, c"NOT_FOUND", text));
         }
         over(&path)
     };

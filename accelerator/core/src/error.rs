@@ -68,15 +68,21 @@ pub enum Error {
         name: String,
     },
     /// See [`Code::InvalidChannel`].
-    #[error("segment {name}: expected magic {expected:#018x}, found {actual:#018x}; it is no {kind}: check the name")]
+    #[error("segment {name}: expected a {kind}, found {found}; check the name and the class that opens it")]
     InvalidChannel {
         /// Name of the segment.
         name: String,
         /// What was to be opened.
         kind: &'static str,
-        /// Magic of that kind.
-        expected: u64,
         /// What is there.
+        found: String,
+    },
+    /// See [`Code::InvalidArgument`].
+    #[error("segment {name}: expected a file of 8 bytes to 4 GiB, found {actual} bytes; unlink it and create it again")]
+    InvalidFileLength {
+        /// Name of the segment.
+        name: String,
+        /// Bytes of the file.
         actual: u64,
     },
     /// See [`Code::NotReady`].
@@ -100,14 +106,14 @@ pub enum Error {
         hint: &'static str,
     },
     /// See [`Code::WrongKind`].
-    #[error("segment {name}: expected a {expected}, found kind {actual}; open it as what it was created")]
+    #[error("segment {name}: expected a {expected}, found {found}; open it with the class that created it")]
     WrongKind {
         /// Name of the segment.
         name: String,
         /// What was to be opened.
         expected: &'static str,
-        /// Kind number in the segment.
-        actual: u32,
+        /// What is there.
+        found: String,
     },
     /// See [`Code::InvalidTermLength`].
     #[error("{what}: expected {expected}, got {actual}")]
@@ -121,7 +127,7 @@ pub enum Error {
     },
     /// See [`Code::TermLengthMismatch`].
     #[error(
-        "segment {name}: its metadata say {expected} bytes, the file has {actual}; it was cut or forged: unlink it"
+        "segment {name}: its header declares {expected} bytes, the file has {actual}; it is truncated or damaged: unlink it"
     )]
     TermLengthMismatch {
         /// Name of the segment.
@@ -133,7 +139,7 @@ pub enum Error {
     },
     /// See [`Code::CorruptChannel`].
     #[error(
-        "positions: expected head <= tail <= head + {span} in steps of 8, found head {head}, tail {tail}; make the segment anew"
+        "positions: expected head <= tail <= head + {span} in steps of 8, found head {head}, tail {tail}; create the segment again"
     )]
     CorruptChannel {
         /// Consumer position.
@@ -160,14 +166,14 @@ pub enum Error {
         count: usize,
     },
     /// See [`Code::AlreadyExists`].
-    #[error("segment {name} exists already; open it, unlink it, or create it with replace_stale")]
+    #[error("segment {name} already exists; open it, unlink it, or create it with replace_stale")]
     AlreadyExists {
         /// Name of the segment.
         name: String,
     },
     /// See [`Code::AlreadyExists`].
     #[error(
-        "segment {name} exists already and is not replaced: it is no {kind} whose maker and holders are proven dead; open it \
+        "segment {name} already exists and is not replaced: it may still be in use, or is not a {kind}; open it \
          or unlink it"
     )]
     NotStale {
@@ -205,7 +211,7 @@ pub enum Error {
         length_bytes: u64,
     },
     /// See [`Code::LockBusy`].
-    #[error("{path}: held for over {wait_ms} ms by {holder}; let that process run on or end it, and try again")]
+    #[error("{path}: held for over {wait_ms} ms by {holder}; resume or stop that process, and try again")]
     LockBusy {
         /// The file of the lock.
         path: PathBuf,
@@ -230,7 +236,7 @@ impl Error {
     #[must_use]
     pub fn code(&self) -> Code {
         match self {
-            Self::InvalidArgument { .. } => Code::InvalidArgument,
+            Self::InvalidArgument { .. } | Self::InvalidFileLength { .. } => Code::InvalidArgument,
             Self::InvalidName { .. } => Code::InvalidName,
             Self::InvalidChannel { .. } => Code::InvalidChannel,
             Self::NotReady { .. } => Code::NotReady,

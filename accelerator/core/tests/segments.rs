@@ -51,9 +51,9 @@ fn a_channel_is_found_by_name_and_carries_messages() {
     let mut got = Vec::new();
     let _ = consumer.poll(1, |id, bytes| got.push((id, bytes.to_vec())));
     assert_eq!(got, [(3, b"hello".to_vec())]);
-    let (producer_beat, _) = opened.beats_ns();
-    producer.beat(producer_beat + 5);
-    assert_eq!(opened.beats_ns(), (5, 0));
+    let (producer_heartbeat, _) = opened.heartbeats_ns();
+    producer.heartbeat(producer_heartbeat + 5);
+    assert_eq!(opened.heartbeats_ns(), (5, 0));
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn a_segment_of_the_dead_is_replaced_and_one_of_the_living_is_not() {
     let living = create(&scratch, "a");
     let refused = IpcChannel::create(&scratch, &named("a"), 4096, replace).unwrap_err();
     assert_eq!(refused.code(), Code::AlreadyExists);
-    assert!(refused.to_string().contains("no channel whose maker and holders are proven dead"), "{refused}");
+    assert!(refused.to_string().contains("may still be in use"), "{refused}");
     overwrite(&scratch, "a", CREATOR_AT, &dead_identity().to_le_bytes());
     let consumer = living.consumer().unwrap();
     assert!(!living.is_stale());

@@ -55,11 +55,14 @@ from relay_accel.agents import (
     Sleeping,
     Yielding,
 )
+from relay_accel.aio import SleepingReader, ready
 from relay_accel.decimals import Decimal64
+from relay_accel.memory import MappedFile, aligned_buffer
 from relay_accel.outcome import Outcome
 from relay_accel.placement import Pinning, pin_thread
 from relay_accel.records import RecordCodec, RecordPublisher, RecordSubscriber
-from relay_accel.waiting import SleepingReader, ready
+from relay_accel.released import waiting as waiting
+from relay_accel.transport import Publisher, Subscriber, Transport
 
 __all__ = [
     "AccelError",
@@ -85,11 +88,13 @@ __all__ = [
     "FixedRing",
     "Forwarder",
     "IdleStrategy",
+    "MappedFile",
     "MpscRing",
     "NoOp",
     "Outcome",
     "Pinning",
     "Producer",
+    "Publisher",
     "Receiver",
     "RecordCodec",
     "RecordPublisher",
@@ -99,9 +104,12 @@ __all__ = [
     "Sleeping",
     "SleepingReader",
     "StorageError",
+    "Subscriber",
     "Transmitter",
+    "Transport",
     "Yielding",
     "__version__",
+    "aligned_buffer",
     "default_directory",
     "pin_thread",
     "ready",

@@ -1,6 +1,8 @@
 """The compiled part. Lengths are bytes, times nanoseconds unless a name says otherwise, timeouts seconds.
 
-A timeout of None is a day. Ends (producers, consumers, transmitters, receivers) are each for one thread at a time: a
+A timeout of None never expires.
+
+Ends (producers, consumers, transmitters, receivers) are each for one thread at a time: a
 call while another waits in the same end raises RuntimeError. A named ring's end that is held by a living process cannot
 be taken (:class:`BusyError`, ``END_TAKEN``); it is given back by ``close()``, at the end of the object, and when its
 process is proven dead. After a fork an end belongs to the parent: its use in the child raises RuntimeError.
@@ -8,7 +10,7 @@ process is proven dead. After a fork an end belongs to the parent: its use in th
 Layouts: proto/spec/0012.
 """
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from types import TracebackType
 from typing import Literal, final
 
@@ -132,7 +134,7 @@ class Batch(Sequence[bytes]):
         """Why the poll ended.
 
         ``limit`` (there may be more), ``empty``, ``in_progress`` (a claim is open), ``closed`` (read to the end, and
-        the producer has left), ``corrupt`` (make the ring anew).
+        the producer has left), ``corrupt`` (create the ring again).
         """
 
     @property
@@ -176,6 +178,10 @@ class _Named:
     @property
     def huge_pages(self) -> str:
         """What came of asking for huge pages, in words."""
+
+    def __enter__(self) -> Self: ...
+    def __exit__(self, *_args: object) -> None:
+        """Unlink the segment if this object created it."""
 
 @final
 class Ring(_Named):
@@ -237,12 +243,18 @@ class Ring(_Named):
     def consumer_state(self) -> tuple[_State, int]:
         """Return state and process id of who holds the reading end."""
 
-    def beats_ns(self) -> tuple[int, int]:
-        """Return when producer and consumer last called ``beat()``, since 1970; 0 for never."""
+    def heartbeats_ns(self) -> tuple[int, int]:
+        """Return when producer and consumer last called ``heartbeat()``, since 1970; 0 for never."""
 
     @property
     def length(self) -> int:
         """Capacity in bytes; of a channel the length of one of its three terms."""
+
+    beats_ns = heartbeats_ns
+
+    @property
+    def backlog(self) -> int:
+        """Bytes, headers included, that were written and not yet released by the consumer."""
 
 @final
 class Channel(_Named):
@@ -280,12 +292,18 @@ class Channel(_Named):
     def consumer_state(self) -> tuple[_State, int]:
         """Return state and process id of who holds the reading end."""
 
-    def beats_ns(self) -> tuple[int, int]:
-        """Return when producer and consumer last called ``beat()``, since 1970; 0 for never."""
+    def heartbeats_ns(self) -> tuple[int, int]:
+        """Return when producer and consumer last called ``heartbeat()``, since 1970; 0 for never."""
 
     @property
     def length(self) -> int:
         """Bytes of one term."""
+
+    beats_ns = heartbeats_ns
+
+    @property
+    def backlog(self) -> int:
+        """Bytes, headers included, that were written and not yet released by the consumer."""
 
 @final
 class MpscRing(_Named):
@@ -293,7 +311,7 @@ class MpscRing(_Named):
 
     @staticmethod
     def heap(length: int, *, slots: int = 32) -> MpscRing:
-        """Make a ring of this process; ``slots`` is how many producers it can have at a time."""
+        """Make a ring of this process; ``slots`` is how many producers it can have at a time, a multiple of 32."""
 
     @staticmethod
     def create(
@@ -360,7 +378,10 @@ class Producer:
         """
 
     def wait_for_room(self, length: int = 0, timeout: float | None = None) -> bool:
-        """Sleep until a payload of ``length`` bytes fits; return whether it does now. Lets other threads run."""
+        """Sleep until a payload of ``length`` bytes fits; return whether it does now. Lets other threads run.
+
+        False without waiting for the timeout if it can never fit, or the consumer has left or died.
+        """
 
     @property
     def payload_length_max(self) -> int:
@@ -376,7 +397,7 @@ class Producer:
     def counts(self) -> list[tuple[str, int]]:
         """Return frames, payload_bytes, back_pressured, aborted and corrupt since the end was made."""
 
-    def beat(self) -> None:
+    def heartbeat(self) -> None:
         """Note in the segment that this end is alive now."""
 
     def close(self) -> None:
@@ -388,6 +409,30 @@ class Producer:
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *_args: object) -> None: ...
+
+    beat = heartbeat
+
+    @property
+    def backlog(self) -> int:
+        """Bytes, headers included, that were written and not yet released by the consumer."""
+
+    def empty(self) -> bool:
+        """Return whether the ring holds nothing."""
+
+    def count_into(self, counters: Counters) -> None:
+        """Add this end's traffic, past and future, to the standard ``ipc.*`` counters of a set. Call it once."""
+
+    def full(self, length: int = 0) -> bool:
+        """Return whether a payload of ``length`` bytes would be refused for lack of room."""
+
+    def put(self, payload: Buffer, *, timeout: float | None = None, type_id: int = 1) -> None:
+        """Write one message, waiting for room.
+
+        Raises:
+            queue.Full: the timeout expired.
+            BrokenPipeError: the ring is full and its consumer has left or died.
+            ValueError: the payload can never fit.
+        """
 
 @final
 class Claim:
@@ -424,13 +469,13 @@ class Consumer:
         """Return type and payload of the next message, or None."""
 
     def poll_batch(self, limit: int = 1024) -> Batch:
-        """Return at most so many messages."""
+        """Return up to `limit` messages."""
 
     def wait(self, timeout: float | None = None, *, or_left: bool = False) -> bool:
         """Sleep until there is something to read; return whether there is. Lets other threads run.
 
         Args:
-            timeout: seconds; None waits without end.
+            timeout: seconds; None waits indefinitely.
             or_left: do not sleep, or sleep on, once the producer has left: False then means that nothing will come,
                 until another one takes its end. One that was killed has not left.
 
@@ -476,7 +521,7 @@ class Consumer:
     def counts(self) -> list[tuple[str, int]]:
         """Return frames, payload_bytes, padding_bytes, unblocked and corrupt since the end was made."""
 
-    def beat(self) -> None:
+    def heartbeat(self) -> None:
         """Note in the segment that this end is alive now."""
 
     def close(self) -> None:
@@ -488,6 +533,40 @@ class Consumer:
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *_args: object) -> None: ...
+
+    beat = heartbeat
+
+    @property
+    def backlog(self) -> int:
+        """Bytes, headers included, that were written and not yet released by the consumer."""
+
+    def empty(self) -> bool:
+        """Return whether the ring holds nothing."""
+
+    def count_into(self, counters: Counters) -> None:
+        """Add this end's traffic, past and future, to the standard ``ipc.*`` counters of a set. Call it once."""
+
+    def get(self, *, timeout: float | None = None) -> bytes:
+        """Return the next payload, waiting for it.
+
+        Raises:
+            queue.Empty: the timeout expired.
+            EOFError: everything was read and the producer has closed its end. Iteration stops here.
+            ConnectionResetError: everything was read and the producer has died.
+        """
+
+    def peek_batch(self, limit: int = 1024) -> Batch:
+        """Return up to ``limit`` messages and leave them in the ring until :meth:`release`.
+
+        If this process dies first, the next consumer gets them again. All other reads remove what they return.
+        """
+
+    def release(self, count: int | None = None) -> None:
+        """Remove the first ``count`` messages of the last :meth:`peek_batch` from the ring; all by default."""
+
+    def __iter__(self) -> Self: ...
+    def __next__(self) -> bytes: ...
+    def __aiter__(self) -> AsyncIterator[bytes]: ...
 
 @final
 class FixedRing(_Named):
@@ -561,6 +640,14 @@ class FixedProducer:
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *_args: object) -> None: ...
+    def empty(self) -> bool:
+        """Return whether the ring holds nothing."""
+
+    def size(self) -> int:
+        """Return the number of items in the ring."""
+
+    def full(self) -> bool:
+        """Return whether the ring has no room for another item."""
 
 @final
 class FixedConsumer:
@@ -570,7 +657,7 @@ class FixedConsumer:
         """Return the next item, or None."""
 
     def pop_batch(self, limit: int = 1024) -> Batch:
-        """Return at most so many items, and at most 64 MiB of them."""
+        """Return up to `limit` items, and at most 64 MiB of them."""
 
     def wait(self, timeout: float | None = None) -> bool:
         """Sleep until there is something; return whether there is. Lets other threads run."""
@@ -591,6 +678,14 @@ class FixedConsumer:
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *_args: object) -> None: ...
+    def empty(self) -> bool:
+        """Return whether the ring holds nothing."""
+
+    def size(self) -> int:
+        """Return the number of items in the ring."""
+
+    def full(self) -> bool:
+        """Return whether the ring has no room for another item."""
 
 @final
 class Broadcast(_Named):
@@ -655,13 +750,15 @@ class Transmitter:
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *_args: object) -> None: ...
+    def count_into(self, counters: Counters) -> None:
+        """Add this end's traffic, past and future, to the standard ``ipc.*`` counters of a set. Call it once."""
 
 @final
 class Receiver:
     """A reading end of a broadcast. ``Batch.lapped`` says that it was overtaken: it goes on with the newest message."""
 
     def poll_batch(self, limit: int = 1024) -> Batch:
-        """Return at most so many messages, each whole."""
+        """Return up to `limit` messages, each whole."""
 
     def wait(self, timeout: float | None = None) -> bool:
         """Sleep until there is something; return whether there is. Lets other threads run."""
@@ -710,6 +807,8 @@ class Receiver:
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *_args: object) -> None: ...
+    def count_into(self, counters: Counters) -> None:
+        """Add this end's traffic, past and future, to the standard ``ipc.*`` counters of a set. Call it once."""
 
 @final
 class Counters(_Named):
@@ -764,6 +863,8 @@ class Counters(_Named):
         """Set all counters to 0."""
 
     def __len__(self) -> int: ...
+    def report(self) -> str:
+        """Return all counters as text, one a line, by group."""
 
 @final
 class Counter:
@@ -794,7 +895,7 @@ class Forwarder:
         topics_max: topics that are remembered; beyond it all are forgotten, and asked about again.
 
     Raises:
-        OSError: the path is no usable libzmq.
+        OSError: the path is not a usable libzmq.
     """
 
     def __new__(cls, libzmq: str, *, version: bytes, topics_max: int = 100_000) -> Self: ...

@@ -16,6 +16,6 @@ class Outcome(IntEnum):
     TOO_LONG = -2
     """Longer than this ring ever takes (``payload_length_max``)."""
     CLOSED = -3
-    """The ring is full and its consumer has left."""
+    """The ring is full and its consumer has left or died."""
     CORRUPT = -4
-    """The other side's position contradicts ours: make the ring anew."""
+    """The other side's position contradicts ours: create the ring again."""

@@ -24,8 +24,8 @@ _REASONS = {
     "T": "strings of any length are pointers, which mean nothing to another process; take S items",
     "b": "a bool is one of 256 bytes; take u1",
     "c": "complex numbers have no type here; take two floats",
-    "M": "a time needs its unit in its name; take i8 and say it, such as at_ns",
-    "m": "a duration needs its unit in its name; take i8 and say it, such as wait_ns",
+    "M": "a time needs its unit in its name; use i8 and a name such as at_ns",
+    "m": "a duration needs its unit in its name; use i8 and a name such as wait_ns",
 }
 
 

@@ -117,7 +117,7 @@ class RecordSubscriber:
         self._consumer: FixedConsumer = ring.consumer()
 
     def poll(self, limit: int = 1024) -> npt.NDArray[Any]:
-        """Return at most so many records as a read-only array over the batch's own memory; perhaps none.
+        """Return up to `limit` records as a read-only array over the batch's own memory; perhaps none.
 
         Raises:
             DecodeError: with a codec, an enum's byte is unknown; the batch is gone from the ring.
@@ -130,7 +130,7 @@ class RecordSubscriber:
         return np.frombuffer(batch, dtype=self._layout)
 
     def poll_records(self, limit: int = 1024) -> list[Any]:
-        """Return at most so many records as values of the codec's class; perhaps none.
+        """Return up to `limit` records as values of the codec's class; perhaps none.
 
         Raises:
             TypeError: the subscriber has a dtype; see :meth:`RecordCodec.of_dtype`.

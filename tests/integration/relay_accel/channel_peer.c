@@ -189,6 +189,10 @@ static void refuse_ends(ra_transport *transport) {
     }
     EXPECT(ra_publish(writer, 1, longest, 500) == RA_BACK_PRESSURED);
     EXPECT(ra_wait_for_room(writer, 500, 0) == 0);
+    REFUSED(ra_wait_for_room(writer, TERM, 0), RA_BAD_ARGUMENT, "TOO_LONG");
+    const char *kept = ra_last_error_code();
+    REFUSED(ra_wait_for_room(NULL, 0, 0), RA_BAD_ARGUMENT, "INVALID_ARGUMENT");
+    EXPECT(strcmp(kept, "TOO_LONG") == 0);
     EXPECT(ra_ipc_destroy(&reader) == RA_OK && reader == NULL && ra_ipc_destroy(&reader) == RA_OK);
     REFUSED(ra_publish(writer, 1, longest, 500), RA_CLOSED, "CLOSED");
     REFUSED(ra_wait_for_room(writer, 500, 30 * SECOND), RA_CLOSED, "CLOSED");

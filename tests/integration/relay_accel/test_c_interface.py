@@ -180,7 +180,7 @@ def test_the_header_stands_alone_in_c_and_in_cpp(language, standard, tmp_path):
 
 
 def test_the_example_of_the_readme_compiles_and_prints_what_python_wrote(libraries, folder):
-    [example] = re.findall(r"```c\n(.*?)```", (ACCELERATOR / "README.md").read_text(), flags=re.DOTALL)
+    [example] = re.findall(r"```c\n(.*?)```", (ACCELERATOR / "docs" / "c.md").read_text(), flags=re.DOTALL)
     (folder / "example.c").write_text(example.replace("create(NULL)", f'create("{folder}")'))
     producer = ra.Channel.create("ticks", 4096, directory=str(folder)).producer()
     producer.offer(b"hello", 7)

@@ -170,7 +170,7 @@ def test_a_reader_that_asks_for_it_is_not_left_asleep_by_a_writer_that_has_left(
     producer, consumer = ring.producer(), ring.consumer()
     producer.offer(b"last")
     if isinstance(ring, ra.MpscRing):
-        with pytest.raises(ValueError, match="of many there is always another"):
+        with pytest.raises(ValueError, match="has no last producer"):
             consumer.wait(0, or_left=True)
         return
     producer.close()
@@ -253,7 +253,7 @@ def test_an_end_is_the_parents_after_a_fork(ring):
 def test_an_end_on_the_heap_is_taken_once_and_a_named_one_by_one_at_a_time():
     ring = ra.Ring.heap(1024)
     first = ring.producer()
-    with pytest.raises(ValueError, match="taken already"):
+    with pytest.raises(ValueError, match="already taken"):
         ring.producer()
     del first
     named = ra.Ring.create("once", 1024, directory=FOLDER)

@@ -88,7 +88,7 @@ def test_other_threads_run_while_one_waits_for_the_folder(folder, kind, what):
 def test_a_folder_that_is_held_for_too_long_is_told_by_name_and_changes_nothing(folder, held, kind):
     make = getattr(ra, kind).create
     made = make("a", *KINDS[kind], directory=folder)
-    with pytest.raises(ra.StorageError, match=r"\.lock: held for over 0 ms by .*; let that process run on") as refused:
+    with pytest.raises(ra.StorageError, match=r"\.lock: held for over 0 ms by .*; resume or stop") as refused:
         made.unlink(timeout=0)
     assert refused.value.code == "LOCK_BUSY"
     assert made.is_named

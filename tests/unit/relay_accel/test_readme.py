@@ -1,4 +1,4 @@
-"""The samples of the accelerator's README run as they stand."""
+"""The samples of the accelerator's manual run, and print what their comments say."""
 
 from __future__ import annotations
 
@@ -13,8 +13,13 @@ from tests.support.accelerator import accelerator
 from tests.unit.relay_accel.sbe_codec.schemas import schema_of
 
 accelerator()
-README = Path(__file__).resolve().parents[3] / "accelerator" / "README.md"
-SAMPLES = re.findall(r"```python\n(.*?)```", README.read_text(encoding="utf-8"), re.DOTALL)
+FOLDER = Path(__file__).resolve().parents[3] / "accelerator"
+PAGES = [FOLDER / "README.md", *sorted(FOLDER.glob("docs/*.md"))]
+SAMPLES = {
+    f"{page.stem}-{number}": code
+    for page in PAGES
+    for number, code in enumerate(re.findall(r"```python\n(.*?)```", page.read_text(encoding="utf-8"), re.DOTALL))
+}
 TRADES = schema_of(
     """<enum name="Side" encodingType="uint8"><validValue name="BUY">0</validValue></enum>
     <composite name="Price"><type name="mantissa" primitiveType="int64"/>
@@ -31,14 +36,10 @@ def run(code: str, folder: Path) -> str:
     return done.stdout
 
 
-@pytest.mark.parametrize("place", [at for at, code in enumerate(SAMPLES) if "while True" not in code])
-def test_a_sample_runs(place: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize("name", SAMPLES)
+def test_a_sample_runs(name: str, tmp_path: Path) -> None:
     (tmp_path / "trades.xml").write_bytes(TRADES)
-    assert run(SAMPLES[place], tmp_path)
-
-
-def test_the_reader_of_the_second_sample_gets_what_a_writer_of_the_first_one_left(tmp_path: Path) -> None:
-    writer, (reader,) = SAMPLES[0], [code for code in SAMPLES if "while True" in code]
-    before_reading = writer[: writer.index("print(")].replace('"ticks"', repr(tmp_path.name)) + "producer.close()\n"
-    ended = f"consumer.close()\nreader = {reader.replace('ticks', tmp_path.name)!r}\nexec(reader)\nring.unlink()\n"
-    assert run(before_reading + ended, tmp_path).splitlines() == ["[(7, b'hello')]"]
+    printed = run(SAMPLES[name], tmp_path).splitlines()
+    promised = re.findall(r"print\(.*\)  # (.*)", SAMPLES[name])
+    assert printed
+    assert printed[: len(promised)] == promised

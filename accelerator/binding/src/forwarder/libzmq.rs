@@ -36,7 +36,7 @@ impl Functions {
     pub(super) fn load(path: &str) -> PyResult<Self> {
         // SAFETY: the caller's binding has loaded this library already, so its initialisers have run.
         let library = unsafe { Library::new(path) }
-            .map_err(|error| PyOSError::new_err(format!("{path} is no usable libzmq: {error}")))?;
+            .map_err(|error| PyOSError::new_err(format!("{path} is not a usable libzmq: {error}")))?;
         Ok(Self {
             init: function(&library, path, b"zmq_msg_init\0")?,
             close: function(&library, path, b"zmq_msg_close\0")?,
@@ -56,7 +56,7 @@ impl Functions {
 pub(super) fn function<T: Copy>(library: &Library, path: &str, name: &'static [u8]) -> PyResult<T> {
     // SAFETY: names and signatures are those of libzmq's interface since 4.0.
     let found = unsafe { library.get::<T>(name) };
-    found.map(|symbol| *symbol).map_err(|error| PyOSError::new_err(format!("{path} is no usable libzmq: {error}")))
+    found.map(|symbol| *symbol).map_err(|error| PyOSError::new_err(format!("{path} is not a usable libzmq: {error}")))
 }
 
 /// One frame: initialised when it is made, closed when it is dropped.
@@ -111,4 +111,20 @@ impl Drop for Frame<'_> {
         // SAFETY: initialised once, closed once.
         unsafe { (self.functions.close)(&raw mut self.message) };
     }
+}
+
+/// Sends the frames of one message. Once the first is accepted all are sent, even after a failure: libzmq discards
+/// frames until the failed message ends, and would otherwise swallow the next message.
+pub(super) fn send_multipart<T>(
+    [mut first, mut second, mut last]: [T; 3],
+    mut send: impl FnMut(&mut T, c_int) -> Result<(), c_int>,
+) -> Result<(), c_int> {
+    let mut send_frame = |frame: &mut T, flags| loop {
+        match send(frame, DONT_WAIT | flags) {
+            Err(INTERRUPTED) => {}
+            sent => return sent,
+        }
+    };
+    send_frame(&mut first, SEND_MORE)?;
+    send_frame(&mut second, SEND_MORE).and(send_frame(&mut last, 0))
 }

@@ -17,7 +17,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use relay_accel_core::broadcast::Transmitter as CoreTransmitter;
 
-use self::libzmq::{AGAIN, DONT_WAIT, Frame, Functions, INTERRUPTED, SEND_MORE};
+use self::libzmq::{AGAIN, Frame, Functions, INTERRUPTED, send_multipart};
 use crate::rings::broadcast::Transmitter;
 use crate::rings::consumer::Consumer;
 
@@ -79,7 +79,7 @@ const RECORD_TYPE: i32 = 1;
 /// Args: libzmq: path of the very library that the caller's binding has loaded. version: what the second of three
 /// frames must be. topics_max: topics that are remembered; beyond it all are forgotten, and asked about again.
 ///
-/// Raises OSError: the path is no usable libzmq.
+/// Raises OSError: the path is not a usable libzmq.
 #[pyclass(module = "relay_accel")]
 pub(crate) struct Forwarder {
     functions: Functions,
@@ -144,10 +144,8 @@ impl Forwarder {
             if let (true, Some(beside)) = (pass.is_broadcast, &mut beside) {
                 beside.write(topic.bytes(), version.bytes(), body.bytes());
             }
-            let sending = topic
-                .send(target, DONT_WAIT | SEND_MORE)
-                .and_then(|()| version.send(target, DONT_WAIT | SEND_MORE))
-                .and_then(|()| body.send(target, DONT_WAIT));
+            let frames = [&mut topic, &mut version, &mut body];
+            let sending = send_multipart(frames, |frame, flags| frame.send(target, flags));
             if let Err(error) = sending {
                 return (sent, End::Failed(error));
             }
@@ -170,14 +168,15 @@ impl Forwarder {
             // As in `Beside`.
             let _ = end.transmit(RECORD_TYPE, record);
         }
-        for (bytes, flags) in [(topic, DONT_WAIT | SEND_MORE), (version, DONT_WAIT | SEND_MORE), (body, DONT_WAIT)] {
+        send_multipart([topic, version, body], |bytes, flags| {
             // SAFETY: the bytes are copied before the call returns; the caller of `forward_records` vouches for the socket.
             let sent = unsafe { (self.functions.send_bytes)(target, bytes.as_ptr().cast(), bytes.len(), flags) };
             if sent < 0 {
                 // SAFETY: reads this thread's error number.
                 return Err(unsafe { (self.functions.errno)() });
             }
-        }
+            Ok(())
+        })?;
         Ok(true)
     }
 

@@ -9,14 +9,17 @@ use pyo3::types::PyBytes;
 use relay_accel_core::broadcast::{
     Receiver as CoreReceiver, SharedBroadcast, Transmitter as CoreTransmitter, broadcast,
 };
+use relay_accel_core::counters::Meter;
 use relay_accel_core::ring::FrameBatch;
 
 use crate::batch::Batch;
 use crate::buffers::with_bytes;
+use crate::counters::metered;
 use crate::errors::{closed, detached, outcome, raised, refused_as};
 use crate::rings::bell::Ringer;
-use crate::rings::segments::{created, mapped, named_segment, not_shared, place};
-use crate::rings::state::{described, timeout};
+use crate::rings::segments::{Origin, created, mapped, named_segment, not_shared, place};
+use crate::rings::state::described;
+use crate::waiting;
 
 /// Looks of a spinning receiver between two looks at the clock.
 const SPINS: usize = 64;
@@ -24,7 +27,7 @@ const SPINS: usize = 64;
 /// One transmitter that waits for nobody, any number of receivers. Capacity: a power of two, 512 bytes to 1 GiB.
 #[pyclass(module = "relay_accel")]
 pub(crate) struct Broadcast {
-    name: String,
+    origin: Origin,
     shared: Option<SharedBroadcast>,
     length: usize,
 }
@@ -34,9 +37,9 @@ impl Broadcast {
         self.shared.as_ref().ok_or_else(not_shared)
     }
 
-    fn over(name: &str, shared: SharedBroadcast) -> Self {
+    fn over(origin: Origin, shared: SharedBroadcast) -> Self {
         let length = shared.capacity();
-        Self { name: name.into(), shared: Some(shared), length }
+        Self { origin, shared: Some(shared), length }
     }
 }
 
@@ -46,7 +49,10 @@ impl Broadcast {
     #[staticmethod]
     fn heap(py: Python<'_>, length: usize) -> PyResult<(Transmitter, Receiver)> {
         let (transmitter, receiver) = broadcast(length).map_err(|error| raised(py, error))?;
-        Ok((Transmitter { end: Some(transmitter) }, Receiver { ringer: None, end: Some(receiver) }))
+        Ok((
+            Transmitter { meter: None, end: Some(transmitter) },
+            Receiver { ringer: None, meter: None, end: Some(receiver) },
+        ))
     }
 
     /// Make a named broadcast; see `Ring.create`.
@@ -65,7 +71,7 @@ impl Broadcast {
         detached(py, || {
             SharedBroadcast::create(&directory, &segment, length, created(pre_fault, huge_pages, replace_stale))
         })
-        .map(|shared| Self::over(name, shared))
+        .map(|shared| Self::over(Origin::created(&directory, name), shared))
     }
 
     /// Open a named broadcast; see `Ring.open`.
@@ -74,13 +80,13 @@ impl Broadcast {
     fn open(py: Python<'_>, name: &str, directory: Option<&str>, pre_fault: bool, huge_pages: bool) -> PyResult<Self> {
         let (directory, segment) = place(py, directory, name)?;
         detached(py, || SharedBroadcast::open(&directory, &segment, mapped(pre_fault, huge_pages)))
-            .map(|shared| Self::over(name, shared))
+            .map(|shared| Self::over(Origin::opened(&directory, name), shared))
     }
 
     /// Take the writing end. Raises BusyError: END_TAKEN.
     fn transmitter(&self, py: Python<'_>) -> PyResult<Transmitter> {
         let end = self.shared()?.transmitter().map_err(|error| raised(py, error))?;
-        Ok(Transmitter { end: Some(end) })
+        Ok(Transmitter { meter: None, end: Some(end) })
     }
 
     /// Begin a reading end, behind the last message.
@@ -88,7 +94,7 @@ impl Broadcast {
         let end = self.shared()?.receiver().map_err(|error| raised(py, error))?;
         let shared = self.shared.clone();
         let ringer = shared.map(|shared| Ringer::new(move || shared.bell()));
-        Ok(Receiver { ringer, end: Some(end) })
+        Ok(Receiver { ringer, meter: None, end: Some(end) })
     }
 
     /// Return state and process id of who holds the writing end.
@@ -108,6 +114,7 @@ named_segment!(Broadcast, shared);
 /// The writing end of a broadcast.
 #[pyclass(module = "relay_accel")]
 pub(crate) struct Transmitter {
+    meter: Option<Meter<3>>,
     end: Option<CoreTransmitter>,
 }
 
@@ -121,16 +128,28 @@ impl Transmitter {
 impl Transmitter {
     /// Write one message; return an `Outcome` as a plain int: 0 ACCEPTED or -2 TOO_LONG.
     #[pyo3(signature = (payload, type_id=1))]
-    fn offer(&mut self, payload: &Bound<'_, PyAny>, type_id: i32) -> PyResult<i32> {
+    fn offer(
+        &mut self,
+        payload: &Bound<'_, PyAny>,
+        #[pyo3(from_py_with = crate::errors::type_id)] type_id: i32,
+    ) -> PyResult<i32> {
         let end = self.open()?;
-        outcome(with_bytes(payload, |bytes| end.transmit(type_id, bytes))?)
+        let written = with_bytes(payload, |bytes| end.transmit(type_id, bytes))?;
+        self.measure();
+        outcome(written)
     }
 
     /// Write messages one behind the other; return how many, and the `Outcome` of the one after (0 where all were).
     #[pyo3(signature = (payloads, type_id=1))]
-    fn offer_batch(&mut self, payloads: Vec<Bound<'_, PyBytes>>, type_id: i32) -> PyResult<(usize, i32)> {
+    fn offer_batch(
+        &mut self,
+        payloads: Vec<Bound<'_, PyBytes>>,
+        #[pyo3(from_py_with = crate::errors::type_id)] type_id: i32,
+    ) -> PyResult<(usize, i32)> {
         let end = self.open()?;
-        match end.transmit_batch(payloads.iter().map(|payload| (type_id, payload.as_bytes()))) {
+        let written = end.transmit_batch(payloads.iter().map(|payload| (type_id, payload.as_bytes())));
+        self.measure();
+        match written {
             Ok(written) => Ok((written, 0)),
             Err((written, refusal)) => Ok((written, refused_as(refusal)?)),
         }
@@ -172,6 +191,7 @@ impl Transmitter {
 /// A reading end of a broadcast. `Batch.lapped` says that it was overtaken: it goes on with the newest message.
 #[pyclass(module = "relay_accel")]
 pub(crate) struct Receiver {
+    meter: Option<Meter<2>>,
     ringer: Option<Ringer>,
     end: Option<CoreReceiver>,
 }
@@ -184,7 +204,7 @@ impl Receiver {
 
 #[pymethods]
 impl Receiver {
-    /// Return at most so many messages, each whole.
+    /// Return up to `limit` messages, each whole.
     #[pyo3(signature = (limit=1024))]
     fn poll_batch(&mut self, limit: usize) -> PyResult<Batch> {
         if limit == 0 {
@@ -192,6 +212,7 @@ impl Receiver {
         }
         let mut batch = FrameBatch::new();
         let received = self.open()?.poll_batch(limit, &mut batch);
+        self.measure();
         let stop = match received {
             _ if received.corrupt => "corrupt",
             _ if received.records == limit => "limit",
@@ -203,15 +224,14 @@ impl Receiver {
     /// Sleep until there is something; return whether there is. Lets other threads run.
     #[pyo3(signature = (timeout=None))]
     fn wait(&mut self, py: Python<'_>, timeout: Option<f64>) -> PyResult<bool> {
-        let limit = self::timeout(timeout)?;
         let end = self.open()?;
-        Ok(py.detach(|| end.wait(limit)))
+        waiting::wait(py, timeout, |slice| end.wait(slice).then_some(true))
     }
 
     /// Look for something, without sleep, for at most so many seconds; return whether it is there. Others may run.
     #[pyo3(signature = (timeout))]
     fn spin(&mut self, py: Python<'_>, timeout: f64) -> PyResult<bool> {
-        let limit = self::timeout(Some(timeout))?;
+        let limit = waiting::timeout(Some(timeout))?;
         let end = self.open()?;
         Ok(py.detach(|| {
             let began = Instant::now();
@@ -250,7 +270,7 @@ impl Receiver {
 
     /// Return another receiver, which begins behind the last message.
     fn another(&mut self) -> PyResult<Self> {
-        Ok(Self { ringer: None, end: Some(self.open()?.another()) })
+        Ok(Self { ringer: None, meter: None, end: Some(self.open()?.another()) })
     }
 
     /// Bytes read since the broadcast was made.
@@ -291,3 +311,11 @@ impl Receiver {
         self.close();
     }
 }
+
+metered!(Transmitter, PUBLISHED, end => {
+    [end.counts().records, end.counts().payload_bytes, 0]
+});
+
+metered!(Receiver, RECEIVED, end => {
+    [end.counts().records, end.counts().payload_bytes]
+});

@@ -11,13 +11,13 @@ use crate::errors::{detached, raised};
 use crate::rings::bell::Ringer;
 use crate::rings::consumer::{self, Consumer};
 use crate::rings::producer::{self, Producer};
-use crate::rings::segments::{created, mapped, named_segment, not_shared, place};
+use crate::rings::segments::{Origin, created, mapped, named_segment, not_shared, place};
 use crate::rings::state::described;
 
 /// An end of a ring on the heap is there once: it is taken, and given back by nobody.
 fn taken(what: &str) -> PyErr {
     PyValueError::new_err(format!(
-        "the {what} of this ring was taken already; a named ring gives it back when it is closed"
+        "the {what} of this ring was already taken; a named ring gives it back when it is closed"
     ))
 }
 
@@ -26,7 +26,7 @@ macro_rules! ring_class {
         #[doc = $about]
         #[pyclass(module = "relay_accel")]
         pub(crate) struct $class {
-            name: String,
+            origin: Origin,
             shared: Option<$shared>,
             producer: Option<FrameProducer<$geometry>>,
             consumer: Option<FrameConsumer<$geometry>>,
@@ -38,9 +38,9 @@ macro_rules! ring_class {
                 self.shared.as_ref().ok_or_else(not_shared)
             }
 
-            fn over(name: &str, shared: $shared) -> Self {
+            fn over(origin: Origin, shared: $shared) -> Self {
                 let length = shared.$length();
-                Self { name: name.into(), shared: Some(shared), producer: None, consumer: None, length }
+                Self { origin, shared: Some(shared), producer: None, consumer: None, length }
             }
         }
 
@@ -50,7 +50,7 @@ macro_rules! ring_class {
             #[staticmethod]
             fn heap(py: Python<'_>, length: usize) -> PyResult<Self> {
                 let (producer, consumer) = $heap(length).map_err(|error| raised(py, error))?;
-                Ok(Self { name: String::new(), shared: None, producer: Some(producer), consumer: Some(consumer), length })
+                Ok(Self { origin: Origin::default(), shared: None, producer: Some(producer), consumer: Some(consumer), length })
             }
 
             /// Make a named ring.
@@ -76,7 +76,7 @@ macro_rules! ring_class {
             ) -> PyResult<Self> {
                 let (directory, segment) = place(py, directory, name)?;
                 let options = created(pre_fault, huge_pages, replace_stale);
-                detached(py, || $shared::create(&directory, &segment, length, options)).map(|shared| Self::over(name, shared))
+                detached(py, || $shared::create(&directory, &segment, length, options)).map(|shared| Self::over(Origin::created(&directory, name), shared))
             }
 
             /// Open a named ring; the length is its creator's.
@@ -92,7 +92,7 @@ macro_rules! ring_class {
                 huge_pages: bool,
             ) -> PyResult<Self> {
                 let (directory, segment) = place(py, directory, name)?;
-                detached(py, || $shared::open(&directory, &segment, mapped(pre_fault, huge_pages))).map(|shared| Self::over(name, shared))
+                detached(py, || $shared::open(&directory, &segment, mapped(pre_fault, huge_pages))).map(|shared| Self::over(Origin::opened(&directory, name), shared))
             }
 
             /// Take the writing end.
@@ -126,9 +126,15 @@ macro_rules! ring_class {
                 Ok(described(self.shared()?.consumer_state()))
             }
 
-            /// Return when producer and consumer last called `beat()`, since 1970; 0 for never.
-            fn beats_ns(&self) -> PyResult<(u64, u64)> {
-                Ok(self.shared()?.beats_ns())
+            /// Return when producer and consumer last called `heartbeat()`, since 1970; 0 for never.
+            fn heartbeats_ns(&self) -> PyResult<(u64, u64)> {
+                Ok(self.shared()?.heartbeats_ns())
+            }
+
+            /// Bytes, headers included, that were written and not yet released. Named rings only.
+            #[getter]
+            fn backlog(&self) -> PyResult<u64> {
+                Ok(self.shared()?.backlog())
             }
 
             /// Capacity in bytes; of a channel the length of one of its three terms.
@@ -156,7 +162,7 @@ ring_class!(
 /// A byte ring of many producers, who come and go, and one consumer.
 #[pyclass(module = "relay_accel")]
 pub(crate) struct MpscRing {
-    name: String,
+    origin: Origin,
     shared: Option<SharedMpscRing>,
     heap: Option<Mpsc>,
 }
@@ -166,19 +172,19 @@ impl MpscRing {
         self.shared.as_ref().ok_or_else(not_shared)
     }
 
-    fn over(name: &str, shared: SharedMpscRing) -> Self {
-        Self { name: name.into(), shared: Some(shared), heap: None }
+    fn over(origin: Origin, shared: SharedMpscRing) -> Self {
+        Self { origin, shared: Some(shared), heap: None }
     }
 }
 
 #[pymethods]
 impl MpscRing {
-    /// Make a ring of this process; `slots` is how many producers it can have at a time.
+    /// Make a ring of this process; `slots` is how many producers it can have at a time, a multiple of 32.
     #[staticmethod]
     #[pyo3(signature = (length, *, slots=32))]
     fn heap(py: Python<'_>, length: usize, slots: usize) -> PyResult<Self> {
         let heap = Mpsc::heap(length, slots).map_err(|error| raised(py, error))?;
-        Ok(Self { name: String::new(), shared: None, heap: Some(heap) })
+        Ok(Self { origin: Origin::default(), shared: None, heap: Some(heap) })
     }
 
     /// Make a named ring; see `Ring.create`.
@@ -199,7 +205,7 @@ impl MpscRing {
         detached(py, || {
             SharedMpscRing::create(&directory, &segment, length, slots, created(pre_fault, huge_pages, replace_stale))
         })
-        .map(|shared| Self::over(name, shared))
+        .map(|shared| Self::over(Origin::created(&directory, name), shared))
     }
 
     /// Open a named ring; see `Ring.open`.
@@ -208,7 +214,7 @@ impl MpscRing {
     fn open(py: Python<'_>, name: &str, directory: Option<&str>, pre_fault: bool, huge_pages: bool) -> PyResult<Self> {
         let (directory, segment) = place(py, directory, name)?;
         detached(py, || SharedMpscRing::open(&directory, &segment, mapped(pre_fault, huge_pages)))
-            .map(|shared| Self::over(name, shared))
+            .map(|shared| Self::over(Origin::opened(&directory, name), shared))
     }
 
     /// Take a producer's slot.

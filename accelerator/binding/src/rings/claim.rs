@@ -22,7 +22,9 @@ impl Claim {
     fn end(&mut self, py: Python<'_>, commit: bool) -> PyResult<bool> {
         let Some(reserved) = self.reserved.take() else { return Ok(false) };
         let mut producer = self.producer.bind(py).borrow_mut();
-        Ok(producer.end.as_mut().is_some_and(|end| end.end(reserved, commit)))
+        let ended = producer.end.as_mut().is_some_and(|end| end.end(reserved, commit));
+        producer.measure();
+        Ok(ended)
     }
 }
 
@@ -56,7 +58,7 @@ impl Claim {
         if self.end(py, true)? {
             return Ok(());
         }
-        Err(PyRuntimeError::new_err("this claim is over already"))
+        Err(PyRuntimeError::new_err("this claim was already committed or aborted"))
     }
 
     /// Give the room up.

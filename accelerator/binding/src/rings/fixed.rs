@@ -11,13 +11,14 @@ use crate::batch::Batch;
 use crate::buffers::with_bytes;
 use crate::errors::{closed, detached, raised, refused_as};
 use crate::rings::consumer::stopped;
-use crate::rings::segments::{created, mapped, named_segment, not_shared, place};
-use crate::rings::state::{described, timeout};
+use crate::rings::segments::{Origin, created, mapped, named_segment, not_shared, place};
+use crate::rings::state::described;
+use crate::waiting;
 
 /// A ring of items of one size: whole batches are pushed and popped with one release.
 #[pyclass(module = "relay_accel")]
 pub(crate) struct FixedRing {
-    name: String,
+    origin: Origin,
     shared: Option<SharedFixedRing>,
     producer: Option<CoreProducer>,
     consumer: Option<CoreConsumer>,
@@ -30,9 +31,9 @@ impl FixedRing {
         self.shared.as_ref().ok_or_else(not_shared)
     }
 
-    fn over(name: &str, shared: SharedFixedRing) -> Self {
+    fn over(origin: Origin, shared: SharedFixedRing) -> Self {
         let (item_length, item_count) = (shared.item_length(), shared.item_count());
-        Self { name: name.into(), shared: Some(shared), producer: None, consumer: None, item_length, item_count }
+        Self { origin, shared: Some(shared), producer: None, consumer: None, item_length, item_count }
     }
 }
 
@@ -43,7 +44,7 @@ impl FixedRing {
     fn heap(py: Python<'_>, item_length: usize, item_count: usize) -> PyResult<Self> {
         let (producer, consumer) = fixed(item_length, item_count).map_err(|error| raised(py, error))?;
         let (producer, consumer) = (Some(producer), Some(consumer));
-        Ok(Self { name: String::new(), shared: None, producer, consumer, item_length, item_count })
+        Ok(Self { origin: Origin::default(), shared: None, producer, consumer, item_length, item_count })
     }
 
     /// Make a named ring; see `Ring.create`.
@@ -65,7 +66,7 @@ impl FixedRing {
         let (directory, segment) = place(py, directory, name)?;
         let options = created(pre_fault, huge_pages, replace_stale);
         detached(py, || SharedFixedRing::create(&directory, &segment, item_length, item_count, options))
-            .map(|shared| Self::over(name, shared))
+            .map(|shared| Self::over(Origin::created(&directory, name), shared))
     }
 
     /// Open a named ring; see `Ring.open`.
@@ -74,14 +75,14 @@ impl FixedRing {
     fn open(py: Python<'_>, name: &str, directory: Option<&str>, pre_fault: bool, huge_pages: bool) -> PyResult<Self> {
         let (directory, segment) = place(py, directory, name)?;
         detached(py, || SharedFixedRing::open(&directory, &segment, mapped(pre_fault, huge_pages)))
-            .map(|shared| Self::over(name, shared))
+            .map(|shared| Self::over(Origin::opened(&directory, name), shared))
     }
 
     /// Take the writing end; see `Ring.producer`.
     fn producer(&mut self, py: Python<'_>) -> PyResult<FixedProducer> {
         let end = match &self.shared {
             Some(shared) => shared.producer().map_err(|error| raised(py, error))?,
-            None => self.producer.take().ok_or_else(|| PyValueError::new_err("the producer was taken already"))?,
+            None => self.producer.take().ok_or_else(|| PyValueError::new_err("the producer was already taken"))?,
         };
         Ok(FixedProducer { end: Some(end) })
     }
@@ -90,7 +91,7 @@ impl FixedRing {
     fn consumer(&mut self, py: Python<'_>) -> PyResult<FixedConsumer> {
         let end = match &self.shared {
             Some(shared) => shared.consumer().map_err(|error| raised(py, error))?,
-            None => self.consumer.take().ok_or_else(|| PyValueError::new_err("the consumer was taken already"))?,
+            None => self.consumer.take().ok_or_else(|| PyValueError::new_err("the consumer was already taken"))?,
         };
         Ok(FixedConsumer { end: Some(end) })
     }
@@ -160,6 +161,21 @@ impl FixedProducer {
         Ok(self.open()?.item_length())
     }
 
+    /// Return the number of items in the ring.
+    fn size(&mut self) -> PyResult<u64> {
+        Ok(self.open()?.backlog())
+    }
+
+    /// Return whether the ring holds no item.
+    fn empty(&mut self) -> PyResult<bool> {
+        Ok(self.size()? == 0)
+    }
+
+    /// Return whether the ring has no room for another item.
+    fn full(&mut self) -> PyResult<bool> {
+        Ok(self.size()? >= self.open()?.capacity() as u64)
+    }
+
     /// Items pushed since the ring was made.
     #[getter]
     fn position(&mut self) -> PyResult<u64> {
@@ -215,7 +231,7 @@ impl FixedConsumer {
         }
     }
 
-    /// Return at most so many items, and at most 64 MiB of them.
+    /// Return up to `limit` items, and at most 64 MiB of them.
     #[pyo3(signature = (limit=1024))]
     fn pop_batch(&mut self, limit: usize) -> PyResult<Batch> {
         let end = self.open()?;
@@ -233,15 +249,29 @@ impl FixedConsumer {
     /// Sleep until there is something; return whether there is. Lets other threads run.
     #[pyo3(signature = (timeout=None))]
     fn wait(&mut self, py: Python<'_>, timeout: Option<f64>) -> PyResult<bool> {
-        let limit = self::timeout(timeout)?;
         let end = self.open()?;
-        Ok(py.detach(|| end.wait(limit)))
+        waiting::wait(py, timeout, |slice| end.wait(slice).then_some(true))
     }
 
     /// Bytes of one item.
     #[getter]
     fn item_length(&mut self) -> PyResult<usize> {
         Ok(self.open()?.item_length())
+    }
+
+    /// Return the number of items in the ring.
+    fn size(&mut self) -> PyResult<u64> {
+        Ok(self.open()?.backlog())
+    }
+
+    /// Return whether the ring holds no item.
+    fn empty(&mut self) -> PyResult<bool> {
+        Ok(self.size()? == 0)
+    }
+
+    /// Return whether the ring has no room for another item.
+    fn full(&mut self) -> PyResult<bool> {
+        Ok(self.size()? >= self.open()?.capacity() as u64)
     }
 
     /// Items popped since the ring was made.

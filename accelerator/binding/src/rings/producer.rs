@@ -1,19 +1,22 @@
 //! The writing end of a ring or channel.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use pyo3::exceptions::PyValueError;
+use pyo3::exceptions::{PyBrokenPipeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyBytesMethods, PyList};
+use relay_accel_core::counters::Meter;
 use relay_accel_core::ring::{
     EndState, FrameProducer, MpscProducer, MpscReservation, ProducerCounts, Refusal, Reservation, RingGeometry,
     TermGeometry,
 };
 
 use crate::buffers::{listed, with_bytes};
-use crate::errors::{closed, outcome, refused_as};
+use crate::counters::metered;
+use crate::errors::{Full, closed, corrupt, outcome, refused_as, too_long};
 use crate::rings::claim::Claim;
-use crate::rings::state::{described, timeout};
+use crate::rings::state::described;
+use crate::waiting;
 
 pub(crate) enum End {
     Ring(FrameProducer<RingGeometry>),
@@ -90,22 +93,30 @@ fn now_ns() -> u64 {
 /// A writing end.
 #[pyclass(module = "relay_accel")]
 pub(crate) struct Producer {
+    meter: Option<Meter<3>>,
     pub(crate) end: Option<End>,
 }
 
 impl Producer {
     pub(crate) fn of(end: End) -> Self {
-        Self { end: Some(end) }
+        Self { meter: None, end: Some(end) }
     }
 
     pub(crate) fn open(&mut self) -> PyResult<&mut End> {
         self.end.as_mut().ok_or_else(closed)
     }
 
+    fn write(&mut self, type_id: i32, payload: &[u8]) -> PyResult<Result<(), Refusal>> {
+        let written = each!(self.open()?, one => one.try_write(type_id, payload));
+        self.measure();
+        Ok(written)
+    }
+
     /// The plain case of an offer, as [`crate::fast`] calls it; `None` where something is to be raised.
     #[inline]
     pub(crate) fn try_offer(&mut self, payload: &[u8]) -> Option<i32> {
         let written = each!(self.end.as_mut()?, one => one.try_write(1, payload));
+        self.measure();
         written.map_or_else(|refusal| refused_as(refusal).ok(), |()| Some(0))
     }
 }
@@ -114,25 +125,34 @@ impl Producer {
 impl Producer {
     /// `offer`, whatever its arguments: [`crate::fast`].
     #[pyo3(name = "_offer", signature = (payload, type_id=1))]
-    fn offer(&mut self, payload: &Bound<'_, PyAny>, type_id: i32) -> PyResult<i32> {
-        let end = self.open()?;
-        outcome(with_bytes(payload, |bytes| each!(end, one => one.try_write(type_id, bytes)))?)
+    fn offer(
+        &mut self,
+        payload: &Bound<'_, PyAny>,
+        #[pyo3(from_py_with = crate::errors::type_id)] type_id: i32,
+    ) -> PyResult<i32> {
+        outcome(with_bytes(payload, |bytes| self.write(type_id, bytes))??)
     }
 
     /// Write messages and show them together; return how many, and the `Outcome` of the one after (0 where all were).
     #[pyo3(signature = (payloads, type_id=1))]
-    fn offer_batch(&mut self, payloads: &Bound<'_, PyAny>, type_id: i32) -> PyResult<(usize, i32)> {
+    fn offer_batch(
+        &mut self,
+        payloads: &Bound<'_, PyAny>,
+        #[pyo3(from_py_with = crate::errors::type_id)] type_id: i32,
+    ) -> PyResult<(usize, i32)> {
         let end = self.open()?;
         if let Ok(list) = payloads.cast_exact::<PyList>()
             && let Some(payloads) = listed(list)
         {
             let messages = payloads.into_iter().map(|payload| (type_id, payload));
             let (written, refused) = each!(end, one => one.write_batch(messages));
+            self.measure();
             return Ok((written, refused.map_or(Ok(0), refused_as)?));
         }
         let payloads: Vec<Bound<'_, PyBytes>> = payloads.extract()?;
         let messages = payloads.iter().map(|payload| (type_id, payload.as_bytes()));
         let (written, refused) = each!(end, one => one.write_batch(messages));
+        self.measure();
         Ok((written, refused.map_or(Ok(0), refused_as)?))
     }
 
@@ -142,7 +162,7 @@ impl Producer {
         &mut self,
         records: &Bound<'_, PyAny>,
         record_length: usize,
-        type_id: i32,
+        #[pyo3(from_py_with = crate::errors::type_id)] type_id: i32,
     ) -> PyResult<(usize, i32)> {
         let end = self.open()?;
         let written = with_bytes(records, |bytes| {
@@ -153,6 +173,7 @@ impl Producer {
             let messages = bytes.chunks_exact(record_length).map(|record| (type_id, record));
             Ok(each!(end, one => one.write_batch(messages)))
         })??;
+        self.measure();
         Ok((written.0, written.1.map_or(Ok(0), refused_as)?))
     }
 
@@ -160,26 +181,82 @@ impl Producer {
     ///
     /// Raises ValueError: longer than this ring ever takes. RuntimeError: another claim is open.
     #[pyo3(signature = (length, type_id=1))]
-    fn claim(slf: Bound<'_, Self>, length: usize, type_id: i32) -> PyResult<Option<Claim>> {
+    fn claim(
+        slf: Bound<'_, Self>,
+        length: usize,
+        #[pyo3(from_py_with = crate::errors::type_id)] type_id: i32,
+    ) -> PyResult<Option<Claim>> {
         let reserved = slf.borrow_mut().open()?.reserve(type_id, length);
         match reserved {
             Ok(reserved) => Ok(Some(Claim::of(slf.unbind(), reserved, length))),
             Err(Refusal::BackPressured | Refusal::Closed) => Ok(None),
             Err(Refusal::TooLong) => {
                 let longest = slf.borrow_mut().payload_length_max()?;
-                Err(PyValueError::new_err(format!("expected at most {longest} bytes, got {length}")))
+                Err(too_long(longest, length))
             }
-            Err(Refusal::Corrupt) => Err(PyValueError::new_err("the ring is corrupt: make it anew")),
+            Err(Refusal::Corrupt) => Err(PyValueError::new_err("the ring is corrupt: create it again")),
             Err(refusal) => refused_as(refusal).map(|_| None),
         }
     }
 
     /// Sleep until a payload of `length` bytes fits; return whether it does now. Lets other threads run.
+    ///
+    /// False without waiting for the timeout if it can never fit, or the consumer has left or died.
     #[pyo3(signature = (length=0, timeout=None))]
     fn wait_for_room(&mut self, py: Python<'_>, length: usize, timeout: Option<f64>) -> PyResult<bool> {
-        let limit = self::timeout(timeout)?;
         let end = self.open()?;
-        Ok(py.detach(|| each!(end, one => one.wait_for_room(length, limit))))
+        if length > each!(&end, one => one.payload_length_max()) {
+            return Ok(false);
+        }
+        waiting::wait(py, timeout, |slice| {
+            if each!(&end, one => one.wait_for_room(length, slice)) {
+                return Some(true);
+            }
+            each!(&end, one => one.consumer_state()).is_gone().then_some(false)
+        })
+    }
+
+    /// Bytes, headers included, that were written and not yet released by the consumer.
+    #[getter]
+    fn backlog(&mut self) -> PyResult<u64> {
+        Ok(each!(self.open()?, one => one.backlog()))
+    }
+
+    /// Return whether the backlog is 0.
+    fn empty(&mut self) -> PyResult<bool> {
+        Ok(self.backlog()? == 0)
+    }
+
+    /// Return whether a payload of `length` bytes would be refused for lack of room.
+    #[pyo3(signature = (length=0))]
+    fn full(&mut self, length: usize) -> PyResult<bool> {
+        Ok(!each!(self.open()?, one => one.wait_for_room(length, Duration::ZERO)))
+    }
+
+    /// Write one message, waiting for room.
+    ///
+    /// Raises queue.Full: the timeout expired. BrokenPipeError: the ring is full and its consumer has left or died.
+    /// ValueError: the payload can never fit.
+    #[pyo3(signature = (payload, *, timeout=None, type_id=1))]
+    fn put(
+        &mut self,
+        payload: &Bound<'_, PyAny>,
+        timeout: Option<f64>,
+        #[pyo3(from_py_with = crate::errors::type_id)] type_id: i32,
+    ) -> PyResult<()> {
+        let py = payload.py();
+        let written = waiting::retry(py, timeout, |slice| {
+            let (length, written) = with_bytes(payload, |bytes| (bytes.len(), self.write(type_id, bytes)))?;
+            match written? {
+                Ok(()) => Ok(Some(())),
+                Err(Refusal::BackPressured) => self.wait_for_room(py, length, Some(slice.as_secs_f64())).map(|_| None),
+                Err(Refusal::Closed) => Err(PyBrokenPipeError::new_err("the ring is full and its consumer is gone")),
+                Err(Refusal::TooLong) => Err(too_long(self.payload_length_max()?, length)),
+                Err(Refusal::Corrupt) => Err(corrupt(py)),
+                Err(misuse) => refused_as(misuse).map(|_| None),
+            }
+        })?;
+        written.ok_or_else(|| Full::new_err("the ring stayed full until the timeout"))
     }
 
     /// Longest payload that this ring takes.
@@ -194,7 +271,7 @@ impl Producer {
         match self.open()? {
             End::Ring(one) => Ok(one.position()),
             End::Terms(one) => Ok(one.position()),
-            End::Many(_) => Err(PyValueError::new_err("a producer among many has no position of its own")),
+            End::Many(_) => Err(PyValueError::new_err("a producer of an MpscRing has no position of its own")),
         }
     }
 
@@ -217,9 +294,9 @@ impl Producer {
     }
 
     /// Note in the segment that this end is alive now.
-    fn beat(&mut self) -> PyResult<()> {
+    fn heartbeat(&mut self) -> PyResult<()> {
         let now_ns = now_ns();
-        each!(self.open()?, one => one.beat(now_ns));
+        each!(self.open()?, one => one.heartbeat(now_ns));
         Ok(())
     }
 
@@ -243,3 +320,8 @@ impl Producer {
         self.close();
     }
 }
+
+metered!(Producer, PUBLISHED, end => {
+    let counts = each!(end, one => one.counts());
+    [counts.frames, counts.payload_bytes, counts.back_pressured]
+});

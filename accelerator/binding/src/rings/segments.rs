@@ -64,15 +64,59 @@ pub(crate) fn pages(of: &HugePages) -> String {
     }
 }
 
+/// How an object came by its segment.
+#[derive(Default)]
+pub(crate) struct Origin {
+    pub(crate) name: String,
+    directory: String,
+    /// A process id and not a flag, so that a forked child does not unlink its parent's segment.
+    pub(crate) creator_pid: Option<u32>,
+}
+
+impl Origin {
+    pub(crate) fn opened(directory: &SegmentDirectory, name: &str) -> Self {
+        Self { name: name.into(), directory: directory.path().to_string_lossy().into(), creator_pid: None }
+    }
+
+    pub(crate) fn created(directory: &SegmentDirectory, name: &str) -> Self {
+        Self { creator_pid: Some(std::process::id()), ..Self::opened(directory, name) }
+    }
+
+    /// A picklable callable that opens a name in the same directory.
+    pub(crate) fn opener<'py>(&self, class: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        let reopen = class.py().import("relay_accel.transport")?.getattr("reopen")?;
+        class.py().import("functools")?.call_method1("partial", (reopen, class, &self.directory))
+    }
+}
+
 /// What every named segment can be asked.
 macro_rules! named_segment {
     ($class:ident, $field:ident) => {
         #[pymethods]
         impl $class {
+            fn __enter__(slf: Bound<'_, Self>) -> Bound<'_, Self> {
+                slf
+            }
+
+            /// Unlink the segment if this object created it.
+            #[pyo3(signature = (*_args))]
+            fn __exit__(slf: &Bound<'_, Self>, _args: &Bound<'_, PyAny>) -> PyResult<()> {
+                if slf.borrow().origin.creator_pid == Some(std::process::id()) {
+                    Self::unlink(slf, 1.0)?;
+                }
+                Ok(())
+            }
+
+            /// Pickle as a reference: unpickling opens the segment by name.
+            fn __reduce__<'py>(&self, py: Python<'py>) -> PyResult<(Bound<'py, PyAny>, (String,))> {
+                self.shared()?;
+                Ok((self.origin.opener(py.get_type::<Self>().as_any())?, (self.origin.name.clone(),)))
+            }
+
             /// Name of the segment; None on the heap.
             #[getter]
             fn name(&self) -> Option<String> {
-                self.$field.as_ref().map(|_| self.name.clone())
+                self.$field.as_ref().map(|_| self.origin.name.clone())
             }
 
             /// When the segment was made, since 1970: tells it from a later one of the same name.
@@ -106,7 +150,7 @@ macro_rules! named_segment {
             /// everybody who used the segment is gone.
             #[pyo3(signature = (*, timeout=1.0))]
             fn unlink(slf: &Bound<'_, Self>, timeout: f64) -> PyResult<bool> {
-                let wait = crate::rings::state::timeout(Some(timeout))?;
+                let wait = crate::waiting::timeout(Some(timeout))?;
                 // Not borrowed while it waits: other threads may use it.
                 let shared = slf.borrow().shared()?.clone();
                 crate::errors::detached(slf.py(), || shared.unlink_within(wait))
@@ -128,5 +172,5 @@ macro_rules! named_segment {
 pub(crate) use named_segment;
 
 pub(crate) fn not_shared() -> PyErr {
-    PyValueError::new_err("expected a named segment; this one is memory of this process alone")
+    PyValueError::new_err("expected a named segment; this one is on the heap")
 }

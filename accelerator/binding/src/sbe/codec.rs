@@ -57,7 +57,10 @@ impl Codec {
     ) -> PyResult<(Bound<'py, PyDict>, Bound<'py, PyAny>, usize, usize)> {
         let layout = self.plan.layout();
         if !layout.is_fixed() {
-            return Err(PyTypeError::new_err(format!("{} has groups or data: it is no fixed record", self.plan.name)));
+            return Err(PyTypeError::new_err(format!(
+                "{} has groups or data: it is not a fixed-length record",
+                self.plan.name
+            )));
         }
         let held = Held::of(buffer)?;
         let head_length = self.plan.schema.header.length;

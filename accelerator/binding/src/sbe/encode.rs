@@ -118,9 +118,11 @@ fn block(
         let entries = iterated(&value, &name, "entries")?;
         let entries = entries.collect::<PyResult<Vec<_>>>()?;
         encoder.begin_group_at(index, entries.len() as u64).map_err(encode_error)?;
-        for entry in entries {
+        for (number, entry) in entries.iter().enumerate() {
             encoder.next_entry().map_err(encode_error)?;
-            block(py, inner, inner.layout(), &dict_of(&entry, &name)?, encoder)?;
+            dict_of(entry, &name)
+                .and_then(|values| block(py, inner, inner.layout(), &values, encoder))
+                .map_err(|error| in_entry(py, error, &name, number))?;
         }
         encoder.end_group().map_err(encode_error)?;
     }
@@ -366,4 +368,13 @@ fn set_bits(name: &str, plan: &SetPlan, value: &Bound<'_, PyAny>) -> PyResult<u6
         bits |= known.ok_or_else(|| wrong(name, "a choice of the set", &item))?;
     }
     Ok(bits)
+}
+
+/// Says in which entry of a group a value was refused.
+fn in_entry(py: Python<'_>, error: PyErr, group: &str, number: usize) -> PyErr {
+    if error.is_instance_of::<EncodeError>(py) {
+        EncodeError::new_err(format!("{group}[{number}]: {}", error.value(py)))
+    } else {
+        error
+    }
 }

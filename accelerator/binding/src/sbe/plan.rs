@@ -65,6 +65,7 @@ fn choices(values: &[ValidValue], is_char: bool) -> String {
 pub(crate) struct SetPlan {
     pub(crate) class: Py<PyAny>,
     pub(crate) by_name: HashMap<String, u64>,
+    layout: Options,
     met: Mutex<HashMap<u64, Py<PyAny>>>,
 }
 
@@ -307,7 +308,7 @@ impl Plans {
         class.setattr("__module__", "relay_accel.sbe")?;
         let of_schema = one.choices.iter().map(|choice| (choice.name.clone(), 1_u64 << choice.bit));
         let by_name = of_rows.into_iter().chain(of_schema).collect();
-        let plan = Arc::new(SetPlan { class: class.unbind(), by_name, met: Mutex::default() });
+        let plan = Arc::new(SetPlan { class: class.unbind(), by_name, layout: one.clone(), met: Mutex::default() });
         self.sets.insert(address, plan.clone());
         Ok(plan)
     }
@@ -406,9 +407,10 @@ impl Part {
                 Ok(PyTuple::new(py, items.map(|item| scalar(py, item)).collect::<PyResult<Vec<_>>>()?)?.into_any())
             }
             Kind::Enumeration(plan, primitive) => plan.member(py, primitive.read(bytes, order)),
-            Kind::Options(plan, primitive) => {
-                plan.flags(py, primitive.read(bytes, order).integer().map_or(0, |bits| bits as u64))
-            }
+            Kind::Options(plan, primitive) => plan.flags(
+                py,
+                primitive.read(bytes, order).integer().map_or(0, |bits| plan.layout.at_version(bits as u64, version)),
+            ),
             Kind::Composite(plan) => plan.value(py, bytes, order, version, as_tuple),
         }
     }

@@ -46,7 +46,8 @@ impl Text {
     }
 
     pub(crate) fn decoded<'py>(&self, py: Python<'py>, name: &str, bytes: &[u8]) -> PyResult<Bound<'py, PyAny>> {
-        let wrong = |encoding: &str| DecodeError::new_err(format!("{name}: the bytes are no text in {encoding}"));
+        let wrong =
+            |encoding: &str| DecodeError::new_err(format!("{name}: the bytes are not valid text in {encoding}"));
         match self {
             Self::Ascii if bytes.is_ascii() => {}
             Self::Ascii => return Err(wrong("ASCII")),

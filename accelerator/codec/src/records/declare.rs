@@ -10,7 +10,7 @@ pub const fn checked_layout(fields: &[FieldPlace], length: usize) {
     assert!(length > 0 && length.is_multiple_of(8), "a record is a multiple of 8 bytes");
     let (mut index, mut end) = (0, 0);
     while index < fields.len() {
-        assert!(fields[index].offset >= end, "fields overlap, or do not stand in the order of their offsets");
+        assert!(fields[index].offset >= end, "fields overlap, or are not in the order of their offsets");
         end = fields[index].offset + fields[index].length;
         index += 1;
     }

@@ -42,7 +42,7 @@ pub(super) fn compile(types: &mut Types<'_>, element: &Element, limit: u64, dept
         match child.name.as_str() {
             "field" => {
                 if group_seen || data_seen {
-                    types.findings.fault(child, "a field stands behind a group or data: move it before them");
+                    types.findings.fault(child, "a field comes after a group or data: move it before them");
                 }
                 if let Some(field) = field(types, child, note, end) {
                     end = field.offset.saturating_add(if field.presence == Presence::Constant {
@@ -60,7 +60,7 @@ pub(super) fn compile(types: &mut Types<'_>, element: &Element, limit: u64, dept
             "group" => {
                 group_seen = true;
                 if data_seen {
-                    types.findings.fault(child, "a group stands behind data: move it before them");
+                    types.findings.fault(child, "a group comes after data: move it before them");
                 }
                 let dimension = dimension(types, child);
                 // Faults inside are worth telling even where the dimensions are wrong.
@@ -87,7 +87,7 @@ pub(super) fn compile(types: &mut Types<'_>, element: &Element, limit: u64, dept
         said => block.block_length = said,
     }
     if block.block_length as u64 > limit {
-        let reason = format!("a block of {} bytes, but the header can say {limit} at most", block.block_length);
+        let reason = format!("a block of {} bytes, but the header allows {limit} at most", block.block_length);
         types.findings.fault(element, reason);
     }
     block

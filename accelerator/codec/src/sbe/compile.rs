@@ -33,7 +33,7 @@ pub(super) fn compile(root: &Element) -> Result<Schema, SchemaFaults> {
     let header = if let Some(Type::Composite(found)) = types.named(header_name).as_deref() {
         header(&mut types, root, found)
     } else {
-        let reason = format!("expected a composite {header_name} to head every message, found none that is sound");
+        let reason = format!("expected a composite {header_name} to head every message, found no valid one");
         types.findings.fault(root, reason);
         None
     };
@@ -91,7 +91,13 @@ fn messages(types: &mut Types<'_>, root: &Element, header: Option<&Header>, vers
 fn header(types: &mut Types<'_>, root: &Element, composite: &Composite) -> Option<Header> {
     let block_length = length_field(types, root, composite, "blockLength");
     let template_id = length_field(types, root, composite, "templateId");
-    let schema_id = length_field(types, root, composite, "schemaId");
+    let schema_id = match composite.named("schemaId").map(|member| &*member.kind) {
+        Some(Type::Encoded(one)) if one.constant.is_some() => {
+            types.findings.warn(root, "schemaId is a constant, so messages of another schema cannot be detected");
+            Some(None)
+        }
+        _ => length_field(types, root, composite, "schemaId").map(Some),
+    };
     let version = length_field(types, root, composite, "version");
     let mut counted = |name: &str| -> Option<LengthField> {
         composite.named(name)?;

@@ -93,7 +93,7 @@ impl<'s, 'b> Encoder<'s, 'b> {
         let numbers = [
             (Some(header.block_length), message.block.block_length as u64),
             (Some(header.template_id), u64::from(message.id)),
-            (Some(header.schema_id), u64::from(schema.id)),
+            (header.schema_id, u64::from(schema.id)),
             (Some(header.version), u64::from(schema.version)),
             (header.group_count, message.block.groups.len() as u64),
             (header.data_count, message.block.data.len() as u64),
@@ -301,7 +301,7 @@ impl<'s, 'b> Encoder<'s, 'b> {
         let (block, first) = (*block, *next);
         let total = block.groups.len() + block.data.len();
         if first > ordinal {
-            return Err(order_error(name, "it was written or passed already"));
+            return Err(order_error(name, "it was already written or skipped"));
         }
         *next = if ordinal == total { total } else { ordinal + 1 };
         for skipped in first..ordinal {
@@ -373,7 +373,7 @@ fn write_null(kind: &Type, presence: Presence, bytes: &mut [u8], order: ByteOrde
 /// Write a value into the bytes of its field or member; composites are written member by member.
 ///
 /// # Errors
-/// The value is of another kind, outside of the range that the schema says, or too long.
+/// The value is of another kind, outside the range that the schema allows, or too long.
 pub fn write_value(
     name: &str,
     kind: &Type,

@@ -162,6 +162,14 @@ pub struct Options {
     pub note: Note,
 }
 
+impl Options {
+    /// Clears the choices that did not exist yet in a message of this version. Unknown bits are kept.
+    pub fn at_version(&self, bits: u64, version: u32) -> u64 {
+        let younger = self.choices.iter().filter(|choice| choice.note.since_version > version);
+        younger.fold(bits, |bits, choice| bits & !(1 << choice.bit))
+    }
+}
+
 /// One element of a composite.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
@@ -361,8 +369,8 @@ pub struct Header {
     pub block_length: LengthField,
     /// Which message.
     pub template_id: LengthField,
-    /// Which schema.
-    pub schema_id: LengthField,
+    /// Which schema; `None` if the header declares it a constant, which is not on the wire.
+    pub schema_id: Option<LengthField>,
     /// Version of the schema that wrote the message.
     pub version: LengthField,
     /// Number of groups in the root, where the header has it.

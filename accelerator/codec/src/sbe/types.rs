@@ -123,7 +123,7 @@ impl<'e> Types<'e> {
             let Some(name) = types.findings.required(element, "name") else { continue };
             types.findings.check_name(element, name);
             if types.elements.insert(name, element).is_some() {
-                types.findings.warn(element, format!("a type {name} exists already; this one takes its place"));
+                types.findings.warn(element, format!("a type {name} already exists; this one replaces it"));
             } else {
                 types.order.push(name);
             }
@@ -447,7 +447,7 @@ impl<'e> Types<'e> {
         }
         let found = self.named(name);
         if found.is_none() && self.findings.faults.is_empty() {
-            self.findings.fault(element, format!("type {name} is not sound"));
+            self.findings.fault(element, format!("type {name} is invalid"));
         }
         found
     }

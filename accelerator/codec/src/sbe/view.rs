@@ -166,7 +166,7 @@ fn value_of<'a>(
             if value.same(one.null) { Value::Null } else { Value::Enum(value, name_of(one, value)) }
         }
         (None, Type::Options(one)) => {
-            Value::Set(one.encoding.read(bytes, order).integer().map_or(0, |bits| bits as u64))
+            Value::Set(one.encoding.read(bytes, order).integer().map_or(0, |bits| one.at_version(bits as u64, version)))
         }
         (None, Type::Composite(one)) => Value::Composite(one, order, version, bytes),
     }
@@ -231,7 +231,7 @@ impl<'a> MessageView<'a> {
         let header = &schema.header;
         let context = Context { bytes, version: 0, order: schema.byte_order };
         let head = context.slice("message header", 0, header.length as u64)?;
-        let schema_id = header.schema_id.read(head, schema.byte_order);
+        let schema_id = header.schema_id.map_or(schema.id.into(), |field| field.read(head, schema.byte_order));
         if schema_id != u64::from(schema.id) {
             return Err(DecodeError::WrongSchema { expected: schema.id, actual: schema_id });
         }

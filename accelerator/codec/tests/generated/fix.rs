@@ -3586,12 +3586,12 @@ pub enum Error {
         /// Most that are allowed.
         max: u64,
     },
-    /// A value outside of the range that the schema says.
+    /// A value outside the range that the schema allows.
     OutOfRange {
         /// Name of the field.
         what: &'static str,
     },
-    /// A group or data was written or passed already.
+    /// A group or data was already written or skipped.
     Order {
         /// Its name.
         what: &'static str,
@@ -3621,8 +3621,8 @@ impl core::fmt::Display for Error {
                 write!(out, "{what} needs {needed} bytes, the buffer has {left} left: give a longer buffer")
             }
             Self::TooMany { what, max } => write!(out, "{what}: expected at most {max} entries or bytes"),
-            Self::OutOfRange { what } => write!(out, "{what}: expected a value of the range that the schema says"),
-            Self::Order { what } => write!(out, "{what} cannot be written now: it was written or passed already"),
+            Self::OutOfRange { what } => write!(out, "{what}: expected a value in the range that the schema allows"),
+            Self::Order { what } => write!(out, "{what} cannot be written now: it was already written or skipped"),
         }
     }
 }

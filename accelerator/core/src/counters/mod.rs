@@ -15,12 +15,14 @@
 //! reader's eyes and nothing else; labels are read with their lengths checked.
 
 mod label;
+mod meter;
 mod set;
 #[cfg(not(loom))]
 mod shared;
 mod standard;
 
 pub use label::{LABEL_LENGTH_MAX, is_label};
+pub use meter::Meter;
 pub use set::{COUNTER_COUNT_DEFAULT, Counter, CounterSet, CounterValue};
 #[cfg(not(loom))]
 pub use shared::SharedCounters;

@@ -54,6 +54,31 @@ pub fn standard(type_id: i32) -> Option<StandardCounter> {
     STANDARD.into_iter().find(|counter| counter.type_id == type_id)
 }
 
+impl super::CounterSet {
+    /// A text report: one line for each counter, under the name of its group.
+    #[must_use]
+    pub fn report(&self) -> String {
+        let group = |type_id: i32| match standard(type_id).map(|_| type_id / 100) {
+            Some(0) => "IPC",
+            Some(1) => "Network",
+            Some(2) => "Reliability",
+            Some(3) => "Archive",
+            Some(4) => "Cluster",
+            Some(5) => "Sequencer",
+            Some(_) => "System",
+            None => "Application",
+        };
+        let mut values = self.snapshot();
+        values.sort_by_key(|one| (standard(one.type_id).is_none(), one.type_id));
+        let mut lines = Vec::new();
+        for members in values.chunk_by(|a, b| group(a.type_id) == group(b.type_id)) {
+            lines.push(group(members[0].type_id).to_owned());
+            lines.extend(members.iter().map(|one| format!("  {:<32} {:>15}", one.label, one.value)));
+        }
+        lines.join("\n")
+    }
+}
+
 #[cfg(all(test, not(loom)))]
 mod tests {
     use super::*;

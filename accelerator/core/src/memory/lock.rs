@@ -54,7 +54,7 @@ impl SegmentDirectory {
     }
 
     fn busy(&self, fd: &OwnedFd, wait: Duration) -> Error {
-        let holder = holder(fd).map_or_else(|| "a process that cannot be told".into(), |pid| format!("process {pid}"));
+        let holder = holder(fd).map_or_else(|| "an unknown process".into(), |pid| format!("process {pid}"));
         Error::LockBusy { path: self.path().join(FILE), holder, wait_ms: wait.as_millis() }
     }
 }

@@ -127,8 +127,7 @@ impl Segment {
         }
         let length_bytes = usize::try_from(stat.st_size).unwrap_or(0);
         if !(WORD..=LENGTH_MAX).contains(&length_bytes) {
-            let expected = "8 bytes to 4 GiB";
-            return Err(Error::InvalidArgument { what: "segment length", expected, actual: length_bytes as u64 });
+            return Err(Error::InvalidFileLength { name: name.to_string(), actual: length_bytes as u64 });
         }
         let head = read_head(&fd).map_err(|error| Error::system(format!("read segment {name}"), error))?;
         accept(&head, length_bytes as u64)?;

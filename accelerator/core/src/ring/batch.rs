@@ -75,8 +75,9 @@ impl FrameBatch {
         (self.bytes, self.ends, self.type_ids)
     }
 
+    /// Adds one message, whose payload `append` writes to the end of the buffer.
     #[inline]
-    pub(crate) fn push(&mut self, type_id: i32, append: impl FnOnce(&mut Vec<u8>)) {
+    pub fn push(&mut self, type_id: i32, append: impl FnOnce(&mut Vec<u8>)) {
         append(&mut self.bytes);
         self.ends.push(self.bytes.len());
         self.type_ids.push(type_id);

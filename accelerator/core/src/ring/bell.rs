@@ -139,8 +139,8 @@ impl Bell {
             return Armed::Ready;
         }
         let fenced = self.waiter.announce_bit(self.number + 1);
-        let is_heard = fenced && self.place.leads_to(self.number, &self.fd);
-        match (is_ready(), is_heard) {
+        let has_listener = fenced && self.place.leads_to(self.number, &self.fd);
+        match (is_ready(), has_listener) {
             (true, _) => Armed::Ready,
             (false, true) => Armed::Sleep,
             (false, false) => Armed::SleepBriefly,

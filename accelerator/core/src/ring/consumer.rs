@@ -8,6 +8,7 @@ use super::frame::{Header, frame_length};
 use super::geometry::Geometry;
 use super::outcome::{ConsumerCounts, Polled, Stop};
 use super::page::{self, Paged};
+use super::peek::peek;
 use super::waiter::Waiter;
 use crate::Error;
 use crate::memory::words::{WORD, append, copy_out};
@@ -138,6 +139,19 @@ impl<G: Geometry> FrameConsumer<G> {
         })
     }
 
+    /// Copies at most `limit` messages into an empty batch and leaves them in the ring.
+    pub fn peek_batch(&mut self, limit: usize, batch: &mut FrameBatch) -> Stop {
+        if !self.end.is_ours() {
+            return Stop::Forked;
+        }
+        match self.look_at_tail(self.head).map(|tail| peek(&self.buffer, self.geometry, self.head..tail, limit, batch))
+        {
+            // A single producer publishes complete frames only.
+            Ok(Stop::InProgress | Stop::Corrupt) => self.corrupt(),
+            Ok(stop) | Err(stop) => stop,
+        }
+    }
+
     /// Hands over at most `limit` frames where they lie, to be copied by the caller.
     #[inline]
     pub fn poll_frames(&mut self, limit: usize, mut handle: impl FnMut(Frame<'_>)) -> Polled {
@@ -226,14 +240,21 @@ impl<G: Geometry> FrameConsumer<G> {
 
     /// Says that this end is alive, for peers that cannot look it up; `now_ns` is any clock that both sides read.
     #[cfg(not(loom))]
-    pub fn beat(&self, now_ns: u64) {
-        self.end.beat(now_ns);
+    pub fn heartbeat(&self, now_ns: u64) {
+        self.end.heartbeat(now_ns);
     }
 
     /// What was counted.
     #[must_use]
     pub fn counts(&self) -> ConsumerCounts {
         self.counts
+    }
+
+    /// Bytes, headers and padding included, that were written and not yet released by the consumer.
+    #[must_use]
+    pub fn backlog(&self) -> u64 {
+        let head = self.head_word.load(Ordering::Acquire);
+        self.tail_word.load(Ordering::Acquire).saturating_sub(head)
     }
 }
 
@@ -248,6 +269,12 @@ impl<G: Geometry> FrameConsumer<G> {
     pub fn wait_or_left(&self, timeout: std::time::Duration) -> bool {
         self.consumer_waiter.wait(timeout, || self.is_ready() || self.producer.has_left());
         self.is_ready()
+    }
+
+    /// Whether the producer has closed its end. Makes no system call.
+    #[must_use]
+    pub fn producer_has_left(&self) -> bool {
+        self.producer.has_left()
     }
 
     /// Whether there is something to read.

@@ -7,9 +7,13 @@ use crate::sync::Ordering;
 
 /// The owner word of an end that was given back.
 const LEFT: u64 = 1;
-/// The beat lies behind its owner word.
+/// The heartbeat lies behind its owner word.
 #[cfg(not(loom))]
-const BEAT: usize = 8;
+const HEARTBEAT: usize = 8;
+
+/// Shortest time between two lookups of a process that holds up a ring.
+#[cfg(not(loom))]
+pub(crate) const LOOKUP_INTERVAL: std::time::Duration = std::time::Duration::from_millis(2);
 
 /// Who holds an end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +35,12 @@ impl EndState {
         }
     }
 
+    /// Whether it had an owner, who has left or is proven dead.
+    #[must_use]
+    pub fn is_gone(self) -> bool {
+        self.is_free() && self != Self::Vacant
+    }
+
     /// Whether another may take it: vacant, left, or its owner is proven dead.
     #[must_use]
     pub fn is_free(self) -> bool {
@@ -43,7 +53,7 @@ impl EndState {
 pub(crate) struct End {
     word: SharedWord,
     #[cfg(not(loom))]
-    beat: SharedWord,
+    heartbeat: SharedWord,
     identity: u64,
     forks: u32,
     is_held: bool,
@@ -75,7 +85,7 @@ impl End {
         Some(Self {
             word,
             #[cfg(not(loom))]
-            beat: page.word(offset + BEAT),
+            heartbeat: page.word(offset + HEARTBEAT),
             identity,
             forks: count_forks(),
             is_held: true,
@@ -84,8 +94,8 @@ impl End {
 
     /// Stores the time of a sign of life.
     #[cfg(not(loom))]
-    pub(crate) fn beat(&self, now_ns: u64) {
-        self.beat.store(now_ns, Ordering::Relaxed);
+    pub(crate) fn heartbeat(&self, now_ns: u64) {
+        self.heartbeat.store(now_ns, Ordering::Relaxed);
     }
 
     /// Makes the owner look like a process that ended. Its pid is odd, which is dead inside a model.
@@ -123,12 +133,39 @@ impl Drop for End {
 /// Reads the peer's owner word.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
+    /// When the peer's process was last found alive.
+    #[cfg(not(loom))]
+    alive_at: Option<std::time::Instant>,
+    #[cfg(not(loom))]
+    calls: u32,
     word: SharedWord,
 }
 
 impl Peer {
     pub(crate) fn new(page: &Region, offset: usize) -> Self {
-        Self { word: page.word(offset) }
+        Self {
+            word: page.word(offset),
+            #[cfg(not(loom))]
+            alive_at: None,
+            #[cfg(not(loom))]
+            calls: 0,
+        }
+    }
+
+    /// Whether the peer has left or is proven dead. A lookup costs system calls, so "alive" is believed for 2 ms
+    /// or 1,024 calls.
+    pub(crate) fn is_gone(&mut self) -> bool {
+        #[cfg(not(loom))]
+        {
+            self.calls = self.calls.saturating_add(1);
+            if self.calls >= 1024 || self.alive_at.is_none_or(|at| at.elapsed() >= LOOKUP_INTERVAL) {
+                if self.state().is_gone() {
+                    return true;
+                }
+                (self.alive_at, self.calls) = (Some(std::time::Instant::now()), 0);
+            }
+        }
+        self.has_left()
     }
 
     pub(crate) fn has_left(&self) -> bool {

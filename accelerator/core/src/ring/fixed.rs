@@ -133,7 +133,7 @@ impl FixedProducer {
         }
         self.head_seen = head;
         match self.geometry.item_count - (self.tail - head) as usize {
-            0 if self.consumer.has_left() => Err(Refusal::Closed),
+            0 if self.consumer.is_gone() => Err(Refusal::Closed),
             0 => Err(Refusal::BackPressured),
             free => Ok(free.min(asked)),
         }
@@ -143,6 +143,19 @@ impl FixedProducer {
     #[must_use]
     pub fn position(&self) -> u64 {
         self.tail
+    }
+
+    /// Items that were written and not yet released by the consumer.
+    #[must_use]
+    pub fn backlog(&self) -> u64 {
+        let head = self.head_word.load(Ordering::Acquire);
+        self.tail_word.load(Ordering::Acquire).saturating_sub(head)
+    }
+
+    /// Items that the ring can hold.
+    #[must_use]
+    pub fn capacity(&self) -> usize {
+        self.geometry.item_count
     }
 
     /// Bytes of one item.
@@ -250,6 +263,19 @@ impl FixedConsumer {
     #[must_use]
     pub fn position(&self) -> u64 {
         self.head
+    }
+
+    /// Items that were written and not yet released by the consumer.
+    #[must_use]
+    pub fn backlog(&self) -> u64 {
+        let head = self.head_word.load(Ordering::Acquire);
+        self.tail_word.load(Ordering::Acquire).saturating_sub(head)
+    }
+
+    /// Items that the ring can hold.
+    #[must_use]
+    pub fn capacity(&self) -> usize {
+        self.geometry.item_count
     }
 
     /// Bytes of one item.

@@ -23,6 +23,7 @@ mod log_buffer;
 mod mpsc;
 mod outcome;
 pub(crate) mod page;
+mod peek;
 mod producer;
 #[cfg(not(loom))]
 pub(crate) mod segment;

@@ -9,9 +9,9 @@ pub enum Refusal {
     TooLong,
     /// Type ids are greater than 0.
     BadType,
-    /// The ring is full and its consumer has left.
+    /// The ring is full and its consumer has left or died.
     Closed,
-    /// The other side's position contradicts ours: make the ring anew. Counted.
+    /// The other side's position contradicts ours: create the ring again. Counted.
     Corrupt,
     /// This end was copied into a forked child: make one of its own there.
     Forked,
@@ -30,7 +30,7 @@ pub enum Stop {
     InProgress,
     /// Everything has been read, and the producer has left.
     Closed,
-    /// The next header or the producer's position is impossible: make the ring anew. Counted.
+    /// The next header or the producer's position is impossible: create the ring again. Counted.
     Corrupt,
     /// This end was copied into a forked child.
     Forked,

@@ -8,8 +8,8 @@
 //!  128 | tail    |                                            the producer's line
 //!  256 | head    | cleaning |                                 the consumer's line
 //!  512 | creator | epoch_ns |                                 own additions from here on
-//!  640 | producer owner | producer beat_ns |
-//!  768 | consumer owner | consumer beat_ns |
+//!  640 | producer owner | producer heartbeat_ns |
+//!  768 | consumer owner | consumer heartbeat_ns |
 //!  896 | consumer waiter |                                    the consumer sleeps on it
 //! 1024 | producer waiter |                                    producers sleep on it
 //! 1152 | owners of the consumers' bells, 16 words |

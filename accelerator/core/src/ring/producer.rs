@@ -258,7 +258,7 @@ impl<G: Geometry> FrameProducer<G> {
             return Ok(());
         }
         self.counts.back_pressured += 1;
-        Err(if self.consumer.has_left() { Refusal::Closed } else { Refusal::BackPressured })
+        Err(if self.consumer.is_gone() { Refusal::Closed } else { Refusal::BackPressured })
     }
 
     #[inline]
@@ -327,8 +327,8 @@ impl<G: Geometry> FrameProducer<G> {
 
     /// Says that this end is alive, for peers that cannot look it up; `now_ns` is any clock that both sides read.
     #[cfg(not(loom))]
-    pub fn beat(&self, now_ns: u64) {
-        self.end.beat(now_ns);
+    pub fn heartbeat(&self, now_ns: u64) {
+        self.end.heartbeat(now_ns);
     }
 
     /// What was counted.
@@ -336,23 +336,36 @@ impl<G: Geometry> FrameProducer<G> {
     pub fn counts(&self) -> ProducerCounts {
         self.counts
     }
+
+    /// Bytes, headers and padding included, that were written and not yet released by the consumer.
+    #[must_use]
+    pub fn backlog(&self) -> u64 {
+        let head = self.head_word.load(Ordering::Acquire);
+        self.tail_word.load(Ordering::Acquire).saturating_sub(head)
+    }
 }
 
 #[cfg(not(loom))]
 impl<G: Geometry> FrameProducer<G> {
     /// Sleeps until there is room for a payload, a needless wake-up, or the end of `timeout`. Returns whether there is room now.
     pub fn wait_for_room(&self, payload_length: usize, timeout: std::time::Duration) -> bool {
+        if payload_length > self.payload_length_max {
+            return false;
+        }
         self.producer_waiter.wait(timeout, || self.has_room(payload_length))
     }
 
     /// As [`FrameProducer::wait_for_room`], but does not sleep, or sleep on, once the consumer has left.
     pub fn wait_for_room_or_left(&self, payload_length: usize, timeout: std::time::Duration) -> bool {
+        if payload_length > self.payload_length_max {
+            return false;
+        }
         self.producer_waiter.wait(timeout, || self.has_room(payload_length) || self.consumer.has_left());
         self.has_room(payload_length)
     }
 
     fn has_room(&self, payload_length: usize) -> bool {
-        let length = frame_length(payload_length.min(self.payload_length_max));
+        let length = frame_length(payload_length);
         let room = self.geometry.contiguous(self.tail);
         let end = self.tail + (length + if length > room { room } else { 0 }) as u64;
         end.saturating_sub(self.head_word.load(Ordering::Acquire)) <= self.window

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use super::bell::BellPlace;
 use super::end::EndState;
 use super::page::{self, PAGE_LENGTH, Paged};
+use super::shared::{CHANNEL_MAGIC, KIND_BROADCAST, KIND_COUNTERS, KIND_FIXED, KIND_MPSC, KIND_SPSC, RING_MAGIC};
 use crate::Error;
 use crate::memory::process::{Liveness, ProcessIdentity};
 use crate::memory::words::WORD;
@@ -161,12 +162,19 @@ fn write(paged: &Paged, kind: Kind, metadata: Metadata) {
     page.word(page::MAGIC).store(kind.magic, Ordering::Release);
 }
 
-fn check_magic(name: &SegmentName, kind: Kind, magic: u64) -> Result<(), Error> {
-    match magic {
-        0 => Err(Error::NotReady { name: name.to_string() }),
-        actual if actual == kind.magic => Ok(()),
-        actual => Err(Error::InvalidChannel { name: name.to_string(), kind: kind.name, expected: kind.magic, actual }),
-    }
+/// What a file with this first page is, for an error message.
+fn describe(head: &Head) -> String {
+    let class = match (head[page::MAGIC / WORD], head[page::KIND_AND_ITEM / WORD] as u32) {
+        (CHANNEL_MAGIC, 0) => "Channel",
+        (RING_MAGIC, KIND_SPSC) => "Ring",
+        (RING_MAGIC, KIND_MPSC) => return "an MpscRing".into(),
+        (RING_MAGIC, KIND_FIXED) => "FixedRing",
+        (RING_MAGIC, KIND_BROADCAST) => "Broadcast",
+        (RING_MAGIC, KIND_COUNTERS) => "set of Counters",
+        (CHANNEL_MAGIC | RING_MAGIC, number) => return format!("a segment of unknown kind {number}"),
+        (magic, _) => return format!("a foreign file with magic {magic:#018x}"),
+    };
+    format!("a {class}")
 }
 
 /// The magic first, and with acquire: the rest was written before it.
@@ -187,11 +195,17 @@ fn judge(name: &SegmentName, kind: Kind, head: &Head, length_bytes: u64) -> Resu
 }
 
 fn read(name: &SegmentName, kind: Kind, head: &Head, length_bytes: u64) -> Result<Metadata, Error> {
-    let magic = head[page::MAGIC / WORD];
-    check_magic(name, kind, magic)?;
     let name = name.to_string();
+    match head[page::MAGIC / WORD] {
+        0 => return Err(Error::NotReady { name }),
+        magic if magic != kind.magic => {
+            return Err(Error::InvalidChannel { name, kind: kind.name, found: describe(head) });
+        }
+        _ => {}
+    }
     if length_bytes < PAGE_LENGTH as u64 {
-        return Err(Error::InvalidChannel { name, kind: kind.name, expected: kind.magic, actual: magic });
+        let found = format!("a file truncated to {length_bytes} bytes, less than its {PAGE_LENGTH}-byte header");
+        return Err(Error::InvalidChannel { name, kind: kind.name, found });
     }
     let split = |offset: usize| (head[offset / WORD] as u32, (head[offset / WORD] >> 32) as u32);
     let (version, length) = split(page::VERSION_AND_LENGTH);
@@ -201,7 +215,7 @@ fn read(name: &SegmentName, kind: Kind, head: &Head, length_bytes: u64) -> Resul
     }
     let (number, item_length) = split(page::KIND_AND_ITEM);
     if number != kind.number {
-        return Err(Error::WrongKind { name, expected: kind.name, actual: number });
+        return Err(Error::WrongKind { name, expected: kind.name, found: describe(head) });
     }
     Ok(Metadata { length, item_length, slot_count: split(page::SLOTS).0 })
 }

@@ -167,10 +167,17 @@ impl<G: Geometry> SharedFrames<G> {
         self.paged.owner(page::CONSUMER_OWNER)
     }
 
-    /// When the ends last beat, producer and consumer; 0 for never.
+    /// When the ends last heartbeat, producer and consumer; 0 for never.
     #[must_use]
-    pub fn beats_ns(&self) -> (u64, u64) {
+    pub fn heartbeats_ns(&self) -> (u64, u64) {
         (self.paged.word(page::PRODUCER_OWNER + 8), self.paged.word(page::CONSUMER_OWNER + 8))
+    }
+
+    /// Bytes that were written and not yet released.
+    #[must_use]
+    pub fn backlog(&self) -> u64 {
+        let head = self.paged.word(page::HEAD);
+        self.paged.word(page::TAIL).saturating_sub(head)
     }
 }
 

@@ -90,15 +90,18 @@ fn write_for_ever<G: Geometry>(producer: &mut FrameProducer<G>, writer: u64) -> 
     for number in 0.. {
         let bytes = message(writer, number);
         if number % 3 == 0 {
-            while producer.claim(1, bytes.len()).map(|mut claim| {
-                claim.put(0, &bytes);
-                claim.commit();
-            }) == Err(Refusal::BackPressured)
+            while producer
+                .claim(1, bytes.len())
+                .map(|mut claim| {
+                    claim.put(0, &bytes);
+                    claim.commit();
+                })
+                .is_err_and(is_full)
             {
                 producer.wait_for_room(bytes.len(), SOON);
             }
         } else {
-            while producer.try_write(1, &bytes) == Err(Refusal::BackPressured) {
+            while producer.try_write(1, &bytes).is_err_and(is_full) {
                 producer.wait_for_room(bytes.len(), SOON);
             }
         }
@@ -125,10 +128,13 @@ fn mpsc_write(ring: &SharedMpscRing, writer: u64) -> ! {
     say("ready");
     for number in 0.. {
         let bytes = message(writer, number);
-        while producer.claim(1, bytes.len()).map(|mut claim| {
-            claim.put(0, &bytes);
-            claim.commit();
-        }) == Err(Refusal::BackPressured)
+        while producer
+            .claim(1, bytes.len())
+            .map(|mut claim| {
+                claim.put(0, &bytes);
+                claim.commit();
+            })
+            .is_err_and(is_full)
         {
             producer.wait_for_room(bytes.len(), SOON);
         }
@@ -144,4 +150,9 @@ fn mpsc_read(ring: &SharedMpscRing) -> ! {
             consumer.wait(SOON);
         }
     }
+}
+
+/// A full ring is closed from the death of one reader until the next one starts.
+fn is_full(refusal: Refusal) -> bool {
+    matches!(refusal, Refusal::BackPressured | Refusal::Closed)
 }

@@ -1,4 +1,4 @@
-"""The example of records runs as it stands, and so does the one of the README."""
+"""The example of records runs as it stands, and so does the one of the manual."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def test_the_example_prints_what_went_through_the_ring(capsys):
 
 
 def test_the_example_of_the_readme_runs(capsys, tmp_path):
-    section = (ROOT / "accelerator" / "README.md").read_text().partition("## Records\n")[2]
+    section = (ROOT / "accelerator" / "docs" / "records.md").read_text()
     found = re.search(r"```python\n(.*?)```", section, re.DOTALL)
     assert found is not None
     script = tmp_path / "readme.py"

@@ -53,7 +53,7 @@ def test_one_message_among_them_that_is_another_is_told_with_its_place():
             sbe.to_numpy(Beat, broken)
     with pytest.raises(sbe.DecodeError, match="expected 6 whole messages"):
         sbe.to_numpy(Beat, data, 0, 6)
-    with pytest.raises(TypeError, match="no fixed record"):
+    with pytest.raises(TypeError, match="not a fixed-length record"):
         sbe.to_numpy(Order, Order.encode(ORDER))
     with pytest.raises(TypeError, match="class of a message"):
         sbe.to_numpy(int, data)

@@ -187,7 +187,7 @@ def test_text_that_is_no_text_names_its_field():
     data = bytearray(DATA)
     code_at = 8 + next(field["offset"] for field in sbe.describe(Order)["fields"] if field["name"] == "code")
     data[code_at] = 0xC3
-    with pytest.raises(sbe.DecodeError, match="code: the bytes are no text in ASCII"):
+    with pytest.raises(sbe.DecodeError, match="code: the bytes are not valid text in ASCII"):
         _ = Order.decode(data).code
     assert bytes(Order.decode(data).sbe_raw("code")) == b"\xc3B\0\0"
 

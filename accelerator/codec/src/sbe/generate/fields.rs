@@ -115,6 +115,15 @@ pub(super) fn getter(types: &mut Types, slot: &Slot<'_>, place: &Place) -> Strin
     )
 }
 
+/// Terms that clear each choice in messages older than the choice.
+fn version_masks(set: &crate::sbe::Options) -> String {
+    let kind = rust_type(set.encoding);
+    let added = set.choices.iter().filter(|choice| choice.note.since_version > 0);
+    let masks =
+        added.map(|one| format!(" & !({kind}::from(self.version < {}) << {})", one.note.since_version, one.bit));
+    masks.collect::<Vec<_>>().concat()
+}
+
 fn as_one(reading: &Reading) -> String {
     if reading.becomes == "value" {
         return reading.raw.clone();
@@ -159,7 +168,7 @@ fn reading(types: &mut Types, slot: &Slot<'_>, bytes: &str) -> Reading {
             kind: types.name(slot.kind),
             raw: read(one.encoding, bytes, offset, byte_order),
             is_there: String::new(),
-            becomes: format!("{}(value)", types.name(slot.kind)),
+            becomes: format!("{}(value{})", types.name(slot.kind), version_masks(one)),
         },
         Type::Composite(one) => {
             let (name, end) = (types.name(slot.kind), offset + one.length);

@@ -120,7 +120,7 @@ fn header(schema: &Schema) -> String {
         &[
             ("length", &header.length.to_string()),
             ("name", &format!("{:?}", header.name)),
-            ("schema_id", &read(header.schema_id)),
+            ("schema_id", &header.schema_id.map_or_else(|| "u64::from(SCHEMA_ID)".to_owned(), read)),
             ("version", &read(header.version)),
             ("template_id", &read(header.template_id)),
             ("block_length", &read(header.block_length)),

@@ -123,7 +123,7 @@ fn header_bytes(schema: &Schema, message: &Message) -> Vec<u8> {
     };
     write(Some(header.block_length), message.block.block_length as u64);
     write(Some(header.template_id), message.id.into());
-    write(Some(header.schema_id), schema.id.into());
+    write(header.schema_id, schema.id.into());
     write(Some(header.version), schema.version.into());
     write(header.group_count, message.block.groups.len() as u64);
     write(header.data_count, message.block.data.len() as u64);

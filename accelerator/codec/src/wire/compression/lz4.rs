@@ -45,7 +45,7 @@ pub(super) fn declared_length(frame: &[u8]) -> Result<u64, WireError> {
     let (start, rest) = head::<HEADER_LENGTH>(frame, "frame_header")?;
     let [m0, m1, m2, m3, flags, _, size @ .., _] = *start;
     exactly("magic", 0, u32::from_le_bytes([m0, m1, m2, m3]), MAGIC)?;
-    holds(flags & HAS_CONTENT_SIZE != 0, "flags", 4, "a frame that says its length (bit 8)", flags)?;
+    holds(flags & HAS_CONTENT_SIZE != 0, "flags", 4, "a frame that declares its length (bit 8)", flags)?;
     let length = u64::from_le_bytes(size);
     within("original", 6, length, 0, (rest.len() as u64).saturating_mul(RATIO_MAX))?;
     Ok(length)
@@ -68,7 +68,7 @@ fn end(frame: &[u8]) -> Result<usize, WireError> {
 }
 
 pub(super) fn decompress(frame: &[u8], length: usize) -> Result<Vec<u8>, WireError> {
-    let damaged = refused("blocks", HEADER_LENGTH, "a sound LZ4 frame", "damaged bytes");
+    let damaged = refused("blocks", HEADER_LENGTH, "a valid LZ4 frame", "damaged bytes");
     let end = end(frame)?;
     exactly("end", end.min(frame.len()), count(frame.len()), count(end))?;
     let mut decoder = FrameDecoder::new(frame);

@@ -27,13 +27,13 @@ pub(super) fn declared_length(frame: &[u8]) -> Result<u64, WireError> {
     exactly("magic", 0, magic.ok_or(WireError::truncated("magic", 0, 4, frame.len()))?, MAGIC)?;
     match get_frame_content_size(frame) {
         Ok(Some(length)) => Ok(length),
-        Ok(None) => Err(refused("original", 5, "a frame that says its length", "no length")),
+        Ok(None) => Err(refused("original", 5, "a frame that declares its length", "no length")),
         Err(_) => Err(refused("frame_header", 4, "a whole Zstandard header", "cut or damaged bytes")),
     }
 }
 
 pub(super) fn decompress(frame: &[u8], length: usize) -> Result<Vec<u8>, WireError> {
-    let damaged = refused("blocks", 5, "a whole and sound Zstandard frame", "damaged bytes");
+    let damaged = refused("blocks", 5, "a complete, valid Zstandard frame", "damaged bytes");
     let end = zstd_safe::find_frame_compressed_size(frame).map_err(|_| damaged)?;
     exactly("end", end, count(frame.len() - end), 0)?;
     let mut out = super::room(5, length)?;

@@ -9,6 +9,7 @@ use super::super::frame::{Header, frame_length};
 use super::super::geometry::{Geometry, RingGeometry};
 use super::super::outcome::{ConsumerCounts, Polled, Stop};
 use super::super::page::{self, Paged};
+use super::super::peek::peek;
 use super::super::producer::POSITION_MAX;
 use super::super::waiter::Waiter;
 use super::slots::Slots;
@@ -39,6 +40,8 @@ pub struct MpscConsumer {
     head: u64,
     released: u64,
     stuck_polls: u32,
+    #[cfg(not(loom))]
+    stuck_at: std::time::Instant,
     scratch: Vec<u8>,
     counts: ConsumerCounts,
 }
@@ -63,6 +66,8 @@ impl MpscConsumer {
             head,
             released: head,
             stuck_polls: 0,
+            #[cfg(not(loom))]
+            stuck_at: std::time::Instant::now(),
             scratch: Vec::new(),
             counts: ConsumerCounts::default(),
         };
@@ -99,6 +104,21 @@ impl MpscConsumer {
         })
     }
 
+    /// Copies at most `limit` messages into an empty batch and leaves them in the ring.
+    pub fn peek_batch(&mut self, limit: usize, batch: &mut FrameBatch) -> Stop {
+        if !self.end.is_ours() {
+            return Stop::Forked;
+        }
+        // Leading padding and dead claims are consumed, or they would hide what follows them for ever.
+        let found = self.seek();
+        self.release();
+        if let Err(stop) = found {
+            return stop;
+        }
+        let tail = self.tail_word.load(Ordering::Acquire).min(self.head + self.geometry.span());
+        peek(&self.buffer, self.geometry, self.head..tail, limit, batch)
+    }
+
     /// Hands over at most `limit` frames where they lie, to be copied by the caller.
     #[inline]
     pub fn poll_frames(&mut self, limit: usize, mut handle: impl FnMut(Frame<'_>)) -> Polled {
@@ -123,17 +143,23 @@ impl MpscConsumer {
         Polled { frames, stop: Stop::Limit }
     }
 
-    /// Acquire of the header pairs with the producer's release of it: the payload is whole.
     #[inline]
     fn next(&mut self) -> Result<(usize, i32, usize), Stop> {
+        let (index, type_id, payload_length) = self.seek()?;
+        self.step(frame_length(payload_length))?;
+        self.counts.frames += 1;
+        self.counts.payload_bytes += payload_length as u64;
+        Ok((index, type_id, payload_length))
+    }
+
+    /// Moves to the next message. Acquire of the header pairs with the producer's release of it: the payload is whole.
+    #[inline]
+    fn seek(&mut self) -> Result<(usize, i32, usize), Stop> {
         for _ in 0..PADDING_COUNT_MAX {
             let index = self.geometry.index(self.head);
             let word = self.buffer.words()[index / WORD].load(Ordering::Acquire);
             match self.parse(word) {
                 Header::Data { type_id, payload_length } => {
-                    self.step(frame_length(payload_length))?;
-                    self.counts.frames += 1;
-                    self.counts.payload_bytes += payload_length as u64;
                     return Ok((index, type_id, payload_length));
                 }
                 Header::Padding { length } => {
@@ -180,15 +206,25 @@ impl MpscConsumer {
             Header::InProgress { slot, .. } if slot < self.slots.count() => {}
             _ => return Err(self.corrupt()),
         }
-        self.stuck_polls += 1;
-        if self.stuck_polls.is_multiple_of(STUCK_POLL_COUNT) && self.unblock() {
+        if self.is_lookup_due() && self.unblock() {
             return Ok(());
         }
         Err(Stop::InProgress)
     }
 
+    /// Most open claims are committed within microseconds, so their producer is not looked up at first sight.
+    fn is_lookup_due(&mut self) -> bool {
+        self.stuck_polls = self.stuck_polls.wrapping_add(1);
+        #[cfg(not(loom))]
+        if self.stuck_polls == 1 || self.stuck_at.elapsed() >= super::super::end::LOOKUP_INTERVAL {
+            self.stuck_at = std::time::Instant::now();
+            return self.stuck_polls > 1;
+        }
+        self.stuck_polls.is_multiple_of(STUCK_POLL_COUNT)
+    }
+
     /// Turns the claim that stands next into padding, if its producer is proven dead. Returns whether there is something to read
-    /// now. Polls do so by themselves once they have met the same claim 1024 times.
+    /// now. Polls do so by themselves once they have met the same claim 1024 times or for 2 ms.
     pub fn unblock(&mut self) -> bool {
         if !self.end.is_ours() {
             return false;
@@ -262,14 +298,21 @@ impl MpscConsumer {
     pub fn counts(&self) -> ConsumerCounts {
         self.counts
     }
+
+    /// Bytes, headers and padding included, that were written and not yet released by the consumer.
+    #[must_use]
+    pub fn backlog(&self) -> u64 {
+        let head = self.head_word.load(Ordering::Acquire);
+        self.tail_word.load(Ordering::Acquire).saturating_sub(head)
+    }
 }
 
 #[cfg(not(loom))]
 impl MpscConsumer {
     /// Sleeps until there is something to read, a needless wake-up, or the end of `timeout`. Returns whether there is. A claim
-    /// of a dead producer wakes nobody: poll once in a while.
-    pub fn wait(&self, timeout: std::time::Duration) -> bool {
-        self.consumer_waiter.wait(timeout, || self.is_ready())
+    /// of a dead producer wakes nobody: it is skipped when the time is up.
+    pub fn wait(&mut self, timeout: std::time::Duration) -> bool {
+        self.consumer_waiter.wait(timeout, || self.is_ready()) || self.unblock()
     }
 
     /// Whether there is something to read.
@@ -281,8 +324,8 @@ impl MpscConsumer {
     }
 
     /// Says that this end is alive, for peers that cannot look it up.
-    pub fn beat(&self, now_ns: u64) {
-        self.end.beat(now_ns);
+    pub fn heartbeat(&self, now_ns: u64) {
+        self.end.heartbeat(now_ns);
     }
 }
 

@@ -256,7 +256,7 @@ impl MpscProducer {
             return Ok(true);
         }
         self.counts.back_pressured += 1;
-        Err(if self.consumer.has_left() { Refusal::Closed } else { Refusal::BackPressured })
+        Err(if self.consumer.is_gone() { Refusal::Closed } else { Refusal::BackPressured })
     }
 
     #[inline]
@@ -300,13 +300,23 @@ impl MpscProducer {
     pub fn counts(&self) -> ProducerCounts {
         self.counts
     }
+
+    /// Bytes, headers and padding included, that were written and not yet released by the consumer.
+    #[must_use]
+    pub fn backlog(&self) -> u64 {
+        let head = self.head_word.load(Ordering::Acquire);
+        self.tail_word.load(Ordering::Acquire).saturating_sub(head)
+    }
 }
 
 #[cfg(not(loom))]
 impl MpscProducer {
     /// Sleeps until there may be room for a payload, a needless wake-up, or the end of `timeout`. Others may take the room first.
     pub fn wait_for_room(&self, payload_length: usize, timeout: std::time::Duration) -> bool {
-        let length = frame_length(payload_length.min(self.payload_length_max)) as u64;
+        if payload_length > self.payload_length_max {
+            return false;
+        }
+        let length = frame_length(payload_length) as u64;
         self.producer_waiter.wait(timeout, || {
             let tail = self.tail_word.load(Ordering::Acquire);
             let used = tail.saturating_sub(self.head_word.load(Ordering::Acquire));
@@ -315,8 +325,8 @@ impl MpscProducer {
     }
 
     /// Says that this producer is alive, for peers that cannot look it up.
-    pub fn beat(&self, now_ns: u64) {
-        self.end.beat(now_ns);
+    pub fn heartbeat(&self, now_ns: u64) {
+        self.end.heartbeat(now_ns);
     }
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! byte 0       8         16           24             32
 //!      +-------+---------+------------+--------------+--------+
-//!      | owner | beat_ns | generation | position + 1 | length |   … to 128
+//!      | owner | heartbeat_ns | generation | position + 1 | length |   … to 128
 //!      +-------+---------+------------+--------------+--------+
 //! ```
 //!

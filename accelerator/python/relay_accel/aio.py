@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import math
+import queue
+from collections.abc import AsyncIterator
 from typing import Protocol
 
-__all__ = ["SleepingReader", "ready"]
+from relay_accel._native import Consumer
 
+__all__ = ["SleepingReader", "payloads", "ready"]
+
+_BURST = 256
 _BRIEFLY_S = 0.001
 _LOOK_AGAIN_S = 1.0
 """A publisher that has no descriptor left cannot ring; so the longest sleep between two looks is bounded."""
@@ -28,19 +33,14 @@ async def ready(reader: SleepingReader, *, timeout: float | None = None) -> bool
 
     Args:
         reader: of a named ring, for this event loop alone.
-        timeout: seconds; None waits without end.
+        timeout: seconds; None waits indefinitely.
 
     Returns:
         False when the time was over. After True a poll may still bring nothing: wait again then.
     """
     loop = asyncio.get_running_loop()
-    descriptor, woken = reader.fileno(), loop.create_future()
-
-    def wake() -> None:
-        if not woken.done():
-            woken.set_result(None)
-
-    loop.add_reader(descriptor, wake)
+    descriptor, woken = reader.fileno(), asyncio.Event()
+    loop.add_reader(descriptor, woken.set)
     try:
         ends_at = None if timeout is None else loop.time() + timeout
         while (armed := reader.arm()) != 0:
@@ -49,10 +49,23 @@ async def ready(reader: SleepingReader, *, timeout: float | None = None) -> bool
                 return False
             try:
                 async with asyncio.timeout(min(left_s, _BRIEFLY_S if armed == 2 else _LOOK_AGAIN_S)):
-                    await woken
+                    await woken.wait()
             except TimeoutError:
                 continue
             return True
         return True
     finally:
         loop.remove_reader(descriptor)
+
+
+async def payloads(consumer: Consumer, has_descriptor: bool) -> AsyncIterator[bytes]:
+    """Implement ``async for`` over a consumer. A ring on the heap has no descriptor and is polled."""
+    while True:
+        try:
+            for _ in range(_BURST):
+                yield consumer.get(timeout=0)
+            await asyncio.sleep(0)  # a ring that is never empty must not starve other tasks
+        except EOFError:
+            return
+        except queue.Empty:
+            await (ready(consumer, timeout=_LOOK_AGAIN_S) if has_descriptor else asyncio.sleep(_BRIEFLY_S))

@@ -1,0 +1,11 @@
+"""Released module paths that have a better name. Aliases of methods are in ``binding/src/released.rs``."""
+
+from __future__ import annotations
+
+import sys
+
+from relay_accel import aio as waiting
+
+__all__ = ["waiting"]
+
+sys.modules["relay_accel.waiting"] = waiting
