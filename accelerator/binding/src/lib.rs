@@ -14,6 +14,7 @@ mod counters;
 mod errors;
 mod fast;
 mod forwarder;
+mod net;
 mod released;
 mod rings;
 mod sbe;
@@ -28,6 +29,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     errors::register(module)?;
     rings::register(module)?;
     sbe::register(module)?;
+    net::register(module)?;
     wire::register(module)?;
     module.add_class::<batch::Batch>()?;
     module.add_class::<counters::Counters>()?;

@@ -16,6 +16,7 @@ from typing import Literal, final
 
 from typing_extensions import Buffer, Self  # noqa: UP035
 
+from relay_accel import _net as _net
 from relay_accel import _sbe as _sbe
 from relay_accel import _wire as _wire
 
@@ -43,6 +44,7 @@ __all__ = [
     "StorageError",
     "Transmitter",
     "__version__",
+    "_net",
     "_sbe",
     "_wire",
     "decimal_mantissa",

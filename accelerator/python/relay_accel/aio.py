@@ -8,24 +8,27 @@ import queue
 from collections.abc import AsyncIterator
 from typing import Protocol
 
-from relay_accel._native import Consumer
-
 __all__ = ["SleepingReader", "payloads", "ready"]
 
 _BURST = 256
+_END_CHECK_S = 0.1
 _BRIEFLY_S = 0.001
 _LOOK_AGAIN_S = 1.0
 """A publisher that has no descriptor left cannot ring; so the longest sleep between two looks is bounded."""
 
 
 class SleepingReader(Protocol):
-    """A consumer or receiver of a named segment."""
+    """A consumer or receiver of a named segment, or a UDP endpoint."""
 
     def fileno(self) -> int:
         """Return the descriptor that becomes readable."""
 
     def arm(self) -> int:
         """Say that the reader will sleep; see :meth:`relay_accel.Consumer.arm`."""
+
+
+class _Queue(SleepingReader, Protocol):
+    def get(self, *, timeout: float | None) -> bytes: ...
 
 
 async def ready(reader: SleepingReader, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109 - of the wait itself
@@ -58,7 +61,7 @@ async def ready(reader: SleepingReader, *, timeout: float | None = None) -> bool
         loop.remove_reader(descriptor)
 
 
-async def payloads(consumer: Consumer, has_descriptor: bool) -> AsyncIterator[bytes]:
+async def payloads(consumer: _Queue, has_descriptor: bool) -> AsyncIterator[bytes]:
     """Implement ``async for`` over a consumer. A ring on the heap has no descriptor and is polled."""
     while True:
         try:
@@ -68,4 +71,4 @@ async def payloads(consumer: Consumer, has_descriptor: bool) -> AsyncIterator[by
         except EOFError:
             return
         except queue.Empty:
-            await (ready(consumer, timeout=_LOOK_AGAIN_S) if has_descriptor else asyncio.sleep(_BRIEFLY_S))
+            await (ready(consumer, timeout=_END_CHECK_S) if has_descriptor else asyncio.sleep(_BRIEFLY_S))

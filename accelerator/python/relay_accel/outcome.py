@@ -19,3 +19,5 @@ class Outcome(IntEnum):
     """The ring is full and its consumer has left or died."""
     CORRUPT = -4
     """The other side's position contradicts ours: create the ring again."""
+    NOT_CONNECTED = -5
+    """UDP only: nobody is listening yet."""

@@ -197,7 +197,7 @@ pub(crate) struct Receiver {
 }
 
 impl Receiver {
-    fn open(&mut self) -> PyResult<&mut CoreReceiver> {
+    pub(crate) fn open(&mut self) -> PyResult<&mut CoreReceiver> {
         self.end.as_mut().ok_or_else(closed)
     }
 }

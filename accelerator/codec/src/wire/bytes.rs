@@ -18,6 +18,7 @@ pub(crate) trait Number: Copy {
 macro_rules! numbers {
     ($($type:ty),*) => {$(
         impl Number for $type {
+            #[inline]
             fn read(bytes: &[u8], offset: usize, order: Order) -> Self {
                 let mut raw = [0; size_of::<Self>()];
                 raw.copy_from_slice(&bytes[offset..offset + size_of::<Self>()]);
@@ -27,6 +28,7 @@ macro_rules! numbers {
                 }
             }
 
+            #[inline]
             fn write(self, bytes: &mut [u8], offset: usize, order: Order) {
                 let raw = match order {
                     Order::Little => self.to_le_bytes(),
@@ -41,6 +43,7 @@ macro_rules! numbers {
 numbers!(u8, u16, u32, u64, i16, i32, i64);
 
 /// The first `N` bytes, and what is behind them.
+#[inline]
 pub(crate) fn head<'a, const N: usize>(
     bytes: &'a [u8],
     field: &'static str,
@@ -49,6 +52,7 @@ pub(crate) fn head<'a, const N: usize>(
 }
 
 /// The first `length` bytes of a buffer, zeroed.
+#[inline]
 pub(crate) fn room(buffer: &mut [u8], length: usize) -> Result<&mut [u8], WireError> {
     let got = buffer.len();
     let place = buffer.get_mut(..length).ok_or(WireError::truncated("buffer", 0, length, got))?;
@@ -72,6 +76,7 @@ macro_rules! layout {
             /// Bytes of the layout, without what follows it.
             pub const LENGTH: usize = $length;
 
+            #[inline]
             pub(crate) fn read(head: &[u8; $length]) -> Self {
                 use crate::wire::bytes::{Number, Order};
                 // A field that does not fit is a subtraction that does not compile.
@@ -79,6 +84,7 @@ macro_rules! layout {
                 Self { $($field: Number::read(head, $offset, Order::$order),)* }
             }
 
+            #[inline]
             pub(crate) fn write(&self, head: &mut [u8]) {
                 use crate::wire::bytes::{Number, Order};
                 $(Number::write(self.$field, head, $offset, Order::$order);)*

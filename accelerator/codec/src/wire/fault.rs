@@ -78,6 +78,7 @@ impl fmt::Display for Got {
 
 impl WireError {
     /// The bytes end before the field does.
+    #[inline]
     pub(crate) fn truncated(field: &'static str, offset: usize, expected: usize, got: usize) -> Self {
         let (expected, got) = (Expected::Bytes(expected), Got::Bytes(got));
         Self { fault: Fault::Truncated, field, offset, expected, got }
@@ -96,6 +97,7 @@ impl WireError {
 }
 
 /// Refuse a number that is not within `least` to `most`.
+#[inline]
 pub(crate) fn within(
     field: &'static str,
     offset: usize,
@@ -112,6 +114,7 @@ pub(crate) fn within(
 }
 
 /// Refuse a number that is not what it has to be.
+#[inline]
 pub(crate) fn exactly(
     field: &'static str,
     offset: usize,
@@ -123,6 +126,7 @@ pub(crate) fn exactly(
 }
 
 /// Refuse what the words do not describe.
+#[inline]
 pub(crate) fn holds(
     is_so: bool,
     field: &'static str,
@@ -139,6 +143,7 @@ pub(crate) fn checksum(field: &'static str, offset: usize, said: u32, found: u32
 }
 
 /// A length as a number of a message.
+#[inline]
 pub(crate) fn count(length: usize) -> i128 {
     length as i128
 }

@@ -58,6 +58,7 @@ pub struct PadFrame {
 }
 
 impl<'a> Flyweight<'a> for DataFrame<'a> {
+    #[inline]
     fn decode(bytes: &'a [u8]) -> Result<Self, WireError> {
         let is_heartbeat = FrameHeader::decode(bytes)?.frame_length == 0;
         let (header, payload) = if is_heartbeat {
@@ -71,10 +72,12 @@ impl<'a> Flyweight<'a> for DataFrame<'a> {
         Ok(Self { header, payload })
     }
 
+    #[inline]
     fn encoded_length(&self) -> usize {
         DataHeader::LENGTH + self.payload.map_or(0, <[u8]>::len)
     }
 
+    #[inline]
     fn encode(&self, buffer: &mut [u8]) -> Result<usize, WireError> {
         let length = self.encoded_length();
         within("frame_length", 0, count(length), 0, i32::MAX)?;
@@ -88,6 +91,7 @@ impl<'a> Flyweight<'a> for DataFrame<'a> {
 }
 
 /// The header of a frame whose length says 0: nothing may be behind it.
+#[inline]
 fn heartbeat(bytes: &[u8]) -> Result<&[u8; DataHeader::LENGTH], WireError> {
     exactly("type", 6, FrameHeader::decode(bytes)?.frame_type, FrameType::Data as u16)?;
     let (header, rest) = head(bytes, "data_header")?;
@@ -96,6 +100,7 @@ fn heartbeat(bytes: &[u8]) -> Result<&[u8; DataHeader::LENGTH], WireError> {
 }
 
 impl Flyweight<'_> for PadFrame {
+    #[inline]
     fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let frame = FrameHeader::decode(bytes)?;
         exactly("type", 6, frame.frame_type, FrameType::Pad as u16)?;
@@ -105,10 +110,12 @@ impl Flyweight<'_> for PadFrame {
         Ok(pad)
     }
 
+    #[inline]
     fn encoded_length(&self) -> usize {
         DataHeader::LENGTH
     }
 
+    #[inline]
     fn encode(&self, buffer: &mut [u8]) -> Result<usize, WireError> {
         self.check()?;
         let frame = room(buffer, DataHeader::LENGTH)?;
@@ -119,6 +126,7 @@ impl Flyweight<'_> for PadFrame {
 }
 
 impl PadFrame {
+    #[inline]
     fn check(&self) -> Result<(), WireError> {
         within("frame_length", 0, self.frame_length, count(DataHeader::LENGTH), i32::MAX)?;
         aligned("term_offset", 8, self.header.term_offset)

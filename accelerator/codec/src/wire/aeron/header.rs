@@ -39,6 +39,7 @@ impl FrameType {
     ];
 
     /// The type of this number; `None` for one that has no frame here.
+    #[inline]
     pub fn of(number: u16) -> Option<Self> {
         Self::ALL.get(usize::from(number)).copied()
     }
@@ -59,6 +60,7 @@ layout! {
 }
 
 impl FrameHeader {
+    #[inline]
     fn check(self) -> Result<(), WireError> {
         within("frame_length", 0, self.frame_length, 0, i32::MAX)?;
         exactly("version", 4, self.version, VERSION)
@@ -66,16 +68,19 @@ impl FrameHeader {
 }
 
 impl Flyweight<'_> for FrameHeader {
+    #[inline]
     fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let header = Self::read(head(bytes, "frame_header")?.0);
         header.check()?;
         Ok(header)
     }
 
+    #[inline]
     fn encoded_length(&self) -> usize {
         Self::LENGTH
     }
 
+    #[inline]
     fn encode(&self, buffer: &mut [u8]) -> Result<usize, WireError> {
         self.check()?;
         self.write(room(buffer, Self::LENGTH)?);
@@ -84,6 +89,7 @@ impl Flyweight<'_> for FrameHeader {
 }
 
 /// The head of a frame of this type and what is behind it, up to the frame's end.
+#[inline]
 pub(crate) fn framed<const N: usize>(bytes: &[u8], expected: FrameType) -> Result<(&[u8; N], &[u8]), WireError> {
     let header = FrameHeader::decode(bytes)?;
     exactly("type", 6, header.frame_type, expected as u16)?;
@@ -94,12 +100,14 @@ pub(crate) fn framed<const N: usize>(bytes: &[u8], expected: FrameType) -> Resul
 }
 
 /// Write the first eight bytes of a frame of `length` bytes.
+#[inline]
 pub(crate) fn begin(frame: &mut [u8], frame_type: FrameType, flags: u8, length: usize) {
     let header = FrameHeader { frame_length: length as i32, version: VERSION, flags, frame_type: frame_type as u16 };
     header.write(frame);
 }
 
 /// Refuse a place in a term where no frame can begin.
+#[inline]
 pub(crate) fn aligned(field: &'static str, offset: usize, value: i32) -> Result<(), WireError> {
     let is_so = value >= 0 && (value as usize).is_multiple_of(FRAME_ALIGNMENT);
     crate::wire::fault::holds(is_so, field, offset, "a multiple of 32, 0 or more", value)

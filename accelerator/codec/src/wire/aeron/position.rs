@@ -30,16 +30,19 @@ impl TermPositions {
     }
 
     /// log2 of the term length.
+    #[inline]
     pub fn shift(self) -> u32 {
         self.shift
     }
 
     /// The last position that a stream can reach: 2³¹ terms.
+    #[inline]
     pub fn position_max(self) -> i64 {
         1 << (31 + self.shift)
     }
 
     /// The position of a byte. Saturating: before the stream's first term it is 0, an offset outside of the term is its end.
+    #[inline]
     pub fn position(self, term_id: i32, term_offset: i32) -> i64 {
         let terms = i64::from(term_id.wrapping_sub(self.initial_term_id));
         if terms < 0 {
@@ -49,6 +52,7 @@ impl TermPositions {
     }
 
     /// Term id and offset of a position. Saturating: of 0 when it is negative, of the last byte behind the end.
+    #[inline]
     pub fn term_at(self, position: i64) -> (i32, i32) {
         let position = position.clamp(0, self.position_max() - 1);
         let term_id = self.initial_term_id.wrapping_add((position >> self.shift) as i32);

@@ -22,6 +22,7 @@ pub enum Frame<'a> {
 }
 
 impl<'a> Flyweight<'a> for Frame<'a> {
+    #[inline]
     fn decode(bytes: &'a [u8]) -> Result<Self, WireError> {
         let number = FrameHeader::decode(bytes)?.frame_type;
         let unknown = WireError::invalid("type", 6, Expected::Within(0, 7), number);
@@ -37,6 +38,7 @@ impl<'a> Flyweight<'a> for Frame<'a> {
         })
     }
 
+    #[inline]
     fn encoded_length(&self) -> usize {
         match self {
             Self::Pad(frame) => frame.encoded_length(),
@@ -50,6 +52,7 @@ impl<'a> Flyweight<'a> for Frame<'a> {
         }
     }
 
+    #[inline]
     fn encode(&self, buffer: &mut [u8]) -> Result<usize, WireError> {
         match self {
             Self::Pad(frame) => frame.encode(buffer),
@@ -67,6 +70,7 @@ impl<'a> Flyweight<'a> for Frame<'a> {
 /// Walk over a datagram: where each frame begins, and the frame. Ends after the first refusal.
 ///
 /// Costs one bounds check a frame and allocates nothing; a datagram of `n` bytes has at most `n / 32 + 1` frames.
+#[inline]
 pub fn frames(datagram: &[u8]) -> Frames<'_> {
     Frames { datagram, at: 0 }
 }
@@ -79,6 +83,7 @@ pub struct Frames<'a> {
 }
 
 impl<'a> Frames<'a> {
+    #[inline]
     fn at_present(&self) -> Result<(Frame<'a>, usize), WireError> {
         let rest = &self.datagram[self.at..];
         let frame = Frame::decode(rest)?;
@@ -97,6 +102,7 @@ impl<'a> Frames<'a> {
 impl<'a> Iterator for Frames<'a> {
     type Item = Result<(usize, Frame<'a>), WireError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let at = self.at;
         if at >= self.datagram.len() {

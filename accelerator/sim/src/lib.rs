@@ -1,0 +1,21 @@
+//! A network in virtual time, for tests. It moves bytes between numbered nodes and knows no protocol. One seed decides
+//! everything, so a failure can be replayed. Times are nanoseconds.
+
+mod network;
+mod random;
+
+pub use network::{Link, Network, Packet};
+pub use random::Random;
+
+/// Runs a scenario with each seed, and names the seed that fails.
+///
+/// `SIM_SEED` selects one seed. `SIM_SCALE` multiplies their number.
+///
+/// # Panics
+/// When the scenario does.
+pub fn for_each_seed(count: u64, scenario: impl Fn(u64) + std::panic::RefUnwindSafe) {
+    let setting = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
+    for seed in setting("SIM_SEED").map_or(0..count * setting("SIM_SCALE").unwrap_or(1), |seed| seed..seed + 1) {
+        assert!(std::panic::catch_unwind(|| scenario(seed)).is_ok(), "replay with SIM_SEED={seed}");
+    }
+}

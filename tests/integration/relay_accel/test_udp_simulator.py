@@ -1,0 +1,63 @@
+"""Long runs of the network simulation, and proof that it catches faults. `make check` runs the short form."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+pytestmark = [pytest.mark.soak, pytest.mark.skipif(not shutil.which("cargo"), reason="needs cargo")]
+FAULTS = {
+    "a retransmission is held off for 10 ms": ("publication/retransmits", "MILLISECOND / 2", "10 * MILLISECOND"),
+    "NAKs ignore the round trip": ("subscription/congestion", "* 3 / 2", "* 0"),
+    "status messages are not repeated": ("subscription/feedback", "(interval < INTERVAL)", "false"),
+    "an overrun is silent": ("subscription/image", "self.skipped_from.get_or_insert(self.consumed);", ""),
+    "a gap is requested for ever": ("subscription/gaps", "gap.unanswered < naks_max", "true"),
+    "NAKs count during a partition": ("subscription/gaps", "seen_at > gap.requested_at", "gap.naks > 0"),
+    "fragments are joined across a loss": ("subscription/image", "self.assembly.reset();", ""),
+    "min follows the fastest receiver": ("publication/receivers", "one.edge).min()", "one.edge).max()"),
+    "unsent data can be acknowledged": ("publication/mod", "position > self.sent", "false"),
+    "retransmissions are unlimited": ("publication/retransmits", "self.spent += 1;", ""),
+    "frames are accepted from any address": ("subscription/mod", "image.source != from", "false"),
+    "one stray frame moves the stream": (
+        "subscription/image",
+        "replace(position).is_none_or",
+        "replace(position).is_some_and",
+    ),
+    "padding counts as an overrun": ("subscription/image", "position.saturating_sub(padding)", "position"),
+    "a group sends NAKs at once": ("subscription/image", "self.feedback.nak_delay(position)", "0"),
+    "a SafeDealer delivers duplicates": ("nbmq/incoming", "self.delivered.insert(key);", ""),
+}
+
+
+@pytest.fixture(scope="module")
+def workspace(tmp_path_factory):
+    source, copy = Path(__file__).resolve().parents[3] / "accelerator", tmp_path_factory.mktemp("faults") / "copy"
+    return shutil.copytree(source, copy, ignore=shutil.ignore_patterns("target", "python", "dist"))
+
+
+def simulate(workspace, scale=1):
+    command = ["cargo", "test", "--locked", "-p", "relay-accel-net", "--test", "nbmq", "--test", "simulation"]
+    environment = os.environ | {"SIM_SCALE": str(scale), "CARGO_TARGET_DIR": str(workspace / "target")}
+    return subprocess.run(command, cwd=workspace, env=environment, capture_output=True, text=True, check=False)
+
+
+def test_ten_thousand_seeds_pass(workspace):
+    done = simulate(workspace, scale=10)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_a_fault_that_is_put_into_the_source_is_caught(workspace, fault):
+    module, right, wrong = FAULTS[fault]
+    file = workspace / "net" / "src" / f"{module}.rs"
+    original = file.read_text()
+    assert original.count(right) == 1
+    file.write_text(original.replace(right, wrong))
+    try:
+        assert "test result: FAILED" in simulate(workspace).stdout
+    finally:
+        file.write_text(original)
