@@ -50,9 +50,11 @@ class IngestorSettings(ApplicationSettings):
     relay_endpoints: tuple[str, ...] = ("tcp://127.0.0.1:5556",)
     """Fast-path endpoints of the gateways; each gets every tick."""
     fast_path_queue_max: int = Field(default=100_000, ge=1, le=10_000_000)
+    """Messages kept for a slow gateway; beyond it they are dropped, and clients replay them."""
     spill_path: Path = Path(".data/ingestor/spill")
     """Folder for live records while the event log is unreachable; each ingestor needs its own."""
     spill_bytes_max: int = Field(default=1024 * 1024 * 1024, ge=1024 * 1024)
+    """Size limit of the spill; trades beyond it are fetched again later."""
     gap_wait_ms: int = Field(default=50, ge=0, le=60_000)
     """How long later trades wait for a missing trade id before a gap is declared."""
     hole_hold_ms: int = Field(default=50, ge=0, le=60_000)
@@ -61,20 +63,28 @@ class IngestorSettings(ApplicationSettings):
     """A gap of more trades is not fetched, and is reported as UNFILLABLE."""
 
     binance_base_url: str = "https://api.binance.com"
+    """REST URL of Binance."""
     binance_fallback_url: str | None = None
     """Asked when Binance blocks this location; empty for none.
 
     Unset, it is ``https://data-api.binance.vision`` as long as ``binance_base_url`` has its default.
     """
     kraken_base_url: str = "https://api.kraken.com"
+    """REST URL of Kraken."""
     coinbase_base_url: str = "https://api.exchange.coinbase.com"
+    """REST URL of Coinbase Exchange."""
     coinbase_advanced_base_url: str = "https://api.coinbase.com"
+    """REST URL of Coinbase Advanced Trade."""
     coinbase_api: Literal["exchange", "advanced"] = "exchange"
     """Which of Coinbase's two APIs serves COINBASE."""
     binance_socket_url: str = "wss://data-stream.binance.vision"
+    """WebSocket URL of Binance."""
     kraken_socket_url: str = "wss://ws.kraken.com/v2"
+    """WebSocket URL of Kraken."""
     coinbase_socket_url: str = "wss://ws-feed.exchange.coinbase.com"
+    """WebSocket URL of Coinbase Exchange."""
     coinbase_advanced_socket_url: str = "wss://advanced-trade-ws.coinbase.com"
+    """WebSocket URL of Coinbase Advanced Trade."""
     binance_stream: Literal["trade", "aggTrade"] = "trade"
     """Single trades, or aggregates with ids of their own where single ones are unavailable.
 
@@ -88,9 +98,11 @@ class IngestorSettings(ApplicationSettings):
     binance_api_key: SecretStr = SecretStr("")
     """An Ed25519 key of any account, without permissions; sent to ``binance_sbe_socket_url`` alone."""
     binance_sbe_socket_url: str = "wss://stream-sbe.binance.com"
+    """URL of Binance's SBE streams."""
     socket_tickers_max: int = Field(default=200, ge=1, le=1_024)
     """Markets on one connection, when the exchange allows as many."""
     socket_message_bytes_max: int = Field(default=4 * 1024 * 1024, ge=64 * 1024, le=256 * 1024 * 1024)
+    """A larger WebSocket message ends its connection."""
     socket_backlog_bytes_max: int = Field(default=512 * 1024 * 1024, ge=64 * 1024)
     """Memory for one exchange's messages that wait during a burst; above it, reading from its sockets pauses."""
     lagging_after_ms: int = Field(default=5_000, ge=1, le=3_600_000)
@@ -98,22 +110,33 @@ class IngestorSettings(ApplicationSettings):
     proxy_url: SecretStr = SecretStr("")
     """HTTP proxy for REST and sockets of all exchanges; empty for HTTPS_PROXY, HTTP_PROXY, ALL_PROXY and NO_PROXY."""
     request_timeout_seconds: int = Field(default=15, ge=1, le=300)
+    """Timeout of one REST request."""
 
     broker_endpoint: Endpoint = "tcp://127.0.0.1:5567"
+    """Address of the manager's job broker."""
     message_bytes_max: int = Field(default=4 * 1024 * 1024, ge=64 * 1024)
+    """Largest message accepted from the manager."""
     log_bootstrap_servers: BootstrapServers = Field("127.0.0.1:9092", min_length=1)
+    """Bootstrap servers of the event log."""
     topic_prefix: TopicPrefix = ""
+    """Prefix of the log topics; the same in every process."""
     log_buffer_bytes_max: int = Field(default=64 * 1024 * 1024, ge=1024 * 1024)
+    """Memory for records that the log has not acknowledged."""
     batch_rows_max: int = Field(default=LOG_RECORD_ROWS_MAX, ge=1, le=10_000)
+    """Most bars in one log record."""
     batch_bytes_max: int = Field(default=LOG_RECORD_BYTES_MAX, ge=10_000, le=1_000_000)
+    """Most bytes in one log record."""
 
     drain_seconds: int = Field(default=3, ge=0, le=3_600)
     """How long running jobs may go on after SIGTERM before they are given back."""
     status_hosts: tuple[str, ...] = ()
     """Further ``Host`` names that the status endpoint answers to when it is bound to loopback."""
     status_address: str = "127.0.0.1"
+    """Address of /health, /status and /metrics."""
     status_port: int = Field(default=9567, ge=0, le=65_535)
+    """Port of the status endpoint; 0 takes a free one."""
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"
+    """Lowest level that is logged."""
 
     @field_validator("proxy_url")
     @classmethod

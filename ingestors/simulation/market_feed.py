@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ingestors.simulation.records import MarketSource, SimulatedTrade
+from ingestors.simulation.socket_values import Moment, ToSend
 
-if TYPE_CHECKING:
-    from ingestors.simulation.socket_values import SocketSession
-
-__all__ = ["FeedCounts", "MarketFeed"]
+__all__ = ["FeedCounts", "MarketFeed", "SocketSession"]
 
 
 @dataclass(slots=True)
@@ -86,3 +84,34 @@ class MarketFeed:
             counts.first_id = counts.first_id or trades[0].trade_id
             counts.last_id = trades[-1].trade_id
         return trades
+
+
+class SocketSession(Protocol):
+    """One connection's side of an exchange's protocol: messages and time in, messages out; no socket inside."""
+
+    def opened(self, moment: Moment) -> Sequence[ToSend]:
+        """Return what is sent at once."""
+
+    def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
+        """Return the answers to a message of the client."""
+
+    def ponged(self, payload: bytes, moment: Moment) -> Sequence[ToSend]:
+        """Take the answer to a ping."""
+
+    def pinged(self, moment: Moment) -> Sequence[ToSend]:
+        """Count a ping of the client; the pong is the connection's own work."""
+
+    def turned(self, moment: Moment) -> Sequence[ToSend]:
+        """Return heartbeats, pings and ends that are due; called often."""
+
+    def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
+        """Return the messages that carry trades of a subscribed market, oldest first."""
+
+    def snapshot(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
+        """Return the messages that repeat known trades of a subscribed market, as after subscribing."""
+
+    def notice(self, kind: str, moment: Moment) -> Sequence[bytes]:
+        """Return the exchange's own words for ``shutdown``, ``maintenance`` or ``online``; nothing when it has none."""
+
+    def left(self) -> None:
+        """Give every subscription back: the connection is gone."""

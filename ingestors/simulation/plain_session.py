@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.socket_values import Moment, SessionLimits, SocketSession, ToSend
+from ingestors.simulation.market_feed import MarketFeed, SocketSession
+from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
 
 __all__ = ["PlainSession"]
 

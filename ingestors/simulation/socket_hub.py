@@ -7,17 +7,9 @@ from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Protocol
 
-from ingestors.simulation.market_feed import MarketFeed
+from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.socket_faults import SocketFaultKind, SocketFaultSchedule
-from ingestors.simulation.socket_values import (
-    ABRUPT,
-    Binary,
-    CloseSession,
-    Moment,
-    SessionLimits,
-    SocketSession,
-    ToSend,
-)
+from ingestors.simulation.socket_values import ABRUPT, Binary, CloseSession, Moment, SessionLimits, ToSend
 from ingestors.simulation.trade_faults import OutgoingTrades, TradeFaultInjector
 
 __all__ = ["ClientConnection", "SocketHub"]

@@ -13,13 +13,13 @@ from ingestors.simulation.coinbase_advanced.socket import CoinbaseAdvancedSessio
 from ingestors.simulation.http_server import Clock
 from ingestors.simulation.kraken.socket import KrakenSession
 from ingestors.simulation.listings import BINANCE, BINANCE_SBE, COINBASE, COINBASE_ADVANCED, KRAKEN
-from ingestors.simulation.market_feed import MarketFeed
+from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.records import MarketSource
 from ingestors.simulation.request_log import RequestLog
 from ingestors.simulation.socket_faults import SocketFaultSchedule
 from ingestors.simulation.socket_hub import SocketHub
 from ingestors.simulation.socket_server import MakeSession, SocketSide
-from ingestors.simulation.socket_values import SessionLimits, SocketSession
+from ingestors.simulation.socket_values import SessionLimits
 
 __all__ = ["SOCKET_PATHS", "socket_side"]
 

@@ -8,11 +8,12 @@ from collections.abc import Awaitable, Callable
 from aiohttp import WSMsgType, web
 
 from ingestors.simulation.http_server import Clock, html_answer
+from ingestors.simulation.market_feed import SocketSession
 from ingestors.simulation.request_log import RequestLog, SeenRequest
 from ingestors.simulation.socket_faults import SocketFaultKind
 from ingestors.simulation.socket_frames import BINARY, PING, PONG, TEXT, frame
 from ingestors.simulation.socket_hub import SocketHub
-from ingestors.simulation.socket_values import ABRUPT, Binary, CloseSession, Moment, Ping, SocketSession, ToSend
+from ingestors.simulation.socket_values import ABRUPT, Binary, CloseSession, Moment, Ping, ToSend
 
 __all__ = ["MakeSession", "SocketSide"]
 

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
 
 from ingestors.released import add_aliases
-from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.records import SimulatedTrade
 
-__all__ = ["ABRUPT", "Binary", "CloseSession", "Moment", "Ping", "SessionLimits", "SocketSession", "ToSend"]
+__all__ = ["ABRUPT", "Binary", "CloseSession", "Moment", "Ping", "SessionLimits", "ToSend"]
 
 ABRUPT = 1006
 """Stands for an end without a close frame, as clients report it; never on the wire."""
@@ -83,37 +79,6 @@ class Ping:
 
 ToSend = bytes | Ping | CloseSession
 """A message (text unless it is :class:`Binary`), a ping or the end."""
-
-
-class SocketSession(Protocol):
-    """One connection's side of an exchange's protocol: messages and time in, messages out; no socket inside."""
-
-    def opened(self, moment: Moment) -> Sequence[ToSend]:
-        """Return what is sent at once."""
-
-    def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
-        """Return the answers to a message of the client."""
-
-    def ponged(self, payload: bytes, moment: Moment) -> Sequence[ToSend]:
-        """Take the answer to a ping."""
-
-    def pinged(self, moment: Moment) -> Sequence[ToSend]:
-        """Count a ping of the client; the pong is the connection's own work."""
-
-    def turned(self, moment: Moment) -> Sequence[ToSend]:
-        """Return heartbeats, pings and ends that are due; called often."""
-
-    def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
-        """Return the messages that carry trades of a subscribed market, oldest first."""
-
-    def snapshot(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
-        """Return the messages that repeat known trades of a subscribed market, as after subscribing."""
-
-    def notice(self, kind: str, moment: Moment) -> Sequence[bytes]:
-        """Return the exchange's own words for ``shutdown``, ``maintenance`` or ``online``; nothing when it has none."""
-
-    def left(self) -> None:
-        """Give every subscription back: the connection is gone."""
 
 
 add_aliases(globals())

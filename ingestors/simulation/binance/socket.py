@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from ingestors.simulation.binance.payloads import PLACES
-from ingestors.simulation.market_feed import MarketFeed
+from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.records import SimulatedTrade
-from ingestors.simulation.socket_values import CloseSession, Moment, Ping, SessionLimits, SocketSession, ToSend
+from ingestors.simulation.socket_values import CloseSession, Moment, Ping, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import number_writer
 
 __all__ = ["BinanceSession", "binance_feeds"]

@@ -14,7 +14,7 @@ from relay.errors import RelayError
 from relay.protocol.v1 import market_pb2
 from relay.supervisor.status_page import describe_part, tickers_table
 from relay_client import CaughtUp, Lagging, StateChanged
-from tests.integration.live.test_kill_while_ticks_flow import SYMBOLS, TICKERS, drive, newest_id, received, sent
+from tests.integration.live.test_kill_while_ticks_flow import TICKERS, drive, received, sent
 from tests.integration.live.world import LivePath, Watcher, control, simulated_path, watching
 from tests.support.kafka import RunningKafka
 from tests.support.processes import wait_until
@@ -79,8 +79,10 @@ def test_a_burst_is_reported_keeps_the_leases_and_loses_nothing(path: LivePath, 
         last = {e.ticker: e for e in list(watcher.events) if isinstance(e, Lagging | CaughtUp)}
         return {ticker for ticker, event in last.items() if isinstance(event, Lagging)}
 
-    def traded() -> int:
-        return sum(newest_id(path, symbol) for symbol in SYMBOLS)
+    def trade(per_second: int, duration_s: int) -> None:
+        drive(path, per_second)
+        end = time.monotonic() + duration_s
+        wait_until(lambda: time.monotonic() >= end, what="the end of the burst")
 
     with path.client() as client, watching(client, *TICKERS) as watcher:
         drive(path, 100)
@@ -88,17 +90,13 @@ def test_a_burst_is_reported_keeps_the_leases_and_loses_nothing(path: LivePath, 
         # The rate doubles until the ingestor falls behind, whatever the machine.
         rate, before = 10_000, path.counters("ingestor")
         while True:
-            began, count, goal = time.monotonic(), path.counters("ingestor")["live.ticks"], traded() + rate
-            drive(path, rate)
-            wait_until(lambda n=goal: traded() >= n, what="a second of trades")
+            began, count = time.monotonic(), path.counters("ingestor")["live.ticks"]
+            trade(rate, 1)
             if (counters := path.counters("ingestor"))["live.data_age_ms.max"] > LAGGING_MS:
                 break
-            rate *= 2
+            rate = min(2 * rate, 160_000)
         if seconds:
-            rate = round(3 * (counters["live.ticks"] - count) / (time.monotonic() - began))
-            goal = traded() + seconds * rate
-            drive(path, rate)
-            wait_until(lambda: traded() >= goal, what="the end of the burst", deadline_s=300)
+            trade(round(3 * (counters["live.ticks"] - count) / (time.monotonic() - began)), seconds)
         drive(path, 0)
         wanted = sent(path, watcher)
         wait_until(lambda: len(watcher.ticks) >= sum(map(len, wanted.values())), what="every tick", deadline_s=600)

@@ -14,12 +14,12 @@ from ingestors.simulation.binance.socket import BinanceSession
 from ingestors.simulation.coinbase.socket import CoinbaseSession
 from ingestors.simulation.coinbase_advanced.socket import CoinbaseAdvancedSession
 from ingestors.simulation.kraken.socket import KrakenSession
-from ingestors.simulation.market_feed import MarketFeed
+from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.number_text import fixed_text, shortest_text
 from ingestors.simulation.records import SimulatedListing, SimulatedTrade
 from ingestors.simulation.replay import Recording
 from ingestors.simulation.socket_frames import PING, TEXT, frame
-from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits, SocketSession
+from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits
 from ingestors.simulation.trade_texts import number_writer
 from relay.protocol.tickers import parse_ticker
 from tests.unit.ingestors.simulation.calls import NOW_NS
