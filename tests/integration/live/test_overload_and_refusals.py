@@ -79,24 +79,24 @@ def test_a_burst_is_reported_keeps_the_leases_and_loses_nothing(path: LivePath, 
         last = {e.ticker: e for e in list(watcher.events) if isinstance(e, Lagging | CaughtUp)}
         return {ticker for ticker, event in last.items() if isinstance(event, Lagging)}
 
-    def trade(per_second: int, duration_s: int) -> None:
+    def trade(per_second: int) -> float:
+        """Offer a rate for a second, and return the rate that the ingestor processed."""
         drive(path, per_second)
-        end = time.monotonic() + duration_s
-        wait_until(lambda: time.monotonic() >= end, what="the end of the burst")
+        began, count = time.monotonic(), path.counters("ingestor")["live.ticks"]
+        wait_until(lambda: time.monotonic() >= began + 1, what="a second of trades")
+        return (path.counters("ingestor")["live.ticks"] - count) / (time.monotonic() - began)
 
     with path.client() as client, watching(client, *TICKERS) as watcher:
         drive(path, 100)
         wait_until(lambda: all(watcher.of(ticker) for ticker in TICKERS), what="ticks")
         # The rate doubles until the ingestor falls behind, whatever the machine.
         rate, before = 10_000, path.counters("ingestor")
-        while True:
-            began, count = time.monotonic(), path.counters("ingestor")["live.ticks"]
-            trade(rate, 1)
-            if (counters := path.counters("ingestor"))["live.data_age_ms.max"] > LAGGING_MS:
-                break
+        while path.counters("ingestor").get("live.lagging") == before.get("live.lagging"):
+            trade(rate)
             rate = min(2 * rate, 160_000)
-        if seconds:
-            trade(round(3 * (counters["live.ticks"] - count) / (time.monotonic() - began)), seconds)
+        # While it is behind, what it processes is its capacity.
+        for _ in range(seconds):
+            rate = max(1_000, round(3 * trade(rate)))
         drive(path, 0)
         wanted = sent(path, watcher)
         wait_until(lambda: len(watcher.ticks) >= sum(map(len, wanted.values())), what="every tick", deadline_s=600)
