@@ -21,7 +21,7 @@ from benchmarks.tick_log import TickLog
 from relay.eventlog import TICK_TOPIC, platform_topics
 from relay.eventlog.kafka import KafkaEventLog
 from spark_jobs.bars.decode import bar_events
-from spark_jobs.bars.engine.bar_book import BarBook
+from spark_jobs.bars.engine.builder import BarBook
 from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat
 from spark_jobs.runtime.records import RECORD_COLUMNS
 from tests.support.kafka import RunningKafka

@@ -20,12 +20,12 @@ from relay.eventlog.memory import MemoryEventLog
 from relay.protocol.v1 import trigger_pb2
 from relay_client.pattern_builder import when
 from spark_jobs.bars.decode import BarEvent, bar_events
-from spark_jobs.bars.engine.bar_book import BarBook
+from spark_jobs.bars.engine.builder import BarBook
 from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat, MadeBar
 from spark_jobs.bars.messages import message_of_bar
 from spark_jobs.runtime.records import RECORD_COLUMNS
 from spark_jobs.ticks.decode import decode_ticks
-from spark_jobs.triggers.book import TriggerBook
+from spark_jobs.triggers.evaluator import TriggerBook
 from tests.support.kafka import RunningKafka
 
 __all__ = ["run"]

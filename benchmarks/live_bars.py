@@ -22,7 +22,7 @@ from relay.protocol.envelope import decode_body, decode_record
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import market_pb2
 from spark_jobs.bars.decode import BarEvent, bar_events
-from spark_jobs.bars.engine.bar_book import BarBook
+from spark_jobs.bars.engine.builder import BarBook
 from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat
 from tests.support.kafka import RunningKafka
 

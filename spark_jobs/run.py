@@ -24,7 +24,7 @@ from spark_jobs.bars.job import BarsJob
 from spark_jobs.history.job import HistoryJob
 from spark_jobs.maintenance.service import MAINTENANCE, MaintenanceThread
 from spark_jobs.runtime.checkpoints import lock_checkpoints
-from spark_jobs.runtime.hints import HintSender
+from spark_jobs.runtime.notifier import HintSender
 from spark_jobs.runtime.progress import QueryProgress, progress_of
 from spark_jobs.runtime.session import open_session
 from spark_jobs.runtime.settings import JobSettings

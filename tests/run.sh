@@ -12,7 +12,7 @@ trap 'rm -rf "$said"' EXIT
 # terminal and by this script, a lane would hear it twice, and the second one cuts short how it ends its brokers.
 lane() { exec env --default-signal=INT setsid "$pytest" "$@"; }
 # What takes little of Java goes beside the units, so that the three end at about the same time.
-light="tests/integration/relay tests/integration/relay_accel tests/integration/ingestors/simulation tests/integration/tables"
+light="tests/integration/relay tests/integration/relay_accel tests/integration/ingestors/simulation"
 ignored=$(printf ' --ignore=%s' $light tests/integration/spark_jobs tests/integration/live tests/integration/benchmarks)
 # Split into words on purpose.
 (lane "$@" tests/unit tests/tidy tests/released tests/conformance $light >"$said/pure" 2>&1) &

@@ -17,10 +17,10 @@ from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import GAPS_TABLE, STORED_TIME, TICKS_TABLE
-from spark_jobs.bars.engine.gap_book import GapBook
+from spark_jobs.bars.engine.gaps import GapBook
 from spark_jobs.bars.engine.values import MadeBar, Recompute
 from spark_jobs.bars.messages import BarKey, key_of, message_of_bar, message_of_row
-from spark_jobs.bars.outlet import BarOutlet, Decided
+from spark_jobs.bars.publisher import BarOutlet, Decided
 from spark_jobs.bars.roll_up import CHILD_SECONDS, children_of, pieces
 from spark_jobs.bars.stored_bar import bar_of_ticks, gap_book_of, joined_bar
 

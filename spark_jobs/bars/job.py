@@ -33,13 +33,13 @@ from relay.tables.offsets import HISTORY_JOB
 from relay.tables.schema import TICK_BARS_TABLE
 from spark_jobs.bars.bar_store import BarLake, BarStore, Placed
 from spark_jobs.bars.decode import BarEvent, PeriodsWanted, bar_event, bar_events
-from spark_jobs.bars.engine.bar_book import BarBook
+from spark_jobs.bars.engine.builder import BarBook
 from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat, GapNotice, MadeBar, Recompute
 from spark_jobs.bars.messages import BarKey, message_of_bar
-from spark_jobs.bars.outlet import BarOutlet, Decided
+from spark_jobs.bars.publisher import BarOutlet, Decided
 from spark_jobs.bars.state import BarsState
 from spark_jobs.bars.wanted import WantedPeriods
-from spark_jobs.runtime.hints import HintSender
+from spark_jobs.runtime.notifier import HintSender
 from spark_jobs.runtime.record_reader import RecordReader
 from spark_jobs.runtime.records import TIMED_EXPRESSIONS, Record, next_offsets, of_topic, stretches
 from spark_jobs.runtime.settings import JobSettings

@@ -10,7 +10,7 @@ import pyarrow.compute as pc
 
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import STORED_DECIMALS
-from spark_jobs.bars.engine.gap_book import GapBook
+from spark_jobs.bars.engine.gaps import GapBook
 from spark_jobs.bars.engine.values import GapNotice, GapState, MadeBar
 
 __all__ = ["QUOTE_DECIMALS", "bar_of_ticks", "gap_book_of", "joined_bar", "quote_units", "stored_units"]

@@ -18,12 +18,12 @@ from relay.protocol.topics import METADATA_UPDATE, outcome_topic
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.tables.schema import NAMESPACE, OHLC_TABLE, SYMBOL_TABLE
 from relay.tables.writer import IcebergTables
+from spark_jobs.history.bar_buffer import HeldBars
 from spark_jobs.history.batch import MicroBatch
 from spark_jobs.history.committer import Committed, HistoryCommitter
 from spark_jobs.history.contradictions import ContradictionLog
-from spark_jobs.history.held_bars import HeldBars
 from spark_jobs.history.writers import BarsWriter, DriverBarsWriter, SparkBarsWriter
-from spark_jobs.runtime.hints import HintSender
+from spark_jobs.runtime.notifier import HintSender
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.source import clamped_starts, ensure_topics, log_stream, start_query
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 import structlog
 
 from relay.observability import Counters, StatusServer
-from spark_jobs.maintenance.turns import MaintenanceTurns, Work
+from spark_jobs.maintenance.runner import MaintenanceTurns, Work
 from spark_jobs.runtime.checkpoints import lock_checkpoints
 from spark_jobs.runtime.settings import JobSettings
 

@@ -7,7 +7,7 @@ from pyspark.sql.streaming.query import StreamingQuery
 
 from relay.eventlog import TICK_TOPIC, EventLog
 from relay.observability import Counters
-from spark_jobs.runtime.hints import HintSender
+from spark_jobs.runtime.notifier import HintSender
 from spark_jobs.runtime.record_reader import RecordReader
 from spark_jobs.runtime.records import TIMED_EXPRESSIONS
 from spark_jobs.runtime.settings import JobSettings

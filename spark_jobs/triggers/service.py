@@ -22,13 +22,13 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import trigger_pb2
 from spark_jobs.bars.decode import bar_events
-from spark_jobs.runtime.hints import HintSender
+from spark_jobs.runtime.notifier import HintSender
 from spark_jobs.runtime.records import in_log_order, next_offsets, of_topic, stretches
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.state_store import StateStore
-from spark_jobs.triggers.book import TriggerBook
 from spark_jobs.triggers.definitions import definition_of
-from spark_jobs.triggers.outlet import TriggerOutlet
+from spark_jobs.triggers.evaluator import TriggerBook
+from spark_jobs.triggers.publisher import TriggerOutlet
 from spark_jobs.triggers.state import TriggersState
 
 __all__ = ["JOB", "TriggerService"]

@@ -9,7 +9,7 @@ import msgspec
 
 from relay.protocol.periods import NANOSECONDS, origin_seconds
 from spark_jobs.bars.engine.accumulator import Accumulator
-from spark_jobs.bars.engine.gap_book import ENDLESS_NS, GapBook
+from spark_jobs.bars.engine.gaps import ENDLESS_NS, GapBook
 from spark_jobs.bars.engine.values import BarTrade, MadeBar, Recompute
 
 __all__ = ["Series"]

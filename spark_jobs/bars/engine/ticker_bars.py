@@ -11,7 +11,7 @@ from collections.abc import Iterable
 import msgspec
 
 from relay.protocol.periods import NANOSECONDS
-from spark_jobs.bars.engine.gap_book import GapBook
+from spark_jobs.bars.engine.gaps import GapBook
 from spark_jobs.bars.engine.series import Series
 from spark_jobs.bars.engine.trade_numbers import TradeNumbers
 from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat, GapNotice, MadeBar, Recompute

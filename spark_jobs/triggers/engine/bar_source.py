@@ -19,8 +19,8 @@ from relay.patterns.values import (
     Operator,
     Source,
 )
-from spark_jobs.triggers.engine.intake import Intake
 from spark_jobs.triggers.engine.listeners import Hits, Listener, Listeners
+from spark_jobs.triggers.engine.reorder import Intake
 from spark_jobs.triggers.engine.trail import Trail
 from spark_jobs.triggers.engine.values import Bar, Item, Kind, MatcherRules, Outcome
 

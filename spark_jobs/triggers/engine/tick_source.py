@@ -8,9 +8,9 @@ from dataclasses import replace
 import msgspec
 
 from relay.patterns.values import EXACT_DECIMALS, Condition, Cross, Direction, Move, Reference, Silence, TickSurge
-from spark_jobs.triggers.engine.intake import Intake
 from spark_jobs.triggers.engine.levels import CrossIndex, RatioSeries, series_of
 from spark_jobs.triggers.engine.listeners import Hits, Listener, Listeners
+from spark_jobs.triggers.engine.reorder import Intake
 from spark_jobs.triggers.engine.silences import SilenceBook
 from spark_jobs.triggers.engine.trail import Trail
 from spark_jobs.triggers.engine.values import Item, Kind, MatcherRules, Outcome, Tick

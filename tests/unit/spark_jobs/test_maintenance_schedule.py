@@ -7,10 +7,10 @@ from click.testing import CliRunner
 from pydantic import ValidationError
 
 from relay.errors import SettingsError
-from relay.tables.upkeep import KEPT_TABLES, checked_names
+from relay.tables.maintenance import KEPT_TABLES, checked_names
 from spark_jobs.cli import command
+from spark_jobs.maintenance.runner import Work
 from spark_jobs.maintenance.service import WorkSchedule
-from spark_jobs.maintenance.turns import Work
 from spark_jobs.runtime.settings import JobSettings
 
 

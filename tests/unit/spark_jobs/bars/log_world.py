@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from relay.protocol.periods import NANOSECONDS
 from spark_jobs.bars.engine.accumulator import Accumulator
-from spark_jobs.bars.engine.bar_book import BarBook
-from spark_jobs.bars.engine.gap_book import GapBook
+from spark_jobs.bars.engine.builder import BarBook
+from spark_jobs.bars.engine.gaps import GapBook
 from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat, GapNotice, GapState, MadeBar, Recompute
 
 TICKER = "BTC/USDT.BINANCE"

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from relay.errors import StorageError
-from spark_jobs.bars.engine.bar_book import BarBook
+from spark_jobs.bars.engine.builder import BarBook
 from spark_jobs.bars.engine.values import BarRules, GapNotice, GapState, MadeBar
 from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, TICKER, LogWorld, beat, begins, told, trade
 

@@ -234,7 +234,7 @@ def test_a_state_of_another_version_is_refused_and_the_log_read_again(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first_bar(world).job.close()
-    monkeypatch.setattr("spark_jobs.bars.engine.bar_book._MAGIC", b"MRBARS9\n")
+    monkeypatch.setattr("spark_jobs.bars.engine.builder._MAGIC", b"MRBARS9\n")
     world.begin()
     assert world.read_until == {0: 0}
     assert world.turn().logged() == [(0, 0, 51)]

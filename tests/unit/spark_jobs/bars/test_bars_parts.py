@@ -19,7 +19,7 @@ from relay.protocol.v1 import market_pb2, work_pb2
 from relay.tables.schema import GAPS_COLUMNS, TICKS_COLUMNS
 from spark_jobs.bars.decode import PeriodsWanted, bar_event, bar_events
 from spark_jobs.bars.engine.accumulator import Accumulator
-from spark_jobs.bars.engine.gap_book import GapBook
+from spark_jobs.bars.engine.gaps import GapBook
 from spark_jobs.bars.engine.values import BarTrade, Beat, GapNotice, MadeBar
 from spark_jobs.bars.messages import is_same_bar, message_of_bar, message_of_row
 from spark_jobs.bars.state import BarsState

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from relay.protocol.ranges import Range
 from relay.tables.schema import STORED_NUMBER, TICK_BARS_COLUMNS
-from spark_jobs.bars.engine.gap_book import GapBook
+from spark_jobs.bars.engine.gaps import GapBook
 from spark_jobs.bars.engine.values import MadeBar
 from spark_jobs.bars.roll_up import children_of, pieces
 from spark_jobs.bars.stored_bar import bar_of_ticks, joined_bar

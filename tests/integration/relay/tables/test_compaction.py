@@ -23,8 +23,8 @@ from relay.tables.reader import open_tables
 from relay.tables.schema import OHLC_KEY, OHLC_TABLE, TICKS_TABLE
 from relay.tables.settings import TableSettings
 from relay.tables.writer import open_writable_tables
+from spark_jobs.maintenance.runner import MaintenanceTurns, Work
 from spark_jobs.maintenance.service import maintain_once
-from spark_jobs.maintenance.turns import MaintenanceTurns, Work
 from spark_jobs.runtime.checkpoints import lock_checkpoints
 from spark_jobs.runtime.settings import JobSettings
 from tests.support.lake import DAY_NS, FIRST_DAY_NS, add_ticks, bars, contents, files_on_disk, lake_in

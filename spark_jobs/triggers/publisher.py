@@ -16,10 +16,10 @@ from relay.protocol.envelope import EnvelopeError, decode_record, encode_record
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.topics import response_topic, trigger_topic
 from relay.protocol.v1 import trigger_pb2
-from spark_jobs.runtime.hints import HintSender
-from spark_jobs.triggers.book import Fired
+from spark_jobs.runtime.notifier import HintSender
 from spark_jobs.triggers.engine.messages import event_message
 from spark_jobs.triggers.engine.values import Firing
+from spark_jobs.triggers.evaluator import Fired
 
 __all__ = ["TriggerOutlet"]
 

@@ -12,7 +12,7 @@ from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import market_pb2
 from spark_jobs.bars.engine.values import MadeBar
 from spark_jobs.bars.messages import BarKey, key_of, message_of_bar
-from spark_jobs.bars.outlet import BarOutlet, Decided
+from spark_jobs.bars.publisher import BarOutlet, Decided
 
 TOPIC = "market-ohlc"
 TICKER = "BTC/USDT.BINANCE"

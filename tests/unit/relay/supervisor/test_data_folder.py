@@ -118,7 +118,7 @@ def test_other_paths_can_hold_tables_at_their_place(tmp_path, name):
     from relay.tables.catalog import TableSettings
     from relay.tables.reader import open_tables
     from relay.tables.writer import open_writable_tables
-    from tests.integration.tables.test_iceberg_tables import BTC, EVERYTHING, REACHED, bars
+    from tests.integration.relay.tables.test_iceberg_tables import BTC, EVERYTHING, REACHED, bars
 
     held = DataFolder(tmp_path / name)
     written = part_settings(UpSettings(data_folder=held.path), jars=tmp_path, archive=tmp_path)["manager"]

@@ -15,7 +15,7 @@ from relay.protocol.envelope import EnvelopeError, decode_record, encode_record
 from relay.protocol.topics import market_topic
 from relay.protocol.v1 import market_pb2
 from spark_jobs.bars.messages import BarKey, is_same_bar, key_of, revised
-from spark_jobs.runtime.hints import HintSender
+from spark_jobs.runtime.notifier import HintSender
 
 __all__ = ["BarOutlet", "Decided", "LastStored"]
 

@@ -18,7 +18,7 @@ import structlog
 from relay.errors import RelayError
 from relay.observability import Counters
 from relay.protocol.periods import NANOSECONDS
-from relay.tables.upkeep import CompactionRules, LakeUpkeep, Outlook, checked_names
+from relay.tables.maintenance import CompactionRules, LakeUpkeep, Outlook, checked_names
 from spark_jobs.runtime.settings import JobSettings
 
 __all__ = ["MaintenanceTurns", "Work"]

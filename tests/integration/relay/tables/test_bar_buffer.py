@@ -15,10 +15,10 @@ from relay.tables.catalog import open_catalog, open_table
 from relay.tables.reader import open_tables
 from relay.tables.settings import TableSettings
 from relay.tables.writer import open_writable_tables
+from spark_jobs.history.bar_buffer import HeldBars
 from spark_jobs.history.batch import MicroBatch
 from spark_jobs.history.committer import HistoryCommitter
 from spark_jobs.history.contradictions import ContradictionLog
-from spark_jobs.history.held_bars import HeldBars
 from spark_jobs.history.writers import DriverBarsWriter
 from spark_jobs.runtime.records import RECORD_COLUMNS
 from tests.support.batches import BTC, batch, record, tick_bar

@@ -16,7 +16,7 @@ from relay.tables.writer import open_writable_tables
 from tests.support.lake import add_ticks
 from tests.support.object_store import running_object_store
 
-SCRIPT = Path(__file__).resolve().parents[3] / "docker" / "objects" / "reader.py"
+SCRIPT = Path(__file__).resolve().parents[4] / "docker" / "objects" / "reader.py"
 
 
 def test_the_reader_account_reads_but_neither_writes_nor_deletes(tmp_path: Path, monkeypatch):

@@ -14,7 +14,7 @@ from relay.tables.reader import open_tables
 from relay.tables.writer import open_writable_tables
 from relay_client.common.lake import Lake
 from relay_client.common.settings import ClientSettings
-from tests.integration.tables.test_iceberg_tables import BTC, MINUTE_NS, REACHED, bars
+from tests.integration.relay.tables.test_iceberg_tables import BTC, MINUTE_NS, REACHED, bars
 
 EVERYTHING = Range(0, 10**18)
 

@@ -18,7 +18,7 @@ from relay.patterns.compile import check_registration
 from relay.patterns.values import Source
 from relay.protocol.v1 import trigger_pb2
 from spark_jobs.bars.decode import BarEvent
-from spark_jobs.bars.engine.bar_book import BarBook
+from spark_jobs.bars.engine.builder import BarBook
 from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat, GapNotice, MadeBar
 from spark_jobs.triggers.engine.matcher import Matcher
 from spark_jobs.triggers.engine.values import Bar, Firing, MatcherRules, Outcome, Tick, TimeMark, Trigger

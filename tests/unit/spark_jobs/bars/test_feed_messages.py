@@ -10,7 +10,7 @@ import pytest
 from ingestors.engine.feed import FeedEngine
 from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, Fill, GapFillRules
 from ingestors.engine.feed_values import LiveTrade, LostCause
-from spark_jobs.bars.engine.gap_book import GapBook
+from spark_jobs.bars.engine.gaps import GapBook
 from spark_jobs.bars.engine.values import GapNotice, GapState
 from spark_jobs.bars.stored_bar import gap_book_of
 from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, TICKER, LogWorld, beat, told, trade

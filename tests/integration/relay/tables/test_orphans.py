@@ -20,10 +20,10 @@ from relay.tables.schema import NAMESPACE, OHLC_KEY, OHLC_TABLE, TICKS_TABLE
 from relay.tables.settings import TableSettings
 from relay.tables.transaction import LeanTransaction
 from relay.tables.writer import open_writable_tables
+from spark_jobs.maintenance.runner import MaintenanceTurns, Work
 from spark_jobs.maintenance.service import say_outlook
-from spark_jobs.maintenance.turns import MaintenanceTurns, Work
 from spark_jobs.runtime.settings import JobSettings
-from tests.integration.tables.test_compaction import HISTORY, job_settings
+from tests.integration.relay.tables.test_compaction import HISTORY, job_settings
 from tests.support.lake import add_ticks, bars, contents, files_on_disk, lake_in, ticks
 
 FOUR_DAYS = timedelta(days=4)
