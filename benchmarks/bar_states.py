@@ -21,8 +21,8 @@ from benchmarks.tick_log import TickLog
 from relay.eventlog import TICK_TOPIC, platform_topics
 from relay.eventlog.kafka import KafkaEventLog
 from spark_jobs.bars.decode import bar_events
-from spark_jobs.bars.engine.builder import BarBook
-from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat
+from spark_jobs.bars.engine.builder import BarBuilder
+from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade
 from spark_jobs.runtime.records import RECORD_COLUMNS
 from tests.support.kafka import RunningKafka
 from tests.support.spark import start_session
@@ -93,14 +93,14 @@ def _started(
 
 
 def _engine(source: DataFrame, checkpoint: str) -> StreamingQuery:
-    book = BarBook(BarRules(), lambda _: (1,))
+    book = BarBuilder(BarRules(), lambda _: (1,))
 
     def process(frame: DataFrame, _: int) -> None:
         for ticker, _, _, said in bar_events(frame.toArrow()):
             if isinstance(said, BarTrade):
                 book.on_trade(ticker, said)
-            elif isinstance(said, Beat):
-                book.on_beat(ticker, said)
+            elif isinstance(said, BarHeartbeat):
+                book.on_heartbeat(ticker, said)
         book.running()
 
     return _started(source, checkpoint, process, "append")
@@ -148,7 +148,7 @@ def _decode(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         ]
     )
     for batch in batches:
-        told = ((event.ticker, event.said) for event in bar_events(pa.Table.from_batches([batch])))
+        told = ((event.ticker, event.payload) for event in bar_events(pa.Table.from_batches([batch])))
         trades = [(ticker, said) for ticker, said in told if isinstance(said, BarTrade)]
         rows = [(ticker, said.time_ns // 1000, said.number, said.price, said.amount) for ticker, said in trades]
         columns: list[tuple[Any, ...]] = list(zip(*rows, strict=True)) if rows else [()] * len(schema)

@@ -157,22 +157,29 @@ def _spark_process(folder: str, options: str, *paths: str) -> dict[str, Any]:
     from relay.tables.writer import open_writable_tables
     from spark_jobs.history.batch import MicroBatch
     from spark_jobs.history.contradictions import ContradictionLog
+    from spark_jobs.history.job import HistoryJob
     from spark_jobs.history.writers import SparkBarsWriter
+    from spark_jobs.runtime.executors import SparkBatch
+    from spark_jobs.runtime.records import NO_RECORDS
     from spark_jobs.runtime.session import open_session
+    from spark_jobs.runtime.stream_job import BatchEnd, JobContext
     from tests.support.spark import job_settings
 
     started = time.perf_counter()
     settings = job_settings(Path(folder), spark_properties={"spark.driver.extraJavaOptions": options})
-    open_writable_tables(settings.tables())
+    unused: Any = None
+    job = HistoryJob(JobContext(settings, unused, unused, Counters()), open_writable_tables(settings.tables()))
     session = open_session(settings, name="bench")
     found: dict[str, Any] = {"session_s": round(time.perf_counter() - started, 1), "merges": []}
     writer, kept = SparkBarsWriter(settings.catalog_name, ContradictionLog(Counters())), _OFFSETS
     for number, path in enumerate(paths):
-        batch = MicroBatch(session.read.parquet(path), batch_id=number, in_driver=False)
+        frame = session.read.parquet(path).selectExpr("*", "current_timestamp() AS timestamp")
+        records = SparkBatch(frame, {_TOPIC: {0: 0}})
         begun = time.perf_counter()
-        batch.decoded()
+        outputs = records.run(job, job.orders(NO_RECORDS, records.cores))
+        batch = MicroBatch.of([output.result for output in outputs], BatchEnd(number, {}, records.frame))
         decoded = time.perf_counter()
-        reached = kept.advanced(batch.end_offsets(_TOPIC))
+        reached = kept.advanced({0: max(end for output in outputs for *_, end in output.ranges)})
         writer.merge(batch, _TOPIC, kept, reached)
         ended, kept = time.perf_counter(), reached
         found["merges"].append(

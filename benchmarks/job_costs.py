@@ -19,13 +19,13 @@ from relay.eventlog import TICK_TOPIC, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.protocol.v1 import trigger_pb2
 from relay_client.pattern_builder import when
-from spark_jobs.bars.decode import BarEvent, bar_events
-from spark_jobs.bars.engine.builder import BarBook
-from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat, MadeBar
+from spark_jobs.bars.decode import FeedRecord, bar_events
+from spark_jobs.bars.engine.builder import BarBuilder
+from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, MadeBar
 from spark_jobs.bars.messages import message_of_bar
 from spark_jobs.runtime.records import RECORD_COLUMNS
 from spark_jobs.ticks.decode import decode_ticks
-from spark_jobs.triggers.evaluator import TriggerBook
+from spark_jobs.triggers.evaluator import TriggerEvaluator
 from tests.support.kafka import RunningKafka
 
 __all__ = ["run"]
@@ -85,7 +85,7 @@ def _engines(report: Report, rate: int, seconds: int, *, quick: bool) -> float:
 
 def _add_bars(
     report: Report,
-    events: Sequence[Sequence[BarEvent]],
+    events: Sequence[Sequence[FeedRecord]],
     tickers: int,
     periods: tuple[int, ...],
     ticks: int,
@@ -125,10 +125,10 @@ def _batches(rate: int, seconds: int, *, tickers: int) -> _Batches:
     return found
 
 
-def _bars(events: Sequence[Sequence[BarEvent]], periods: Iterable[int]) -> None:
+def _bars(events: Sequence[Sequence[FeedRecord]], periods: Iterable[int]) -> None:
     """Fold ticks, and make the messages of final bars and, four times a second, of running ones."""
     wanted = tuple(periods)
-    book = BarBook(BarRules(), lambda _: wanted)
+    book = BarBuilder(BarRules(), lambda _: wanted)
     for batch in events:
         quarter = -(-len(batch) // 4)
         for place in range(0, len(batch), quarter):
@@ -136,8 +136,8 @@ def _bars(events: Sequence[Sequence[BarEvent]], periods: Iterable[int]) -> None:
             for ticker, _, _, said in batch[place : place + quarter]:
                 if isinstance(said, BarTrade):
                     book.on_trade(ticker, said)
-                elif isinstance(said, Beat):
-                    made += [one for one in book.on_beat(ticker, said) if isinstance(one, MadeBar)]
+                elif isinstance(said, BarHeartbeat):
+                    made += [one for one in book.on_heartbeat(ticker, said) if isinstance(one, MadeBar)]
             for bar in (*made, *book.running()):
                 message_of_bar(bar).SerializeToString()
 
@@ -152,8 +152,8 @@ def _triggers(count: int) -> Iterable[trigger_pb2.CEPTriggerRequest]:
         yield trigger_pb2.CEPTriggerRequest(trigger_id=name, pattern=pattern, cooldown_ms=60_000)
 
 
-def _matched(events: Sequence[Sequence[BarEvent]], definitions: Iterable[trigger_pb2.CEPTriggerRequest]) -> None:
-    book = TriggerBook(lateness_ns=0)
+def _matched(events: Sequence[Sequence[FeedRecord]], definitions: Iterable[trigger_pb2.CEPTriggerRequest]) -> None:
+    book = TriggerEvaluator(lateness_ns=0)
     for request in definitions:
         book.register(request, since_ns=_START_NS)
     for batch in events:

@@ -21,9 +21,9 @@ from relay.eventlog.access import read_range
 from relay.protocol.envelope import decode_body, decode_record
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import market_pb2
-from spark_jobs.bars.decode import BarEvent, bar_events
-from spark_jobs.bars.engine.builder import BarBook
-from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat
+from spark_jobs.bars.decode import FeedRecord, bar_events
+from spark_jobs.bars.engine.builder import BarBuilder
+from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade
 from tests.support.kafka import RunningKafka
 
 __all__ = ["run"]
@@ -163,7 +163,7 @@ def _catch_up(report: Report, world: JobWorld, *, tickers: int, rate: int, count
     report.notes["plain consumer, seconds"] = {"read and decoded": round(read_s, 2), "engine": round(plain_s, 2)}
 
 
-def _events(world: JobWorld) -> list[BarEvent]:
+def _events(world: JobWorld) -> list[FeedRecord]:
     topic, found = world.prefix + TICK_TOPIC, []
     for partition, end in enumerate(world.log.end_offsets(topic)):
         offset = 0
@@ -183,20 +183,20 @@ def _events(world: JobWorld) -> list[BarEvent]:
     return found
 
 
-def _plain(events: list[BarEvent]) -> tuple[int, float]:
-    book, bars = BarBook(BarRules(), lambda _: _PERIODS), 0
+def _plain(events: list[FeedRecord]) -> tuple[int, float]:
+    book, bars = BarBuilder(BarRules(), lambda _: _PERIODS), 0
     began = time.monotonic()
     for ticker, _, _, said in events:
         if isinstance(said, BarTrade):
             book.on_trade(ticker, said)
-        elif isinstance(said, Beat):
-            bars += len(book.on_beat(ticker, said))
+        elif isinstance(said, BarHeartbeat):
+            bars += len(book.on_heartbeat(ticker, said))
     return bars, time.monotonic() - began
 
 
-def _bulk(events: list[BarEvent]) -> float:
+def _bulk(events: list[FeedRecord]) -> float:
     """The same aggregate of all trades at once, from columns; nothing of finality, revisions or repeats."""
-    trades = [(e.ticker, e.said) for e in events if isinstance(e.said, BarTrade)]
+    trades = [(e.ticker, e.payload) for e in events if isinstance(e.payload, BarTrade)]
     table = pa.table(
         {
             "ticker": [ticker for ticker, _ in trades],

@@ -11,7 +11,7 @@ from benchmarks.report import Report
 from relay.protocol.v1 import market_pb2
 from relay_client.pattern_builder import PatternBuilder, when
 from spark_jobs.triggers.engine.matcher import Matcher
-from spark_jobs.triggers.engine.values import Tick, TimeMark, Trigger
+from spark_jobs.triggers.engine.values import SourceWatermark, TickEvent, TriggerDefinition
 
 __all__ = ["run"]
 
@@ -91,7 +91,7 @@ def _batches(seconds: int) -> list[list[bytes]]:
     return batches
 
 
-def _triggers(count: int, share: str) -> list[Trigger]:
+def _triggers(count: int, share: str) -> list[TriggerDefinition]:
     rng = random.Random(2)
     names = _names()
     made = []
@@ -100,7 +100,7 @@ def _triggers(count: int, share: str) -> list[Trigger]:
         kind = "threshold" if share == "threshold" else rng.choice(["threshold"] * 14 + ["move"] * 3 + _RARE)
         pattern = _pattern(kind, ticker, names[(number * 7 + 1) % _TICKERS], rng).build()
         serialised = pattern.SerializeToString(deterministic=True)
-        made.append(Trigger(f"{number:08d}-1111-4111-8111-111111111111", serialised, _BASE_NS, 60 * 10**9))
+        made.append(TriggerDefinition(f"{number:08d}-1111-4111-8111-111111111111", serialised, _BASE_NS, 60 * 10**9))
     return made
 
 
@@ -142,7 +142,7 @@ def _match(matcher: Matcher, batches: Sequence[Sequence[bytes]]) -> int:
             message = market_pb2.Tick.FromString(value)
             offset += 1
             matcher.on_tick(
-                Tick(
+                TickEvent(
                     message.ticker,
                     message.timestamp,
                     int(message.trade_id),
@@ -154,5 +154,5 @@ def _match(matcher: Matcher, batches: Sequence[Sequence[bytes]]) -> int:
                 )
             )
         for name in names:
-            fired += len(matcher.on_mark(TimeMark(name, _BASE_NS + (second + 1) * 10**9)))
+            fired += len(matcher.on_watermark(SourceWatermark(name, _BASE_NS + (second + 1) * 10**9)))
     return fired

@@ -60,10 +60,10 @@ def command(
     stopping = threading.Event()
     watch_parent(parent_pid, stopping.set)
     if set(names) == {"maintenance"}:
-        from spark_jobs.maintenance.service import keep_maintaining, maintain_once, say_outlook
+        from spark_jobs.maintenance.service import keep_maintaining, maintain_once, print_plan
 
         if dry_run:
-            raise SystemExit(say_outlook(settings, say=click.echo))
+            raise SystemExit(print_plan(settings, report=click.echo))
         raise SystemExit((maintain_once if once else keep_maintaining)(settings, stopping=stopping))
     from spark_jobs.run import run_jobs
 

@@ -104,7 +104,7 @@ def _java_and_jars(fetch: bool) -> list[_Finding]:
     findings = [_Finding("java", "ok", f"{java.version} at {java.home} ({java.origin})")]
     for group in ("kafka", "spark"):
         if fetch:
-            ensure_jars(group, java, say=lambda text: click.echo(text, err=True))
+            ensure_jars(group, java, report=lambda text: click.echo(text, err=True))
         folder = jars_folder(group)
         if folder.is_dir():
             findings.append(_Finding(f"jars {group}", "ok", str(folder)))

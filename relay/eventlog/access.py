@@ -15,7 +15,7 @@ __all__ = ["append_acknowledged", "offsets_since", "read_range"]
 
 _READ_RECORDS = 5_000
 _ACKNOWLEDGED_S = 30.0
-_TOLD_S = 5.0
+_CALLBACKS_S = 5.0
 
 
 def read_range(log: EventLog, topic: str, *, starts: Mapping[int, int], ends: Mapping[int, int]) -> Iterator[LogRecord]:
@@ -98,7 +98,7 @@ def append_acknowledged(log: EventLog, topic: str, records: Iterable[tuple[bytes
         log.append_then(topic, key=key, value=value, done=done)
     # The last acknowledgements may be out of the queue and not yet told.
     queued = log.flush(_ACKNOWLEDGED_S)
-    if queued or not is_over.wait(_TOLD_S):
+    if queued or not is_over.wait(_CALLBACKS_S):
         raise RetryableError(f"the log has not acknowledged {queued or left} {what}", code=ErrorCode.UNAVAILABLE)
     if refused:
         raise refused[0]

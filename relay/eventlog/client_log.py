@@ -12,7 +12,7 @@ __all__ = ["RepeatFilter"]
 
 
 @dataclass(slots=True)
-class _Said:
+class _LastLogged:
     at: float
     left_out: int = 0
 
@@ -31,7 +31,7 @@ class RepeatFilter(logging.Filter):
     def __init__(self, every_s: float = 30.0, *, clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__()
         self._every_s, self._clock = every_s, clock
-        self._said: dict[tuple[int, str], _Said] = {}
+        self._last: dict[tuple[int, str], _LastLogged] = {}
         self._lock = threading.Lock()
 
     def filter(self, record: logging.LogRecord) -> bool:
@@ -40,12 +40,12 @@ class RepeatFilter(logging.Filter):
         kind = (record.levelno, text.partition(" ")[0])
         with self._lock:
             now = self._clock()
-            said = self._said.get(kind)
-            if said is not None and now - said.at < self._every_s:
-                said.left_out += 1
+            last = self._last.get(kind)
+            if last is not None and now - last.at < self._every_s:
+                last.left_out += 1
                 return False
-            left_out = 0 if said is None else said.left_out
-            self._said[kind] = _Said(now)
+            left_out = 0 if last is None else last.left_out
+            self._last[kind] = _LastLogged(now)
         if left_out:
             record.msg, record.args = f"{text} (and {left_out} like it since the last)", None
         return True

@@ -105,8 +105,8 @@ class KafkaFollower:
 
     def _pass_markers(self, places: Iterable[_Place]) -> None:
         """What takes offsets without being a record, as transactions do, moves the position alone."""
-        for told in self._consumer.position([TopicPartition(*place) for place in places]):
-            if told.error is not None and told.error.code() != KafkaError.NO_ERROR:
-                raise KafkaException(told.error)
-            place = (told.topic, told.partition)
-            self._reached[place] = max(self._reached[place], told.offset)
+        for reported in self._consumer.position([TopicPartition(*place) for place in places]):
+            if reported.error is not None and reported.error.code() != KafkaError.NO_ERROR:
+                raise KafkaException(reported.error)
+            place = (reported.topic, reported.partition)
+            self._reached[place] = max(self._reached[place], reported.offset)

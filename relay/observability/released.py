@@ -26,6 +26,20 @@ RELEASED_METRICS: Final[dict[str, str]] = {
     "live.*.stalled": "live.*.muted",
     #
     # Spark jobs
+    "bars.gaps_forgotten": "bars.holes_forgotten",
+    "bars.republished": "bars.told_again",
+    "bars.tickers.invalidated": "bars.tickers.doubted",
+    "bars.unencodable": "bars.unfit",
+    "history.batches.buffered": "history.batches.held",
+    "history.listings.implausible": "history.listings.doubted",
+    "notifications.dropped": "hints.dropped",
+    "notifications.sent": "hints.sent",
+    "triggers.buffered": "triggers.held",
+    "triggers.expired": "triggers.let_go",
+    "triggers.matcher.all_partials_overflow": "triggers.matcher.begun_overflow",
+    "triggers.matcher.buffer_overflow": "triggers.matcher.held_overflow",
+    "triggers.partial_matches": "triggers.begun",
+    "triggers.republished": "triggers.told_again",
 }
 """Current name to released name. One ``*`` stands for a variable part, such as an exchange."""
 

@@ -60,10 +60,10 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     console = Console(stderr=True, highlight=False)
     started_s = time.monotonic()
 
-    def say(text: str) -> None:
+    def report(text: str) -> None:
         console.print(f"[dim]{time.monotonic() - started_s:6.1f} s[/dim]  {escape(text)}")
 
-    supervisor = Supervisor(settings, say)
+    supervisor = Supervisor(settings, report)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: supervisor.request_stop())
     code = 0
@@ -71,13 +71,13 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
         supervisor.prepare()
         supervisor.start()
         if not supervisor.stopping and not no_first_request:
-            code = _first_request(settings, supervisor, say)
+            code = _first_request(settings, supervisor, report)
         if not (once or supervisor.stopping):
-            _say_what_next(settings, console)
+            _print_next_steps(settings, console)
             supervisor.archive_classes()
             supervisor.stay()
     finally:
-        say("stopping")
+        report("stopping")
         supervisor.stop()
     raise SystemExit(code)
 
@@ -139,15 +139,15 @@ def _check_replay(settings: UpSettings) -> None:
         raise SettingsError("--live and --replay exclude each other")
 
 
-def _first_request(settings: UpSettings, supervisor: Supervisor, say: Any) -> int:
+def _first_request(settings: UpSettings, supervisor: Supervisor, report: Any) -> int:
     """Ask for history by the client's own command: the supervisor only starts processes."""
     ticker = settings.replay_ticker or _FIRST_TICKER
     command = [*RELAY, "history", ticker, *_first_range(settings)]
-    say(f"first request: relay {' '.join(command[3:])}")
+    report(f"first request: relay {' '.join(command[3:])}")
     environment = {**os.environ, "RELAY_CONFIG": str(supervisor.config_file)}
     child = subprocess.Popen(command, env=environment, start_new_session=True)
     while child.poll() is None and not supervisor.stopping:
-        supervisor.look_after()
+        supervisor.poll()
         try:
             child.wait(0.1)
         except subprocess.TimeoutExpired:
@@ -155,7 +155,7 @@ def _first_request(settings: UpSettings, supervisor: Supervisor, say: Any) -> in
     if child.poll() is None:
         child.terminate()
         child.wait()
-    say("first result is there" if child.returncode == 0 else f"the first request ended with {child.returncode}")
+    report("first result is there" if child.returncode == 0 else f"the first request ended with {child.returncode}")
     return 0 if supervisor.stopping else int(child.returncode)
 
 
@@ -167,7 +167,7 @@ def _first_range(settings: UpSettings) -> list[str]:
     return ["--start", recording["start"], "--end", recording["end"], "--period", f"{recording['period_seconds']}s"]
 
 
-def _say_what_next(settings: UpSettings, console: Console) -> None:
+def _print_next_steps(settings: UpSettings, console: Console) -> None:
     data = "" if settings.data_folder == Path(".data") else f" --data {shlex.quote(str(settings.data_folder))}"
     relay = own_command()
     console.print(

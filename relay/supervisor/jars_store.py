@@ -32,13 +32,13 @@ def pinned_sums(group: str) -> dict[str, str]:
     return {name: digest for digest, name in (line.split() for line in lines)}
 
 
-def ensure_jars(group: str, java: Java, *, say: Callable[[str], None]) -> Path:
+def ensure_jars(group: str, java: Java, *, report: Callable[[str], None]) -> Path:
     """Return the folder that holds all jars of a group, fetching them first when they are missing.
 
     Args:
         group: one of :data:`JAR_GROUPS`.
         java: runs the resolver.
-        say: told in a sentence when something is fetched.
+        report: told in a sentence when something is fetched.
 
     Raises:
         RetryableError: not everything could be fetched (offline?); what has come stays for the next try.
@@ -49,7 +49,7 @@ def ensure_jars(group: str, java: Java, *, say: Callable[[str], None]) -> Path:
         return folder
     with _locked(cache_folder() / f"{group}.lock"):
         if not folder.is_dir():
-            say(f"fetching {len(pinned_sums(group))} jars for {group} (once; they stay in {folder.parent})")
+            report(f"fetching {len(pinned_sums(group))} jars for {group} (once; they stay in {folder.parent})")
             _fetch(group, java, folder)
     return folder
 

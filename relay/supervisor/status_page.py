@@ -55,7 +55,7 @@ def parts_table(parts: Iterable[Mapping[str, Any]]) -> Table:
 def queries_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
     """Return one row a streaming query, or None when no part runs any."""
     table = Table()
-    for title in ("query", "state", "failures", "rows/s", "batch ms", "lag (records behind the log)"):
+    for title in ("query", "state", "failures", "rows/s", "batch ms", "batches ran", "lag (records behind the log)"):
         table.add_column(title, justify="right" if title in ("failures", "rows/s", "batch ms") else "left")
     for part in parts:
         for name, query in part.get("queries", {}).items():
@@ -68,6 +68,9 @@ def queries_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
                 str(query["failures"]),
                 f"{query['rows_per_second']:,}" if "rows_per_second" in query else "",
                 f"{query['batch_ms']:,}" if "batch_ms" in query else "",
+                "{in_driver:,} in driver, {in_executors:,} on executors".format(**query["batches"])
+                if "batches" in query
+                else "",
                 lag,
             )
     return table if table.row_count else None

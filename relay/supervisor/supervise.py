@@ -27,7 +27,7 @@ from relay.transport.ports import port_holder
 
 __all__ = ["Supervisor"]
 
-Say = Callable[[str], None]
+Reporter = Callable[[str], None]
 _WRONG_SETTINGS = 2
 _START_ATTEMPTS = 2
 _LEFTOVERS_S = 15.0
@@ -39,14 +39,14 @@ class Supervisor:
 
     Args:
         settings: what to run and where.
-        say: told what happens, in sentences.
+        report: told what happens, in sentences.
 
     Raises:
         SettingsError: another supervisor holds the folder, a port is taken, or Java is missing.
     """
 
-    def __init__(self, settings: UpSettings, say: Say) -> None:
-        self._settings, self._tell = settings, say
+    def __init__(self, settings: UpSettings, report: Reporter) -> None:
+        self._settings, self._reporter = settings, report
         self._stopping = threading.Event()
         self._data = DataFolder(settings.data_folder)
         self._folder = self._data.path
@@ -66,9 +66,9 @@ class Supervisor:
                 raise SettingsError(
                     f"port {port} ({name}) is taken{holder}; stop it, or set RELAY_UP_PORTS__{name.upper()}"
                 )
-        adopt_moved_tables(settings.tables(), report=self._say)
+        adopt_moved_tables(settings.tables(), report=self._report)
         java = find_java()
-        jars = {group: ensure_jars(group, java, say=self._say) for group in ("kafka", "spark")}
+        jars = {group: ensure_jars(group, java, report=self._report) for group in ("kafka", "spark")}
         self._archive, self._can_archive = class_archive(jars["spark"], java), java.can_archive
         self.config_file.write_text(tomlkit.dumps(part_settings(settings, jars=jars["spark"], archive=self._archive)))
         kafka = KafkaServer(
@@ -87,10 +87,10 @@ class Supervisor:
             RelayError: a part keeps failing; carries that part's own reason.
         """
         self._is_state_due = True
-        self.look_after()
+        self.poll()
         deadline_s = time.monotonic() + self._settings.ready_seconds
         while not self._stopping.is_set():
-            self.look_after()
+            self.poll()
             waiting = [child for child in self._children if not child.ready]
             for child in waiting:
                 _check_can_start(child)
@@ -103,24 +103,24 @@ class Supervisor:
                 )
             self._stopping.wait(0.1)
 
-    def look_after(self) -> None:
+    def poll(self) -> None:
         """Start what is due, notice what died, ask what is not ready yet; a full disk is said and waited for."""
         now_s = time.monotonic()
         for child in self._children:
             try:
-                self._look_after(child, now_s)
+                self._poll_child(child, now_s)
             except OSError as error:
                 child.start_at_s = child.policy.died(now_s)
-                self._say_trouble(error, f"{child.part.name} cannot be started")
+                self._report_disk_error(error, f"{child.part.name} cannot be started")
         if self._is_state_due:
             try:
                 self._data.write_state([_described(child) for child in self._children])
             except OSError as error:
-                self._say_trouble(error, "what relay status shows is out of date")
+                self._report_disk_error(error, "what relay status shows is out of date")
             else:
                 self._is_state_due, self._disk_trouble = False, ""
 
-    def _look_after(self, child: Child, now_s: float) -> None:
+    def _poll_child(self, child: Child, now_s: float) -> None:
         if child.start_at_s is not None:
             if now_s >= child.start_at_s:
                 child.start(now_s)
@@ -131,13 +131,13 @@ class Supervisor:
             child.start_at_s = child.policy.died(now_s)
             child.ready = False
             pause_s = child.start_at_s - now_s
-            self._say(f"{child.part.name} died ({_ended(code)}); starting it again in {pause_s:.1f} s")
+            self._report(f"{child.part.name} died ({_ended(code)}); starting it again in {pause_s:.1f} s")
             self._is_state_due = True
         elif not child.ready and is_ready(child.part, child.pid):
             child.ready = True
-            self._say(f"{child.part.name} is ready")
+            self._report(f"{child.part.name} is ready")
             for error in query_errors(child.part.ready_url):
-                self._say(error)
+                self._report(error)
             self._is_state_due = True
 
     def archive_classes(self) -> None:
@@ -151,7 +151,7 @@ class Supervisor:
     def stay(self) -> None:
         """Look after the parts until :meth:`request_stop`."""
         while not self._stopping.wait(0.25):
-            self.look_after()
+            self.poll()
 
     def request_stop(self) -> None:
         """End :meth:`start` and :meth:`stay`; safe from a signal handler."""
@@ -168,32 +168,32 @@ class Supervisor:
             self._archiving.signal(signal.SIGKILL, group=True)
         killed = stop_all(self._children, within_s=self._settings.stop_seconds)
         if killed:
-            self._say(f"had to kill {', '.join(killed)}")
+            self._report(f"had to kill {', '.join(killed)}")
         self._data.release()
 
     def _port_holder(self, port: int, *, until_s: float) -> str:
         """Return who holds a port; parts that a killed supervisor has left behind get the time to end."""
-        is_said = False
+        is_reported = False
         while holder := port_holder(f"tcp://{self._settings.host}:{port}"):
             if self._stopping.is_set() or time.monotonic() > until_s:
                 break
-            if not is_said:
-                self._say(f"an earlier relay up was killed; waiting for what holds port {port}{holder}")
-                is_said = True
+            if not is_reported:
+                self._report(f"an earlier relay up was killed; waiting for what holds port {port}{holder}")
+                is_reported = True
             self._stopping.wait(0.1)
         return holder
 
-    def _say(self, text: str) -> None:
+    def _report(self, text: str) -> None:
         # The output may be a file on the disk that is full: nothing ends because it cannot be said.
         with suppress(OSError):
-            self._tell(text)
+            self._reporter(text)
 
-    def _say_trouble(self, error: OSError, consequence: str) -> None:
+    def _report_disk_error(self, error: OSError, consequence: str) -> None:
         """Say once what is wrong with the disk, not at every look."""
         what = "disk full" if error.errno in (errno.ENOSPC, errno.EDQUOT) else f"disk trouble ({error.strerror})"
         text = f"{what} at {self._folder}: {consequence}; free some space, the parts then go on by themselves"
         if text != self._disk_trouble:
-            self._say(text)
+            self._report(text)
         self._disk_trouble = text
 
 

@@ -11,7 +11,7 @@ from pyiceberg.table import Table
 from pyiceberg.table.update.snapshot import ExpireSnapshots
 
 from relay.tables.catalog import open_table, storage_errors
-from relay.tables.offsets import offsets_keepers
+from relay.tables.offsets import snapshots_with_offsets
 from relay.tables.transaction import LeanTransaction
 
 __all__ = ["expirable_snapshots", "expire_snapshots"]
@@ -32,7 +32,7 @@ def expirable_snapshots(table: Table, *, older_than: datetime, count_max: int) -
         count_max: of the others only so many stay, the newest.
     """
     newest_first = sorted(table.metadata.snapshots, key=lambda s: s.sequence_number or 0, reverse=True)
-    kept = {ref.snapshot_id for ref in table.metadata.refs.values()} | offsets_keepers(table)
+    kept = {ref.snapshot_id for ref in table.metadata.refs.values()} | snapshots_with_offsets(table)
     oldest_ms = older_than.timestamp() * 1000
     return [
         snapshot.snapshot_id

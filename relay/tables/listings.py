@@ -53,13 +53,13 @@ class MergedListings:
         present: one row a market, ascending by ticker; columns of ``market.symbol_metadata``.
         changes: rows of ``market.symbol_changes`` in the order they happened, each at the place of the record that
             made it known.
-        doubted: listings that lack more than half of an exchange's markets (more than ten): nothing is delisted by
+        implausible: listings that lack more than half of an exchange's markets (more than ten): nothing is delisted by
             them, because that is an exchange's failure, not the end of its markets.
     """
 
     present: pa.Table
     changes: pa.Table
-    doubted: tuple[str, ...]
+    implausible: tuple[str, ...]
 
 
 def merge_listings(existing: pa.Table, incoming: pa.Table) -> MergedListings:
@@ -77,9 +77,9 @@ def merge_listings(existing: pa.Table, incoming: pa.Table) -> MergedListings:
     for record in records:
         _take(record, present, changes)
     listings = _listings(records)
-    doubted = [listing.listing_id for listing in listings if not _delist_vanished(listing, present, changes)]
+    implausible = [listing.listing_id for listing in listings if not _delist_vanished(listing, present, changes)]
     rows = [present[ticker] for ticker in sorted(present)]
-    return MergedListings(_table(rows), _table(changes), tuple(doubted))
+    return MergedListings(_table(rows), _table(changes), tuple(implausible))
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,14 +14,22 @@ from relay.tables.expiry import expirable_snapshots, expire_snapshots
 from relay.tables.orphans import find_orphans, remove_orphans
 from relay.tables.schema import TABLE_COLUMNS
 
-__all__ = ["KEPT_TABLES", "Compacted", "CompactionRules", "LakeUpkeep", "Outlook", "Removed", "checked_names"]
+__all__ = [
+    "MAINTAINED_TABLES",
+    "Compacted",
+    "CompactionRules",
+    "MaintenancePlan",
+    "RemovedFiles",
+    "TableMaintenance",
+    "checked_names",
+]
 
-KEPT_TABLES = tuple(TABLE_COLUMNS)
+MAINTAINED_TABLES = tuple(TABLE_COLUMNS)
 """Names of the tables that are looked after."""
 
 
 @dataclass(frozen=True, slots=True)
-class Removed:
+class RemovedFiles:
     """Files that were removed."""
 
     files: int = 0
@@ -29,7 +37,7 @@ class Removed:
 
 
 @dataclass(frozen=True, slots=True)
-class Outlook:
+class MaintenancePlan:
     """What there is to do at a table.
 
     Attributes:
@@ -51,7 +59,7 @@ class Outlook:
     orphan_bytes: int
 
 
-class LakeUpkeep:
+class TableMaintenance:
     """Does one kind of work at one table at a time; its commits are conflict-safe. One thread.
 
     Args:
@@ -87,13 +95,13 @@ class LakeUpkeep:
         """Forget old snapshots; see :func:`relay.tables.expiry.expire_snapshots`."""
         return expire_snapshots(self._catalog, name, older_than=older_than, count_max=count_max, at_least=at_least)
 
-    def remove_orphans(self, name: str, *, older_than: datetime) -> Removed:
+    def remove_orphans(self, name: str, *, older_than: datetime) -> RemovedFiles:
         """Remove what no snapshot names; see :func:`relay.tables.orphans.find_orphans`."""
         found = find_orphans(self._catalog, name, older_than=older_than)
         files = remove_orphans(self._catalog, name, found)
-        return Removed(files, sum(orphan.size_bytes for orphan in found) if files else 0)
+        return RemovedFiles(files, sum(orphan.size_bytes for orphan in found) if files else 0)
 
-    def outlook(
+    def plan(
         self,
         name: str,
         rules: CompactionRules,
@@ -102,7 +110,7 @@ class LakeUpkeep:
         snapshots_before: datetime,
         snapshots_max: int,
         orphans_before: datetime,
-    ) -> Outlook | None:
+    ) -> MaintenancePlan | None:
         """Return what there is to do at a table, and do nothing; None for a table that does not exist."""
         with storage_errors(f"looking at market.{name}"):
             table = open_table(self._catalog, name)
@@ -115,7 +123,7 @@ class LakeUpkeep:
             old = expirable_snapshots(table, older_than=snapshots_before, count_max=snapshots_max)
             manifests = len(snapshot.manifests(table.io)) if snapshot is not None else 0
         orphans = find_orphans(self._catalog, name, older_than=orphans_before)
-        return Outlook(
+        return MaintenancePlan(
             name,
             files=len(files),
             small_files=sum(map(len, groups)),
@@ -144,7 +152,9 @@ def checked_names(names: Sequence[str]) -> tuple[str, ...]:
     Raises:
         SettingsError: there is no table of that name.
     """
-    unknown = [name for name in names if name not in KEPT_TABLES]
+    unknown = [name for name in names if name not in MAINTAINED_TABLES]
     if unknown:
-        raise SettingsError(f"expected tables to look after out of {', '.join(KEPT_TABLES)}, got {', '.join(unknown)}")
-    return tuple(name for name in KEPT_TABLES if not names or name in names)
+        raise SettingsError(
+            f"expected tables to look after out of {', '.join(MAINTAINED_TABLES)}, got {', '.join(unknown)}"
+        )
+    return tuple(name for name in MAINTAINED_TABLES if not names or name in names)

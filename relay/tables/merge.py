@@ -22,7 +22,7 @@ from relay.tables.schema import OHLC_KEY
 
 __all__ = [
     "BAR_NUMBERS",
-    "SPAN_HOLE_BARS_MAX",
+    "SPAN_GAP_BARS_MAX",
     "contradictions",
     "differing_bars",
     "fetched_mask",
@@ -33,7 +33,7 @@ __all__ = [
     "series_spans",
 ]
 
-SPAN_HOLE_BARS_MAX = 1_000
+SPAN_GAP_BARS_MAX = 1_000
 """Two bars of a series further apart than this lie in two spans, so that a merge does not read the years between."""
 BAR_NUMBERS = ("open", "high", "low", "close", "volume", "quote_volume", "buy_volume", "sell_volume", "trades")
 """What two bars of one key may contradict each other in; a number that one of them lacks contradicts nothing."""
@@ -139,7 +139,7 @@ def key_spans(rows: pa.Table) -> list[tuple[str, int, Range]]:
     starts = rows["start"].combine_chunks().cast(pa.int64())
     steps = pc.subtract(starts.slice(1), starts.slice(0, len(starts) - 1))
     periods = rows["period_seconds"].combine_chunks().cast(pa.int64())
-    too_far = pc.greater(steps, pc.multiply(periods.slice(1), SPAN_HOLE_BARS_MAX * 1_000_000))
+    too_far = pc.greater(steps, pc.multiply(periods.slice(1), SPAN_GAP_BARS_MAX * 1_000_000))
     cuts = pc.or_(_changes(rows, ("ticker", "period_seconds")), too_far)
     firsts = [0, *(i + 1 for i in pc.indices_nonzero(cuts).to_pylist())]
     lasts = [*(i - 1 for i in firsts[1:]), len(rows) - 1]

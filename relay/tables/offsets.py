@@ -20,7 +20,7 @@ __all__ = [
     "SourceOffsets",
     "carried_offsets",
     "covered_offsets",
-    "offsets_keepers",
+    "snapshots_with_offsets",
     "stored_offsets",
 ]
 
@@ -32,6 +32,7 @@ _SOURCE = "market-relay.source"
 _OFFSETS = "market-relay.offsets"
 _COVERED = "market-relay.covered-offsets"
 _BATCH = "market-relay.batch-id"
+_BEFORE = "market-relay.appended-before-ms"
 _SOURCES_MAX = 4
 
 
@@ -43,12 +44,14 @@ class SourceOffsets:
         job: fixed name of the writing job.
         cluster_id, topic_id: which log these offsets belong to.
         end_offsets: by partition.
+        before_ms: see :class:`relay.eventlog.cursor.LogCursor`.
     """
 
     job: str
     cluster_id: str
     topic_id: str
     end_offsets: Mapping[int, int] = field(default_factory=dict)
+    before_ms: int = field(default=0, compare=False)
 
     def summary(self, *, batch_id: int, covered: SourceOffsets | None = None) -> dict[str, str]:
         """Return the snapshot properties that keep these offsets.
@@ -62,13 +65,14 @@ class SourceOffsets:
             _SOURCE: f"{self.cluster_id}/{self.topic_id}",
             _OFFSETS: _text_of(self.end_offsets),
             _BATCH: str(batch_id),
+            _BEFORE: str(self.before_ms),
         }
         return kept if covered is None else kept | {_COVERED: _text_of(covered.end_offsets)}
 
-    def advanced(self, end_offsets: Mapping[int, int]) -> SourceOffsets:
+    def advanced(self, end_offsets: Mapping[int, int], before_ms: int = 0) -> SourceOffsets:
         """Return these offsets moved forward; never back."""
         merged = {p: max(o, self.end_offsets.get(p, 0)) for p, o in {**self.end_offsets, **end_offsets}.items()}
-        return SourceOffsets(self.job, self.cluster_id, self.topic_id, merged)
+        return SourceOffsets(self.job, self.cluster_id, self.topic_id, merged, before_ms)
 
     def fresh(self, rows: pa.Table, *, partition: str = "log_partition", offset: str = "log_offset") -> pa.Table:
         """Return the rows at or after these offsets.
@@ -85,7 +89,7 @@ class SourceOffsets:
 
 def stored_offsets(table: Table, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
     """Return the offsets that the newest commit of a job has kept; empty when it has none for this log."""
-    return SourceOffsets(job, cluster_id, topic_id, _newest(table, _OFFSETS, job, f"{cluster_id}/{topic_id}"))
+    return _newest(table, _OFFSETS, job, cluster_id, topic_id)
 
 
 def covered_offsets(table: Table, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
@@ -93,10 +97,10 @@ def covered_offsets(table: Table, *, job: str, cluster_id: str, topic_id: str) -
 
     Only commits of ``market.tick_bars`` say so: records that make no coverage rows move nothing in that table.
     """
-    return SourceOffsets(job, cluster_id, topic_id, _newest(table, _COVERED, job, f"{cluster_id}/{topic_id}"))
+    return _newest(table, _COVERED, job, cluster_id, topic_id)
 
 
-def offsets_keepers(table: Table) -> set[int]:
+def snapshots_with_offsets(table: Table) -> set[int]:
     """Return the snapshots that keep the offsets of each job and log: expiry must leave them.
 
     Of each job those of the :data:`_SOURCES_MAX` logs that were written last: one that was made anew never comes back.
@@ -126,16 +130,17 @@ def carried_offsets(table: Table) -> dict[str, str]:
     for snapshot in _lineage(table):
         kept = _properties(snapshot)
         if _OFFSETS in kept:
-            return {name: text for name, text in kept.items() if name in (_JOB, _SOURCE, _OFFSETS, _COVERED, _BATCH)}
+            return {name: text for name, text in kept.items() if name.startswith("market-relay.")}
     return {}
 
 
-def _newest(table: Table, name: str, job: str, source: str) -> dict[int, int]:
+def _newest(table: Table, name: str, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
     for snapshot in _lineage(table):
         kept = _properties(snapshot)
-        if name in kept and kept.get(_JOB) == job and kept.get(_SOURCE) == source:
-            return {int(p): int(o) for p, o in json.loads(kept[name]).items()}
-    return {}
+        if name in kept and kept.get(_JOB) == job and kept.get(_SOURCE) == f"{cluster_id}/{topic_id}":
+            offsets = {int(p): int(o) for p, o in json.loads(kept[name]).items()}
+            return SourceOffsets(job, cluster_id, topic_id, offsets, int(kept.get(_BEFORE, 0)))
+    return SourceOffsets(job, cluster_id, topic_id)
 
 
 def _lineage(table: Table) -> Iterator[Snapshot]:

@@ -72,7 +72,6 @@ class LakeTables:
 
     @property
     def catalog_changes(self) -> int:
-        """See the port."""
         return self._catalog.changes
 
     def coverage(self, ticker: str, period_seconds: int, *, within: Range) -> Sequence[Range]:
@@ -87,7 +86,6 @@ class LakeTables:
         return premature_ranges(self._coverage_rows(AlwaysTrue(), PREMATURE_FIELDS), settling_seconds=settling_seconds)
 
     def job_coverage(self, job_ids: Sequence[str]) -> Sequence[CoverageRow]:
-        """See the port."""
         with storage_errors("reading market.coverage"):
             table = open_table(self._catalog.current(), COVERAGE_TABLE)
             if table is None or not job_ids:
@@ -115,18 +113,15 @@ class LakeTables:
         return reached.end_offsets
 
     def bars_snapshot_id(self) -> int:
-        """See the port."""
         with storage_errors("reading market.ohlc"):
             table = open_table(self._catalog.current(), OHLC_TABLE)
         snapshot = table.current_snapshot() if table is not None else None
         return snapshot.snapshot_id if snapshot is not None else 0
 
     def count_bars(self, ticker: str, period_seconds: int, *, within: Range) -> int:
-        """See the port."""
         return len(self._starts(ticker, period_seconds, within))
 
     def nth_bar_start_ns(self, ticker: str, period_seconds: int, *, within: Range, n: int) -> int | None:
-        """See the port."""
         starts = self._starts(ticker, period_seconds, within)
         if len(starts) < n:
             return None
@@ -142,7 +137,6 @@ class LakeTables:
         limit: int | None = None,
         snapshot_id: int | None = None,
     ) -> pa.Table:
-        """See the port."""
         with storage_errors("reading market.ohlc"):
             table = open_table(self._catalog.current(), OHLC_TABLE)
             if table is None or not within:
@@ -180,7 +174,7 @@ class LakeTables:
             ).to_arrow()
         bars = _ascending(fitted(bars, OHLC_COLUMNS))
         bars = bars if limit is None else bars.slice(0, limit)
-        return bars, head.snapshot_id, [told for told in snapshot_ids if told not in known]
+        return bars, head.snapshot_id, [reported for reported in snapshot_ids if reported not in known]
 
     def read_ticks(self, ticker: str, *, within: Range, limit: int | None = None) -> pa.Table:
         """Return stored ticks with an exchange time in a range, ascending by time and id."""
@@ -302,7 +296,6 @@ class LakeTables:
     def markets(
         self, *, ticker: str = "", exchange: str = "", text: str = "", limit: int = 100
     ) -> tuple[Sequence[market_pb2.Market], int]:
-        """See the port."""
         with storage_errors("reading market.symbol_metadata"):
             table = open_table(self._catalog.current(), SYMBOL_TABLE)
             snapshot = table.current_snapshot() if table is not None else None

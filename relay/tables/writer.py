@@ -8,8 +8,8 @@ writer is at work: nothing is committed then, because the same records would be 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 import pyarrow as pa
 from pyiceberg.catalog import Catalog
@@ -21,11 +21,12 @@ from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, open_table, storage_errors
 from relay.tables.filters import bars_of_filter, exchanges_filter, union
-from relay.tables.known_ticks import TICKS_KEY, KnownTicks, first_rows
 from relay.tables.listings import merge_listings
 from relay.tables.merge import contradictions, latest_bars, series_spans
 from relay.tables.offsets import SourceOffsets, covered_offsets, stored_offsets
+from relay.tables.recovery import sync_newest_commit
 from relay.tables.schema import OHLC_KEY, OHLC_TABLE, SYMBOL_TABLE, TABLE_COLUMNS, TICKS_TABLE, fitted
+from relay.tables.tick_files import TickFiles, TickFileWriter
 from relay.tables.transaction import LeanTransaction
 
 __all__ = ["IcebergTables", "open_writable_tables"]
@@ -33,6 +34,7 @@ __all__ = ["IcebergTables", "open_writable_tables"]
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
 _COMMIT_TRIES_MAX = 10
+_CATALOG_SECRETS = ("uri", "token", "credential", "auth", "header.")
 
 
 def open_writable_tables(settings: TableSettings) -> IcebergTables:
@@ -48,7 +50,7 @@ class IcebergTables:
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
-        self._ticks = KnownTicks()
+        self._highest: dict[str, int] = {}
 
     def offsets(self, name: str, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
         """Return how far a table has come in a topic."""
@@ -152,21 +154,49 @@ class IcebergTables:
 
         Arguments and errors as for :meth:`merge_bars`.
         """
-        rows = first_rows(rows, key=TICKS_KEY)
-        fence, kept, added = _Fence(known, reached), reached.summary(batch_id=batch_id), 0
+        return self.commit_ticks([self.tick_writer().write(rows)], reached=reached, batch_id=batch_id, known=known)
+
+    def tick_writer(self) -> TickFileWriter:
+        """Return a writer of files for the current version of ``market.ticks``; it has no access to the catalog."""
+        table = self._table(TICKS_TABLE)
+        properties = {
+            name: value for name, value in table.io.properties.items() if not name.startswith(_CATALOG_SECRETS)
+        }
+        return TickFileWriter(table.metadata, properties, self._highest)
+
+    def commit_ticks(
+        self, written: Sequence[TickFiles], *, reached: SourceOffsets, batch_id: int, known: SourceOffsets | None
+    ) -> int:
+        """Commit what :meth:`tick_writer` has written; return the number of rows."""
+        fence, files = _Fence(known, reached), [file for part in written for file in part.files]
 
         def commit(table: Table) -> None:
-            nonlocal added
             if fence.is_passed(table):
                 return
-            fresh = self._ticks.unknown(table, rows)
-            added = len(fresh)
-            with LeanTransaction(table) as change:
-                change.append(fresh.cast(TABLE_COLUMNS[TICKS_TABLE]), snapshot_properties=kept)
+            with (
+                LeanTransaction(table) as change,
+                change.update_snapshot(reached.summary(batch_id=batch_id)).merge_append() as append,
+            ):
+                for file in files:
+                    append.append_data_file(file)
 
         self._commit(TICKS_TABLE, commit)
-        self._ticks.stored(rows)
-        return added
+        for part in written:
+            for ticker, number in part.highest.items():
+                self._highest[ticker] = max(number, self._highest.get(ticker, number))
+        return sum(file.record_count for file in files)
+
+    def move_offsets(self, name: str, *, known: SourceOffsets, reached: SourceOffsets) -> None:
+        """Commit other offsets, later or earlier ones, without changing a row."""
+        covered = self.covered(name, job=known.job, cluster_id=known.cluster_id, topic_id=known.topic_id)
+        within = {p: min(offset, reached.end_offsets.get(p, 0)) for p, offset in covered.end_offsets.items()}
+        nothing, limited = TABLE_COLUMNS[name].empty_table(), replace(covered, end_offsets=within) if within else None
+        self.append(name, nothing, reached=reached, batch_id=0, known=known, covered=limited)
+
+    def sync(self, name: str) -> None:
+        """Flush to a local disk what Spark has just committed to a table."""
+        with storage_errors(f"syncing market.{name}"):
+            sync_newest_commit(self._table(name))
 
     def _replace(
         self,

@@ -4,31 +4,32 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 import pyarrow as pa
 import pyarrow.compute as pc
 import structlog
 
 from relay.errors import RelayError
+from relay.eventlog import LogIdentity
 from relay.observability import Counters
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
-from relay.tables.offsets import SourceOffsets
-from relay.tables.schema import GAPS_TABLE, STORED_TIME, TICKS_TABLE
-from spark_jobs.bars.engine.gaps import GapBook
-from spark_jobs.bars.engine.values import MadeBar, Recompute
-from spark_jobs.bars.messages import BarKey, key_of, message_of_bar, message_of_row
-from spark_jobs.bars.publisher import BarOutlet, Decided
+from relay.tables.offsets import HISTORY_JOB, SourceOffsets
+from relay.tables.schema import GAPS_TABLE, STORED_TIME, TICK_BARS_TABLE, TICKS_TABLE
+from spark_jobs.bars.engine.gaps import GapTimeline
+from spark_jobs.bars.engine.values import MadeBar, PendingBucket, Recompute
+from spark_jobs.bars.messages import BarKey, FinalBar, key_of, message_of_bar, message_of_row
+from spark_jobs.bars.publisher import BarPublisher
 from spark_jobs.bars.roll_up import CHILD_SECONDS, children_of, pieces
-from spark_jobs.bars.stored_bar import bar_of_ticks, gap_book_of, joined_bar
+from spark_jobs.bars.stored_bar import bar_of_ticks, gap_timeline_of, joined_bar
 
-__all__ = ["BarLake", "BarStore", "Placed", "stored_bars"]
+__all__ = ["BarLake", "BarStore", "stored_bar_offsets", "stored_bars"]
 
 _LOG = structlog.get_logger(__name__)
 _ARCHIVE_JOB = "ticks"
-_LOOK_S = 1.0
+_POLL_S = 1.0
 _TURN_MAX = 256
 _TOGETHER_SECONDS_MAX = 300
 _PART_NS = 6 * 3_600 * NANOSECONDS
@@ -60,11 +61,10 @@ class BarLake(Protocol):
         """Let go of the catalog."""
 
 
-class Placed(NamedTuple):
-    """A bucket to be made from the store, and the partition that its ticker's records lie in."""
-
-    bucket: Recompute
-    partition: int
+def stored_bar_offsets(lake: BarLake, history: LogIdentity) -> Mapping[int, int]:
+    """Return the offsets of the history topic before which every bar made from ticks is in the tables."""
+    source = {"cluster_id": history.cluster_id, "topic_id": history.topic_id}
+    return lake.offsets(TICK_BARS_TABLE, job=HISTORY_JOB, **source).advanced(lake.log_reached(**source)).end_offsets
 
 
 def stored_bars(lake: BarLake, keys: Sequence[BarKey]) -> Mapping[BarKey, market_pb2.OHLC]:
@@ -88,7 +88,7 @@ class BarStore:
 
     Args:
         open_lake: opens the tables; called on the thread.
-        outlet: where the bars go.
+        publisher: where the bars go.
         cluster_id, topic_id: the log that the archive's offsets must be of.
         counters: of the process.
         waiting: what waited when the state was saved.
@@ -98,21 +98,21 @@ class BarStore:
         self,
         *,
         open_lake: Callable[[], BarLake],
-        outlet: BarOutlet,
+        publisher: BarPublisher,
         cluster_id: str,
         topic_id: str,
         counters: Counters,
-        waiting: Iterable[Placed] = (),
+        waiting: Iterable[PendingBucket] = (),
     ) -> None:
-        self._open_lake, self._outlet, self._counters = open_lake, outlet, counters
+        self._open_lake, self._publisher, self._counters = open_lake, publisher, counters
         self._log_id = (cluster_id, topic_id)
-        self._waiting: dict[BarKey, Placed] = {_key(one): one for one in waiting}
+        self._waiting: dict[BarKey, PendingBucket] = {_key(one): one for one in waiting}
         self._needed: dict[int, tuple[int, int]] = {}
         self._lock, self._wanted, self._closing = threading.Lock(), threading.Event(), threading.Event()
         self._thread = threading.Thread(target=self._run, name="bar-store", daemon=True)
         self._thread.start()
 
-    def ask(self, buckets: Iterable[Placed]) -> None:
+    def ask(self, buckets: Iterable[PendingBucket]) -> None:
         """Have buckets made; a bucket that waits already waits for the later place."""
         with self._lock:
             for one in buckets:
@@ -129,7 +129,7 @@ class BarStore:
         """Return whether a bucket is not made yet."""
         return key in self._waiting
 
-    def waiting(self) -> list[Placed]:
+    def waiting(self) -> list[PendingBucket]:
         """Return what is not made yet."""
         with self._lock:
             return list(self._waiting.values())
@@ -160,7 +160,7 @@ class BarStore:
                 _LOG.exception("bar_store_broke")
             self._counters.set("bars.store.waiting", len(self._waiting))
             if not made:
-                self._closing.wait(_LOOK_S)
+                self._closing.wait(_POLL_S)
         if lake is not None:
             lake.close()
 
@@ -192,7 +192,7 @@ class BarStore:
         ]
         if self._closing.is_set():
             return 0
-        self._outlet.publish(decided, stored=lambda keys: stored_bars(lake, keys))
+        self._publisher.publish(decided, stored=lambda keys: stored_bars(lake, keys))
         with self._lock:
             for one in ready:
                 if self._waiting.get(_key(one)) is one:
@@ -200,14 +200,14 @@ class BarStore:
         self._counters.add("bars.store.made", len(decided))
         return len(ready)
 
-    def _make(self, lake: BarLake, group: Sequence[Recompute]) -> list[Decided]:
+    def _make(self, lake: BarLake, group: Sequence[Recompute]) -> list[FinalBar]:
         """Make one bucket of several tickers; a long one by itself, in parts, so that a week does not lie in memory."""
         tickers, start_ns = [bucket.ticker for bucket in group], group[0].start_ns
         period_seconds = group[0].period_seconds
-        end_ns, said = start_ns + period_seconds * NANOSECONDS, lake.read_gaps_of(tickers)
-        gaps = {ticker: gap_book_of(_of_ticker(said, ticker)) for ticker in tickers}
+        end_ns, gap_rows = start_ns + period_seconds * NANOSECONDS, lake.read_gaps_of(tickers)
+        gaps = {ticker: gap_timeline_of(_of_ticker(gap_rows, ticker)) for ticker in tickers}
         bars: dict[str, MadeBar] = {}
-        unfit: dict[str, Exception] = {}
+        unencodable: dict[str, Exception] = {}
         for part_ns in range(start_ns, end_ns, _PART_NS):
             if self._closing.is_set():
                 return []
@@ -218,11 +218,11 @@ class BarStore:
                     try:
                         bar = joined_bar(bars.get(ticker), _part_of(group[0], ticker, ticks, gaps[ticker]))
                     except (ValueError, ArithmeticError) as error:
-                        unfit[ticker] = error
+                        unencodable[ticker] = error
                         continue
                     if bar is not None:
                         bars[ticker] = bar
-        return self._decided(group, bars, unfit)
+        return self._decided(group, bars, unencodable)
 
     def _pieces(self, lake: BarLake, group: Sequence[Recompute], part: Range) -> Iterable[MadeBar | Range]:
         """Return what a part is made of: short bars that provably hold all their trades, and ticks for the rest."""
@@ -235,25 +235,25 @@ class BarStore:
         return found
 
     def _decided(
-        self, group: Sequence[Recompute], bars: Mapping[str, MadeBar], unfit: dict[str, Exception]
-    ) -> list[Decided]:
+        self, group: Sequence[Recompute], bars: Mapping[str, MadeBar], unencodable: dict[str, Exception]
+    ) -> list[FinalBar]:
         decided = []
         for bucket in group:
             bar = bars.get(bucket.ticker)
-            if bar is not None and bucket.ticker not in unfit:
+            if bar is not None and bucket.ticker not in unencodable:
                 try:
-                    decided.append(Decided(message_of_bar(bar), max(bucket.trade_offset, bucket.gap_offset)))
+                    decided.append(FinalBar(message_of_bar(bar), max(bucket.trade_offset, bucket.gap_offset)))
                 except (ValueError, ArithmeticError) as error:
-                    unfit[bucket.ticker] = error
-            if bucket.ticker in unfit:
+                    unencodable[bucket.ticker] = error
+            if bucket.ticker in unencodable:
                 # It will not fit the next time either, and the others wait behind it.
-                self._counters.add("bars.unfit")
-                error_text = str(unfit[bucket.ticker])
+                self._counters.add("bars.unencodable")
+                error_text = str(unencodable[bucket.ticker])
                 _LOG.error("bar_left_out", ticker=bucket.ticker, start_ns=bucket.start_ns, error=error_text)
         return decided
 
 
-def _groups(ready: Iterable[Placed]) -> list[list[Recompute]]:
+def _groups(ready: Iterable[PendingBucket]) -> list[list[Recompute]]:
     """Buckets that are read in one scan: short ones of one time, all tickers; a long one by itself."""
     groups: dict[tuple[object, ...], list[Recompute]] = {}
     for bucket, _ in ready:
@@ -262,7 +262,7 @@ def _groups(ready: Iterable[Placed]) -> list[list[Recompute]]:
     return list(groups.values())
 
 
-def _part_of(bucket: Recompute, ticker: str, of: pa.Table | MadeBar, gaps: GapBook) -> MadeBar | None:
+def _part_of(bucket: Recompute, ticker: str, of: pa.Table | MadeBar, gaps: GapTimeline) -> MadeBar | None:
     """Return the bar of a bucket as one piece of it makes it."""
     period_seconds, start_ns = bucket.period_seconds, bucket.start_ns
     if isinstance(of, MadeBar):
@@ -277,5 +277,5 @@ def _of_ticker(rows: pa.Table, ticker: str) -> pa.Table:
     return rows.filter(pc.equal(rows["ticker"], ticker))
 
 
-def _key(one: Placed) -> BarKey:
+def _key(one: PendingBucket) -> BarKey:
     return (one.bucket.ticker, one.bucket.period_seconds, one.bucket.start_ns)

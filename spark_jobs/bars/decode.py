@@ -12,11 +12,11 @@ from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.periods import check_period
 from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1 import market_pb2, work_pb2
-from spark_jobs.bars.engine.values import BarTrade, Beat, GapNotice, GapState
-from spark_jobs.runtime.records import Record, in_log_order, records_of
+from spark_jobs.bars.engine.values import BarHeartbeat, BarTrade, GapNotice, GapStatus
+from spark_jobs.runtime.records import RawRecord, in_log_order, records_of
 from spark_jobs.ticks.decode import AHEAD_NS_MAX, check_tick, check_ticker, quote_of, trade_number
 
-__all__ = ["BarEvent", "PeriodsWanted", "bar_event", "bar_events"]
+__all__ = ["FeedRecord", "PeriodsWanted", "bar_event", "bar_events"]
 
 
 class PeriodsWanted(NamedTuple):
@@ -26,16 +26,16 @@ class PeriodsWanted(NamedTuple):
     lease_ms: int
 
 
-class BarEvent(NamedTuple):
+class FeedRecord(NamedTuple):
     """One record: its ticker, its place in the log, and what it says."""
 
     ticker: str
     partition: int
     offset: int
-    said: BarTrade | GapNotice | Beat | PeriodsWanted
+    payload: BarTrade | GapNotice | BarHeartbeat | PeriodsWanted
 
 
-def bar_events(records: pa.Table) -> Iterator[BarEvent]:
+def bar_events(records: pa.Table) -> Iterator[FeedRecord]:
     """Yield what records say, in the order of the log; what is no good is left out (the archive quarantines it).
 
     Args:
@@ -47,7 +47,7 @@ def bar_events(records: pa.Table) -> Iterator[BarEvent]:
             yield event
 
 
-def bar_event(record: Record) -> BarEvent | None:
+def bar_event(record: RawRecord) -> FeedRecord | None:
     """Return what a record says; None when that is nothing for bars, or no good."""
     try:
         return _event(record)
@@ -55,26 +55,28 @@ def bar_event(record: Record) -> BarEvent | None:
         return None
 
 
-def _event(record: Record) -> BarEvent | None:
+def _event(record: RawRecord) -> FeedRecord | None:
     _, message = decode_record(record.value or b"")
     if isinstance(message, market_pb2.Tick):
         number = check_tick(message, record.key or b"")
-        return BarEvent(message.ticker, record.partition, record.offset, _trade(message, number, record.offset))
+        return FeedRecord(message.ticker, record.partition, record.offset, _trade(message, number, record.offset))
     if isinstance(message, market_pb2.Heartbeat):
         if message.source != market_pb2.Heartbeat.INGESTOR:
             return None
         check_ticker(message.ticker, record.key or b"")
         # One word from the end of time would make every later trade a late one.
         _check_time(message.exchange_time_reached, message.stamp.published_at)
-        said = Beat(message.attempt, message.exchange_time_reached, message.state == market_pb2.Heartbeat.DOWN)
-        return BarEvent(message.ticker, record.partition, record.offset, said)
+        payload = BarHeartbeat(
+            message.attempt, message.exchange_time_reached, message.state == market_pb2.Heartbeat.DOWN
+        )
+        return FeedRecord(message.ticker, record.partition, record.offset, payload)
     if isinstance(message, market_pb2.Gap):
         check_ticker(message.ticker, record.key or b"")
-        return BarEvent(message.ticker, record.partition, record.offset, _gap(message))
+        return FeedRecord(message.ticker, record.partition, record.offset, _gap(message))
     if isinstance(message, work_pb2.DataRequest):
         check_ticker(message.ticker, record.key or b"")
         periods = tuple(sorted({check_period(period) for period in message.realtime.ohlc_period_seconds}))
-        return BarEvent(message.ticker, record.partition, record.offset, PeriodsWanted(periods, message.lease_ms))
+        return FeedRecord(message.ticker, record.partition, record.offset, PeriodsWanted(periods, message.lease_ms))
     return None
 
 
@@ -100,7 +102,7 @@ def _gap(gap: market_pb2.Gap) -> GapNotice:
     _check_time(gap.to_time, gap.stamp.published_at)
     first, last = trade_number(gap.from_trade_id), trade_number(gap.to_trade_id)
     return GapNotice(
-        GapState(market_pb2.Gap.State.Name(gap.state)),
+        GapStatus(market_pb2.Gap.State.Name(gap.state)),
         first if first >= 0 else None,
         last if last >= 0 else None,
         gap.from_time,

@@ -3,17 +3,25 @@
 from __future__ import annotations
 
 from decimal import Decimal
-from typing import Any
+from typing import Any, NamedTuple
 
 from relay.protocol.scaled import INT64_MAX, decimals_needed, from_scaled, is_storable, plain_text, to_scaled
 from relay.protocol.v1 import market_pb2
 from spark_jobs.bars.engine.values import MadeBar
 
-__all__ = ["BarKey", "is_same_bar", "key_of", "message_of_bar", "message_of_row", "revised"]
+__all__ = ["BarKey", "FinalBar", "is_same_bar", "key_of", "message_of_bar", "message_of_row", "revised"]
 
 BarKey = tuple[str, int, int]
 """Ticker, period in seconds, start in ns."""
 _PRICES = ("open", "high", "low", "close")
+
+
+class FinalBar(NamedTuple):
+    """A final bar without its revision number, and the position in the tick topic of the record that closed it."""
+
+    bar: market_pb2.OHLC
+    offset: int
+    partition: int = 0
 
 
 def key_of(message: market_pb2.OHLC) -> BarKey:
@@ -92,7 +100,7 @@ def message_of_row(row: dict[str, Any]) -> market_pb2.OHLC:
 
 def is_same_bar(one: market_pb2.OHLC, other: market_pb2.OHLC) -> bool:
     """Return whether two bars say the same, whatever their revisions and stamps."""
-    return _said(one) == _said(other)
+    return _content(one) == _content(other)
 
 
 def revised(bar: market_pb2.OHLC, last: market_pb2.OHLC | None) -> market_pb2.OHLC:
@@ -101,12 +109,12 @@ def revised(bar: market_pb2.OHLC, last: market_pb2.OHLC | None) -> market_pb2.OH
     return bar
 
 
-def _said(bar: market_pb2.OHLC) -> bytes:
-    said = market_pb2.OHLC()
-    said.CopyFrom(bar)
-    said.revision = 0
-    said.ClearField("stamp")
-    return said.SerializeToString(deterministic=True)
+def _content(bar: market_pb2.OHLC) -> bytes:
+    content = market_pb2.OHLC()
+    content.CopyFrom(bar)
+    content.revision = 0
+    content.ClearField("stamp")
+    return content.SerializeToString(deterministic=True)
 
 
 def _text(units: int, decimals: int) -> str:

@@ -10,10 +10,10 @@ import pyarrow.compute as pc
 
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import STORED_DECIMALS
-from spark_jobs.bars.engine.gaps import GapBook
-from spark_jobs.bars.engine.values import GapNotice, GapState, MadeBar
+from spark_jobs.bars.engine.gaps import GapTimeline
+from spark_jobs.bars.engine.values import GapNotice, GapStatus, MadeBar
 
-__all__ = ["QUOTE_DECIMALS", "bar_of_ticks", "gap_book_of", "joined_bar", "quote_units", "stored_units"]
+__all__ = ["QUOTE_DECIMALS", "bar_of_ticks", "gap_timeline_of", "joined_bar", "quote_units", "stored_units"]
 
 QUOTE_DECIMALS = 2 * STORED_DECIMALS
 _QUOTE_FACTOR = int("1" + STORED_DECIMALS * "0")
@@ -21,7 +21,9 @@ _WIDE = pa.decimal256(76, STORED_DECIMALS)
 _EXACT = Context(prec=80, traps=[Inexact])
 
 
-def bar_of_ticks(ticks: pa.Table, gaps: GapBook, *, ticker: str, period_seconds: int, start_ns: int) -> MadeBar | None:
+def bar_of_ticks(
+    ticks: pa.Table, gaps: GapTimeline, *, ticker: str, period_seconds: int, start_ns: int
+) -> MadeBar | None:
     """Return the final bar of a bucket with revision 0; None when nothing was traded in it.
 
     Args:
@@ -72,14 +74,14 @@ def joined_bar(first: MadeBar | None, second: MadeBar | None) -> MadeBar | None:
     )
 
 
-def gap_book_of(gaps: pa.Table) -> GapBook:
+def gap_timeline_of(gaps: pa.Table) -> GapTimeline:
     """Return what the rows of a ticker's ``market.gaps``, in the order of the log, say together."""
-    book = GapBook()
+    timeline = GapTimeline()
     for row in gaps.select(["state", "first_number", "last_number", "from_ns", "to_ns"]).to_pylist():
-        book.take(
-            GapNotice(GapState(row["state"]), row["first_number"], row["last_number"], row["from_ns"], row["to_ns"])
+        timeline.take(
+            GapNotice(GapStatus(row["state"]), row["first_number"], row["last_number"], row["from_ns"], row["to_ns"])
         )
-    return book
+    return timeline
 
 
 def stored_units(number: Decimal | None) -> int:

@@ -1,72 +1,62 @@
-"""Which periods a ticker's bars are made for: those of the settings, and those asked for, while they are."""
+"""The periods for which bars are made: those of the settings, and those that subscribers hold a lease on."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
+from typing import NamedTuple
 
 from relay.protocol.periods import WANTED_PERIODS_MAX
 
-__all__ = ["WantedPeriods"]
+__all__ = ["TickerPeriods", "WantedPeriods"]
 
 
-class WantedPeriods:
-    """Leases on periods by ticker.
+class TickerPeriods(NamedTuple):
+    """Periods in seconds: those of every ticker, and further ones by ticker."""
 
-    Args:
-        always: periods of every ticker, seconds.
-        clock: monotonic seconds.
-        asked_max: periods of one ticker that are asked for; of more those stay that were wanted before.
-    """
-
-    def __init__(
-        self,
-        always: Iterable[int],
-        *,
-        clock: Callable[[], float] = time.monotonic,
-        asked_max: int = WANTED_PERIODS_MAX,
-    ) -> None:
-        self._always = frozenset(always)
-        self._clock, self._asked_max = clock, asked_max
-        self._refused: dict[str, int] = {}
-        self._until: dict[str, dict[int, float]] = {}
-        self._changed: set[str] = set()
+    always: frozenset[int]
+    leased: Mapping[str, frozenset[int]]
 
     def of(self, ticker: str) -> frozenset[int]:
         """Return the periods of a ticker."""
-        return self._always | frozenset(self._until.get(ticker, ()))
+        return self.always.union(self.leased.get(ticker, ()))
+
+
+class _PeriodLease(NamedTuple):
+    periods: frozenset[int]
+    until_s: float
+    refused: int
+
+
+class WantedPeriods:
+    """Leases on periods, by ticker.
+
+    Args:
+        always: periods of every ticker, in seconds.
+        clock: monotonic seconds.
+        asked_max: leased periods of one ticker; beyond it, those that were leased first stay.
+    """
+
+    def __init__(
+        self, always: Iterable[int], *, clock: Callable[[], float] = time.monotonic, asked_max: int = WANTED_PERIODS_MAX
+    ) -> None:
+        self._always, self._clock, self._asked_max = frozenset(always), clock, asked_max
+        self._leases: dict[str, _PeriodLease] = {}
 
     @property
     def refused_count(self) -> int:
-        """How many periods are asked for over the bound."""
-        return sum(self._refused.values())
+        """How many periods are requested beyond the limit."""
+        return sum(lease.refused for lease in self._leases.values())
 
-    def tell(self, ticker: str, periods: Iterable[int], *, lease_ms: int) -> None:
-        """Take all periods that are asked for now; one that is left out ends."""
-        until = self._clock() + lease_ms / 1000
-        before = self._until.get(ticker, {})
-        asked = dict.fromkeys(periods, until)
-        kept = sorted(asked, key=lambda period: period not in before)[: self._asked_max]
-        after = dict.fromkeys(kept, until)
-        self._refused.pop(ticker, None)
-        if len(after) < len(asked):
-            self._refused[ticker] = len(asked) - len(after)
-        if set(before) != set(after):
-            self._changed.add(ticker)
-        if after:
-            self._until[ticker] = after
-        else:
-            self._until.pop(ticker, None)
+    def renew(self, ticker: str, periods: Iterable[int], *, lease_ms: int) -> None:
+        """Replace a ticker's lease."""
+        before = self._leases[ticker].periods if ticker in self._leases else frozenset()
+        asked = sorted(dict.fromkeys(periods), key=lambda period: period not in before)
+        granted = frozenset(asked[: self._asked_max])
+        self._leases[ticker] = _PeriodLease(granted, self._clock() + lease_ms / 1000, len(asked) - len(granted))
 
-    def changed(self) -> set[str]:
-        """Return the tickers whose periods are others than at the last call."""
-        now = self._clock()
-        for ticker, leases in list(self._until.items()):
-            kept = {period: until for period, until in leases.items() if until > now}
-            if len(kept) != len(leases):
-                self.tell(ticker, (), lease_ms=0)
-                if kept:
-                    self._until[ticker] = kept
-                self._changed.add(ticker)
-        changed, self._changed = self._changed, set()
-        return changed
+    def current(self) -> TickerPeriods:
+        """Drop expired leases and return the periods that are wanted."""
+        now_s = self._clock()
+        self._leases = {ticker: lease for ticker, lease in self._leases.items() if lease.until_s > now_s}
+        return TickerPeriods(self._always, {ticker: lease.periods for ticker, lease in self._leases.items()})

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from spark_jobs.history.batch import MicroBatch
 
-__all__ = ["HeldBars"]
+__all__ = ["TickBarBuffer"]
 
 
-class HeldBars:
+class TickBarBuffer:
     """Micro-batches that bring nothing but bars made from ticks. Times are seconds of a monotonic clock.
 
     Args:
@@ -29,7 +29,7 @@ class HeldBars:
 
     def offer(self, batch: MicroBatch, *, now: float) -> bool:
         """Take a micro-batch in if it may wait; return whether it does."""
-        found = batch.decoded()
+        found = batch.rows
         is_alone = len(found.coverage) == len(found.markets) == len(found.quarantine) == 0
         rows = self._rows + len(found.tick_bars)
         if not self._wait_s or not is_alone or rows >= self._rows_max:

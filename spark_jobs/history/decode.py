@@ -26,7 +26,7 @@ from relay.tables.schema import (
 from spark_jobs.history.bar_columns import bars_table, source_names
 from spark_jobs.history.checks import check_batch, check_market, check_tick_bar, checked_starts_ns
 from spark_jobs.history.tick_bars import WRONG_VALUE, tick_bars_of, tick_bars_table
-from spark_jobs.runtime.records import Record, quarantine_row, records_of
+from spark_jobs.runtime.records import RawRecord, quarantine_row, records_of
 
 __all__ = ["Decoded", "decode_records"]
 
@@ -57,7 +57,7 @@ def decode_records(records: pa.Table, *, seen_at_us: int) -> Decoded:
     Cost: about 6 µs a bar of a batch, a third of it for the checks; measured by ``python -m benchmarks decode_merge``.
     """
     bars: list[pa.Table] = []
-    made: list[tuple[market_pb2.OHLC, Record]] = []
+    made: list[tuple[market_pb2.OHLC, RawRecord]] = []
     coverage: list[pa.Table] = []
     markets: list[pa.Table] = []
     quarantine: list[dict[str, Any]] = []
@@ -94,12 +94,12 @@ def decode_records(records: pa.Table, *, seen_at_us: int) -> Decoded:
     )
 
 
-def _quarantine(record: Record, error: Exception, seen_at_us: int) -> dict[str, Any]:
+def _quarantine(record: RawRecord, error: Exception, seen_at_us: int) -> dict[str, Any]:
     reason = error.reason if isinstance(error, EnvelopeError) else RejectReason.INVALID_FIELD
     return quarantine_row(record, str(reason), error, seen_at_us=seen_at_us)
 
 
-def _bars(batch: market_pb2.OHLCBatch, record: Record) -> pa.Table | None:
+def _bars(batch: market_pb2.OHLCBatch, record: RawRecord) -> pa.Table | None:
     rows = list(batch.rows)
     if not rows:
         return None
@@ -117,7 +117,7 @@ def _bars(batch: market_pb2.OHLCBatch, record: Record) -> pa.Table | None:
     )
 
 
-def _coverage(batch: market_pb2.OHLCBatch, record: Record) -> dict[str, Any]:
+def _coverage(batch: market_pb2.OHLCBatch, record: RawRecord) -> dict[str, Any]:
     covered, provisional = from_wire(batch.covered), from_wire(batch.provisional)
     fetched = covered or provisional
     return {
@@ -150,5 +150,5 @@ def _source(batch: market_pb2.OHLCBatch) -> str:
     return ":".join([exchange, *kinds])
 
 
-def _market(market: market_pb2.Market, record: Record) -> dict[str, Any]:
+def _market(market: market_pb2.Market, record: RawRecord) -> dict[str, Any]:
     return {**row_of_market(market), "log_partition": record.partition, "log_offset": record.offset}

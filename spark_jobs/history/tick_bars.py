@@ -10,17 +10,17 @@ from relay.errors import PeerError
 from relay.protocol.v1 import market_pb2
 from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICK_BARS_COLUMNS
 from spark_jobs.history.bar_columns import bars_table
-from spark_jobs.runtime.records import Record
+from spark_jobs.runtime.records import RawRecord
 
 __all__ = ["WRONG_VALUE", "tick_bars_of", "tick_bars_table"]
 
 WRONG_VALUE = (ValueError, ArithmeticError, TypeError, PeerError, pa.ArrowException)
 """What a record raises by a value that cannot be, or that does not fit its column."""
 
-_Found = Sequence[tuple[market_pb2.OHLC, Record]]
+_Found = Sequence[tuple[market_pb2.OHLC, RawRecord]]
 
 
-def tick_bars_of(found: _Found) -> tuple[pa.Table, list[tuple[Record, Exception]]]:
+def tick_bars_of(found: _Found) -> tuple[pa.Table, list[tuple[RawRecord, Exception]]]:
     """Return the bars of records in the columns of ``market.ohlc``, and the records that are no good, each with why.
 
     Args:

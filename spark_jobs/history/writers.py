@@ -56,17 +56,20 @@ class BarsWriter(Protocol):
 class DriverBarsWriter:
     """Commits by PyIceberg, without a Spark job (numbers: docs/performance.md)."""
 
-    def __init__(self, tables: IcebergTables, said: ContradictionLog) -> None:
-        self._tables, self._said = tables, said
+    def __init__(self, tables: IcebergTables, contradictions: ContradictionLog) -> None:
+        self._tables, self._contradictions = tables, contradictions
 
     def merge(self, batch: MicroBatch, topic: str, known: SourceOffsets, reached: SourceOffsets) -> bool:
-        """See the port."""
         del topic  # the driver's decoder puts nothing but this topic's batches into bars
-        bars = known.fresh(batch.decoded().bars)
+        bars = known.fresh(batch.rows.bars)
         if len(bars) == 0:
             return False
         committed = self._tables.merge_bars(
-            bars, reached=reached, batch_id=batch.batch_id, known=known, on_contradicted=self._said.note_all
+            bars,
+            reached=reached,
+            batch_id=batch.end.batch_id,
+            known=known,
+            on_contradicted=self._contradictions.note_all,
         )
         return committed is not None
 
@@ -74,19 +77,19 @@ class DriverBarsWriter:
 class SparkBarsWriter:
     """Decodes on the executors and commits by ``MERGE INTO``: for backfills of millions of rows."""
 
-    def __init__(self, catalog_name: str, said: ContradictionLog) -> None:
-        self._table, self._said = f"{catalog_name}.{NAMESPACE}.{OHLC_TABLE}", said
+    def __init__(self, catalog_name: str, contradictions: ContradictionLog) -> None:
+        self._table, self._contradictions = f"{catalog_name}.{NAMESPACE}.{OHLC_TABLE}", contradictions
 
     def merge(self, batch: MicroBatch, topic: str, known: SourceOffsets, reached: SourceOffsets) -> bool:
-        """See the port."""
-        if not pc.sum(batch.decoded().coverage["rows"]).as_py() and not len(batch.decoded().tick_bars):
+        frame = batch.end.frame
+        if frame is None or not (pc.sum(batch.rows.coverage["rows"]).as_py() or len(batch.rows.tick_bars)):
             return False
-        with projections(batch.frame.sparkSession, are_compiled=True):
-            return self._merge_big(batch, topic, known, reached)
+        with projections(frame.sparkSession, are_compiled=True):
+            return self._merge_big(frame, topic, known, reached.summary(batch_id=batch.end.batch_id))
 
-    def _merge_big(self, batch: MicroBatch, topic: str, known: SourceOffsets, reached: SourceOffsets) -> bool:
-        session = batch.frame.sparkSession
-        records = batch.frame.where(f.col("topic") == topic)
+    def _merge_big(self, frame: DataFrame, topic: str, known: SourceOffsets, summary: Mapping[str, str]) -> bool:
+        session = frame.sparkSession
+        records = frame.where(f.col("topic") == topic)
         for partition, end in known.end_offsets.items():
             records = records.where(~((f.col("partition") == partition) & (f.col("offset") < end)))
         by_key = _by_key(records.mapInArrow(_decode_bars, from_arrow_schema(OHLC_COLUMNS))).persist()
@@ -99,7 +102,7 @@ class SparkBarsWriter:
             if fetched_count:
                 settled = by_key.where("NOT fetched.is_provisional")
                 self._note(self._stored(session, first, last, kind="made"), settled, is_replaced=True)
-            self._merge(by_key, reached.summary(batch_id=batch.batch_id), first=first, last=last)
+            self._merge(by_key, summary, first=first, last=last)
             if made_count:
                 self._note(by_key, self._stored(session, first, last, kind="fetched"), is_replaced=False)
         finally:
@@ -164,7 +167,7 @@ class SparkBarsWriter:
         count = pairs.count()
         if count:
             examples = pairs.limit(EXAMPLES_MAX).toArrow()
-            self._said.note(
+            self._contradictions.note(
                 replaced=count if is_replaced else 0, refused=0 if is_replaced else count, examples=examples
             )
 

@@ -18,10 +18,10 @@ import structlog
 from relay.errors import RelayError
 from relay.observability import Counters
 from relay.protocol.periods import NANOSECONDS
-from relay.tables.maintenance import CompactionRules, LakeUpkeep, Outlook, checked_names
+from relay.tables.maintenance import CompactionRules, MaintenancePlan, TableMaintenance, checked_names
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["MaintenanceTurns", "Work"]
+__all__ = ["MaintenanceRunner", "MaintenanceWork"]
 
 _LOG = structlog.get_logger(__name__)
 _MEBIBYTE = 2**20
@@ -30,14 +30,14 @@ _WORTH_A_COMMIT = 20
 
 
 @dataclass(frozen=True, slots=True)
-class Work:
+class MaintenanceWork:
     """What a turn does besides forgetting old snapshots."""
 
     is_compacting: bool = True
     is_removing_orphans: bool = True
 
 
-class MaintenanceTurns:
+class MaintenanceRunner:
     """Does turns, and says what a turn would do.
 
     Args:
@@ -52,12 +52,12 @@ class MaintenanceTurns:
         settings: JobSettings,
         counters: Counters,
         *,
-        open_lake: Callable[[], LakeUpkeep] | None = None,
+        open_lake: Callable[[], TableMaintenance] | None = None,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
         self._settings, self._counters, self._now = settings, counters, now
-        self._open_lake = open_lake or (lambda: LakeUpkeep(settings.tables()))
-        self._lake: LakeUpkeep | None = None
+        self._open_lake = open_lake or (lambda: TableMaintenance(settings.tables()))
+        self._lake: TableMaintenance | None = None
         self._names = checked_names(settings.maintenance_tables)
         self._rules = CompactionRules(
             target_file_bytes=settings.maintenance_target_file_mebibytes * _MEBIBYTE,
@@ -65,14 +65,14 @@ class MaintenanceTurns:
             small_files_min=settings.maintenance_small_files_min,
         )
 
-    def run(self, work: Work, *, stopping: threading.Event) -> bool:
+    def run(self, work: MaintenanceWork, *, stopping: threading.Event) -> bool:
         """Do one turn; return whether every table could be looked after.
 
         What goes wrong at a table is counted and logged, and the others have their turn.
         """
         started = time.monotonic_ns()
         is_whole = True
-        steps: dict[str, Callable[[str, Work], None]] = {
+        steps: dict[str, Callable[[str, MaintenanceWork], None]] = {
             "compaction": partial(self._compact, stopping=stopping),
             "expiry": self._expire,
             "orphans": self._remove_orphans,
@@ -94,7 +94,7 @@ class MaintenanceTurns:
         self._counters.set("maintenance.turn.last_ms", (time.monotonic_ns() - started) // 1_000_000)
         return is_whole
 
-    def outlooks(self) -> Iterator[Outlook]:
+    def plans(self) -> Iterator[MaintenancePlan]:
         """Yield what a turn would do at each table; nothing is changed.
 
         Raises:
@@ -102,7 +102,7 @@ class MaintenanceTurns:
         """
         now, settings = self._now(), self._settings
         for name in self._names:
-            outlook = self._opened().outlook(
+            plan = self._opened().plan(
                 name,
                 self._rules,
                 closed_before_ns=self._closed_before_ns(now),
@@ -110,8 +110,8 @@ class MaintenanceTurns:
                 snapshots_max=settings.snapshots_max,
                 orphans_before=now - timedelta(hours=settings.maintenance_orphan_hours),
             )
-            if outlook is not None:
-                yield outlook
+            if plan is not None:
+                yield plan
 
     def close(self) -> None:
         """Let go of the catalog; the next turn opens it again."""
@@ -119,7 +119,7 @@ class MaintenanceTurns:
         if lake is not None:
             lake.close()
 
-    def _compact(self, name: str, work: Work, *, stopping: threading.Event) -> None:
+    def _compact(self, name: str, work: MaintenanceWork, *, stopping: threading.Event) -> None:
         if not work.is_compacting:
             return
         closed_before_ns = self._closed_before_ns(self._now())
@@ -141,7 +141,7 @@ class MaintenanceTurns:
                 given_up=done.files_given_up,
             )
 
-    def _expire(self, name: str, work: Work) -> None:
+    def _expire(self, name: str, work: MaintenanceWork) -> None:
         expired = self._opened().expire(
             name,
             older_than=self._now() - timedelta(hours=self._settings.snapshot_retention_hours),
@@ -152,7 +152,7 @@ class MaintenanceTurns:
             self._counters.add("maintenance.snapshots.expired", expired)
             _LOG.info("snapshots_expired", table=name, count=expired)
 
-    def _remove_orphans(self, name: str, work: Work) -> None:
+    def _remove_orphans(self, name: str, work: MaintenanceWork) -> None:
         if not work.is_removing_orphans:
             return
         older_than = self._now() - timedelta(hours=self._settings.maintenance_orphan_hours)
@@ -166,7 +166,7 @@ class MaintenanceTurns:
         closed = now - timedelta(hours=self._settings.maintenance_open_day_hours)
         return int(closed.timestamp()) * NANOSECONDS
 
-    def _opened(self) -> LakeUpkeep:
+    def _opened(self) -> TableMaintenance:
         if self._lake is None:
             self._lake = self._open_lake()
         return self._lake

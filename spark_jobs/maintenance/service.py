@@ -10,11 +10,11 @@ from collections.abc import Callable
 import structlog
 
 from relay.observability import Counters, StatusServer
-from spark_jobs.maintenance.runner import MaintenanceTurns, Work
+from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.runtime.checkpoints import lock_checkpoints
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["MAINTENANCE", "MaintenanceThread", "WorkSchedule", "keep_maintaining", "maintain_once", "say_outlook"]
+__all__ = ["MAINTENANCE", "MaintenanceThread", "WorkSchedule", "keep_maintaining", "maintain_once", "print_plan"]
 
 MAINTENANCE = "maintenance"
 _LOG = structlog.get_logger(__name__)
@@ -30,9 +30,9 @@ class WorkSchedule:
         )
         self._compacted_at = self._cleaned_at = float("-inf")
 
-    def due(self, now: float) -> Work:
+    def due(self, now: float) -> MaintenanceWork:
         """Return what is due at a time of the monotonic clock; that is taken for done then."""
-        work = Work(
+        work = MaintenanceWork(
             is_compacting=bool(self._compaction_s) and now - self._compacted_at >= self._compaction_s,
             is_removing_orphans=bool(self._orphans_s) and now - self._cleaned_at >= self._orphans_s,
         )
@@ -48,7 +48,7 @@ class MaintenanceThread:
 
     def __init__(self, settings: JobSettings, counters: Counters) -> None:
         self._settings = settings
-        self._turns, self._schedule = MaintenanceTurns(settings, counters), WorkSchedule(settings)
+        self._turns, self._schedule = MaintenanceRunner(settings, counters), WorkSchedule(settings)
         self._counters = counters
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name=MAINTENANCE, daemon=True)
@@ -108,9 +108,9 @@ def maintain_once(settings: JobSettings, *, stopping: threading.Event) -> int:
         signal.signal(number, lambda *_: stopping.set())
     counters = Counters()
     lock = lock_checkpoints(settings.checkpoint_folder, job=MAINTENANCE)
-    turns = MaintenanceTurns(settings, counters)
+    turns = MaintenanceRunner(settings, counters)
     try:
-        is_whole = turns.run(Work(), stopping=stopping)
+        is_whole = turns.run(MaintenanceWork(), stopping=stopping)
     finally:
         turns.close()
         lock.close()
@@ -118,16 +118,16 @@ def maintain_once(settings: JobSettings, *, stopping: threading.Event) -> int:
     return 0 if is_whole else 1
 
 
-def say_outlook(settings: JobSettings, *, say: Callable[[str], None]) -> int:
+def print_plan(settings: JobSettings, *, report: Callable[[str], None]) -> int:
     """Say what a turn would do, one line a table; returns the exit code.
 
     Raises:
         RetryableError: the tables are away.
     """
-    turns = MaintenanceTurns(settings, Counters())
+    turns = MaintenanceRunner(settings, Counters())
     try:
-        for table in turns.outlooks():
-            say(
+        for table in turns.plans():
+            report(
                 f"market.{table.name}: {table.small_files} of {table.files} files become {table.files_after}; "
                 f"{table.snapshots_old} of {table.snapshots} snapshots are forgotten; {table.orphans} orphans "
                 f"({table.orphan_bytes / 1e6:.1f} MB) are removed; {table.manifests} manifests stay"

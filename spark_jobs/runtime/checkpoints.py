@@ -6,11 +6,12 @@ import contextlib
 import fcntl
 import os
 import shutil
-import uuid
+import tempfile
 from pathlib import Path
 from typing import Protocol
 
-from relay.errors import SettingsError
+from relay.errors import RetryableError, SettingsError
+from relay.protocol.codes import ErrorCode
 
 __all__ = ["CheckpointLock", "lock_checkpoints", "new_checkpoint"]
 
@@ -54,13 +55,17 @@ def lock_checkpoints(root: str, *, job: str) -> CheckpointLock:
     return lock
 
 
-def new_checkpoint(root: str, *, job: str) -> str:
-    """Return a fresh checkpoint location for this run; those of earlier runs are removed where that can be done."""
-    run = uuid.uuid4().hex
+def new_checkpoint(root: str, *, job: str) -> tempfile.TemporaryDirectory[str]:
+    """Return an empty folder for Spark's checkpoint of this run, and remove those of earlier runs.
+
+    Only the driver uses it and no restart reads it, so it is local even if ``root`` is on an object store.
+    """
     if "://" in root:
-        return f"{root.rstrip('/')}/{job}/{run}"
+        return tempfile.TemporaryDirectory(prefix=f"market-relay-{job}-", ignore_cleanup_errors=True)
     folder = Path(root).resolve() / job
-    if folder.is_dir():
-        for old in folder.iterdir():
-            shutil.rmtree(old, ignore_errors=True)
-    return str(folder / run)
+    shutil.rmtree(folder, ignore_errors=True)
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        return tempfile.TemporaryDirectory(dir=folder, ignore_cleanup_errors=True)
+    except OSError as error:
+        raise RetryableError(f"cannot create a checkpoint in {folder}: {error}", code=ErrorCode.STORAGE) from error

@@ -10,16 +10,16 @@ from relay.observability import Counters
 from relay.protocol.envelope import encode
 from relay.transport import Context, SendOutcome, SocketKind, SocketLimits, open_socket, send
 
-__all__ = ["HintSender"]
+__all__ = ["ManagerNotifier"]
 
 
-class HintSender:
+class ManagerNotifier:
     """Sends notifications without ever blocking the job; what cannot be queued is counted. Thread-safe.
 
     Args:
         context: ZeroMQ context of the process.
         endpoint: the manager's PULL socket.
-        counters: ``hints.sent`` and ``hints.dropped``.
+        counters: ``notifications.sent`` and ``notifications.dropped``.
     """
 
     def __init__(self, context: Context, endpoint: str, counters: Counters) -> None:
@@ -35,7 +35,7 @@ class HintSender:
         # A job that is made anew shares it with what may still run of the one before.
         with self._lock:
             outcome = send(self._socket, frames)
-        self._counters.add("hints.sent" if outcome is SendOutcome.SENT else "hints.dropped")
+        self._counters.add("notifications.sent" if outcome is SendOutcome.SENT else "notifications.dropped")
 
     def close(self) -> None:
         """Close; what is still queued is dropped."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
@@ -13,26 +13,37 @@ import pyarrow.compute as pc
 from relay.eventlog import LogRecord
 
 __all__ = [
+    "NO_RECORDS",
     "RECORD_COLUMNS",
-    "TIMED_EXPRESSIONS",
-    "Record",
+    "RECORD_SCHEMA",
+    "OffsetRange",
+    "RawRecord",
     "in_log_order",
-    "next_offsets",
-    "of_topic",
+    "offset_ranges",
     "quarantine_row",
+    "record_tables",
     "records_of",
-    "stretches",
+    "with_keys",
 ]
 
 RECORD_COLUMNS = ("topic", "partition", "offset", "key", "value")
-TIMED_EXPRESSIONS = (*RECORD_COLUMNS, "unix_millis(timestamp) AS time_ms")
-"""What the source is asked for where it matters when a record was appended, too."""
-_STRETCH_RECORDS = 20_000
+RECORD_SCHEMA = pa.schema(
+    zip(
+        (*RECORD_COLUMNS, "time_ms"),
+        (pa.string(), pa.int32(), pa.int64(), pa.binary(), pa.binary(), pa.int64()),
+        strict=True,
+    )
+)
+"""What a step receives; ``time_ms`` is when the record was appended."""
+NO_RECORDS = RECORD_SCHEMA.empty_table()
+OffsetRange = tuple[str, int, int, int]
+"""Topic, partition, first offset, and the offset after the last."""
+_TABLE_RECORDS = 20_000
 _BYTES_MAX = 64 * 1024
 _DETAIL_CHARACTERS_MAX = 2000
 
 
-class Record(NamedTuple):
+class RawRecord(NamedTuple):
     """One record: its place in the log and what it holds."""
 
     topic: str
@@ -42,15 +53,15 @@ class Record(NamedTuple):
     value: bytes | None
 
 
-def records_of(table: pa.Table) -> Iterator[Record]:
+def records_of(table: pa.Table) -> Iterator[RawRecord]:
     """Return the records of a table with the columns :data:`RECORD_COLUMNS`."""
     columns = [table[name].to_pylist() for name in RECORD_COLUMNS]
-    return map(Record._make, zip(*columns, strict=True))
+    return map(RawRecord._make, zip(*columns, strict=True))
 
 
-def of_topic(table: pa.Table, topic: str) -> pa.Table:
-    """Return the records of one topic."""
-    return table.filter(pc.equal(table["topic"], topic))
+def with_keys(records: pa.Table, keys: Sequence[bytes | None]) -> pa.Table:
+    """Return the records that have one of the keys."""
+    return records.filter(pc.is_in(records["key"], value_set=pa.array(keys, records["key"].type)))
 
 
 def in_log_order(table: pa.Table) -> pa.Table:
@@ -68,9 +79,9 @@ def in_log_order(table: pa.Table) -> pa.Table:
     return table if len(reached) == 1 else table.take(np.argsort(np.concatenate(reached), kind="stable"))
 
 
-def stretches(found: Iterator[LogRecord]) -> Iterator[pa.Table]:
-    """Yield records of the log, some thousands at a time, with the columns of :data:`TIMED_EXPRESSIONS`."""
-    while part := list(islice(found, _STRETCH_RECORDS)):
+def record_tables(found: Iterator[LogRecord]) -> Iterator[pa.Table]:
+    """Yield records of the log, some thousands at a time, with the columns of :data:`RECORD_SCHEMA`."""
+    while part := list(islice(found, _TABLE_RECORDS)):
         yield pa.table(
             {
                 "topic": pa.array([one.position.topic for one in part], pa.string()),
@@ -83,14 +94,13 @@ def stretches(found: Iterator[LogRecord]) -> Iterator[pa.Table]:
         )
 
 
-def next_offsets(table: pa.Table) -> Mapping[int, int]:
-    """Return by partition the offset after the last record of a table of one topic."""
-    last = table.group_by("partition").aggregate([("offset", "max")])
-    ends = (offset + 1 for offset in last["offset_max"].to_pylist())
-    return dict(zip(last["partition"].to_pylist(), ends, strict=True))
+def offset_ranges(records: pa.Table) -> list[OffsetRange]:
+    """Return the offsets that records span in each partition."""
+    bounds = records.group_by(["topic", "partition"]).aggregate([("offset", "min"), ("offset", "max")])
+    return [(row["topic"], row["partition"], row["offset_min"], row["offset_max"] + 1) for row in bounds.to_pylist()]
 
 
-def quarantine_row(record: Record, reason: str, error: Exception, *, seen_at_us: int) -> dict[str, Any]:
+def quarantine_row(record: RawRecord, reason: str, error: Exception, *, seen_at_us: int) -> dict[str, Any]:
     """Return the row of ``market.quarantine`` that keeps a record that is no good.
 
     Args:

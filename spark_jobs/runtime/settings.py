@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import ClassVar, Literal
 
@@ -11,6 +12,7 @@ from pydantic_settings import SettingsConfigDict
 from relay.config import ApplicationSettings
 from relay.config.forms import BootstrapServers, Endpoint, TopicPrefix
 from relay.errors import PeerError
+from relay.eventlog import TopicSpec, platform_topics
 from relay.protocol.periods import check_period
 from relay.tables import TableSettings
 
@@ -57,6 +59,13 @@ class JobSettings(ApplicationSettings):
     driver_batch_mebibytes: int = Field(
         16, ge=0, le=1_024, description="those of more records do, too, when they are no bigger than this"
     )
+    driver_ticks_max: int | None = Field(
+        None,
+        ge=0,
+        le=10_000_000,
+        description="ticks, bars and triggers run larger micro-batches on executors; 0 runs all there; "
+        "unset: 50,000 on a local master, 20,000 on a cluster",
+    )
     tick_bars_wait_seconds: int = Field(
         10, ge=0, le=600, description="how long bars made from ticks are collected for one commit; 0 commits at once"
     )
@@ -64,7 +73,7 @@ class JobSettings(ApplicationSettings):
     ticks_trigger_seconds: int = Field(
         5, ge=1, le=600, description="how long ticks are collected for one commit; fewer commits are fewer files"
     )
-    ticks_per_batch_max: int = Field(100_000, ge=1, le=10_000_000)
+    ticks_per_batch_max: int = Field(200_000, ge=1, le=10_000_000)
     bars_periods: tuple[int, ...] = Field(
         (60,), description="seconds; bars that are made of every live ticker, besides those that clients subscribe"
     )
@@ -72,7 +81,7 @@ class JobSettings(ApplicationSettings):
         0, ge=0, le=600_000, description="how long after its end a bar waits, by the ticker's own time"
     )
     bars_trigger_ms: int = Field(250, ge=1, le=60_000, description="how often bars are brought up to date")
-    bars_records_per_batch_max: int = Field(50_000, ge=1, le=10_000_000)
+    bars_records_per_batch_max: int = Field(200_000, ge=1, le=10_000_000)
     bars_keep_seconds: int = Field(
         600, ge=0, le=86_400, description="final bars older than this are revised from stored ticks"
     )
@@ -84,7 +93,13 @@ class JobSettings(ApplicationSettings):
         0, ge=0, le=600_000, description="how long triggers wait for late events, by the ticker's own time"
     )
     triggers_trigger_ms: int = Field(250, ge=1, le=60_000, description="how often triggers are brought up to date")
-    triggers_records_per_batch_max: int = Field(50_000, ge=1, le=10_000_000)
+    triggers_records_per_batch_max: int = Field(200_000, ge=1, le=10_000_000)
+    triggers_shards: int = Field(
+        0,
+        ge=0,
+        le=1_024,
+        description="shards of the triggers job, which can only grow to a multiple; 0: one locally, 8 on a cluster",
+    )
     triggers_state_seconds: int = Field(10, ge=1, le=3600, description="how often the state of triggers is saved")
     triggers_rebuild_hours: int = Field(
         6, ge=0, le=24 * 30, description="how far back the log is read again when the state of triggers is lost"
@@ -127,6 +142,12 @@ class JobSettings(ApplicationSettings):
             return tuple(sorted({check_period(period) for period in periods}))
         except PeerError as error:
             raise ValueError(str(error)) from error
+
+    def topics(self) -> Sequence[TopicSpec]:
+        """Return the topics that must exist."""
+        return platform_topics(
+            prefix=self.topic_prefix, partitions=self.topic_partitions, retention_hours=self.topic_retention_hours
+        )
 
     def tables(self) -> TableSettings:
         """Return where the tables are."""

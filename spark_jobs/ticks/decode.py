@@ -18,7 +18,7 @@ from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1 import market_pb2
 from relay.tables.schema import GAPS_COLUMNS, QUARANTINE_COLUMNS, TICKS_COLUMNS
-from spark_jobs.runtime.records import Record, quarantine_row, records_of
+from spark_jobs.runtime.records import RawRecord, quarantine_row, records_of
 from spark_jobs.runtime.stored_numbers import stored_numbers_of_units
 
 __all__ = ["AHEAD_NS_MAX", "DecodedTicks", "check_tick", "check_ticker", "decode_ticks", "quote_of", "trade_number"]
@@ -147,7 +147,7 @@ def _ticker_of(key: bytes) -> str | None:
         return None
 
 
-def _tick(tick: market_pb2.Tick, record: Record, number: int) -> tuple[Any, ...]:
+def _tick(tick: market_pb2.Tick, record: RawRecord, number: int) -> tuple[Any, ...]:
     """Return the values of :data:`_TICK_NAMES`."""
     return (
         tick.ticker,
@@ -173,7 +173,7 @@ def trade_number(trade_id: str) -> int:
     return int(trade_id) if is_number else -1
 
 
-def _gap(gap: market_pb2.Gap, record: Record) -> dict[str, Any]:
+def _gap(gap: market_pb2.Gap, record: RawRecord) -> dict[str, Any]:
     check_ticker(gap.ticker, record.key or b"")
     if max(gap.from_time, gap.to_time, gap.stamp.published_at) > TIME_NS_MAX:
         raise ValueError("expected times before 2100")

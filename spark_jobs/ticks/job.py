@@ -1,122 +1,71 @@
-"""The streaming query of the tick archive: Kafka → micro-batches → ``market.ticks`` and ``market.gaps``."""
+"""The tick archive: tick topic → ``market.ticks`` and ``market.gaps``."""
 
 from __future__ import annotations
 
-import time
+from collections.abc import Mapping, Sequence
 
 import pyarrow as pa
-from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql.streaming.query import StreamingQuery
+from pyspark.sql import DataFrame
 
-from relay.eventlog import TICK_TOPIC, EventLog
-from relay.observability import Counters
-from relay.tables.offsets import SourceOffsets
+from relay.eventlog import TICK_TOPIC, LogIdentity
+from relay.tables.catalog import TICKER_BUCKETS
 from relay.tables.schema import GAPS_TABLE, QUARANTINE_TABLE, TICKS_TABLE
 from relay.tables.writer import IcebergTables
-from spark_jobs.runtime.record_reader import RecordReader
-from spark_jobs.runtime.records import RECORD_COLUMNS
-from spark_jobs.runtime.settings import JobSettings
-from spark_jobs.runtime.source import clamped_starts, ensure_topics, followed_log, log_stream, start_query
-from spark_jobs.ticks.decode import decode_ticks
+from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
+from spark_jobs.runtime.table_sink import TableSink
+from spark_jobs.ticks.step import ArchiveOrders, ArchiveResult, archive_step
 
 __all__ = ["TickArchiveJob"]
 
-JOB = "ticks"
+_REREAD_MAX = 500_000
 
 
-class TickArchiveJob:
-    """Runs the query; one instance in the driver. Each table is trimmed by its own stored offsets.
+class TickArchiveJob(StreamJob[ArchiveOrders, ArchiveResult]):
+    """Stores each trade once. Micro-batches are seconds apart, because every commit adds files for readers to open."""
 
-    Ticks come every few milliseconds, so batches are collected for some seconds: a commit makes files, and files
-    are what readers pay for.
-    """
+    def __init__(self, context: JobContext, tables: IcebergTables) -> None:
+        spec = StreamSpec(
+            "ticks",
+            (context.topic(TICK_TOPIC),),
+            trigger_ms=context.settings.ticks_trigger_seconds * 1_000,
+            batch_records_max=context.settings.ticks_per_batch_max,
+            driver_records_max=context.driver_ticks_max,
+        )
+        super().__init__(context, spec, archive_step)
+        self._tables = tables
 
-    def __init__(
-        self,
-        settings: JobSettings,
-        *,
-        session: SparkSession,
-        log: EventLog,
-        tables: IcebergTables,
-        counters: Counters,
-    ) -> None:
-        self._settings, self._session, self._log = settings, session, log
-        self._tables, self._counters = tables, counters
-        self._topic = settings.topic_prefix + TICK_TOPIC
-        ensure_topics(log, settings)
-        self._identity = log.identity(self._topic)
-        self._reached: dict[str, SourceOffsets] = {}
-        self._reader = RecordReader(RECORD_COLUMNS, log=followed_log(session, log), counters=counters, job=JOB)
+    def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
+        [topic] = self.spec.topics
+        self._sink = TableSink(self._tables, self.spec.name, topic, identities[topic], self.context.counters)
+        self._sink.rewind(self.context.log, (TICKS_TABLE, GAPS_TABLE, QUARANTINE_TABLE))
+        # Gaps too, although they are committed first: their table may have been rolled back.
+        return {topic: self._sink.least(self._sink.stored(TICKS_TABLE), self._sink.stored(GAPS_TABLE))}
 
-    def start(self) -> StreamingQuery:
-        """Start the query at the least offsets that ticks and gaps have stored."""
-        names = (TICKS_TABLE, GAPS_TABLE)
-        stored = {
-            p: min(self._offsets(name).end_offsets.get(p, 0) for name in names)
-            for p in range(self._identity.partitions)
-        }
-        starts = clamped_starts(self._log, {self._topic: stored}, counters=self._counters, job=JOB)
-        source = log_stream(self._session, self._settings, starts, records_max=self._settings.ticks_per_batch_max)
-        self._reader.start_at(starts)
-        trigger_ms = self._settings.ticks_trigger_seconds * 1_000
-        return start_query(source, self._process, self._settings, job=JOB, trigger_ms=trigger_ms, reader=self._reader)
+    def orders(self, control: pa.Table, executor_cores: int) -> Sequence[ArchiveOrders]:  # noqa: ARG002
+        shards = max(executor_cores, 1)
+        self.states = [b""] * (shards if shards <= TICKER_BUCKETS else shards - shards % TICKER_BUCKETS)
+        stored, now_us = self._sink.stored(TICKS_TABLE), self.context.clock() // 1000
+        return [ArchiveOrders(self._tables.tick_writer(), stored, now_us)] * len(self.states)
 
-    def close(self) -> None:
-        """Let go of the log."""
-        self._reader.close()
+    def route(self, records: DataFrame) -> DataFrame:
+        """Shard by the table's ticker bucket, so that a commit has no more files than one made in the driver."""
+        bucket = f"`{self.context.settings.catalog_name}`.system.bucket({TICKER_BUCKETS}, key)"
+        # With more cores than buckets, a second hash splits each bucket.
+        part = f"crc32(key) % {max(len(self.states) // TICKER_BUCKETS, 1)} * {TICKER_BUCKETS}"
+        return records.selectExpr("*", f"int(coalesce({bucket} + {part}, 0) % {len(self.states)}) AS shard")
 
-    def _process(self, frame: DataFrame, batch_id: int) -> None:
-        started = time.monotonic_ns()
-        records = self._reader.read(frame, batch_id)
-        if len(records) == 0:
-            return
-        decoded = decode_ticks(records, seen_at_us=time.time_ns() // 1000)
-        ends = _end_offsets(records)
-        # Gaps first: whoever sees a tick behind a hole sees the hole too.
-        self._append(GAPS_TABLE, decoded.gaps, ends, batch_id)
-        self._append_ticks(decoded.ticks, ends, batch_id)
-        self._append(QUARANTINE_TABLE, decoded.quarantine, ends, batch_id, names=("partition", "offset"))
-        self._counters.add("ticks.records", len(records))
-        self._counters.add("ticks.records.quarantined", len(decoded.quarantine))
-        self._counters.set("ticks.batch.last_ms", (time.monotonic_ns() - started) // 1_000_000)
-
-    def _append_ticks(self, rows: pa.Table, ends: dict[int, int], batch_id: int) -> None:
-        known = self._offsets(TICKS_TABLE)
-        fresh = known.fresh(rows)
-        if len(fresh) == 0:
-            return
-        reached = known.advanced(ends)
-        added = self._tables.append_ticks(fresh, reached=reached, batch_id=batch_id, known=known)
-        self._reached[TICKS_TABLE] = reached
-        self._counters.add("ticks.rows", added)
-        self._counters.add("ticks.repeats_dropped", len(rows) - added)
-
-    def _append(
-        self,
-        name: str,
-        rows: pa.Table,
-        ends: dict[int, int],
-        batch_id: int,
-        *,
-        names: tuple[str, str] = ("log_partition", "log_offset"),
-    ) -> None:
-        known = self._offsets(name)
-        fresh = known.fresh(rows, partition=names[0], offset=names[1])
-        if len(fresh) == 0:
-            return
-        reached = known.advanced(ends)
-        self._tables.append(name, fresh, reached=reached, batch_id=batch_id, known=known)
-        self._reached[name] = reached
-
-    def _offsets(self, name: str) -> SourceOffsets:
-        if name not in self._reached:
-            identity = self._identity
-            self._reached[name] = self._tables.offsets(
-                name, job=JOB, cluster_id=identity.cluster_id, topic_id=identity.topic_id
-            )
-        return self._reached[name]
-
-
-def _end_offsets(records: pa.Table) -> dict[int, int]:
-    ends = records.group_by("partition").aggregate([("offset", "max")])
-    return {p: o + 1 for p, o in zip(ends["partition"].to_pylist(), ends["offset_max"].to_pylist(), strict=True)}
+    def publish(self, results: Sequence[ArchiveResult], end: BatchEnd) -> None:
+        sink, counters = self._sink, self.context.counters
+        # Ticks last: a reader who sees a tick after a gap sees the gap too, and a restart skips no bad record.
+        sink.append(GAPS_TABLE, pa.concat_tables([result.gaps for result in results]), end)
+        sink.keep_up(GAPS_TABLE, end, behind_max=_REREAD_MAX)
+        quarantined = sink.append(QUARANTINE_TABLE, pa.concat_tables([result.quarantine for result in results]), end)
+        counters.add("ticks.records.quarantined", quarantined)
+        added = 0
+        if any(result.written.highest for result in results):
+            known, reached = sink.stored(TICKS_TABLE), sink.reached(TICKS_TABLE, end)
+            written = [result.written for result in results]
+            added = self._tables.commit_ticks(written, reached=reached, batch_id=end.batch_id, known=known)
+            sink.committed(TICKS_TABLE, end)
+        counters.add("ticks.rows", added)
+        counters.add("ticks.repeats_dropped", sum(result.decoded for result in results) - added)

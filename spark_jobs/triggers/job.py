@@ -1,50 +1,189 @@
-"""The streaming query of triggers: Kafka → micro-batches → the matcher → the log and the manager."""
+"""The triggers job: definitions of the control topic and ticks → trigger events, to the log and then the manager.
+
+Events depend on the log alone, so records that are read again after a restart give the same events, and the publisher
+skips those that the log already holds.
+"""
 
 from __future__ import annotations
 
-from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql.streaming.query import StreamingQuery
+from collections import Counter
+from collections.abc import Mapping, Sequence
 
-from relay.eventlog import TICK_TOPIC, EventLog
-from relay.observability import Counters
-from spark_jobs.runtime.notifier import HintSender
-from spark_jobs.runtime.record_reader import RecordReader
-from spark_jobs.runtime.records import TIMED_EXPRESSIONS
-from spark_jobs.runtime.settings import JobSettings
-from spark_jobs.runtime.source import clamped_starts, ensure_topics, followed_log, log_stream, start_query
-from spark_jobs.triggers.service import JOB, TriggerService
+import pyarrow as pa
+import structlog
+from pyspark.sql import DataFrame
+
+from relay.errors import PeerError
+from relay.eventlog import CONTROL_TOPIC, TICK_TOPIC, TRIGGER_TOPIC, LogIdentity, partition_of
+from relay.eventlog.access import offsets_since, read_range
+from relay.eventlog.cursor import LogCursor
+from relay.patterns.compile import check_registration
+from relay.protocol.codes import ErrorCode
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.v1 import trigger_pb2
+from spark_jobs.runtime.job_snapshots import JobSnapshots
+from spark_jobs.runtime.records import NO_RECORDS, in_log_order, with_keys
+from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
+from spark_jobs.triggers.definitions import definition_of
+from spark_jobs.triggers.evaluator import TriggerEvaluator
+from spark_jobs.triggers.publisher import TriggerEventPublisher
+from spark_jobs.triggers.routing import TriggerRoutes
+from spark_jobs.triggers.step import TriggerChange, TriggerOrders, TriggerResult, split_shards, triggers_step
 
 __all__ = ["TriggersJob"]
 
+_LOG = structlog.get_logger(__name__)
+_CLUSTER_SHARDS = 8
+_DEFINITIONS_MAX = 100_000
+_LEAD_NS = 60 * NANOSECONDS
+_EXPIRED_NS = 86_400 * NANOSECONDS
+_LOSSES = ("forced", "buffer_overflow", "left_behind", "unsure", "partials_overflow", "window_overflow")
+_ROUTES = pa.schema([("key", pa.binary()), ("wanted_by", pa.int32())])
 
-class TriggersJob:
-    """Runs the query; one instance in the driver, made anew after each failure."""
 
-    def __init__(
-        self, settings: JobSettings, *, session: SparkSession, log: EventLog, hints: HintSender, counters: Counters
-    ) -> None:
-        self._settings, self._session, self._log, self._counters = settings, session, log, counters
-        ensure_topics(log, settings)
-        self._reader = RecordReader(TIMED_EXPRESSIONS, log=followed_log(session, log), counters=counters, job=JOB)
-        self._service = TriggerService(settings, log=log, hints=hints, counters=counters)
+class TriggersJob(StreamJob[TriggerOrders, TriggerResult]):
+    """Sharded by trigger; a record is copied to every shard that has a trigger on its ticker."""
 
-    def start(self) -> StreamingQuery:
-        """Start the query where the state has come to."""
-        settings, reached = self._settings, self._service.offsets
-        starts = clamped_starts(self._log, reached, counters=self._counters, job=JOB)
-        ticks = settings.topic_prefix + TICK_TOPIC
-        self._service.doubt({p for p, offset in starts[ticks].items() if offset != reached[ticks].get(p, 0)})
-        if starts[ticks].keys() != reached[ticks].keys():
-            starts[ticks] = self._service.catch_up(starts[ticks])
-        source = log_stream(self._session, settings, starts, records_max=settings.triggers_records_per_batch_max)
-        self._reader.start_at(starts)
-        trigger_ms = settings.triggers_trigger_ms
-        return start_query(source, self._process, settings, job=JOB, trigger_ms=trigger_ms, reader=self._reader)
+    def __init__(self, context: JobContext) -> None:
+        settings = context.settings
+        spec = StreamSpec(
+            "triggers",
+            (context.topic(TICK_TOPIC),),
+            trigger_ms=settings.triggers_trigger_ms,
+            batch_records_max=settings.triggers_records_per_batch_max,
+            driver_records_max=context.driver_ticks_max,
+            control_topic=context.topic(CONTROL_TOPIC),
+            save_seconds=settings.triggers_state_seconds,
+        )
+        super().__init__(context, spec, triggers_step)
+        self._counters, self._lateness_ns = context.counters, settings.triggers_lateness_ms * 1_000_000
+        self._ended: set[str] = set()
+        self._definitions: dict[bytes, bytes] = {}
+        self._losses: Counter[str] = Counter()
+        self._is_expiry_due = False
 
-    def close(self) -> None:
-        """Save the state, unless a batch was broken off."""
-        self._reader.close()
-        self._service.close()
+    def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
+        context, log = self.context, self.context.log
+        ticks, control = context.topic(TICK_TOPIC), context.topic(CONTROL_TOPIC)
+        shards, offsets = self._restore_shards(identities[ticks])
+        self.states, self._routes = list(shards), TriggerRoutes(shards)
+        # Before the definitions are read: the ticks of a trigger that is registered later lie behind these offsets.
+        tick_ends = dict(enumerate(log.end_offsets(ticks)))
+        self._publisher = TriggerEventPublisher(
+            log=log,
+            topic=context.topic(TRIGGER_TOPIC),
+            notifier=context.notifier,
+            starts=offsets.get(TRIGGER_TOPIC, {}),
+            counters=self._counters,
+        )
+        control_ends = dict(enumerate(log.end_offsets(control)))
+        for record in read_range(log, control, starts=offsets.get(CONTROL_TOPIC, {}), ends=control_ends):
+            self._define(record.key, record.value, registered_ns=record.timestamp_ns)
+        self._account(self.step_in_driver(self.orders(NO_RECORDS, 0), NO_RECORDS))
+        self._publisher.republish(lambda name: shards[self._routes.shard_of(name) or 0].client_of(name))
+        return {ticks: offsets.get(TICK_TOPIC) or self._rebuild_offsets(shards) or tick_ends, control: control_ends}
 
-    def _process(self, frame: DataFrame, batch_id: int) -> None:
-        self._service.take(self._reader.read(frame, batch_id))
+    def orders(self, control: pa.Table, executor_cores: int) -> Sequence[TriggerOrders]:  # noqa: ARG002
+        for row in in_log_order(control).to_pylist():
+            self._define(row["key"], row["value"], registered_ns=row["time_ms"] * 1_000_000)
+        expired_ns = self.context.clock() - _EXPIRED_NS if self._is_expiry_due else 0
+        self._is_expiry_due = False
+        return [TriggerOrders(self._lateness_ns, changes, expired_ns) for changes in self._routes.take_changes()]
+
+    def route(self, records: DataFrame) -> DataFrame:
+        """Of a record that no shard needs only the offset travels, from which the driver learns the batch's end."""
+        pairs = [{"key": t.encode(), "wanted_by": n} for n, tickers in enumerate(self._routes.tickers) for t in tickers]
+        routes = records.sparkSession.createDataFrame(pa.Table.from_pylist(pairs, _ROUTES))
+        return records.join(routes.hint("broadcast"), "key", "left").selectExpr(
+            *("topic", "partition", "offset", "time_ms"),
+            *(f"if(wanted_by IS NULL, NULL, {name}) AS {name}" for name in ("key", "value")),
+            f"coalesce(wanted_by, partition % {len(self.states)}) AS shard",
+        )
+
+    def split(self, records: pa.Table) -> Sequence[pa.Table]:
+        return [with_keys(records, [ticker.encode() for ticker in tickers]) for tickers in self._routes.tickers]
+
+    def publish(self, results: Sequence[TriggerResult], end: BatchEnd) -> None:  # noqa: ARG002
+        self._publisher.publish(match for result in results for match in result.matches)
+        self._account(results)
+
+    def save(self, cursors: Mapping[str, LogCursor]) -> None:
+        self._snapshots.save(cursors, self.states)
+        self._is_expiry_due = True
+        if self._losses:
+            _LOG.warning("trigger_events_left_out", **self._losses)
+            self._losses.clear()
+
+    def _restore_shards(self, identity: LogIdentity) -> tuple[list[TriggerEvaluator], dict[str, dict[int, int]]]:
+        context, lateness_ns = self.context, self._lateness_ns
+        count = context.settings.triggers_shards or (_CLUSTER_SHARDS if context.is_cluster else 1)
+        self._snapshots = JobSnapshots(context, self.spec.name, identity, output=TRIGGER_TOPIC)
+        saved = self._snapshots.restore(lambda data: TriggerEvaluator(data, lateness_ns=lateness_ns))
+        if saved is None:
+            return [TriggerEvaluator(lateness_ns=lateness_ns) for _ in range(count)], {}
+        shards, sizes = saved.shards, {len(saved.offsets[TICK_TOPIC]), identity.partitions}
+        for shard in shards:
+            shard.invalidate(
+                t for t in shard.tickers if any(partition_of(t.encode(), n) in saved.broken for n in sizes)
+            )
+        if count % len(shards):
+            # Two shards' copies of one ticker's state cannot be merged.
+            _LOG.warning("trigger_shards_kept", shards=len(shards), wanted=count, reason="not a multiple")
+        elif count > len(shards):
+            shards = split_shards(shards, count, lateness_ns=lateness_ns)
+        return shards, saved.offsets
+
+    def _rebuild_offsets(self, shards: Sequence[TriggerEvaluator]) -> dict[int, int]:
+        """Without a snapshot: from the first registration, but no further back than the settings allow."""
+        registered = [trigger.since_ns for shard in shards for trigger in shard.matcher.triggers.values()]
+        if not registered:
+            return {}
+        oldest_ns = self.context.clock() - self.context.settings.triggers_rebuild_hours * 3600 * NANOSECONDS
+        return offsets_since(self.context.log, self.spec.topics[0], max(min(registered) - _LEAD_NS, oldest_ns))
+
+    def _account(self, results: Sequence[TriggerResult]) -> None:
+        self._routes.update(results)
+        gauges = Counter(shards=len(results), tickers=len(set().union(*self._routes.tickers)))
+        for result in results:
+            gauges.update(result.gauges)
+            self._counters.add("triggers.expired", result.expired)
+            for name, count in result.counts.items():
+                self._counters.add(f"triggers.matcher.{name}", count)
+                if name in _LOSSES and count:
+                    self._losses[name] += count
+        for name, value in gauges.items():
+            self._counters.set(f"triggers.{name}", value)
+
+    def _define(self, key: bytes | None, value: bytes | None, *, registered_ns: int) -> None:
+        # The manager republishes all definitions regularly; compiling thousands of known ones would delay the ticks.
+        if key is None or value is None or self._definitions.get(key) == value:
+            return
+        try:
+            request = definition_of(key, value)
+            if request is None:
+                return
+            if len(self._definitions) >= _DEFINITIONS_MAX:
+                self._definitions.clear()
+            self._definitions[key] = value
+            if request.action == trigger_pb2.CEPTriggerRequest.CANCEL:
+                self._ended.discard(request.trigger_id)
+                self._routes.cancel(TriggerChange(request))
+            elif not self._has_ended(request, registered_ns):
+                # The events that an earlier trigger of this id has fired on do not count for the new one.
+                since_ns = max(registered_ns, self._publisher.fired_before_ns(request.trigger_id, registered_ns) + 1)
+                self._routes.register(TriggerChange(request, since_ns), check_registration(request).sources)
+        except (PeerError, ValueError) as error:
+            self._counters.add("triggers.refused")
+            code = error.code if isinstance(error, PeerError) else ErrorCode.INVALID_REQUEST
+            _LOG.warning("trigger_refused", key=str(key[:80]), error_code=code, error=str(error))
+
+    def _has_ended(self, request: trigger_pb2.CEPTriggerRequest, registered_ns: int) -> bool:
+        """Return whether the log or the clock shows that a trigger has ended, which its shard may not know.
+
+        An event published before the registration belongs to an earlier trigger of the same id. Both times are the
+        platform's; the exchange's clock may be ahead of them.
+        """
+        has_fired = request.one_shot and self._publisher.made_ns(request.trigger_id) >= registered_ns
+        if has_fired or 0 < request.expires_at < self.context.clock() - _EXPIRED_NS:
+            self._ended.add(request.trigger_id)
+        return request.trigger_id in self._ended

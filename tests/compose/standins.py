@@ -19,7 +19,7 @@ def fill_standins(shell: Shell, repository: Path, folder: Path) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     for path in (repository / "docker" / "standins").iterdir():
         shutil.copyfile(path, folder / path.name)
-    shutil.copytree(ensure_jars("kafka", find_java(), say=print), folder / "kafka-jars", dirs_exist_ok=True)
+    shutil.copytree(ensure_jars("kafka", find_java(), report=print), folder / "kafka-jars", dirs_exist_ok=True)
     if not (folder / "versitygw").exists():
         if not shutil.which("go"):
             raise SystemExit("expected Go, to build the stand-in of the object store; found none")

@@ -6,6 +6,7 @@ import random
 from collections.abc import Iterable
 from pathlib import Path
 
+import pyarrow as pa
 import pytest
 
 from relay.observability import Counters
@@ -16,10 +17,11 @@ from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.schema import NAMESPACE, OHLC_TABLE
 from relay.tables.writer import open_writable_tables
-from spark_jobs.history.batch import MicroBatch
 from spark_jobs.history.contradictions import ContradictionLog
 from spark_jobs.history.writers import DriverBarsWriter, SparkBarsWriter
+from spark_jobs.runtime.records import RawRecord
 from tests.support.batches import BTC, FETCHED_NS, batch, record, tick_bar
+from tests.support.stream_jobs import history_batch
 
 pytestmark = pytest.mark.spark
 
@@ -54,12 +56,13 @@ class Table:
         self.batches = 0
 
     def merge(self, *values: bytes, first_offset: int) -> bool:
-        rows = [(TOPIC, 0, first_offset + i, BTC.encode(), bytearray(v)) for i, v in enumerate(values)]
-        frame = self._session.createDataFrame(rows, COLUMNS)
-        micro = MicroBatch(frame, batch_id=self.batches, in_driver=self.in_driver)
+        rows = [RawRecord(TOPIC, 0, first_offset + i, BTC.encode(), v)._asdict() for i, v in enumerate(values)]
+        records = pa.Table.from_pylist(rows)
+        frame = None if self.in_driver else self._session.createDataFrame(records, COLUMNS)
+        micro = history_batch(records, batch_id=self.batches, frame=frame)
         self.batches += 1
         kept = self.offsets()
-        return self.writer.merge(micro, TOPIC, kept, kept.advanced(micro.end_offsets(TOPIC)))
+        return self.writer.merge(micro, TOPIC, kept, kept.advanced(*micro.end.cursors[TOPIC]))
 
     def offsets(self) -> SourceOffsets:
         return self.tables.offsets(OHLC_TABLE, job="history", cluster_id="c", topic_id="t")

@@ -21,7 +21,7 @@ class RunningKafka:
 
     def __init__(self, folder: Path) -> None:
         java = find_java()
-        jars = ensure_jars("kafka", java, say=print)
+        jars = ensure_jars("kafka", java, report=print)
         self.server = KafkaServer(java, jars, folder, free_port(), free_port())
         self.server.prepare()
         self.process = self._start()

@@ -9,15 +9,17 @@ from pyspark.sql import SparkSession
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
 from relay.supervisor.plan import class_archive
+from relay.tables import TableSettings
+from spark_jobs.runtime.catalog import spark_catalog_properties
 from spark_jobs.runtime.session import open_session
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["job_settings", "start_session"]
+__all__ = ["job_settings", "session_on", "start_session"]
 
 
 def job_settings(folder: Path, **fields: object) -> JobSettings:
     """Settings of a job whose tables and checkpoints lie in a folder."""
-    java, jars = find_java(), ensure_jars("spark", find_java(), say=print)
+    java, jars = find_java(), ensure_jars("spark", find_java(), report=print)
     return JobSettings(
         **{
             "catalog_uri": f"sqlite:///{folder}/catalog.db",
@@ -37,3 +39,13 @@ def start_session(folder: Path) -> tuple[SparkSession, JobSettings]:
     """Open the session."""
     settings = job_settings(folder)
     return open_session(settings, name="tests"), settings
+
+
+def session_on(spark: tuple[SparkSession, JobSettings], tables: TableSettings) -> SparkSession:
+    """Return a session of the shared Spark whose catalog is that of other tables."""
+    session = spark[0].newSession()
+    settings = JobSettings(catalog_uri=tables.catalog_uri, warehouse=tables.warehouse, catalog_name=tables.catalog_name)
+    for key, value in spark_catalog_properties(settings).items():
+        if key.startswith("spark.sql.catalog"):
+            session.conf.set(key, value)
+    return session

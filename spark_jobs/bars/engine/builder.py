@@ -10,12 +10,13 @@ import msgspec
 
 from relay.errors import StorageError
 from spark_jobs.bars.engine.ticker_bars import TickerBars
-from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat, GapNotice, MadeBar, Recompute
+from spark_jobs.bars.engine.trade_numbers import decode_numbers, encode_numbers
+from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, MadeBar, Recompute
 
-__all__ = ["BarBook"]
+__all__ = ["BarBuilder"]
 
 _MAGIC = b"MRBARS3\n"
-_DECODER = msgspec.json.Decoder(dict[str, TickerBars])
+_DECODER = msgspec.json.Decoder(dict[str, TickerBars], dec_hook=decode_numbers)
 _OLDER: dict[bytes, Callable[[bytes], Any]] = {
     # Each bucket with the whole of its last bar, in a form that sums outgrow, and in one that they do not.
     b"MRBARS1\n": msgspec.msgpack.decode,
@@ -23,7 +24,7 @@ _OLDER: dict[bytes, Callable[[bytes], Any]] = {
 }
 
 
-class BarBook:
+class BarBuilder:
     """Takes the log's records of every ticker, each ticker's in their order.
 
     Args:
@@ -48,15 +49,32 @@ class BarBook:
         if state is not None:
             state.want(self._periods(ticker))
 
-    def doubt(self, ticker: str) -> None:
+    def invalidate(self, ticker: str) -> None:
         """Records of a ticker are missing between those that were taken and those that come."""
         for series in self._tickers[ticker].series.values():
-            series.doubt()
+            series.invalidate()
 
     def move(self, ticker: str) -> None:
         """A ticker's records lie in another partition from here on: its offsets so far mean nothing there."""
         state = self._tickers[ticker]
         state.trade_offset = state.gap_offset = -1
+
+    def adopt(self, state: TickerBars) -> None:
+        """Take a ticker over from another builder."""
+        self._tickers[state.ticker] = state
+        self._moving.add(state.ticker)
+        if state.is_down:
+            self._down.add(state.ticker)
+
+    def due_ns(self) -> int | None:
+        """Return when :meth:`on_clock` next has a bar to close, or None."""
+        ends = (
+            start + series.period_ns + self._rules.lateness_ns
+            for ticker in self._down
+            for series in self._tickers[ticker].series.values()
+            for start in (*series.open, *series.touched, *series.stored)
+        )
+        return min(ends, default=None)
 
     def forget(self, ticker: str) -> None:
         """Make a ticker's bars no longer; it begins anew with its next record."""
@@ -73,10 +91,10 @@ class BarBook:
         """Take a notice of a hole."""
         self._of(ticker).on_gap(gap, offset=offset)
 
-    def on_beat(self, ticker: str, beat: Beat) -> list[MadeBar | Recompute]:
+    def on_heartbeat(self, ticker: str, heartbeat: BarHeartbeat) -> list[MadeBar | Recompute]:
         """Take a beat; return what is final by it."""
         state = self._of(ticker)
-        made = state.on_beat(beat, self._rules)
+        made = state.on_heartbeat(heartbeat, self._rules)
         if state.is_down:
             self._down.add(ticker)
         else:
@@ -99,7 +117,7 @@ class BarBook:
 
     def encode(self) -> bytes:
         """Return the state: magic, CRC-32 of the rest (u32 LE), JSON: exact sums outgrow 64 bits."""
-        body = msgspec.json.encode(self._tickers)
+        body = msgspec.json.encode(self._tickers, enc_hook=encode_numbers)
         return _MAGIC + zlib.crc32(body).to_bytes(4, "little") + body
 
     def restore(self, state: bytes) -> None:
@@ -114,7 +132,7 @@ class BarBook:
         if zlib.crc32(body).to_bytes(4, "little") != state[len(_MAGIC) : len(_MAGIC) + 4]:
             raise StorageError("the state of bars is damaged: its checksum does not fit")
         try:
-            self._tickers = _DECODER.decode(body if head == _MAGIC else _as_now(_OLDER[head](body)))
+            self._tickers = _DECODER.decode(body if head == _MAGIC else _upgraded(_OLDER[head](body)))
         except (msgspec.MsgspecError, ValueError) as error:
             raise StorageError(f"the state of bars is not as this version writes it: {error}") from error
         self._moving = set(self._tickers)
@@ -130,7 +148,7 @@ class BarBook:
         return state
 
 
-def _as_now(tickers: dict[str, Any]) -> bytes:
+def _upgraded(tickers: dict[str, Any]) -> bytes:
     """Return a state of an older form in the present one."""
     for ticker in tickers.values():
         for series in ticker["series"].values():

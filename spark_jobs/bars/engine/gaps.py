@@ -5,9 +5,10 @@ from __future__ import annotations
 import msgspec
 
 from relay.protocol.gaps import GapIds
-from spark_jobs.bars.engine.values import GapNotice, GapState
+from relay.protocol.intervals import IntervalSet
+from spark_jobs.bars.engine.values import GapNotice, GapStatus
 
-__all__ = ["ENDLESS_NS", "GapBook"]
+__all__ = ["ENDLESS_NS", "GapTimeline"]
 
 ENDLESS_NS = 2**63 - 1
 """Later than any time."""
@@ -24,7 +25,7 @@ class _OpenGap(msgspec.Struct, frozen=True):
         return GapIds(self.first, self.last)
 
 
-class GapBook(msgspec.Struct):
+class GapTimeline(msgspec.Struct):
     """Takes notices in the order of the log; times are inclusive: the trades around a hole stand at its ends.
 
     A notice without a begin in time (0: an attempt that knows no trade before its own) begins at the newest trade that
@@ -51,14 +52,14 @@ class GapBook(msgspec.Struct):
         ids = GapIds.of(gap.first, gap.last)
         from_ns = gap.from_ns or self.newest_ns
         self.begin(gap.from_ns)
-        if gap.state is GapState.OPEN:
+        if gap.state is GapStatus.OPEN:
             return self._open(_OpenGap(ids.first, ids.last, from_ns, ENDLESS_NS if gap.last is None else gap.to_ns))
         self.begin(gap.to_ns)
         closed = self._closed_by(ids)
         self.open = [gap_ for gap_ in self.open if gap_ not in closed]
         begins = [gap_.from_ns for gap_ in closed]
         changed_ns = min([from_ns if gap.from_ns else gap.to_ns, *begins])
-        if gap.state is GapState.UNFILLABLE:
+        if gap.state is GapStatus.UNFILLABLE:
             own = [gap_.from_ns for gap_ in closed if gap.from_ns == 0 or gap.first is None]
             self._lose(min([gap.from_ns or gap.to_ns, *own]), gap.to_ns)
         return changed_ns, max(gap.to_ns, changed_ns)
@@ -108,12 +109,4 @@ class GapBook(msgspec.Struct):
             self.lost = [span for span in self.lost if span[1] >= before_ns]
 
     def _lose(self, from_ns: int, to_ns: int) -> None:
-        self.lost.append((from_ns, to_ns))
-        self.lost.sort()
-        joined: list[tuple[int, int]] = []
-        for span in self.lost:
-            if joined and span[0] <= joined[-1][1]:
-                joined[-1] = (joined[-1][0], max(joined[-1][1], span[1]))
-            else:
-                joined.append(span)
-        self.lost = joined
+        self.lost = IntervalSet([*self.lost, (min(from_ns, to_ns), max(from_ns, to_ns))]).spans

@@ -9,7 +9,7 @@ import msgspec
 
 from relay.protocol.periods import NANOSECONDS, origin_seconds
 from spark_jobs.bars.engine.accumulator import Accumulator
-from spark_jobs.bars.engine.gaps import ENDLESS_NS, GapBook
+from spark_jobs.bars.engine.gaps import ENDLESS_NS, GapTimeline
 from spark_jobs.bars.engine.values import BarTrade, MadeBar, Recompute
 
 __all__ = ["Series"]
@@ -23,7 +23,7 @@ class _Published(NamedTuple):
     revision: int
 
 
-class _Bucket(msgspec.Struct):
+class _BarBucket(msgspec.Struct):
     sums: Accumulator
     published: _Published | None = None
 
@@ -34,7 +34,7 @@ class _Bucket(msgspec.Struct):
 
 
 _PACKED = msgspec.json.Encoder()
-_UNPACKED = msgspec.json.Decoder(_Bucket)
+_UNPACKED = msgspec.json.Decoder(_BarBucket)
 
 
 class Series(msgspec.Struct):
@@ -55,7 +55,7 @@ class Series(msgspec.Struct):
     period_seconds: int
     active_ns: int = ENDLESS_NS
     floor_ns: int = ENDLESS_NS
-    open: dict[int, _Bucket] = msgspec.field(default_factory=dict)
+    open: dict[int, _BarBucket] = msgspec.field(default_factory=dict)
     closed: dict[int, msgspec.Raw] = msgspec.field(default_factory=dict)
     touched: set[int] = msgspec.field(default_factory=set)
     """Closed buckets whose bar may have changed."""
@@ -104,7 +104,7 @@ class Series(msgspec.Struct):
         elif start + self.period_ns <= self.floor_ns:
             self.stored.add(start)
         else:
-            self.open[start] = _Bucket(Accumulator.of(trade))
+            self.open[start] = _BarBucket(Accumulator.of(trade))
             self.moving.add(start)
 
     def reconsider(self, from_ns: int, to_ns: int) -> None:
@@ -119,7 +119,7 @@ class Series(msgspec.Struct):
             self.active_ns = time_ns + 1
             self.floor_ns = self.start_of(self.active_ns)
 
-    def doubt(self) -> None:
+    def invalidate(self) -> None:
         """Records are missing from here on: what is not final has to come from the store, as at a first beat."""
         self.stored.update(self.open, self.touched)
         self.open.clear()
@@ -129,7 +129,7 @@ class Series(msgspec.Struct):
         self.active_ns = self.floor_ns = ENDLESS_NS
 
     def settle(
-        self, gaps: GapBook, *, limit_ns: int, keep_ns: int, is_down: bool, offsets: tuple[int, int]
+        self, gaps: GapTimeline, *, limit_ns: int, keep_ns: int, is_down: bool, offsets: tuple[int, int]
     ) -> list[MadeBar | Recompute]:
         """Return what is final now: bars, revisions, and buckets to be made from the store; by start.
 
@@ -164,7 +164,7 @@ class Series(msgspec.Struct):
         self._forget(limit_ns - keep_ns)
         return sorted(made, key=lambda one: one.start_ns)
 
-    def running(self, gaps: GapBook) -> list[MadeBar]:
+    def running(self, gaps: GapTimeline) -> list[MadeBar]:
         """Return the open buckets that have changed since the last call, by start."""
         made = []
         for start in sorted(self.moving):
@@ -174,7 +174,7 @@ class Series(msgspec.Struct):
         self.moving.clear()
         return made
 
-    def _publish(self, start: int, bucket: _Bucket, gaps: GapBook) -> list[MadeBar | Recompute]:
+    def _publish(self, start: int, bucket: _BarBucket, gaps: GapTimeline) -> list[MadeBar | Recompute]:
         """Close a bucket; return its bar, unless the same was published before."""
         before, incomplete = bucket.published, gaps.is_incomplete(start, start + self.period_ns)
         if before is not None and (before.trades, before.incomplete) == (bucket.sums.trades, incomplete):
@@ -185,7 +185,7 @@ class Series(msgspec.Struct):
         self.closed[start] = _packed(bucket)
         return [bar]
 
-    def _bar(self, start: int, bucket: _Bucket, *, incomplete: bool, is_final: bool) -> MadeBar:
+    def _bar(self, start: int, bucket: _BarBucket, *, incomplete: bool, is_final: bool) -> MadeBar:
         return bucket.sums.bar(
             self.ticker,
             self.period_seconds,
@@ -205,7 +205,7 @@ class Series(msgspec.Struct):
                 del self.closed[start]
 
 
-def _packed(bucket: _Bucket) -> msgspec.Raw:
+def _packed(bucket: _BarBucket) -> msgspec.Raw:
     return msgspec.Raw(_PACKED.encode(bucket))
 
 

@@ -11,10 +11,10 @@ from collections.abc import Iterable
 import msgspec
 
 from relay.protocol.periods import NANOSECONDS
-from spark_jobs.bars.engine.gaps import GapBook
+from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.series import Series
 from spark_jobs.bars.engine.trade_numbers import TradeNumbers
-from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat, GapNotice, MadeBar, Recompute
+from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, MadeBar, Recompute
 
 __all__ = ["TickerBars"]
 
@@ -26,7 +26,7 @@ class TickerBars(msgspec.Struct):
 
     ticker: str
     numbers: TradeNumbers = msgspec.field(default_factory=TradeNumbers)
-    gaps: GapBook = msgspec.field(default_factory=GapBook)
+    gaps: GapTimeline = msgspec.field(default_factory=GapTimeline)
     series: dict[int, Series] = msgspec.field(default_factory=dict)
     reached_ns: int = 0
     newest_ns: int = 0
@@ -62,19 +62,19 @@ class TickerBars(msgspec.Struct):
         self.gap_offset = offset
         self._reconsider(self.gaps.take(gap))
 
-    def on_beat(self, beat: Beat, rules: BarRules) -> list[MadeBar | Recompute]:
+    def on_heartbeat(self, heartbeat: BarHeartbeat, rules: BarRules) -> list[MadeBar | Recompute]:
         """Take a beat; return the bars that are final by it. Those of an attempt that was replaced mean nothing.
 
         But a manager that has forgotten a job (idle for days, or a lost store) counts its attempts anew: a lower one
         that is far ahead is the one that lives.
         """
-        if beat.attempt < self.attempt and beat.reached_ns <= self.reached_ns + _ANEW_NS:
+        if heartbeat.attempt < self.attempt and heartbeat.reached_ns <= self.reached_ns + _ANEW_NS:
             return []
-        if beat.attempt != self.attempt and self.attempt >= 0:
+        if heartbeat.attempt != self.attempt and self.attempt >= 0:
             self._reconsider(self.gaps.begin_attempt())
-        self.attempt = beat.attempt
-        self.reached_ns = max(self.reached_ns, beat.reached_ns)
-        self.is_down = beat.is_down
+        self.attempt = heartbeat.attempt
+        self.reached_ns = max(self.reached_ns, heartbeat.reached_ns)
+        self.is_down = heartbeat.is_down
         if self.reached_ns:
             for series in self.series.values():
                 series.begin(max(self.reached_ns, self.newest_ns))
@@ -91,8 +91,8 @@ class TickerBars(msgspec.Struct):
 
     def _settle(self, limit_ns: int, rules: BarRules) -> list[MadeBar | Recompute]:
         made: list[MadeBar | Recompute] = []
-        holes = [gap.from_ns for gap in self.gaps.open] if rules.keeps_holes else []
-        kept_ns = min([limit_ns - rules.keep_ns, *holes])
+        open_gaps = [gap.from_ns for gap in self.gaps.open] if rules.keeps_gaps else []
+        kept_ns = min([limit_ns - rules.keep_ns, *open_gaps])
         for period in sorted(self.series):
             made += self.series[period].settle(
                 self.gaps,

@@ -1,50 +1,50 @@
-"""Which trades of a ticker were taken: ranges of their numbers."""
+"""The trade numbers of a ticker that have been seen, and their form in a snapshot."""
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from typing import Any
 
 import msgspec
 
-__all__ = ["TradeNumbers"]
+from relay.protocol.intervals import IntervalSet
+
+__all__ = ["TradeNumbers", "decode_numbers", "encode_numbers"]
 
 
-class TradeNumbers(msgspec.Struct):
-    """Inclusive, ascending, separate spans. Numbers of one ticker come nearly in order, so there are few.
+class TradeNumbers(IntervalSet):
+    """A bounded interval set. Numbers arrive nearly in order, so there are few spans.
 
     Attributes:
-        firsts, lasts: bounds of the spans.
-        forgotten: how many holes between spans were closed because there were too many.
+        forgotten: how many gaps between spans were closed to keep the bound.
     """
 
-    firsts: list[int] = msgspec.field(default_factory=list)
-    lasts: list[int] = msgspec.field(default_factory=list)
-    forgotten: int = 0
+    forgotten = 0
 
     def take(self, number: int, *, spans_max: int) -> bool:
-        """Note a number; return False when it was noted before."""
-        firsts, lasts = self.firsts, self.lasts
-        if lasts and number == lasts[-1] + 1:
-            lasts[-1] = number
-            return True
-        place = bisect_right(firsts, number)
-        if place and number <= lasts[place - 1]:
-            return False
-        joins_before = place > 0 and lasts[place - 1] == number - 1
-        joins_behind = place < len(firsts) and firsts[place] == number + 1
-        if joins_before and joins_behind:
-            lasts[place - 1] = lasts.pop(place)
-            del firsts[place]
-        elif joins_before:
-            lasts[place - 1] = number
-        elif joins_behind:
-            firsts[place] = number
-        else:
-            firsts.insert(place, number)
-            lasts.insert(place, number)
-            if len(firsts) > spans_max:
-                # The oldest hole is taken for filled: a trade of it that came now would be days late.
-                lasts[0] = lasts.pop(1)
-                del firsts[1]
-                self.forgotten += 1
-        return True
+        """Add a number; return whether it is new."""
+        is_new = self.add(number)
+        if len(self._firsts) > spans_max:
+            # The oldest gap counts as filled: a trade from it would be days late.
+            self.add_span(self._lasts[0], self._firsts[1])
+            self.forgotten += 1
+        return is_new
+
+
+class _StoredNumbers(msgspec.Struct):
+    firsts: tuple[int, ...] = ()
+    lasts: tuple[int, ...] = ()
+    forgotten: int = 0
+
+
+def encode_numbers(numbers: TradeNumbers) -> object:
+    """msgspec's ``enc_hook``."""
+    spans = numbers.spans
+    return _StoredNumbers(tuple(first for first, _ in spans), tuple(last for _, last in spans), numbers.forgotten)
+
+
+def decode_numbers(_: type, fields: Any) -> TradeNumbers:
+    """msgspec's ``dec_hook``."""
+    stored = msgspec.convert(fields, _StoredNumbers)
+    numbers = TradeNumbers(zip(stored.firsts, stored.lasts, strict=True))
+    numbers.forgotten = stored.forgotten
+    return numbers

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from enum import Enum
 from typing import NamedTuple
 
 import msgspec
 
-__all__ = ["BarRules", "BarTrade", "Beat", "GapNotice", "GapState", "MadeBar", "Recompute"]
+__all__ = ["BarHeartbeat", "BarRules", "BarTrade", "GapNotice", "GapStatus", "MadeBar", "PendingBucket", "Recompute"]
 
 
 class BarTrade(NamedTuple):
@@ -34,7 +35,7 @@ class BarTrade(NamedTuple):
     offset: int
 
 
-class GapState(Enum):
+class GapStatus(Enum):
     """What a feed says of a hole."""
 
     OPEN = "OPEN"
@@ -48,14 +49,14 @@ class GapNotice(NamedTuple):
     ``to_ns`` of an OPEN one without a last number means nothing.
     """
 
-    state: GapState
+    state: GapStatus
     first: int | None
     last: int | None
     from_ns: int
     to_ns: int
 
 
-class Beat(NamedTuple):
+class BarHeartbeat(NamedTuple):
     """A ticker's own time: everything before ``reached_ns`` has been logged, or is declared missing."""
 
     attempt: int
@@ -69,13 +70,13 @@ class BarRules(msgspec.Struct, frozen=True):
     Attributes:
         lateness_ns: how long after its end a bucket is waited with, by the ticker's own time.
         keep_ns: final bars whose end lies further back are made anew from stored ticks when a trade comes late.
-        keeps_holes: whether buckets that an OPEN gap may touch are kept however old they are: for whoever has no store.
+        keeps_gaps: whether buckets that an OPEN gap may touch are kept however old they are: for whoever has no store.
         spans_max: of separate ranges of known trade numbers of a ticker.
     """
 
     lateness_ns: int = 0
     keep_ns: int = 600_000_000_000
-    keeps_holes: bool = False
+    keeps_gaps: bool = False
     spans_max: int = 10_000
 
 
@@ -124,3 +125,21 @@ class Recompute(NamedTuple):
     start_ns: int
     trade_offset: int
     gap_offset: int
+
+
+class PendingBucket(NamedTuple):
+    """A bucket to be made from the tables, and the partition that its offsets refer to."""
+
+    bucket: Recompute
+    partition: int
+
+    def within(self, ends: Mapping[int, int]) -> PendingBucket:
+        """Return it without offsets that the log has lost, at or after ``ends``: the archive may never reach those."""
+        bucket, end = self.bucket, ends.get(self.partition)
+        if end is None:
+            return self
+        trade_offset, gap_offset = (
+            min(bucket.trade_offset, end - 1),
+            bucket.gap_offset if bucket.gap_offset < end else -1,
+        )
+        return self._replace(bucket=bucket._replace(trade_offset=trade_offset, gap_offset=gap_offset))

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections import Counter
 from typing import Protocol
 
-from spark_jobs.triggers.engine.values import Outcome
+from spark_jobs.triggers.engine.values import MatcherOutput
 
-__all__ = ["Backlog", "Holder"]
+__all__ = ["Backlog", "BacklogShare"]
 
 
-class Holder(Protocol):
+class BacklogShare(Protocol):
     """One trigger's share."""
 
     @property
-    def held(self) -> int:
+    def buffered(self) -> int:
         """How much it holds."""
 
-    def halve(self, out: list[Outcome]) -> None:
+    def evict_half(self, out: list[MatcherOutput]) -> None:
         """Hold the older half no longer."""
 
 
@@ -25,44 +25,44 @@ class Backlog:
     """Counts what is held, by trigger; over the bound those give way that hold most.
 
     Args:
-        held_max: of all triggers together.
+        buffered_max: of all triggers together.
         overflow: name of the counter of triggers that had to give way.
         counts: takes counters.
     """
 
-    def __init__(self, held_max: int, overflow: str, counts: Counter[str]) -> None:
-        self.held = 0
-        self._held_max, self._overflow, self._counts = held_max, overflow, counts
-        self._holders: dict[str, Holder] = {}
+    def __init__(self, buffered_max: int, overflow: str, counts: Counter[str]) -> None:
+        self.buffered = 0
+        self._buffered_max, self._overflow, self._counts = buffered_max, overflow, counts
+        self._holders: dict[str, BacklogShare] = {}
         self._noted: dict[str, int] = {}
         self._is_relieving = False
 
-    def add(self, trigger_id: str, holder: Holder) -> None:
+    def add(self, trigger_id: str, holder: BacklogShare) -> None:
         """Take a trigger in, with what it holds."""
-        self._holders[trigger_id], self._noted[trigger_id] = holder, holder.held
-        self.held += holder.held
+        self._holders[trigger_id], self._noted[trigger_id] = holder, holder.buffered
+        self.buffered += holder.buffered
 
     def remove(self, trigger_id: str) -> None:
         """Take a trigger out, with what it still holds."""
         if self._holders.pop(trigger_id, None) is not None:
-            self.held -= self._noted.pop(trigger_id)
+            self.buffered -= self._noted.pop(trigger_id)
 
-    def note(self, trigger_id: str, out: list[Outcome]) -> None:
+    def note(self, trigger_id: str, out: list[MatcherOutput]) -> None:
         """What a trigger holds has changed."""
-        held = self._holders[trigger_id].held
-        self.held += held - self._noted[trigger_id]
-        self._noted[trigger_id] = held
-        if self.held > self._held_max and not self._is_relieving:
+        buffered = self._holders[trigger_id].buffered
+        self.buffered += buffered - self._noted[trigger_id]
+        self._noted[trigger_id] = buffered
+        if self.buffered > self._buffered_max and not self._is_relieving:
             self._is_relieving = True
             self._relieve(out)
             self._is_relieving = False
 
-    def _relieve(self, out: list[Outcome]) -> None:
+    def _relieve(self, out: list[MatcherOutput]) -> None:
         """Halve whatever is above half of the mean: at least a quarter of all goes, so this is seldom done."""
-        holding = [(trigger_id, holder) for trigger_id, holder in self._holders.items() if holder.held]
-        share = self.held // (2 * len(holding))
+        holding = [(trigger_id, holder) for trigger_id, holder in self._holders.items() if holder.buffered]
+        share = self.buffered // (2 * len(holding))
         for trigger_id, holder in holding:
-            if holder.held > share:
+            if holder.buffered > share:
                 self._counts[self._overflow] += 1
-                holder.halve(out)
+                holder.evict_half(out)
                 self.note(trigger_id, out)

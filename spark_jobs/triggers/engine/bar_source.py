@@ -19,12 +19,12 @@ from relay.patterns.values import (
     Operator,
     Source,
 )
-from spark_jobs.triggers.engine.listeners import Hits, Listener, Listeners
-from spark_jobs.triggers.engine.reorder import Intake
+from spark_jobs.triggers.engine.listeners import Hits, SourceListener, SourceListeners
+from spark_jobs.triggers.engine.reorder import EventReorderBuffer
 from spark_jobs.triggers.engine.trail import Trail
-from spark_jobs.triggers.engine.values import Bar, Item, Kind, MatcherRules, Outcome
+from spark_jobs.triggers.engine.values import BarEvent, EventKind, MatcherOutput, MatcherRules, MatchItem
 
-__all__ = ["BarSource", "BarState"]
+__all__ = ["BarEventSource", "BarState"]
 
 _MULTIPLE: int = 10**RATIO_DECIMALS
 _POWERS = tuple(10 ** (EXACT_DECIMALS - decimals) for decimals in range(EXACT_DECIMALS + 1))
@@ -45,20 +45,20 @@ class BarState(msgspec.Struct, omit_defaults=True):
 
     Attributes:
         source: whose, of which period.
-        intake: order of the bars, by start.
+        buffer: order of the bars, by start.
         count: how many were evaluated.
         volumes: ends and volumes of the last ones that had a volume, in units of 10^-EXACT_DECIMALS.
         trail: ends of the last ones, as far as triggers of several sources have not come yet.
     """
 
     source: Source
-    intake: Intake[Bar] = msgspec.field(default_factory=Intake)
+    buffer: EventReorderBuffer[BarEvent] = msgspec.field(default_factory=EventReorderBuffer, name="intake")
     count: int = 0
     volumes: list[tuple[int, int]] = msgspec.field(default_factory=list)
     trail: list[int] = msgspec.field(default_factory=list)
 
 
-class BarSource:
+class BarEventSource:
     """Drives all conditions on one ticker's bars of one period.
 
     Args:
@@ -69,28 +69,28 @@ class BarSource:
 
     def __init__(self, state: BarState, rules: MatcherRules, counts: Counter[str]) -> None:
         self.state = state
-        self.listeners = Listeners()
-        key = (Kind.BAR, *state.source)
+        self.listeners = SourceListeners()
+        key = (EventKind.BAR, *state.source)
         self.trail = Trail(state.trail, key, times_max=rules.trail_max, counts=counts)
         self._rules, self._counts = rules, counts
-        self._conditions: list[tuple[Listener, int, BarTest | BarSurge]] = []
+        self._conditions: list[tuple[SourceListener, int, BarTest | BarSurge]] = []
         self._average_max = 0
 
     @property
-    def marked_ns(self) -> int:
+    def watermark_ns(self) -> int:
         """Before it everything has come."""
-        return self.state.intake.marked_ns
+        return self.state.buffer.watermark_ns
 
     @property
     def frontier_ns(self) -> int:
         """Before it everything is evaluated."""
-        return self.state.intake.frontier_ns
+        return self.state.buffer.frontier_ns
 
-    def first_between(self, after: Item | int, before: Item | int) -> int | None:
+    def first_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
         """Return when the first bar ended between two events or times; None when none did."""
         return self.trail.first_between(after, before, self.state.count)
 
-    def add(self, listener: Listener, signal: int, leaf: Condition) -> None:
+    def add(self, listener: SourceListener, signal: int, leaf: Condition) -> None:
         """Judge a condition from now on."""
         if not isinstance(leaf, BarTest | BarSurge):
             raise ValueError(f"expected a condition on bars, got {leaf}")
@@ -99,7 +99,7 @@ class BarSource:
         if isinstance(leaf, BarSurge):
             self._average_max = max(self._average_max, leaf.count)
 
-    def remove(self, listener: Listener, leaf: Condition) -> None:
+    def remove(self, listener: SourceListener, leaf: Condition) -> None:
         """Judge a condition no longer."""
         self._conditions = [entry for entry in self._conditions if entry[0] is not listener or entry[2] != leaf]
         self._average_max = max(
@@ -109,33 +109,33 @@ class BarSource:
             self.state.volumes.clear()
         self.listeners.remove(listener)
 
-    def take(self, bar: Bar, out: list[Outcome]) -> None:
+    def take(self, bar: BarEvent, out: list[MatcherOutput]) -> None:
         """Let a bar wait for the mark."""
         if not (0 <= bar.price_decimals <= EXACT_DECIMALS and 0 <= bar.volume_decimals <= EXACT_DECIMALS):
             self._counts["unreadable"] += 1
             return
-        intake = self.state.intake
+        buffer = self.state.buffer
         number = bar.start_ns // (bar.period_seconds * 10**9)
-        if intake.take(number, bar, _newer, self._counts) > self._rules.waiting_max:
+        if buffer.take(number, bar, _newer, self._counts) > self._rules.waiting_max:
             self._counts["forced"] += 1
-            intake.force()
+            buffer.force()
             self._go_on(out)
 
-    def mark(self, reached_ns: int, out: list[Outcome]) -> None:
+    def advance(self, reached_ns: int, out: list[MatcherOutput]) -> None:
         """Take a time mark; evaluate what it lets through."""
-        if self.state.intake.mark(reached_ns, self._rules.lateness_ns):
+        if self.state.buffer.advance(reached_ns, self._rules.lateness_ns):
             self._go_on(out)
 
     def resume(self) -> None:
         """All conditions of a restored state are there; nothing is derived from them."""
 
-    def _go_on(self, out: list[Outcome]) -> None:
-        for bar in self.state.intake.release(self._rules):
+    def _go_on(self, out: list[MatcherOutput]) -> None:
+        for bar in self.state.buffer.release(self._rules):
             self._evaluate(bar, out)
         self.listeners.settle(out)
         self.trail.trim()
 
-    def _evaluate(self, bar: Bar, out: list[Outcome]) -> None:
+    def _evaluate(self, bar: BarEvent, out: list[MatcherOutput]) -> None:
         self.state.count += 1
         values = _values(bar)
         hits: Hits = {}
@@ -153,9 +153,9 @@ class BarSource:
             del volumes[: -self._average_max]
         self.trail.note(bar.time_ns, out)
         if hits or self.listeners.is_watched():
-            item = Item(
+            item = MatchItem(
                 bar.time_ns,
-                Kind.BAR,
+                EventKind.BAR,
                 bar.ticker,
                 bar.period_seconds,
                 bar.close,
@@ -175,7 +175,7 @@ class BarSource:
         return volume * leaf.count * _MULTIPLE > leaf.multiple * sum(v for _, v in volumes[-leaf.count :])
 
 
-def _values(bar: Bar) -> tuple[int | None, ...]:
+def _values(bar: BarEvent) -> tuple[int | None, ...]:
     """Return a bar's numbers by field, in units of 10^-EXACT_DECIMALS."""
     power = _POWERS[bar.price_decimals]
     return (
@@ -194,5 +194,5 @@ def _holds(values: tuple[int | None, ...], left: Field, how: Operator, right: in
     return first is not None and second is not None and bool(_COMPARE[how](first, second))
 
 
-def _newer(held: Bar, bar: Bar) -> Bar:
-    return bar if bar.revision > held.revision else held
+def _newer(buffered: BarEvent, bar: BarEvent) -> BarEvent:
+    return bar if bar.revision > buffered.revision else buffered

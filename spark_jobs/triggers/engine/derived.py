@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from relay.patterns.values import NOfM, Repeat
-from spark_jobs.triggers.engine.values import Item
+from spark_jobs.triggers.engine.values import MatchItem
 
 __all__ = ["NOfMState", "RepeatState"]
 
@@ -15,7 +15,7 @@ class NOfMState(msgspec.Struct, omit_defaults=True, tag="n_of_m"):
 
     last_ns: list[int | None]
 
-    def judge(self, condition: NOfM, item: Item, mask: int) -> bool:
+    def judge(self, condition: NOfM, item: MatchItem, mask: int) -> bool:
         """Take an event; return whether so many members lie in the window with it, and did not without it."""
         open_ns = item.time_ns - condition.window_ns
         before = self._count(open_ns)
@@ -35,7 +35,7 @@ class RepeatState(msgspec.Struct, omit_defaults=True, tag="repeat"):
 
     matches: list[tuple[int, int]] = msgspec.field(default_factory=list)
 
-    def judge(self, condition: Repeat, item: Item, mask: int) -> bool:
+    def judge(self, condition: Repeat, item: MatchItem, mask: int) -> bool:
         """Take an event; return whether so many matches lie in the window with it, and did not just before it."""
         if not mask >> condition.member & 1:
             return False

@@ -5,12 +5,12 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 
 from relay.patterns.values import RATIO_DECIMALS, Direction, Move, Reference, TickSurge
-from spark_jobs.triggers.engine.listeners import Hits, Listener
+from spark_jobs.triggers.engine.listeners import Hits, SourceListener
 from spark_jobs.triggers.engine.windows import TickWindow
 
 __all__ = ["CrossIndex", "MoveSeries", "RatioSeries", "SurgeSeries", "series_of"]
 
-Entry = tuple[Listener, int, Direction]
+Entry = tuple[SourceListener, int, Direction]
 """Whose condition, the mask of its signal, which way."""
 
 _MULTIPLE: int = 10**RATIO_DECIMALS
@@ -33,7 +33,7 @@ class _Levels:
         self.levels.insert(place, level)
         self.entries.insert(place, entry)
 
-    def remove(self, level: int, listener: Listener) -> None:
+    def remove(self, level: int, listener: SourceListener) -> None:
         """Take a listener's entries of a level out, if there are any."""
         low, high = bisect_left(self.levels, level), bisect_right(self.levels, level)
         kept = [entry for entry in self.entries[low:high] if entry[0] is not listener]

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from spark_jobs.triggers.engine.values import Item, Outcome
+from spark_jobs.triggers.engine.values import MatcherOutput, MatchItem
 
-__all__ = ["Hits", "Listener", "Listeners"]
+__all__ = ["Hits", "SourceListener", "SourceListeners"]
 
 
-class Listener(Protocol):
+class SourceListener(Protocol):
     """A trigger as its sources see it.
 
     Attributes:
@@ -26,32 +26,32 @@ class Listener(Protocol):
     def trigger_id(self) -> str:
         """Id of the trigger."""
 
-    def take(self, item: Item, mask: int, out: list[Outcome]) -> None:
+    def take(self, item: MatchItem, mask: int, out: list[MatcherOutput]) -> None:
         """Something happened; the mask says which signals hold."""
 
-    def settle(self, out: list[Outcome]) -> None:
+    def settle(self, out: list[MatcherOutput]) -> None:
         """A source has gone on in time."""
 
 
-Hits = dict[Listener, int]
+Hits = dict[SourceListener, int]
 """Which signals hold on an event, by trigger."""
 
 
-class Listeners:
+class SourceListeners:
     """Triggers of one source beyond those that wait for a condition."""
 
     def __init__(self) -> None:
-        self._strict: dict[str, Listener] = {}
-        self._timed: dict[str, Listener] = {}
+        self._strict: dict[str, SourceListener] = {}
+        self._timed: dict[str, SourceListener] = {}
 
-    def add(self, listener: Listener, *, is_strict: bool, is_timed: bool) -> None:
+    def add(self, listener: SourceListener, *, is_strict: bool, is_timed: bool) -> None:
         """Add one that has to see every event, or to be told of time."""
         if is_strict:
             self._strict[listener.trigger_id] = listener
         if is_timed:
             self._timed[listener.trigger_id] = listener
 
-    def remove(self, listener: Listener) -> None:
+    def remove(self, listener: SourceListener) -> None:
         """Take one out."""
         self._strict.pop(listener.trigger_id, None)
         self._timed.pop(listener.trigger_id, None)
@@ -61,22 +61,22 @@ class Listeners:
         return any(listener.is_watching for listener in self._strict.values())
 
     @staticmethod
-    def hand(item: Item, hits: Hits, out: list[Outcome]) -> None:
+    def hand(item: MatchItem, hits: Hits, out: list[MatcherOutput]) -> None:
         """Hand an event to those on whose signals it is a hit."""
         for listener in sorted(hits, key=_id_of) if len(hits) > 1 else hits:
             listener.take(item, hits[listener], out)
 
-    def show(self, item: Item, hits: Hits, out: list[Outcome]) -> None:
+    def show(self, item: MatchItem, hits: Hits, out: list[MatcherOutput]) -> None:
         """Show an event to those that have to see every one and had no hit on it."""
         for listener in self._strict.values():
             if listener.is_watching and listener not in hits:
                 listener.take(item, 0, out)
 
-    def settle(self, out: list[Outcome]) -> None:
+    def settle(self, out: list[MatcherOutput]) -> None:
         """Tell of time."""
         for listener in list(self._timed.values()):
             listener.settle(out)
 
 
-def _id_of(listener: Listener) -> str:
+def _id_of(listener: SourceListener) -> str:
     return listener.trigger_id

@@ -7,20 +7,20 @@ from collections.abc import Iterable, Mapping
 
 from relay.patterns.values import CompiledPattern, NOfM, Repeat, Source
 from spark_jobs.triggers.engine.backlog import Backlog
-from spark_jobs.triggers.engine.bar_source import BarSource, BarState
+from spark_jobs.triggers.engine.bar_source import BarEventSource, BarState
 from spark_jobs.triggers.engine.run import RunState, TriggerRun
 from spark_jobs.triggers.engine.state import MatcherState, compile_trigger, decode_state, encode_state
-from spark_jobs.triggers.engine.tick_source import TickSource, TickState
+from spark_jobs.triggers.engine.tick_source import TickEventSource, TickState
 from spark_jobs.triggers.engine.values import (
-    Bar,
+    BarEvent,
     Ended,
     EndReason,
     Event,
+    MatcherOutput,
     MatcherRules,
-    Outcome,
-    Tick,
-    TimeMark,
-    Trigger,
+    SourceWatermark,
+    TickEvent,
+    TriggerDefinition,
 )
 
 __all__ = ["Matcher"]
@@ -43,16 +43,19 @@ class Matcher:
         self.counts: Counter[str] = Counter()
         """What happened since the start of the process, by name."""
         self._rules = rules or MatcherRules()
-        self._sources: dict[Source, TickSource | BarSource] = {}
-        self._periods: dict[str, dict[int, TickSource | BarSource]] = {}
+        self._sources: dict[Source, TickEventSource | BarEventSource] = {}
+        self._periods: dict[str, dict[int, TickEventSource | BarEventSource]] = {}
         self._users: dict[Source, set[str]] = {}
         self._runs: dict[str, TriggerRun] = {}
         self._ended: dict[str, EndReason] = {}
-        self._backlog = Backlog(self._rules.held_max, "held_overflow", self.counts)
-        self._begun = Backlog(self._rules.begun_max, "begun_overflow", self.counts)
+        self._backlog = Backlog(self._rules.buffered_max, "buffer_overflow", self.counts)
+        self._partial_matches = Backlog(self._rules.all_partials_max, "all_partials_overflow", self.counts)
+
+    def __len__(self) -> int:
+        return len(self._runs)
 
     @property
-    def triggers(self) -> Mapping[str, Trigger]:
+    def triggers(self) -> Mapping[str, TriggerDefinition]:
         """Triggers that are matched, by id."""
         return {trigger_id: run.state.trigger for trigger_id, run in self._runs.items()}
 
@@ -67,16 +70,16 @@ class Matcher:
         return frozenset(self._sources)
 
     @property
-    def held(self) -> int:
+    def buffered(self) -> int:
         """How many hits triggers of several sources hold back."""
-        return self._backlog.held
+        return self._backlog.buffered
 
     @property
-    def begun(self) -> int:
+    def partial_matches(self) -> int:
         """How many matches are begun."""
-        return self._begun.held
+        return self._partial_matches.buffered
 
-    def add(self, trigger: Trigger) -> bool:
+    def add(self, trigger: TriggerDefinition) -> bool:
         """Match a trigger from now on; one that is known stays as it is, unless its definition differs.
 
         Returns:
@@ -108,7 +111,7 @@ class Matcher:
             if not isinstance(condition, NOfM | Repeat):
                 self._sources[condition.source].remove(run, condition)
         self._backlog.remove(trigger_id)
-        self._begun.remove(trigger_id)
+        self._partial_matches.remove(trigger_id)
         for source in run.pattern.sources:
             self._sources[source].trail.remove(run)
             self._users[source].discard(trigger_id)
@@ -118,46 +121,46 @@ class Matcher:
                     del self._periods[source.ticker]
         return True
 
-    def on_tick(self, tick: Tick) -> list[Outcome]:
+    def on_tick(self, tick: TickEvent) -> list[MatcherOutput]:
         """Take a trade."""
-        out: list[Outcome] = []
+        out: list[MatcherOutput] = []
         source = self._sources.get(Source(tick.ticker, 0))
-        if isinstance(source, TickSource):
+        if isinstance(source, TickEventSource):
             source.take(tick, out)
             if out:
                 self._retire(out)
         return out
 
-    def on_bar(self, bar: Bar) -> list[Outcome]:
+    def on_bar(self, bar: BarEvent) -> list[MatcherOutput]:
         """Take a final bar."""
-        out: list[Outcome] = []
+        out: list[MatcherOutput] = []
         source = self._sources.get(Source(bar.ticker, bar.period_seconds))
-        if isinstance(source, BarSource):
+        if isinstance(source, BarEventSource):
             source.take(bar, out)
             if out:
                 self._retire(out)
         return out
 
-    def on_mark(self, mark: TimeMark) -> list[Outcome]:
+    def on_watermark(self, watermark: SourceWatermark) -> list[MatcherOutput]:
         """Take a time mark."""
-        out: list[Outcome] = []
-        for period_seconds, source in sorted(self._periods.get(mark.ticker, {}).items()):
-            if mark.period_seconds is None or mark.period_seconds == period_seconds:
-                source.mark(mark.reached_ns, out)
+        out: list[MatcherOutput] = []
+        for period_seconds, source in sorted(self._periods.get(watermark.ticker, {}).items()):
+            if watermark.period_seconds is None or watermark.period_seconds == period_seconds:
+                source.advance(watermark.reached_ns, out)
         if out:
             self._retire(out)
         return out
 
-    def feed(self, events: Iterable[Event]) -> list[Outcome]:
+    def feed(self, events: Iterable[Event]) -> list[MatcherOutput]:
         """Take events one after another."""
-        out: list[Outcome] = []
+        out: list[MatcherOutput] = []
         for event in events:
-            if isinstance(event, Tick):
+            if isinstance(event, TickEvent):
                 out += self.on_tick(event)
-            elif isinstance(event, Bar):
+            elif isinstance(event, BarEvent):
                 out += self.on_bar(event)
             else:
-                out += self.on_mark(event)
+                out += self.on_watermark(event)
         return out
 
     def encode(self) -> bytes:
@@ -165,8 +168,8 @@ class Matcher:
         sources = self._sources.values()
         return encode_state(
             MatcherState(
-                ticks=[source.state for source in sources if isinstance(source, TickSource)],
-                bars=[source.state for source in sources if isinstance(source, BarSource)],
+                ticks=[source.state for source in sources if isinstance(source, TickEventSource)],
+                bars=[source.state for source in sources if isinstance(source, BarEventSource)],
                 runs=[run.state for run in self._runs.values()],
                 ended=list(self._ended.items()),
             )
@@ -182,9 +185,9 @@ class Matcher:
         state, patterns = decode_state(data)
         matcher = cls(rules)
         for ticks in state.ticks:
-            matcher._put(Source(ticks.ticker, 0), TickSource(ticks, matcher._rules, matcher.counts))
+            matcher._put(Source(ticks.ticker, 0), TickEventSource(ticks, matcher._rules, matcher.counts))
         for bars in state.bars:
-            matcher._put(bars.source, BarSource(bars, matcher._rules, matcher.counts))
+            matcher._put(bars.source, BarEventSource(bars, matcher._rules, matcher.counts))
         for run, pattern in zip(state.runs, patterns, strict=True):
             matcher._start(pattern, run)
         for source in matcher._sources.values():
@@ -195,7 +198,13 @@ class Matcher:
     def _start(self, pattern: CompiledPattern, state: RunState) -> None:
         sources = {source: self._sources[source] for source in pattern.sources}
         run = TriggerRun(
-            pattern, state, sources, rules=self._rules, backlog=self._backlog, begun=self._begun, counts=self.counts
+            pattern,
+            state,
+            sources,
+            rules=self._rules,
+            backlog=self._backlog,
+            partial_matches=self._partial_matches,
+            counts=self.counts,
         )
         self._runs[run.trigger_id] = run
         for signal, condition in enumerate(pattern.conditions):
@@ -208,25 +217,25 @@ class Matcher:
                 driver.trail.add(run)
         if run.is_waiting:
             self._backlog.add(run.trigger_id, run)
-        self._begun.add(run.trigger_id, run.partials)
+        self._partial_matches.add(run.trigger_id, run.partials)
 
-    def _source_of(self, source: Source) -> TickSource | BarSource:
+    def _source_of(self, source: Source) -> TickEventSource | BarEventSource:
         known = self._sources.get(source)
         if known is not None:
             return known
-        made: TickSource | BarSource
+        made: TickEventSource | BarEventSource
         if source.period_seconds:
-            made = BarSource(BarState(source), self._rules, self.counts)
+            made = BarEventSource(BarState(source), self._rules, self.counts)
         else:
-            made = TickSource(TickState(source.ticker), self._rules, self.counts)
+            made = TickEventSource(TickState(source.ticker), self._rules, self.counts)
         self._put(source, made)
         return made
 
-    def _put(self, source: Source, driver: TickSource | BarSource) -> None:
+    def _put(self, source: Source, driver: TickEventSource | BarEventSource) -> None:
         self._sources[source] = driver
         self._periods.setdefault(source.ticker, {})[source.period_seconds] = driver
 
-    def _retire(self, out: list[Outcome]) -> None:
+    def _retire(self, out: list[MatcherOutput]) -> None:
         """Match triggers that are over no longer, and remember them."""
         for outcome in out:
             if isinstance(outcome, Ended):

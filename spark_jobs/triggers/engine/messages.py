@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from relay.protocol.scaled import from_scaled, plain_text
 from relay.protocol.v1 import trigger_pb2
-from spark_jobs.triggers.engine.values import Firing, Kind, Matched
+from spark_jobs.triggers.engine.values import EventKind, Matched, TriggerMatch
 
 __all__ = ["event_message"]
 
 
-def event_message(firing: Firing) -> trigger_pb2.CEPTriggerEvent:
+def event_message(firing: TriggerMatch) -> trigger_pb2.CEPTriggerEvent:
     """Return the message of a firing; it is not stamped yet."""
     return trigger_pb2.CEPTriggerEvent(
         trigger_id=firing.trigger_id,
@@ -23,9 +23,9 @@ def event_message(firing: Firing) -> trigger_pb2.CEPTriggerEvent:
 def _matched_message(matched: Matched) -> trigger_pb2.MatchedEvent:
     step, item = matched
     message = trigger_pb2.MatchedEvent(step=step, timestamp=item.time_ns, ticker=item.ticker)
-    if item.kind == Kind.TICK:
+    if item.kind == EventKind.TICK:
         message.trade_id = str(item.number)
-    elif item.kind == Kind.BAR:
+    elif item.kind == EventKind.BAR:
         message.period_seconds = item.number
     if item.price is not None:
         message.price = plain_text(from_scaled(item.price, item.price_decimals))

@@ -18,13 +18,13 @@ from contextlib import contextmanager
 import msgspec
 
 from relay.patterns.values import CompiledPattern, Source, Stage, Tail
-from spark_jobs.triggers.engine.values import Item, Matched, Outcome
+from spark_jobs.triggers.engine.values import Matched, MatcherOutput, MatchItem
 
-__all__ = ["Complete", "Partial", "PartialBook", "PartialState"]
+__all__ = ["Complete", "Partial", "PartialMatches", "PartialState"]
 
 Complete = tuple[int, list[Matched]]
 """When a match was completed, and its events."""
-Marked = Callable[[Source], int]
+WatermarkOf = Callable[[Source], int]
 """Before which time everything of a source has come."""
 
 
@@ -47,14 +47,14 @@ class PartialState(msgspec.Struct, omit_defaults=True):
     seen: int = 0
 
 
-class PartialBook:
+class PartialMatches:
     """Moves begun matches.
 
     Args:
         pattern: what is looked for.
         state: of one trigger; taken over and changed.
         partials_max: over it the one that began first is dropped (counted).
-        marked: how far sources are known.
+        watermark_of: how far sources are known.
         counts: takes counters.
     """
 
@@ -64,20 +64,20 @@ class PartialBook:
         state: PartialState,
         *,
         partials_max: int,
-        marked: Marked,
+        watermark_of: WatermarkOf,
         counts: Counter[str],
     ) -> None:
         self.state = state
         self._stages, self._tail, self._pattern = pattern.stages, pattern.tail, pattern
         self._last = len(pattern.stages)
-        self._partials_max, self._marked, self._counts = partials_max, marked, counts
+        self._partials_max, self._watermark_of, self._counts = partials_max, watermark_of, counts
         self._claims = self._tail is not None or any(stage.absent for stage in self._stages)
         self._is_blind = False
 
     def __len__(self) -> int:
         return sum(map(len, self.state.places))
 
-    def step(self, item: Item, mask: int) -> list[Complete]:
+    def step(self, item: MatchItem, mask: int) -> list[Complete]:
         """Take an event; return the matches that it completes, those that began first in front."""
         self.state.seen += 1
         self._drop_overdue(item.time_ns)
@@ -113,11 +113,11 @@ class PartialBook:
         return done
 
     @property
-    def held(self) -> int:
+    def buffered(self) -> int:
         """How many matches are begun."""
         return len(self)
 
-    def halve(self, out: list[Outcome]) -> None:  # noqa: ARG002
+    def evict_half(self, out: list[MatcherOutput]) -> None:  # noqa: ARG002
         """Drop the older half."""
         for _ in range((len(self) + 1) // 2):
             self._drop_oldest()
@@ -132,7 +132,7 @@ class PartialBook:
             self._counts["unsure"] += len(self)
             self.state.places[:] = [[] for _ in self.state.places]
 
-    def _move(self, place: int, item: Item, mask: int, done: list[Complete]) -> None:
+    def _move(self, place: int, item: MatchItem, mask: int, done: list[Complete]) -> None:
         places, stage = self.state.places, self._stages[place]
         moving, is_hit = places[place], bool(mask & stage.signals)
         if mask & stage.not_next:
@@ -143,7 +143,7 @@ class PartialBook:
             for partial in moving:
                 self._enter(place + 1, [*partial.matched, Matched(stage.step, item)], done, item)
 
-    def _enter(self, place: int, matched: list[Matched], done: list[Complete], item: Item) -> None:
+    def _enter(self, place: int, matched: list[Matched], done: list[Complete], item: MatchItem) -> None:
         if place == self._last and self._tail is None:
             done.append((item.time_ns, matched))
             return
@@ -155,7 +155,7 @@ class PartialBook:
         self._counts["partials_overflow"] += 1
         next(waiting for waiting in reversed(self.state.places) if waiting).pop(0)
 
-    def _guard_end(self, tail: Tail, item: Item, mask: int, done: list[Complete]) -> None:
+    def _guard_end(self, tail: Tail, item: MatchItem, mask: int, done: list[Complete]) -> None:
         waiting = self.state.places[self._last]
         if mask & tail.not_next:
             waiting = [p for p in waiting if p.entered != self.state.seen - 1]
@@ -194,7 +194,7 @@ class PartialBook:
 
     def _is_known(self, absent: tuple[Source, ...], time_ns: int) -> bool:
         """Return whether what did not come from sources before a time really did not happen, as far as marks say."""
-        if not (absent and self._is_blind) and all(self._marked(source) >= time_ns for source in absent):
+        if not (absent and self._is_blind) and all(self._watermark_of(source) >= time_ns for source in absent):
             return True
         self._counts["unsure"] += 1
         return False
@@ -204,7 +204,7 @@ class PartialBook:
         if not self._pattern.skips_past_last or not done:
             return done
         kept: list[Complete] = []
-        past: Item | None = None
+        past: MatchItem | None = None
         for complete in done:
             if past is None or complete[1][0].item > past:
                 kept.append(complete)

@@ -4,25 +4,25 @@ from __future__ import annotations
 
 from bisect import insort
 
-from spark_jobs.triggers.engine.listeners import Hits, Listener
+from spark_jobs.triggers.engine.listeners import Hits, SourceListener
 
-__all__ = ["SilenceBook"]
+__all__ = ["SilenceTimers"]
 
 
-class SilenceBook:
+class SilenceTimers:
     """Durations that triggers wait for, shortest first."""
 
     def __init__(self) -> None:
-        self._entries: list[tuple[int, str, int, Listener]] = []
+        self._entries: list[tuple[int, str, int, SourceListener]] = []
 
     def __bool__(self) -> bool:
         return bool(self._entries)
 
-    def add(self, listener: Listener, mask: int, duration_ns: int) -> None:
+    def add(self, listener: SourceListener, mask: int, duration_ns: int) -> None:
         """Add a duration that a trigger waits for."""
         insort(self._entries, (duration_ns, listener.trigger_id, mask, listener))
 
-    def remove(self, listener: Listener) -> None:
+    def remove(self, listener: SourceListener) -> None:
         """Take all durations of a trigger out."""
         self._entries = [entry for entry in self._entries if entry[3] is not listener]
 

@@ -14,6 +14,7 @@ JSON because scaled numbers outgrow 64 bits.
 from __future__ import annotations
 
 import zlib
+from functools import lru_cache
 
 import msgspec
 from google.protobuf.message import DecodeError
@@ -23,11 +24,12 @@ from relay.patterns.compile import compile_pattern
 from relay.patterns.fields import PatternError
 from relay.patterns.values import EXACT_DECIMALS, CompiledPattern, NOfM, Repeat
 from relay.protocol.v1 import trigger_pb2
+from spark_jobs.bars.engine.trade_numbers import decode_numbers, encode_numbers
 from spark_jobs.triggers.engine.bar_source import BarState
 from spark_jobs.triggers.engine.derived import NOfMState, RepeatState
 from spark_jobs.triggers.engine.run import RunState
 from spark_jobs.triggers.engine.tick_source import TickState
-from spark_jobs.triggers.engine.values import EndReason, Trigger
+from spark_jobs.triggers.engine.values import EndReason, TriggerDefinition
 from spark_jobs.triggers.engine.windows import TickWindow
 
 __all__ = ["MatcherState", "StateError", "compile_trigger", "decode_state", "encode_state"]
@@ -35,6 +37,7 @@ __all__ = ["MatcherState", "StateError", "compile_trigger", "decode_state", "enc
 _MAGIC = b"MRCEP2\n\0"
 _OLDER = (b"MRCEP1\n\0",)
 """Without trails: what lay between hits was in the queues, where it is still understood."""
+_PATTERNS_CACHED = 32_768
 _HEAD_BYTES = len(_MAGIC) + 8 + 4
 
 
@@ -57,12 +60,12 @@ class MatcherState(msgspec.Struct, omit_defaults=True):
     ended: list[tuple[str, EndReason]]
 
 
-_DECODER = msgspec.json.Decoder(MatcherState)
+_DECODER = msgspec.json.Decoder(MatcherState, dec_hook=decode_numbers)
 
 
 def encode_state(state: MatcherState) -> bytes:
     """Return a state as bytes."""
-    body = msgspec.json.encode(state)
+    body = msgspec.json.encode(state, enc_hook=encode_numbers)
     return _MAGIC + len(body).to_bytes(8, "little") + zlib.crc32(body).to_bytes(4, "little") + body
 
 
@@ -91,15 +94,21 @@ def decode_state(data: bytes) -> tuple[MatcherState, list[CompiledPattern]]:
     return state, patterns
 
 
-def compile_trigger(trigger: Trigger) -> CompiledPattern:
+def compile_trigger(trigger: TriggerDefinition) -> CompiledPattern:
     """Return the pattern of a trigger.
 
     Raises:
         PatternError: it is wrong.
     """
+    return _compiled(trigger.pattern)
+
+
+@lru_cache(_PATTERNS_CACHED)
+def _compiled(serialized: bytes) -> CompiledPattern:
+    """Cached, because an executor decodes a shard's state for every micro-batch."""
     pattern = trigger_pb2.Pattern()
     try:
-        pattern.ParseFromString(trigger.pattern)
+        pattern.ParseFromString(serialized)
     except DecodeError as error:
         raise PatternError("pattern", f"expected a serialised Pattern: {error}") from error
     return compile_pattern(pattern)
@@ -113,11 +122,8 @@ def _check(state: MatcherState, patterns: list[CompiledPattern]) -> None:
         raise StateError("the state of triggers names a source or a trigger twice")
     if not all(_is_window(tick.window) for tick in state.ticks):
         raise StateError("the state of triggers holds a window whose parts do not fit each other")
-    evaluated = [s.intake.evaluated for s in state.ticks] + [s.intake.evaluated for s in state.bars]
-    if any(len(numbers.firsts) != len(numbers.lasts) for numbers in evaluated):
-        raise StateError("the state of triggers holds spans of trade numbers that do not fit each other")
-    waiting = [(t.price_decimals, t.amount_decimals) for s in state.ticks for t in s.intake.waiting.values()]
-    waiting += [(b.price_decimals, b.volume_decimals) for s in state.bars for b in s.intake.waiting.values()]
+    waiting = [(t.price_decimals, t.amount_decimals) for s in state.ticks for t in s.buffer.waiting.values()]
+    waiting += [(b.price_decimals, b.volume_decimals) for s in state.bars for b in s.buffer.waiting.values()]
     if not all(0 <= d <= EXACT_DECIMALS for pair in waiting for d in pair):
         raise StateError("the state of triggers holds an event of an impossible scale")
     for run, pattern in zip(state.runs, patterns, strict=True):

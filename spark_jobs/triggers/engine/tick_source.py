@@ -9,14 +9,14 @@ import msgspec
 
 from relay.patterns.values import EXACT_DECIMALS, Condition, Cross, Direction, Move, Reference, Silence, TickSurge
 from spark_jobs.triggers.engine.levels import CrossIndex, RatioSeries, series_of
-from spark_jobs.triggers.engine.listeners import Hits, Listener, Listeners
-from spark_jobs.triggers.engine.reorder import Intake
-from spark_jobs.triggers.engine.silences import SilenceBook
+from spark_jobs.triggers.engine.listeners import Hits, SourceListener, SourceListeners
+from spark_jobs.triggers.engine.reorder import EventReorderBuffer
+from spark_jobs.triggers.engine.silences import SilenceTimers
 from spark_jobs.triggers.engine.trail import Trail
-from spark_jobs.triggers.engine.values import Item, Kind, MatcherRules, Outcome, Tick
+from spark_jobs.triggers.engine.values import EventKind, MatcherOutput, MatcherRules, MatchItem, TickEvent
 from spark_jobs.triggers.engine.windows import Reach, TickWindow
 
-__all__ = ["TickSource", "TickState"]
+__all__ = ["TickEventSource", "TickState"]
 
 _POWERS = tuple(10 ** (EXACT_DECIMALS - decimals) for decimals in range(EXACT_DECIMALS + 1))
 
@@ -25,7 +25,7 @@ class TickState(msgspec.Struct, omit_defaults=True):
     """What has to be known of a ticker to go on.
 
     Attributes:
-        intake: order of its ticks.
+        buffer: order of its ticks.
         count: how many were evaluated.
         last_ns: time of the last one.
         price, price_before: the last price and the last that differed from it, in units of 10^-EXACT_DECIMALS.
@@ -34,7 +34,7 @@ class TickState(msgspec.Struct, omit_defaults=True):
     """
 
     ticker: str
-    intake: Intake[Tick] = msgspec.field(default_factory=Intake)
+    buffer: EventReorderBuffer[TickEvent] = msgspec.field(default_factory=EventReorderBuffer, name="intake")
     count: int = 0
     last_ns: int = 0
     price: int | None = None
@@ -43,7 +43,7 @@ class TickState(msgspec.Struct, omit_defaults=True):
     trail: list[int] = msgspec.field(default_factory=list)
 
 
-class TickSource:
+class TickEventSource:
     """Drives all conditions on one ticker's ticks.
 
     Args:
@@ -54,31 +54,31 @@ class TickSource:
 
     def __init__(self, state: TickState, rules: MatcherRules, counts: Counter[str]) -> None:
         self.state = state
-        self.listeners = Listeners()
-        self.trail = Trail(state.trail, (Kind.TICK, state.ticker), times_max=rules.trail_max, counts=counts)
+        self.listeners = SourceListeners()
+        self.trail = Trail(state.trail, (EventKind.TICK, state.ticker), times_max=rules.trail_max, counts=counts)
         self._rules, self._counts = rules, counts
         self._crosses = CrossIndex()
-        self._new_crosses: list[tuple[Listener, int, Cross]] = []
+        self._new_crosses: list[tuple[SourceListener, int, Cross]] = []
         self._series: dict[Move | TickSurge, RatioSeries] = {}
-        self._new_ratios: list[tuple[Listener, int, int, RatioSeries]] = []
-        self._silences = SilenceBook()
+        self._new_ratios: list[tuple[SourceListener, int, int, RatioSeries]] = []
+        self._silences = SilenceTimers()
         self._reach = Reach()
 
     @property
-    def marked_ns(self) -> int:
+    def watermark_ns(self) -> int:
         """Before it everything has come."""
-        return self.state.intake.marked_ns
+        return self.state.buffer.watermark_ns
 
     @property
     def frontier_ns(self) -> int:
         """Before it everything is evaluated."""
-        return self.state.intake.frontier_ns
+        return self.state.buffer.frontier_ns
 
-    def first_between(self, after: Item | int, before: Item | int) -> int | None:
+    def first_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
         """Return when the first tick was between two events or times; None when there was none."""
         return self.trail.first_between(after, before, self.state.count)
 
-    def add(self, listener: Listener, signal: int, leaf: Condition) -> None:
+    def add(self, listener: SourceListener, signal: int, leaf: Condition) -> None:
         """Judge a condition from now on. It is judged alone while the listener has the signal among its fresh ones."""
         mask = 1 << signal
         is_fresh = signal in listener.fresh
@@ -100,7 +100,7 @@ class TickSource:
             case _:
                 raise ValueError(f"expected a condition on ticks, got {leaf}")
 
-    def remove(self, listener: Listener, leaf: Condition) -> None:
+    def remove(self, listener: SourceListener, leaf: Condition) -> None:
         """Judge a condition no longer."""
         match leaf:
             case Cross():
@@ -117,23 +117,23 @@ class TickSource:
                 raise ValueError(f"expected a condition on ticks, got {leaf}")
         self.listeners.remove(listener)
 
-    def take(self, tick: Tick, out: list[Outcome]) -> None:
+    def take(self, tick: TickEvent, out: list[MatcherOutput]) -> None:
         """Let a tick wait for the mark."""
         if not (0 <= tick.price_decimals <= EXACT_DECIMALS and 0 <= tick.amount_decimals <= EXACT_DECIMALS):
             self._counts["unreadable"] += 1
             return
-        intake = self.state.intake
-        if intake.take(tick.number, tick, min, self._counts) > self._rules.waiting_max:
+        buffer = self.state.buffer
+        if buffer.take(tick.number, tick, min, self._counts) > self._rules.waiting_max:
             self._counts["forced"] += 1
-            checked_ns = intake.frontier_ns
-            intake.force()
+            checked_ns = buffer.frontier_ns
+            buffer.force()
             self._go_on(checked_ns, out)
 
-    def mark(self, reached_ns: int, out: list[Outcome]) -> None:
+    def advance(self, reached_ns: int, out: list[MatcherOutput]) -> None:
         """Take a time mark; evaluate what it lets through."""
-        intake = self.state.intake
-        checked_ns = intake.frontier_ns
-        if intake.mark(reached_ns, self._rules.lateness_ns):
+        buffer = self.state.buffer
+        checked_ns = buffer.frontier_ns
+        if buffer.advance(reached_ns, self._rules.lateness_ns):
             self._go_on(checked_ns, out)
 
     def resume(self) -> None:
@@ -143,26 +143,26 @@ class TickSource:
             for series in self._series.values():
                 series.value = series.at(state.window, state.last_ns, state.price, 0)
 
-    def _go_on(self, checked_ns: int, out: list[Outcome]) -> None:
+    def _go_on(self, checked_ns: int, out: list[MatcherOutput]) -> None:
         """Evaluate up to the frontier; silences that ended before ``checked_ns`` were told already."""
-        for tick in self.state.intake.release(self._rules):
+        for tick in self.state.buffer.release(self._rules):
             if self._silences:
-                self._tell_silences(checked_ns, tick.time_ns, out)
+                self._emit_silences(checked_ns, tick.time_ns, out)
             self._evaluate(tick, out)
         if self._silences:
-            self._tell_silences(checked_ns, self.frontier_ns - 1, out)
+            self._emit_silences(checked_ns, self.frontier_ns - 1, out)
         self.listeners.settle(out)
         self.trail.trim()
 
-    def _tell_silences(self, checked_ns: int, until_ns: int, out: list[Outcome]) -> None:
+    def _emit_silences(self, checked_ns: int, until_ns: int, out: list[MatcherOutput]) -> None:
         state = self.state
         for due_ns, duration_ns, hits in self._silences.ended(state.last_ns, checked_ns, until_ns):
-            if due_ns >= state.intake.marked_ns:
+            if due_ns >= state.buffer.watermark_ns:
                 self._counts["unsure"] += len(hits)  # evaluated without the mark: nobody knows that it was silent
             else:
-                self.listeners.hand(Item(due_ns, Kind.SILENCE, state.ticker, duration_ns), hits, out)
+                self.listeners.hand(MatchItem(due_ns, EventKind.SILENCE, state.ticker, duration_ns), hits, out)
 
-    def _evaluate(self, tick: Tick, out: list[Outcome]) -> None:
+    def _evaluate(self, tick: TickEvent, out: list[MatcherOutput]) -> None:
         state = self.state
         price = tick.price * _POWERS[tick.price_decimals]
         hits: Hits = {}
@@ -180,9 +180,9 @@ class TickSource:
         state.last_ns = tick.time_ns
         self.trail.note(tick.time_ns, out)
         if hits or self.listeners.is_watched():
-            item = Item(
+            item = MatchItem(
                 tick.time_ns,
-                Kind.TICK,
+                EventKind.TICK,
                 tick.ticker,
                 tick.number,
                 tick.price,
@@ -206,7 +206,7 @@ class TickSource:
                 self._crosses.add(leaf.level, (listener, 1 << signal, leaf.direction))
         self._new_crosses = kept
 
-    def _judge_ratios(self, tick: Tick, price: int, hits: Hits) -> None:
+    def _judge_ratios(self, tick: TickEvent, price: int, hits: Hits) -> None:
         window, time_ns = self.state.window, tick.time_ns
         amount = tick.amount * _POWERS[tick.amount_decimals]
         over = window.push(time_ns, price, amount, self._reach, self._rules.window_ticks_max)

@@ -6,12 +6,12 @@ from bisect import bisect_left, bisect_right
 from collections import Counter
 from typing import Protocol
 
-from spark_jobs.triggers.engine.values import Item, Outcome
+from spark_jobs.triggers.engine.values import MatcherOutput, MatchItem
 
-__all__ = ["Follower", "Trail"]
+__all__ = ["Trail", "TrailReader"]
 
 
-class Follower(Protocol):
+class TrailReader(Protocol):
     """A trigger that follows a trail.
 
     Attributes:
@@ -24,7 +24,7 @@ class Follower(Protocol):
     def frontier_ns(self) -> int:
         """Before it nothing is looked up any more."""
 
-    def force(self, frontier_ns: int, out: list[Outcome]) -> None:
+    def force(self, frontier_ns: int, out: list[MatcherOutput]) -> None:
         """Go on up to a time without the sources that have not come so far."""
 
 
@@ -44,18 +44,18 @@ class Trail:
     def __init__(self, times: list[int], key: tuple[int | str, ...], *, times_max: int, counts: Counter[str]) -> None:
         self._times, self._key = times, key
         self._times_max, self._counts = times_max, counts
-        self._followers: dict[str, Follower] = {}
+        self._followers: dict[str, TrailReader] = {}
 
-    def add(self, follower: Follower) -> None:
+    def add(self, follower: TrailReader) -> None:
         """Keep from now on what a trigger may look up."""
         self._followers[follower.trigger_id] = follower
 
-    def remove(self, follower: Follower) -> None:
+    def remove(self, follower: TrailReader) -> None:
         """Keep no longer what only this trigger may look up."""
         if self._followers.pop(follower.trigger_id, None) is not None:
             self.trim()
 
-    def note(self, time_ns: int, out: list[Outcome]) -> None:
+    def note(self, time_ns: int, out: list[MatcherOutput]) -> None:
         """Take an event; times do not fall."""
         if not self._followers:
             return
@@ -74,7 +74,7 @@ class Trail:
         place = len(self._times) if slowest_ns is None else bisect_left(self._times, slowest_ns)
         del self._times[:place]
 
-    def first_between(self, after: Item | int, before: Item | int, count: int) -> int | None:
+    def first_between(self, after: MatchItem | int, before: MatchItem | int, count: int) -> int | None:
         """Return the time of the first event after one event and before another; None when there is none.
 
         Args:
@@ -85,7 +85,7 @@ class Trail:
         place = self._place(after, count, is_behind=True)
         return self._times[place] if place < self._place(before, count, is_behind=False) else None
 
-    def _place(self, limit: Item | int, count: int, *, is_behind: bool) -> int:
+    def _place(self, limit: MatchItem | int, count: int, *, is_behind: bool) -> int:
         """Return where the first event is that is not before a limit, or that is behind it."""
         times = self._times
         if isinstance(limit, int):

@@ -12,24 +12,24 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import trigger_pb2
 
 __all__ = [
-    "Bar",
+    "BarEvent",
     "EndReason",
     "Ended",
     "Event",
-    "Firing",
-    "Item",
-    "Kind",
+    "EventKind",
+    "MatchItem",
     "Matched",
+    "MatcherOutput",
     "MatcherRules",
-    "Outcome",
-    "Tick",
-    "TimeMark",
-    "Trigger",
+    "SourceWatermark",
+    "TickEvent",
+    "TriggerDefinition",
+    "TriggerMatch",
     "match_id",
 ]
 
 
-class Tick(NamedTuple):
+class TickEvent(NamedTuple):
     """A trade. Of one ticker ticks sort by (time, trade number, log offset).
 
     Attributes:
@@ -48,7 +48,7 @@ class Tick(NamedTuple):
     offset: int
 
 
-class Bar(NamedTuple):
+class BarEvent(NamedTuple):
     """A final bar. It counts at its end.
 
     Attributes:
@@ -77,7 +77,7 @@ class Bar(NamedTuple):
         return self.start_ns + self.period_seconds * NANOSECONDS
 
 
-class TimeMark(NamedTuple):
+class SourceWatermark(NamedTuple):
     """Everything of a ticker with a time before ``reached_ns`` has come, or is declared missing.
 
     Attributes:
@@ -89,10 +89,10 @@ class TimeMark(NamedTuple):
     period_seconds: int | None = None
 
 
-Event = Tick | Bar | TimeMark
+Event = TickEvent | BarEvent | SourceWatermark
 
 
-class Kind(IntEnum):
+class EventKind(IntEnum):
     """What happened; of one time silences come first, then bars, then ticks."""
 
     SILENCE = 0
@@ -100,7 +100,7 @@ class Kind(IntEnum):
     TICK = 2
 
 
-class Item(NamedTuple):
+class MatchItem(NamedTuple):
     """Something that happened, as one trigger sees it. Items sort in the order in which they count.
 
     Attributes:
@@ -122,19 +122,19 @@ class Item(NamedTuple):
     @property
     def identity(self) -> str:
         """What stays the same when it comes again."""
-        if self.kind == Kind.TICK:
+        if self.kind == EventKind.TICK:
             return f"{self.ticker}|tick|{self.number}"
-        return f"{self.ticker}|{'bar' if self.kind == Kind.BAR else 'silence'}|{self.number}|{self.time_ns}"
+        return f"{self.ticker}|{'bar' if self.kind == EventKind.BAR else 'silence'}|{self.number}|{self.time_ns}"
 
 
 class Matched(NamedTuple):
     """An event of a match and the number of its step."""
 
     step: int
-    item: Item
+    item: MatchItem
 
 
-class Firing(NamedTuple):
+class TriggerMatch(NamedTuple):
     """A trigger has fired.
 
     Attributes:
@@ -163,10 +163,10 @@ class Ended(NamedTuple):
     reason: EndReason
 
 
-Outcome = Firing | Ended
+MatcherOutput = TriggerMatch | Ended
 
 
-class Trigger(NamedTuple):
+class TriggerDefinition(NamedTuple):
     """A registered trigger.
 
     Attributes:
@@ -184,7 +184,7 @@ class Trigger(NamedTuple):
     expires_ns: int = 0
 
     @classmethod
-    def of(cls, request: trigger_pb2.CEPTriggerRequest, *, since_ns: int) -> Trigger:
+    def of(cls, request: trigger_pb2.CEPTriggerRequest, *, since_ns: int) -> TriggerDefinition:
         """Return the trigger of a registration."""
         return cls(
             request.trigger_id,
@@ -204,10 +204,10 @@ class MatcherRules(NamedTuple):
         hold_ns: a source whose mark is this far behind another of the same trigger holds the trigger no longer.
         waiting_max: events of one source that wait for its mark; over it the oldest are evaluated without.
         queue_max: hits that one trigger of several sources holds back; over it likewise.
-        held_max: hits that all of them hold back; over it those that hold most go on without.
+        buffered_max: hits that all of them hold back; over it those that hold most go on without.
         trail_max: events of one source whose times are kept for triggers that ask which event was next; likewise.
         partials_max: begun matches of one trigger; over it the one that began first is dropped.
-        begun_max: begun matches of all triggers; over it the older half is dropped of those that have most.
+        all_partials_max: begun matches of all triggers; over it the older half is dropped of those that have most.
         window_ticks_max: ticks that one ticker's windows reach back to; over it the oldest leave early.
         spans_max: spans of trade numbers that are remembered against repeats.
         ended_max: triggers that are remembered as over.
@@ -217,10 +217,10 @@ class MatcherRules(NamedTuple):
     hold_ns: int = 300 * NANOSECONDS
     waiting_max: int = 200_000
     queue_max: int = 20_000
-    held_max: int = 500_000
+    buffered_max: int = 500_000
     trail_max: int = 200_000
     partials_max: int = 256
-    begun_max: int = 1_000_000
+    all_partials_max: int = 1_000_000
     window_ticks_max: int = 200_000
     spans_max: int = 1_000
     ended_max: int = 100_000

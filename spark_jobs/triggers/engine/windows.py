@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import msgspec
 
-__all__ = ["Extremes", "History", "Reach", "TickWindow"]
+__all__ = ["Extremes", "Reach", "TickHistory", "TickWindow"]
 
 _COMPACT_MIN = 64
 
@@ -56,7 +56,7 @@ class Extremes(msgspec.Struct, omit_defaults=True):
         return over
 
 
-class History(msgspec.Struct, omit_defaults=True):
+class TickHistory(msgspec.Struct, omit_defaults=True):
     """Prices and running sums of amounts by time.
 
     Attributes:
@@ -109,14 +109,14 @@ class TickWindow(msgspec.Struct, omit_defaults=True):
 
     lows: Extremes | None = None
     highs: Extremes | None = None
-    history: History | None = None
+    history: TickHistory | None = None
 
     def grow(self, reach: Reach) -> None:
         """Keep from now on what conditions need."""
         if reach.extremes_ns and self.lows is None:
             self.lows, self.highs = Extremes(-1), Extremes(1)
         if reach.history_ns and self.history is None:
-            self.history = History()
+            self.history = TickHistory()
 
     def shrink(self, reach: Reach) -> None:
         """Keep no longer what no condition needs."""

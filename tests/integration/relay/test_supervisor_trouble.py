@@ -79,12 +79,12 @@ def test_a_full_disk_is_said_once_and_the_parts_start_when_there_is_space_again(
     child.log = small_disk / "data" / "logs" / "new" / "part.log"  # not there: as good as a disk without an inode
     filler = fill(small_disk)
     for _ in range(3):
-        supervisor.look_after()
+        supervisor.poll()
     assert child.pid is None
     assert any("disk full at" in text for text in said)
     filler.unlink()
     child.log.parent.mkdir()
-    wait_until(lambda: supervisor.look_after() or child.pid, what="the part to start")
+    wait_until(lambda: supervisor.poll() or child.pid, what="the part to start")
     supervisor.stop()
 
 
@@ -99,33 +99,33 @@ def test_a_state_that_cannot_be_written_ends_nothing_and_is_written_later(tmp_pa
 
     monkeypatch.setattr(supervisor._data, "write_state", fail)
     for _ in range(3):
-        supervisor.look_after()
+        supervisor.poll()
     assert [text for text in said if "disk full" in text] == [said[0]]
     assert child.pid is not None
     monkeypatch.setattr(supervisor._data, "write_state", write)
-    supervisor.look_after()
+    supervisor.poll()
     assert (tmp_path / "run" / "state.json").exists()
     supervisor.stop()
 
 
 def test_output_that_cannot_be_written_ends_nothing(tmp_path):
-    def say(text: str) -> None:
+    def report(text: str) -> None:
         raise OSError(28, "No space left on device")
 
-    supervisor = Supervisor(UpSettings(data_folder=tmp_path), say)
+    supervisor = Supervisor(UpSettings(data_folder=tmp_path), report)
     supervisor._children = [Child(Part("part", ("/bin/true",), ready_port=1), tmp_path / "logs" / "part.log")]
-    wait_until(lambda: supervisor.look_after() or supervisor._children[0].policy.deaths, what="the part to die")
+    wait_until(lambda: supervisor.poll() or supervisor._children[0].policy.deaths, what="the part to die")
     supervisor.stop()
 
 
 def test_what_a_killed_part_leaves_behind_is_ended_before_it_starts_again(tmp_path):
     supervisor, child = supervise(tmp_path, WITH_CHILD, [])
-    supervisor.look_after()
+    supervisor.poll()
     first = child.pid
     wait_until(lambda: psutil.Process(first).children(), what="the part's own child")
     left = psutil.Process(first).children()[0].pid
     os.kill(first, signal.SIGKILL)
-    wait_until(lambda: supervisor.look_after() or (child.pid or first) != first, what="the part to start again")
+    wait_until(lambda: supervisor.poll() or (child.pid or first) != first, what="the part to start again")
     wait_until(lambda: not is_alive(left), what="what was left behind to end")
     supervisor.stop()
 
@@ -156,7 +156,7 @@ def test_a_cluster_id_that_begins_with_a_dash_is_an_id_and_no_option(tmp_path: P
     dashed = uuid.UUID(bytes=b"\xf8" + bytes(15), version=4)
     monkeypatch.setattr("relay.supervisor.kafka_server.uuid.uuid4", lambda: dashed)
     java = find_java()
-    KafkaServer(java, ensure_jars("kafka", java, say=print), tmp_path / "kafka", free_port(), free_port()).prepare()
+    KafkaServer(java, ensure_jars("kafka", java, report=print), tmp_path / "kafka", free_port(), free_port()).prepare()
     assert "cluster.id=-" in (tmp_path / "kafka" / "data" / "meta.properties").read_text()
 
 

@@ -2,21 +2,57 @@
 
 from __future__ import annotations
 
+import json
+import os
 import sys
+import threading
 import urllib.request
 import uuid
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
+from relay.config import load_settings
 from relay.eventlog import HISTORY_TOPIC, SYMBOL_TOPIC, platform_topics
 from relay.eventlog.kafka import KafkaEventLog
+from relay.observability import Counters
 from relay.tables.reader import LakeTables, open_tables
 from relay.tables.writer import open_writable_tables
+from relay.transport import new_context
+from spark_jobs.run import keep_running, supervised
+from spark_jobs.runtime.notifier import ManagerNotifier
+from spark_jobs.runtime.settings import JobSettings
+from spark_jobs.runtime.stream_job import JobContext
 from tests.support.kafka import RunningKafka
 from tests.support.processes import Process, free_port
-from tests.support.spark import job_settings
+from tests.support.spark import job_settings, session_on
+
+
+class SharedDriver:
+    """The same supervised queries in the test run's Spark session, for drivers that no test has to kill."""
+
+    def __init__(self, session, settings: JobSettings, names: tuple[str, ...]) -> None:
+        self.counters, self.status, self._stopping = Counters(), {}, threading.Event()
+        self.ended = ThreadPoolExecutor(1).submit(self._run, session, settings, names)
+
+    def terminate(self) -> int:
+        self._stopping.set()
+        return int(self.ended.result(120) is not None)
+
+    kill = terminate
+
+    def _run(self, session, settings: JobSettings, names: tuple[str, ...]) -> object:
+        sockets, log = new_context(), KafkaEventLog(settings.log_bootstrap_servers, client_id="jobs")
+        notifier = ManagerNotifier(sockets, settings.manager_notification_endpoint, self.counters)
+        queries = [supervised(name, session, JobContext(settings, log, notifier, self.counters)) for name in names]
+        try:
+            return keep_running(queries, self.status, self._stopping)
+        finally:
+            for close in (*(query.stop for query in queries), notifier.close, sockets.term, log.close):
+                close()
 
 
 class HistoryProcess:
@@ -37,7 +73,7 @@ class HistoryProcess:
         self.log = KafkaEventLog(broker.bootstrap_servers, client_id="test")
         self.log.ensure_topics(platform_topics(prefix=self.prefix, partitions=2, retention_hours=1))
         open_writable_tables(self.settings.tables())
-        self.process: Process | None = None
+        self.process: Process | SharedDriver | None = None
 
     def environment(self) -> dict[str, str]:
         given = self.settings.model_dump(mode="json", exclude_unset=True)
@@ -48,9 +84,14 @@ class HistoryProcess:
         self.process = Process(command, log=self.folder / "job.log", environment=self.environment() | environment)
         return self.process
 
-    def counters(self) -> dict[str, int]:
-        import json
+    def start_shared(self, spark, *names: str, **environment: str) -> None:
+        with mock.patch.dict(os.environ, self.environment() | environment):
+            settings = load_settings(JobSettings)
+        self.process = SharedDriver(session_on(spark, settings.tables()), settings, names)
 
+    def counters(self) -> dict[str, int]:
+        if isinstance(self.process, SharedDriver):
+            return dict(self.process.counters.snapshot())
         try:
             with urllib.request.urlopen(f"http://127.0.0.1:{self.status_port}/status", timeout=5) as answer:
                 return dict(json.load(answer)["counters"])

@@ -103,7 +103,7 @@ def logged(job) -> Iterator[market_pb2.OHLC]:
 
 @pytest.mark.parametrize("state", ["kept", pytest.param("lost", marks=pytest.mark.soak)])
 def test_recorded_trades_give_the_recorded_candles_over_a_kill_and_a_late_trade(
-    recorded_data: Path, history_job, state: str
+    recorded_data: Path, history_job, spark, state: str
 ):
     job = history_job()
     everything = records(recorded_data)
@@ -113,15 +113,13 @@ def test_recorded_trades_give_the_recorded_candles_over_a_kill_and_a_late_trade(
             job.log.append(job.prefix + TICK_TOPIC, key=TICKER.encode(), value=encode_record(one))
         assert job.log.flush(60) == 0
 
-    def start() -> None:
-        job.start(
-            COMMAND,
-            RELAY_JOB_BARS_PERIODS="[60, 300]",
-            RELAY_JOB_BARS_STATE_SECONDS="1",
-            RELAY_JOB_TICKS_TRIGGER_SECONDS="1",
-            RELAY_JOB_DRIVER_RECORDS_MAX="10000",
-        )
-
+    settings = {
+        "RELAY_JOB_BARS_PERIODS": "[60, 300]",
+        "RELAY_JOB_BARS_STATE_SECONDS": "1",
+        "RELAY_JOB_TICKS_TRIGGER_SECONDS": "1",
+        "RELAY_JOB_TICK_BARS_WAIT_SECONDS": "1",
+        "RELAY_JOB_DRIVER_RECORDS_MAX": "10000",
+    }
     context = zmq.Context()
     pull = context.socket(zmq.PULL)
     pull.linger, pull.rcvtimeo = 0, 120_000
@@ -131,13 +129,13 @@ def test_recorded_trades_give_the_recorded_candles_over_a_kill_and_a_late_trade(
     try:
         half = len(everything) // 2
         put(*everything[:half])
-        start()
+        job.start(COMMAND, **settings)
         wait_until(lambda: len(stored(job, 60)) > 500, what="the first bars", deadline_s=180)
         os.killpg(job.process.pid, signal.SIGKILL)
         if state == "lost":
             shutil.rmtree(job.folder / "checkpoints")
         put(*everything[half:], beat(ticks[-1].timestamp + 600 * 10**9))
-        start()
+        job.start_shared(spark, "history", "ticks", "bars", **settings)
         wait_until(lambda: len(stored(job, 60)) == len(expected[60]), what="all minutes", deadline_s=180)
         wait_until(lambda: len(stored(job, 300)) == len(expected[300]), what="all five minutes", deadline_s=60)
         assert {period: stored(job, period) for period in PERIODS} == expected
@@ -169,7 +167,7 @@ def test_recorded_trades_give_the_recorded_candles_over_a_kill_and_a_late_trade(
     assert job.process.terminate() == 0
 
 
-def test_bars_go_on_exactly_when_the_logs_topics_have_grown(history_job, kafka: RunningKafka):
+def test_bars_go_on_exactly_when_the_logs_topics_have_grown(history_job, spark, kafka: RunningKafka):
     job, minute_ns = history_job(), 60 * 10**9
     first_ns = (time.time_ns() // minute_ns - 60) * minute_ns
     ticker, log = "BTC/USDT.BINANCE", job.log
@@ -192,8 +190,8 @@ def test_bars_go_on_exactly_when_the_logs_topics_have_grown(history_job, kafka: 
         return [bar for bar in said if bar[0] >= 0]
 
     settings = {"RELAY_JOB_BARS_STATE_SECONDS": "1", "RELAY_JOB_TICKS_TRIGGER_SECONDS": "1"}
-    command = [*COMMAND, "triggers"]
-    job.start(command, **settings)
+    names = ("history", "ticks", "bars", "triggers")
+    job.start_shared(spark, *names, **settings)
     # Of the minute before its first trade nobody knows anything.
     put(tick(9, -5), beat(first_ns - 1), tick(10, 0.1), tick(11, 0.2), beat(first_ns + minute_ns), tick(12, 1.1))
     wait_until(lambda: bars() == [(0, 0, 2, False)], what="the first bar", deadline_s=180)
@@ -202,14 +200,14 @@ def test_bars_go_on_exactly_when_the_logs_topics_have_grown(history_job, kafka: 
     # What nobody has read yet lies in both places of the ticker.
     put(tick(13, 1.2))
     admin = AdminClient({"bootstrap.servers": kafka.bootstrap_servers})
-    names = [name for name in admin.list_topics(timeout=10).topics if name.startswith(job.prefix)]
-    for grown in admin.create_partitions([NewPartitions(name, 3) for name in names]).values():
+    topics = [name for name in admin.list_topics(timeout=10).topics if name.startswith(job.prefix)]
+    for grown in admin.create_partitions([NewPartitions(name, 3) for name in topics]).values():
         grown.result(30)
     log = KafkaEventLog(kafka.bootstrap_servers, client_id="test-grown")
     try:
         wait_until(lambda: len(log.end_offsets(job.topic)) == 3, what="the partitions", deadline_s=60)
         put(tick(14, 1.3), beat(first_ns + 2 * minute_ns))
-        job.start(command, **settings)
+        job.start_shared(spark, *names, **settings)
         whole = [(0, 0, 2, False), (1, 0, 3, False)]
         wait_until(lambda: bars() == whole, what="the bar of both places", deadline_s=180)
         put(tick(15, 2.1), beat(first_ns + 3 * minute_ns))

@@ -30,7 +30,9 @@ def rows(job, name: str) -> list[dict]:
     return open_catalog(job.settings.tables()).load_table(("market", name)).scan().to_arrow().to_pylist()
 
 
-def test_poison_goes_to_quarantine_kills_lose_and_double_nothing_and_hints_are_sent_case_115_129_130(history_job):
+def test_poison_goes_to_quarantine_kills_lose_and_double_nothing_and_hints_are_sent_case_115_129_130(
+    history_job, spark
+):
     job = history_job()
     context = zmq.Context()
     pull = context.socket(zmq.PULL)
@@ -63,7 +65,7 @@ def test_poison_goes_to_quarantine_kills_lose_and_double_nothing_and_hints_are_s
         for made in (tick_bar(40), tick_bar(40, revision=1, price=999), tick_bar(5, price=998)):
             job.log.append(job.topic, key=KEY, value=record(made))
         job.log.append(job.topic, key=KEY, value=record(late)).result(30)
-        job.start()
+        job.start_shared(spark, "history")
         wait_until(lambda: len(job.lake().read_bars(BTC, 60, within=EVERYTHING)) == 31, what="bars", deadline_s=120)
         prices = [int(row["close"] * 100) for row in rows(job, "ohlc")]
         assert (prices.count(999), prices.count(998)) == (1, 0)

@@ -12,7 +12,7 @@ from relay.eventlog import HISTORY_TOPIC, TopicSpec, kafka_follower, platform_to
 from relay.eventlog.access import read_range
 from relay.eventlog.kafka import KafkaEventLog
 from relay.observability import Counters
-from spark_jobs.runtime.source import clamped_starts
+from spark_jobs.runtime.topic_reader import TopicReader
 from tests.support.kafka import RunningKafka
 
 pytestmark = pytest.mark.kafka
@@ -41,7 +41,7 @@ def test_markers_of_transactions_at_the_end_are_gone_over_case_112(kafka: Runnin
         assert values == [b"plain", b"kept"]
         assert list(read_range(log, topic, starts={0: 2}, ends={0: 5})) == []
         counters = Counters()
-        assert clamped_starts(log, {topic: {0: 5}}, counters=counters, job="history") == {topic: {0: 5}}
+        assert TopicReader(log, topic, log.identity(topic), {0: 5}, counters, "history").cursor.offsets == {0: 5}
         assert counters.get("history.records.lost_to_retention") == 0
     finally:
         log.close()

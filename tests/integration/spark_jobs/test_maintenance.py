@@ -12,13 +12,13 @@ from relay.observability import Counters
 from relay.tables.catalog import open_catalog, open_table
 from relay.tables.schema import OHLC_TABLE, TICKS_TABLE
 from relay.tables.writer import open_writable_tables
-from spark_jobs.history.batch import MicroBatch
 from spark_jobs.history.contradictions import ContradictionLog
 from spark_jobs.history.writers import SparkBarsWriter
 from tests.support.batches import BTC, batch, record
 from tests.support.lake import add_ticks, bars, contents
 from tests.support.processes import wait_until
 from tests.support.spark_lake import SparkLake
+from tests.support.stream_jobs import history_batch
 
 pytestmark = [pytest.mark.spark, pytest.mark.timeout(600)]
 
@@ -95,7 +95,7 @@ def test_a_merge_of_spark_that_loses_its_files_to_maintenance_is_done_again_case
             for place in range(4):
                 value = record(batch(range(place, place + 4), fetched_at=place + 1, price=1_000 + place))
                 frame = lake.session.createDataFrame([(TOPIC, 0, place, BTC.encode(), bytearray(value))], COLUMNS)
-                micro = MicroBatch(frame, batch_id=place, in_driver=False)
+                micro = history_batch(frame.toArrow(), batch_id=place, frame=frame)
                 reached = known.advanced({0: place + 1})
                 assert writer.merge(micro, TOPIC, known, reached)
                 known = reached

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import shutil
+from dataclasses import replace
+
 import pytest
 
 from relay.observability import Counters
 from relay.tables.offsets import SourceOffsets
+from relay.tables.relocation import relocate_tables
 from relay.tables.schema import OHLC_COLUMNS, OHLC_TABLE, TABLE_COLUMNS
-from spark_jobs.history.batch import MicroBatch
+from relay.tables.writer import open_writable_tables
 from spark_jobs.history.contradictions import ContradictionLog
 from spark_jobs.history.writers import SparkBarsWriter
 from tests.support.batches import BASE_NS, BTC, MINUTE_NS, batch, record
-from tests.support.lake import bars, contents
+from tests.support.lake import bars, contents, lake_in
+from tests.support.postgres import running_postgres
+from tests.support.spark import session_on
 from tests.support.spark_lake import SparkLake
+from tests.support.stream_jobs import history_batch
 
 pytestmark = [pytest.mark.spark, pytest.mark.timeout(600)]
 
@@ -31,7 +38,7 @@ def test_tables_of_either_side_are_seen_by_the_other_under_the_one_name_case_132
     assert seen == set(TABLE_COLUMNS)
 
 
-def test_both_read_the_same_instant_whoever_wrote_it_case_46(lake):
+def test_both_read_the_same_instant_whoever_wrote_it_case_46(lake, spark, tmp_path):
     lake.tables.merge_bars(bars(range(2)), reached=KNOWN.advanced({0: 1}), batch_id=0)
     columns = ", ".join(OHLC_COLUMNS.names[1:])
     table = f"{lake.name}.market.ohlc"
@@ -41,6 +48,22 @@ def test_both_read_the_same_instant_whoever_wrote_it_case_46(lake):
     assert starts[:2] == starts[2:]
     rows = lake.session.sql(f"SELECT unix_micros(start) FROM {table} ORDER BY ticker, start").collect()
     assert [row[0] for row in rows] == starts
+    # Manifests of both writers survive a move of the folder.
+    lake.tables.sync(OHLC_TABLE)
+    checksum, moved = lake.checksum(OHLC_TABLE), shutil.copytree(tmp_path, tmp_path.with_name("moved"))
+    shutil.rmtree(tmp_path / "warehouse")
+    settings = replace(lake_in(moved), catalog_name=lake.name)
+    relocate_tables(settings, report=print)
+    assert contents(settings, OHLC_TABLE, key=("ticker", "start")) == found
+    lake.session = session_on(spark, settings)
+    assert lake.checksum(OHLC_TABLE) == checksum
+
+
+def test_spark_logs_in_to_postgres_with_a_password_that_needs_quoting(spark, tmp_path):
+    with running_postgres() as uri:
+        settings = replace(lake_in(tmp_path), catalog_uri=uri)
+        open_writable_tables(settings)
+        assert len(session_on(spark, settings).sql("SHOW TABLES IN lake.market").collect()) == len(TABLE_COLUMNS)
 
 
 def test_a_merge_works_in_the_session_that_its_batch_belongs_to_case_142(lake):
@@ -51,7 +74,7 @@ def test_a_merge_works_in_the_session_that_its_batch_belongs_to_case_142(lake):
         lake.session.conf.unset(key)
     try:
         frame = other.createDataFrame([(TOPIC, 0, 0, BTC.encode(), bytearray(record(batch(range(3)))))], COLUMNS)
-        micro = MicroBatch(frame, batch_id=0, in_driver=False)
+        micro = history_batch(frame.toArrow(), batch_id=0, frame=frame)
         writer = SparkBarsWriter(lake.name, ContradictionLog(Counters()))
         assert writer.merge(micro, TOPIC, KNOWN, KNOWN.advanced({0: 1}))
         assert not [view for view in lake.session.catalog.listTables() if view.isTemporary]

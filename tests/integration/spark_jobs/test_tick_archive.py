@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 import signal
 import sys
 
 import pytest
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient
 
+from relay.errors import RetryableError
 from relay.eventlog import TICK_TOPIC
 from relay.protocol.envelope import encode_record
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import open_catalog
+from tests.support.batches import batch
+from tests.support.lake import contents
 from tests.support.processes import wait_until
 
 pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.timeout(600)]
@@ -67,3 +73,60 @@ def test_ticks_are_archived_once_over_a_kill_and_a_lost_checkpoint_case_129(hist
     # Quarantine is committed after the ticks.
     wait_until(quarantined, what="the quarantined record", deadline_s=60)
     assert quarantined() == ["wrong_version"]
+
+
+def append_ticks(job, numbers: range) -> None:
+    for number in numbers:
+        job.log.append(job.prefix + TICK_TOPIC, key=BTC.encode(), value=tick(number))
+    assert job.log.flush(120) == 0
+
+
+def wait_for_ticks(job, count: int) -> None:
+    lake = job.lake()
+    wait_until(lambda: len(lake.read_tick_numbers(BTC, within=EVERYTHING)) >= count, what="the ticks", deadline_s=180)
+    assert lake.read_tick_numbers(BTC, within=EVERYTHING).to_pylist() == list(range(count))
+
+
+def test_a_backlog_runs_on_executors_and_a_recreated_topic_is_read_from_its_beginning(history_job, spark, kafka):
+    job, connection = history_job(), {"bootstrap.servers": kafka.bootstrap_servers}
+    foreign = Producer(connection)
+    foreign.produce(job.prefix + TICK_TOPIC, key=None, value=None)
+    assert foreign.flush(60) == 0
+    append_ticks(job, range(200))
+    limits = {"RELAY_JOB_DRIVER_TICKS_MAX": "50", "RELAY_JOB_TICKS_PER_BATCH_MAX": "180"}
+    job.start_shared(spark, "ticks", RELAY_JOB_TICKS_TRIGGER_SECONDS="1", **limits)
+    wait_for_ticks(job, 200)
+    wait_until(
+        lambda: job.process.status["queries"]["ticks"]["batches"] == {"in_executors": 1, "in_driver": 1}, what="status"
+    )
+    assert contents(job.settings.tables(), "quarantine", key=("offset",))["key"].to_pylist() == [None]
+    admin = AdminClient(connection)
+    admin.delete_topics([job.prefix + TICK_TOPIC])[job.prefix + TICK_TOPIC].result(60)
+
+    def is_recreated() -> bool:
+        job.log.ensure_topics(job.settings.topics())
+        return sum(job.log.end_offsets(job.prefix + TICK_TOPIC)) == 0
+
+    wait_until(lambda: unless_unavailable(is_recreated), what="the new topic")
+    append_ticks(job, range(200, 500))
+    wait_for_ticks(job, 500)
+
+
+def unless_unavailable(call):
+    with contextlib.suppress(RetryableError):
+        return call()
+
+
+def test_a_table_that_cannot_be_opened_stops_only_its_own_job_until_it_is_restored(history_job, spark):
+    job = history_job()
+    [metadata] = (job.folder / "warehouse" / "market" / "ticks" / "metadata").glob("*.json")
+    backup = metadata.read_bytes()
+    metadata.write_bytes(b"")
+    append_ticks(job, range(5))
+    job.log.append(job.topic, key=BTC.encode(), value=encode_record(batch(range(3))))
+    job.start_shared(spark, "history", "ticks")
+    wait_until(lambda: job.process.status.get("ready"), what="the driver", deadline_s=120)
+    assert "market.ticks cannot be opened" in job.process.status["queries"]["ticks"]["error"]
+    wait_until(lambda: job.lake().count_bars(BTC, 60, within=EVERYTHING) == 3, what="history", deadline_s=120)
+    metadata.write_bytes(backup)
+    wait_for_ticks(job, 5)

@@ -29,7 +29,7 @@ S = 10**9
 
 
 @pytest.mark.parametrize("state", ["kept", pytest.param("lost", marks=pytest.mark.soak)])
-def test_every_firing_is_in_the_log_once_and_announced_over_a_kill(history_job, state: str):
+def test_every_firing_is_in_the_log_once_and_announced_over_a_kill(history_job, spark, state: str):
     job = history_job()
     base_ns = (time.time_ns() // S + 60) * S
 
@@ -77,7 +77,7 @@ def test_every_firing_is_in_the_log_once_and_announced_over_a_kill(history_job, 
             shutil.rmtree(job.folder / "checkpoints")
         for second in range(160, 200):
             trade(second)
-        job.start(COMMAND, RELAY_JOB_TRIGGERS_STATE_SECONDS="1")
+        job.start_shared(spark, "triggers", RELAY_JOB_TRIGGERS_SHARDS="2", RELAY_JOB_DRIVER_TICKS_MAX="0")
         wait_until(lambda: len(fired(CROSSING)) >= 100, what="the other firings", deadline_s=120)
         expected = {CROSSING: list(range(1, 200, 2)), CLOSING: list(range(2, 200, 2))}
         wait_until(lambda: len(fired(CLOSING)) >= len(expected[CLOSING]), what="the bars", deadline_s=60)

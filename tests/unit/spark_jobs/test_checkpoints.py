@@ -26,22 +26,18 @@ def test_a_folder_that_cannot_be_made_is_an_error_with_words(tmp_path: Path) -> 
         lock_checkpoints(str(tmp_path / "file" / "below"), job="history")
 
 
-def test_each_run_has_a_fresh_checkpoint_and_earlier_ones_go(tmp_path: Path) -> None:
-    first = Path(new_checkpoint(str(tmp_path), job="history"))
-    first.mkdir(parents=True)
-    second = Path(new_checkpoint(str(tmp_path), job="history"))
-    assert second != first
-    assert not first.exists()
-    assert new_checkpoint("s3://bucket/x/", job="history").startswith("s3://bucket/x/history/")
+def test_the_checkpoint_is_local_and_temporary_even_if_snapshots_are_on_an_object_store() -> None:
+    with new_checkpoint("s3a://bucket/x/", job="history") as folder:
+        assert Path(folder).is_dir()
+    assert not Path(folder).exists()
 
 
 def test_a_checkpoint_of_an_earlier_run_whole_or_without_its_metadata_is_never_continued_case_139(
     tmp_path: Path,
 ) -> None:
     """Where the job has come to is in the tables' commits: a damaged checkpoint neither stops nor misleads a start."""
-    damaged = Path(new_checkpoint(str(tmp_path), job="history"))
+    damaged = tmp_path / "history" / "killed-run"
     (damaged / "offsets").mkdir(parents=True)
     (damaged / "offsets" / "7").write_text("v1")
-    fresh = Path(new_checkpoint(str(tmp_path), job="history"))
-    assert fresh != damaged
-    assert list((tmp_path / "history").iterdir()) == []
+    with new_checkpoint(str(tmp_path), job="history") as fresh:
+        assert list((tmp_path / "history").rglob("*")) == [Path(fresh)]

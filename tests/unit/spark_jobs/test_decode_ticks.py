@@ -13,7 +13,7 @@ from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import common_pb2, market_pb2
 from spark_jobs.bars.decode import bar_event
 from spark_jobs.bars.engine.values import BarTrade
-from spark_jobs.runtime.records import Record
+from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.decode import decode_ticks
 
 BTC = "BTC/USDT.BINANCE"
@@ -64,10 +64,10 @@ def test_numbers_are_exact_at_any_scale_and_what_was_not_sent_is_null() -> None:
 def test_the_archive_and_the_engine_take_the_same_quote_amount(decimals: int | None) -> None:
     value = encode_record(tick(quote_amount=777, quote_decimals=decimals))
     (row,) = decode_ticks(records(value), seen_at_us=1).ticks.to_pylist()
-    event = bar_event(Record("market-tick", 0, 5, BTC.encode(), value))
+    event = bar_event(RawRecord("market-tick", 0, 5, BTC.encode(), value))
     assert event is not None
-    assert isinstance(event.said, BarTrade)
-    quote = None if event.said.quote is None else Decimal(event.said.quote).scaleb(-event.said.quote_decimals)
+    assert isinstance(event.payload, BarTrade)
+    quote = None if event.payload.quote is None else Decimal(event.said.quote).scaleb(-event.said.quote_decimals)
     assert row["quote_amount"] == quote
     assert (quote is None) == (decimals in (None, 19))
 

@@ -7,9 +7,9 @@ from click.testing import CliRunner
 from pydantic import ValidationError
 
 from relay.errors import SettingsError
-from relay.tables.maintenance import KEPT_TABLES, checked_names
+from relay.tables.maintenance import MAINTAINED_TABLES, checked_names
 from spark_jobs.cli import command
-from spark_jobs.maintenance.runner import Work
+from spark_jobs.maintenance.runner import MaintenanceWork
 from spark_jobs.maintenance.service import WorkSchedule
 from spark_jobs.runtime.settings import JobSettings
 
@@ -17,16 +17,22 @@ from spark_jobs.runtime.settings import JobSettings
 def test_the_first_turn_does_everything_and_later_ones_what_is_due() -> None:
     schedule = WorkSchedule(JobSettings(maintenance_compaction_seconds=100, maintenance_orphans_seconds=1_000))
     found = [schedule.due(now) for now in (0.0, 50.0, 100.0, 150.0, 1_000.0)]
-    assert found == [Work(True, True), Work(False, False), Work(True, False), Work(False, False), Work(True, True)]
+    assert found == [
+        MaintenanceWork(True, True),
+        MaintenanceWork(False, False),
+        MaintenanceWork(True, False),
+        MaintenanceWork(False, False),
+        MaintenanceWork(True, True),
+    ]
 
 
 def test_what_is_switched_off_is_never_due() -> None:
     schedule = WorkSchedule(JobSettings(maintenance_compaction_seconds=0, maintenance_orphans_seconds=0))
-    assert {schedule.due(now) for now in (0.0, 1e9)} == {Work(False, False)}
+    assert {schedule.due(now) for now in (0.0, 1e9)} == {MaintenanceWork(False, False)}
 
 
 def test_tables_are_looked_after_in_one_order_and_unknown_ones_are_told() -> None:
-    assert checked_names(()) == KEPT_TABLES
+    assert checked_names(()) == MAINTAINED_TABLES
     assert checked_names(("ticks", "ohlc")) == ("ohlc", "ticks")
     with pytest.raises(SettingsError, match=r"out of ohlc, .*, got tick"):
         checked_names(("tick",))

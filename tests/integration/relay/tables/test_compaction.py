@@ -23,7 +23,7 @@ from relay.tables.reader import open_tables
 from relay.tables.schema import OHLC_KEY, OHLC_TABLE, TICKS_TABLE
 from relay.tables.settings import TableSettings
 from relay.tables.writer import open_writable_tables
-from spark_jobs.maintenance.runner import MaintenanceTurns, Work
+from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.maintenance.service import maintain_once
 from spark_jobs.runtime.checkpoints import lock_checkpoints
 from spark_jobs.runtime.settings import JobSettings
@@ -96,9 +96,9 @@ def test_nothing_to_do_commits_nothing(settings):
     for number in range(3):
         add_ticks(tables, range(number * 10, number * 10 + 10))
     head = open_table(open_catalog(settings), TICKS_TABLE).metadata_location
-    turns = MaintenanceTurns(job_settings(Path(settings.warehouse[7:]).parent), Counters())
+    turns = MaintenanceRunner(job_settings(Path(settings.warehouse[7:]).parent), Counters())
     for _ in range(2):
-        assert turns.run(Work(), stopping=threading.Event())
+        assert turns.run(MaintenanceWork(), stopping=threading.Event())
     turns.close()
     assert open_table(open_catalog(settings), TICKS_TABLE).metadata_location == head
 
@@ -217,8 +217,8 @@ def test_a_snapshot_inside_the_retention_is_read_as_it_was_and_told_ones_stay_an
     told = open_tables(settings).bars_snapshot_id()
     then = contents(settings, OHLC_TABLE, key=OHLC_KEY, snapshot_id=first)
     counters = Counters()
-    turns = MaintenanceTurns(job_settings(tmp_path), counters)
-    assert turns.run(Work(), stopping=threading.Event())
+    turns = MaintenanceRunner(job_settings(tmp_path), counters)
+    assert turns.run(MaintenanceWork(), stopping=threading.Event())
     turns.close()
     assert counters.get("maintenance.files.compacted") == 7
     assert contents(settings, OHLC_TABLE, key=OHLC_KEY, snapshot_id=first) == then
@@ -250,8 +250,8 @@ def test_a_kill_in_the_middle_leaves_the_table_readable_and_a_later_turn_removes
     process.kill()
     assert contents(settings, TICKS_TABLE, key=TICKS_KEY) == before
     later = datetime.now(UTC) + timedelta(days=5)
-    turns = MaintenanceTurns(job, Counters(), now=lambda: later)
-    assert turns.run(Work(), stopping=threading.Event())
+    turns = MaintenanceRunner(job, Counters(), now=lambda: later)
+    assert turns.run(MaintenanceWork(), stopping=threading.Event())
     turns.close()
     assert contents(settings, TICKS_TABLE, key=TICKS_KEY) == before
     live = {path.removeprefix("file://") for path in files(settings, TICKS_TABLE)}
@@ -334,8 +334,8 @@ def test_a_damaged_file_keeps_neither_other_groups_nor_other_steps_nor_other_tab
     done = compact(open_catalog(settings), OHLC_TABLE, rules, closed_before_ns=OPEN, stopping=threading.Event())
     assert (done.files_given_up, done.files_before) == (3, 3)
     counters = Counters()
-    turns = MaintenanceTurns(job_settings(tmp_path), counters, now=lambda: datetime.now(UTC) + timedelta(days=4))
-    turns.run(Work(), stopping=threading.Event())
+    turns = MaintenanceRunner(job_settings(tmp_path), counters, now=lambda: datetime.now(UTC) + timedelta(days=4))
+    turns.run(MaintenanceWork(), stopping=threading.Event())
     turns.close()
     assert len(files(settings, TICKS_TABLE)) == 1
     for name in (OHLC_TABLE, TICKS_TABLE):

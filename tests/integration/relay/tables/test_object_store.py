@@ -13,6 +13,8 @@ import pytest
 from relay.tables import TableSettings
 from relay.tables.catalog import open_catalog, open_table
 from relay.tables.writer import open_writable_tables
+from spark_jobs.runtime.snapshot import JobSnapshot
+from spark_jobs.runtime.state_store import StateStore
 from tests.support.lake import add_ticks
 from tests.support.object_store import running_object_store
 
@@ -35,3 +37,11 @@ def test_the_reader_account_reads_but_neither_writes_nor_deletes(tmp_path: Path,
         with pytest.raises(OSError, match="ACCESS_DENIED"):
             table.io.new_output(table.metadata_location).create(overwrite=True).close()
         assert len(table.refresh().scan().to_arrow()) == 10
+
+
+def test_snapshots_are_stored_under_either_scheme_with_the_catalogs_credentials(tmp_path: Path, monkeypatch):
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    snapshot = JobSnapshot("cluster", "topic", {}, [b"shard"])
+    with running_object_store(tmp_path) as writer:
+        StateStore("s3a://lake/checkpoints", job="bars", properties=writer).save(snapshot)
+        assert StateStore("s3://lake/checkpoints", job="bars", properties=writer).load() == snapshot

@@ -20,8 +20,8 @@ from relay.tables.schema import NAMESPACE, OHLC_KEY, OHLC_TABLE, TICKS_TABLE
 from relay.tables.settings import TableSettings
 from relay.tables.transaction import LeanTransaction
 from relay.tables.writer import open_writable_tables
-from spark_jobs.maintenance.runner import MaintenanceTurns, Work
-from spark_jobs.maintenance.service import say_outlook
+from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
+from spark_jobs.maintenance.service import print_plan
 from spark_jobs.runtime.settings import JobSettings
 from tests.integration.relay.tables.test_compaction import HISTORY, job_settings
 from tests.support.lake import add_ticks, bars, contents, files_on_disk, lake_in, ticks
@@ -45,8 +45,8 @@ def planted(folder: Path, name: str, *, age: timedelta) -> Path:
 
 def turn(job: JobSettings, *, later: timedelta = timedelta()) -> Counters:
     counters = Counters()
-    turns = MaintenanceTurns(job, counters, now=lambda: datetime.now(UTC) + later)
-    assert turns.run(Work(), stopping=threading.Event())
+    turns = MaintenanceRunner(job, counters, now=lambda: datetime.now(UTC) + later)
+    assert turns.run(MaintenanceWork(), stopping=threading.Event())
     turns.close()
     return counters
 
@@ -62,7 +62,7 @@ def test_an_old_orphan_goes_a_young_one_and_all_that_is_named_stay(settings, tmp
     old, young = planted(tmp_path, OHLC_TABLE, age=FOUR_DAYS), planted(tmp_path, OHLC_TABLE, age=timedelta(hours=71))
     elsewhere = planted(tmp_path, "not_a_table", age=FOUR_DAYS)
     said: list[str] = []
-    say_outlook(job_settings(tmp_path), say=said.append)
+    print_plan(job_settings(tmp_path), report=said.append)
     assert any(line.startswith("market.ohlc") and "1 orphans" in line for line in said)
     assert old.exists(), "a dry run removes nothing"
     counters = turn(job_settings(tmp_path))

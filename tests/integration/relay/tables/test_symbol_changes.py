@@ -20,28 +20,15 @@ from relay.tables.reader import LakeTables, open_tables
 from relay.tables.schema import NAMESPACE, SYMBOL_CHANGES_TABLE, SYMBOL_TABLE
 from relay.tables.writer import IcebergTables, open_writable_tables
 from relay_client.values.symbols import states_of
-from spark_jobs.history.batch import MicroBatch
 from spark_jobs.history.committer import Committed, HistoryCommitter
 from spark_jobs.history.contradictions import ContradictionLog
 from spark_jobs.history.writers import DriverBarsWriter
 from tests.support.batches import BTC, batch, record
+from tests.support.stream_jobs import history_batch
 
 HISTORY, SYMBOLS = "market-ohlc", "symbol-metadata"
 ETH = "ETH/USDT.BINANCE"
 EVERYTHING = Range(0, 2 * 10**18)
-
-
-class Frame:
-    """What a micro-batch needs of a data frame."""
-
-    def __init__(self, records: pa.Table) -> None:
-        self._records = records
-
-    def select(self, *names: str) -> Frame:
-        return Frame(self._records.select(names))
-
-    def toArrow(self) -> pa.Table:
-        return self._records
 
 
 class DyingTables(IcebergTables):
@@ -91,7 +78,7 @@ class Job:
         records = pa.Table.from_pylist(rows, schema=pa.schema(list(zip(names, kinds, strict=True))))
         self.batches += 1
         writer = DriverBarsWriter(self.tables, ContradictionLog(self.counters))
-        done = self.committer.commit(MicroBatch(Frame(records), batch_id=self.batches, in_driver=True), writer)
+        done = self.committer.commit(history_batch(records, batch_id=self.batches), writer)
         self.positions = {topic: len(values) for topic, values in self.logs.items()}
         return done
 

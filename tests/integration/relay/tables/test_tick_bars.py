@@ -19,28 +19,15 @@ from relay.tables.offsets import HISTORY_JOB
 from relay.tables.reader import LakeTables, open_tables
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, TICK_BARS_TABLE
 from relay.tables.writer import IcebergTables, open_writable_tables
-from spark_jobs.history.batch import MicroBatch
 from spark_jobs.history.committer import HistoryCommitter
 from spark_jobs.history.contradictions import ContradictionLog
 from spark_jobs.history.writers import DriverBarsWriter
 from tests.support.batches import BASE_NS, BTC, MINUTE_NS, batch, record, tick_bar
+from tests.support.stream_jobs import history_batch
 
 TOPIC, SYMBOLS = "market-ohlc", "symbol-metadata"
 LOG = {"job": HISTORY_JOB, "cluster_id": "c", "topic_id": "history"}
 EVERYTHING = Range(0, 2 * 10**18)
-
-
-class Frame:
-    """What a micro-batch needs of a data frame."""
-
-    def __init__(self, records: pa.Table) -> None:
-        self._records = records
-
-    def select(self, *names: str) -> Frame:
-        return Frame(self._records.select(names))
-
-    def toArrow(self) -> pa.Table:
-        return self._records
 
 
 class DyingTables(IcebergTables):
@@ -95,7 +82,7 @@ class Job:
             }
         )
         self.batches += 1
-        self.committer.commit(MicroBatch(Frame(records), batch_id=self.batches, in_driver=True), self.writer)
+        self.committer.commit(history_batch(records, batch_id=self.batches), self.writer)
         self.position = len(self.log)
 
     def lake(self) -> LakeTables:

@@ -17,11 +17,11 @@ from relay.supervisor.kafka_server import property_text
 
 
 def test_a_held_folder_tells_the_holders_pid_and_parts_and_a_released_one_nothing(tmp_path):
-    held = DataFolder(tmp_path)
+    buffered = DataFolder(tmp_path)
     assert read_state(tmp_path) == {"pid": os.getpid(), "parts": []}
-    held.write_state([{"name": "gateway"}])
+    buffered.write_state([{"name": "gateway"}])
     assert read_state(tmp_path) == {"pid": os.getpid(), "parts": [{"name": "gateway"}]}
-    held.release()
+    buffered.release()
     assert read_state(tmp_path) is None
 
 
@@ -66,25 +66,25 @@ def test_many_readers_at_once_all_see_that_nothing_runs(tmp_path):
 @pytest.mark.parametrize("text", ["{own} 1", "1", "", "x y", f"{2**22 + 5} 5"])
 def test_a_pid_that_is_not_provably_the_holders_is_not_told(tmp_path, text):
     text = text.format(own=os.getpid())
-    held = DataFolder(tmp_path)
-    held.write_state([{"name": "gateway"}])
+    buffered = DataFolder(tmp_path)
+    buffered.write_state([{"name": "gateway"}])
     (tmp_path / "run" / "lock").write_text(text)
     assert read_state(tmp_path) == {"pid": None, "parts": []}
-    held.release()
+    buffered.release()
 
 
 def test_a_state_that_an_earlier_holder_has_left_is_not_told(tmp_path):
-    held = DataFolder(tmp_path)
+    buffered = DataFolder(tmp_path)
     (tmp_path / "run" / "state.json").write_text(json.dumps({"pid": 1, "parts": [{"name": "old"}]}))
     assert read_state(tmp_path) == {"pid": os.getpid(), "parts": []}
-    held.release()
+    buffered.release()
 
 
 def test_a_second_start_is_refused_with_the_holders_pid(tmp_path):
-    held = DataFolder(tmp_path)
+    buffered = DataFolder(tmp_path)
     with pytest.raises(SettingsError, match=rf"another relay up \(pid {os.getpid()}\)"):
         DataFolder(tmp_path)
-    held.release()
+    buffered.release()
 
 
 def test_a_start_knows_whether_the_one_before_was_killed(tmp_path):
@@ -120,14 +120,14 @@ def test_other_paths_can_hold_tables_at_their_place(tmp_path, name):
     from relay.tables.writer import open_writable_tables
     from tests.integration.relay.tables.test_iceberg_tables import BTC, EVERYTHING, REACHED, bars
 
-    held = DataFolder(tmp_path / name)
-    written = part_settings(UpSettings(data_folder=held.path), jars=tmp_path, archive=tmp_path)["manager"]
+    buffered = DataFolder(tmp_path / name)
+    written = part_settings(UpSettings(data_folder=buffered.path), jars=tmp_path, archive=tmp_path)["manager"]
     settings = TableSettings(written["catalog_uri"], written["warehouse"])
     open_writable_tables(settings).merge_bars(bars([0]), reached=REACHED, batch_id=1)
     assert open_tables(settings).count_bars(BTC, 60, within=EVERYTHING) == 1
     assert [path.name for path in tmp_path.iterdir()] == [name]
-    assert list((held.path / "lake" / "warehouse").rglob("*.parquet"))
-    held.release()
+    assert list((buffered.path / "lake" / "warehouse").rglob("*.parquet"))
+    buffered.release()
 
 
 def test_a_properties_file_spells_paths_in_ascii():

@@ -101,9 +101,9 @@ def test_jars_are_fetched_once_and_only_with_the_pinned_sums(tmp_path, monkeypat
     sums = payload(tmp_path, monkeypatch, b"right")
     monkeypatch.setattr(jars_store, "pinned_sums", lambda group: sums)
     said: list[str] = []
-    folder = jars_store.ensure_jars("spark", fake_java, say=said.append)
+    folder = jars_store.ensure_jars("spark", fake_java, report=said.append)
     assert [p.name for p in folder.iterdir()] == ["a-1.jar"]
-    assert jars_store.ensure_jars("spark", fake_java, say=said.append) == folder
+    assert jars_store.ensure_jars("spark", fake_java, report=said.append) == folder
     assert len(said) == 1
 
 
@@ -111,7 +111,7 @@ def test_a_jar_with_another_sum_is_refused_and_leaves_no_folder(tmp_path, monkey
     sums = payload(tmp_path, monkeypatch, b"wrong")
     monkeypatch.setattr(jars_store, "pinned_sums", lambda group: sums)
     with pytest.raises(SettingsError, match="not the pinned one"):
-        jars_store.ensure_jars("spark", fake_java, say=print)
+        jars_store.ensure_jars("spark", fake_java, report=print)
     assert not jars_store.jars_folder("spark").exists()
 
 
@@ -120,7 +120,7 @@ def test_being_offline_is_told_in_words_and_can_be_tried_again(tmp_path, monkeyp
     monkeypatch.setenv("PAYLOAD", str(tmp_path))
     monkeypatch.setenv("CODE", "1")
     with pytest.raises(RetryableError, match="offline"):
-        jars_store.ensure_jars("spark", fake_java, say=print)
+        jars_store.ensure_jars("spark", fake_java, report=print)
 
 
 def test_a_java_of_another_version_is_named_and_the_packaged_one_taken_or_asked_for(tmp_path, monkeypatch):

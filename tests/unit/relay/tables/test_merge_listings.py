@@ -104,9 +104,9 @@ def test_a_listing_that_lacks_most_of_an_exchange_is_not_believed() -> None:
     letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
     first = merge_listings(EMPTY, table(listing("l1", 10, letters, offset=0)))
     cut = merge_listings(first.present, table(listing("l2", 20, letters[:12], offset=26)))
-    assert (cut.doubted, told(cut)) == (("l2",), [])
+    assert (cut.implausible, told(cut)) == (("l2",), [])
     fewer = merge_listings(first.present, table(listing("l2", 20, letters[:13], offset=26)))
-    assert (fewer.doubted, len(told(fewer))) == ((), 13)
+    assert (fewer.implausible, len(told(fewer))) == ((), 13)
 
 
 def test_of_rows_older_than_the_history_what_they_said_is_its_beginning() -> None:

@@ -7,16 +7,16 @@ from dataclasses import dataclass, field
 
 from relay.protocol.periods import NANOSECONDS
 from spark_jobs.bars.engine.accumulator import Accumulator
-from spark_jobs.bars.engine.builder import BarBook
-from spark_jobs.bars.engine.gaps import GapBook
-from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat, GapNotice, GapState, MadeBar, Recompute
+from spark_jobs.bars.engine.builder import BarBuilder
+from spark_jobs.bars.engine.gaps import GapTimeline
+from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, GapStatus, MadeBar, Recompute
 
 TICKER = "BTC/USDT.BINANCE"
 SECOND = 10**9
 DAY = 1_700_006_400 * SECOND
 """A UTC midnight."""
 
-Record = BarTrade | GapNotice | Beat
+Record = BarTrade | GapNotice | BarHeartbeat
 Key = tuple[int, int]
 
 
@@ -25,14 +25,14 @@ def trade(number: int, seconds: float, price: int = 100, amount: int = 1, *, tak
     return BarTrade(number, DAY + round(seconds * 1000) * 10**6, price, 2, amount, 2, None, 0, taker_buy, -1)
 
 
-def beat(seconds: float, *, attempt: int = 1, is_down: bool = False) -> Beat:
-    return Beat(attempt, DAY + round(seconds * 1000) * 10**6, is_down)
+def beat(seconds: float, *, attempt: int = 1, is_down: bool = False) -> BarHeartbeat:
+    return BarHeartbeat(attempt, DAY + round(seconds * 1000) * 10**6, is_down)
 
 
 def begins(number: int, seconds: float) -> list[GapNotice]:
     """What a feed says before its first trade ever."""
     span = (None, number - 1, DAY, DAY + round(seconds * 1000) * 10**6)
-    return [GapNotice(GapState.OPEN, *span), GapNotice(GapState.UNFILLABLE, *span)]
+    return [GapNotice(GapStatus.OPEN, *span), GapNotice(GapStatus.UNFILLABLE, *span)]
 
 
 @dataclass
@@ -46,9 +46,9 @@ class LogWorld:
     recomputed: list[Recompute] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self.book = BarBook(self.rules, lambda _: self.periods)
+        self.book = BarBuilder(self.rules, lambda _: self.periods)
         self.stored: dict[int, BarTrade] = {}
-        self.gaps = GapBook()
+        self.gaps = GapTimeline()
         self.offset = 0
 
     def read(self, records: Iterable[Record]) -> None:
@@ -63,11 +63,11 @@ class LogWorld:
 
     def restart(self) -> None:
         state = self.book.encode()
-        self.book = BarBook(self.rules, lambda _: self.periods)
+        self.book = BarBuilder(self.rules, lambda _: self.periods)
         self.book.restore(state)
 
     def lose_state(self) -> None:
-        self.book = BarBook(self.rules, lambda _: self.periods)
+        self.book = BarBuilder(self.rules, lambda _: self.periods)
 
     def _read(self, record: Record) -> None:
         if isinstance(record, BarTrade):
@@ -79,7 +79,7 @@ class LogWorld:
             self.gaps.take(record)
             self.book.on_gap(TICKER, record, offset=self.offset)
         else:
-            for made in self.book.on_beat(TICKER, record):
+            for made in self.book.on_heartbeat(TICKER, record):
                 self._take(made)
 
     def _take(self, made: MadeBar | Recompute) -> None:

@@ -10,12 +10,12 @@ import msgspec
 import pytest
 
 from relay.errors import StorageError
-from spark_jobs.bars.engine.builder import BarBook
-from spark_jobs.bars.engine.values import BarRules, GapNotice, GapState, MadeBar
+from spark_jobs.bars.engine.builder import BarBuilder
+from spark_jobs.bars.engine.values import BarRules, GapNotice, GapStatus, MadeBar
 from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, TICKER, LogWorld, beat, begins, told, trade
 
 
-def gap(state: GapState, first: int | None, last: int | None, from_s: float, to_s: float) -> GapNotice:
+def gap(state: GapStatus, first: int | None, last: int | None, from_s: float, to_s: float) -> GapNotice:
     return GapNotice(state, first, last, DAY + round(from_s * SECOND), DAY + round(to_s * SECOND))
 
 
@@ -70,20 +70,20 @@ def test_backfilled_trades_of_one_second_fall_into_their_own_buckets_case_3() ->
 
 def test_a_bucket_inside_an_open_gap_waits_and_is_whole_after_the_fill_case_5_59() -> None:
     world = warm()
-    world.read([trade(2, 61), gap(GapState.OPEN, 3, None, 61, 0), beat(200)])
+    world.read([trade(2, 61), gap(GapStatus.OPEN, 3, None, 61, 0), beat(200)])
     assert told(world.said) == [(0, 0, True)]
-    world.read([trade(9, 250), gap(GapState.OPEN, 3, 8, 61, 250), gap(GapState.FILLED, 3, 2, 61, 250), beat(251)])
+    world.read([trade(9, 250), gap(GapStatus.OPEN, 3, 8, 61, 250), gap(GapStatus.FILLED, 3, 2, 61, 250), beat(251)])
     assert told(world.said) == [(0, 0, True)]
     world.read([*(trade(number, 40 * number - 40) for number in range(3, 9)), beat(252)])
-    world.read([gap(GapState.FILLED, 3, 8, 61, 250), beat(300)])
+    world.read([gap(GapStatus.FILLED, 3, 8, 61, 250), beat(300)])
     assert told(world.said[1:]) == [(60, 0, False), (120, 0, False), (180, 0, False), (240, 0, False)]
 
 
 def test_a_bucket_with_lost_trades_is_final_and_incomplete() -> None:
     world = warm()
-    world.read([trade(2, 61), gap(GapState.OPEN, 3, 3, 61, 70), trade(4, 70), beat(130)])
+    world.read([trade(2, 61), gap(GapStatus.OPEN, 3, 3, 61, 70), trade(4, 70), beat(130)])
     assert told(world.said) == [(0, 0, True)]
-    world.read([gap(GapState.UNFILLABLE, 3, 3, 61, 70), beat(131)])
+    world.read([gap(GapStatus.UNFILLABLE, 3, 3, 61, 70), beat(131)])
     assert told(world.said[1:]) == [(60, 0, True)]
 
 
@@ -148,13 +148,13 @@ def test_the_first_trade_opens_a_bar_not_the_close_before_it_case_8() -> None:
 
 def test_a_feed_that_stops_ends_its_last_bucket_as_incomplete_and_a_filled_stop_revises_it() -> None:
     world = warm()
-    world.read([trade(2, 61), gap(GapState.OPEN, 3, None, 61, 0), beat(61, is_down=True)])
+    world.read([trade(2, 61), gap(GapStatus.OPEN, 3, None, 61, 0), beat(61, is_down=True)])
     world.clock(119)
     assert told(world.said[1:]) == []
     world.clock(120)
     assert told(world.said[1:]) == [(60, 0, True)]
     world.clock(121)
-    world.read([gap(GapState.OPEN, 3, None, 61, 0), trade(3, 62, 99), gap(GapState.FILLED, 3, 2, 61, 62)])
+    world.read([gap(GapStatus.OPEN, 3, None, 61, 0), trade(3, 62, 99), gap(GapStatus.FILLED, 3, 2, 61, 62)])
     world.read([trade(4, 130), beat(131, attempt=2)])
     assert told(world.said[2:]) == [(60, 1, False)]
     assert world.said[-1].low == 99
@@ -190,7 +190,7 @@ def test_running_bars_are_shown_once_for_each_change_and_never_as_final() -> Non
 def test_another_ticker_makes_nothing_final() -> None:
     world = warm()
     world.read([trade(2, 61)])
-    made = world.book.on_beat("ETH/USDT.BINANCE", beat(5000))
+    made = world.book.on_heartbeat("ETH/USDT.BINANCE", beat(5000))
     assert made == []
     assert told(world.said) == [(0, 0, True)]
 
@@ -220,7 +220,7 @@ def test_after_records_that_are_missing_what_was_not_final_comes_from_the_store(
     world.read([trade(2, 61), beat(62)])
     lost = trade(3, 63, 777)._replace(offset=world.offset)
     world.stored[3], world.offset = lost, world.offset + 1
-    world.book.doubt(TICKER)
+    world.book.invalidate(TICKER)
     world.read([trade(4, 64), beat(65), trade(5, 130), beat(180)])
     assert told(world.said[1:]) == [(60, 0, False), (120, 0, False)]
     assert (world.said[1].high, world.said[1].trades) == (777, 3)
@@ -228,16 +228,16 @@ def test_after_records_that_are_missing_what_was_not_final_comes_from_the_store(
 
 def test_state_that_is_cut_or_damaged_is_refused() -> None:
     world = warm()
-    world.read([trade(2, 61), gap(GapState.OPEN, 3, 3, 61, 70), trade(4, 70)])
+    world.read([trade(2, 61), gap(GapStatus.OPEN, 3, 3, 61, 70), trade(4, 70)])
     state = world.book.encode()
     for length in range(len(state)):
         with pytest.raises(StorageError):
-            BarBook(BarRules(), lambda _: ()).restore(state[:length])
+            BarBuilder(BarRules(), lambda _: ()).restore(state[:length])
     for place in range(len(state)):
         bent = bytearray(state)
         bent[place] ^= 0x10
         with pytest.raises(StorageError):
-            BarBook(BarRules(), lambda _: ()).restore(bytes(bent))
+            BarBuilder(BarRules(), lambda _: ()).restore(bytes(bent))
 
 
 def test_sums_beyond_64_bits_are_in_the_state() -> None:
@@ -300,7 +300,7 @@ def test_states_of_older_forms_are_read_and_their_closed_bars_revised(
     world.book.restore(magic + zlib.crc32(body).to_bytes(4, "little") + body)
     world.restart()
     world.book.on_trade(TICKER, trade(3, 63, price=price, amount=amount)._replace(offset=5))
-    [bar] = world.book.on_beat(TICKER, beat(135))
+    [bar] = world.book.on_heartbeat(TICKER, beat(135))
     assert isinstance(bar, MadeBar)
     assert (bar.start_ns, bar.revision, bar.trades, bar.quote) == (DAY + 60 * SECOND, 4, 3, 3 * price * amount)
     assert [running.start_ns for running in world.book.running()] == [DAY + 120 * SECOND]
@@ -336,7 +336,7 @@ def test_open_and_close_do_not_depend_on_which_batch_brought_which_trade_case_15
 def test_a_late_trade_is_never_dropped_however_far_another_ticker_is_ahead_case_138() -> None:
     """No watermark: what comes late revises its bar, in the batch in which it comes."""
     world = warm()
-    world.book.on_beat("ETH/USDT.BINANCE", beat(1_000_000))
+    world.book.on_heartbeat("ETH/USDT.BINANCE", beat(1_000_000))
     world.read([trade(2, 61), beat(120)])
     assert told(world.said)[-1] == (60, 0, False)
     world.read([trade(3, 62, 999), beat(121)])

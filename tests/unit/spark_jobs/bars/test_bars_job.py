@@ -6,7 +6,6 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import count
 from pathlib import Path
-from types import SimpleNamespace
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -22,13 +21,14 @@ from relay.protocol.v1 import market_pb2
 from relay.tables.merge import latest_tick_bars
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import GAPS_COLUMNS, TICK_BARS_COLUMNS
-from spark_jobs.bars import job as job_module
 from spark_jobs.bars.job import BarsJob
 from spark_jobs.history.tick_bars import tick_bars_of, tick_bars_table
-from spark_jobs.runtime.records import RECORD_COLUMNS, Record
+from spark_jobs.runtime.records import RECORD_COLUMNS, RawRecord
 from spark_jobs.runtime.settings import JobSettings
+from spark_jobs.runtime.stream_job import JobContext
 from spark_jobs.ticks.decode import decode_ticks
 from tests.support.processes import wait_until
+from tests.support.stream_jobs import DrivenJob
 
 TICKER = "BTC/USDT.BINANCE"
 S = 10**9
@@ -36,30 +36,6 @@ START = 1_700_000_040 * S
 SCHEMA = pa.schema(
     [*zip(RECORD_COLUMNS, (pa.string(), pa.int32(), pa.int64(), pa.binary(), pa.binary()), strict=True)]  # type: ignore[arg-type]
 )
-TIMED = SCHEMA.append(pa.field("time_ms", pa.int64()))
-
-
-class Frame:
-    """Stands for a micro-batch."""
-
-    def __init__(self, records: Sequence[LogRecord]) -> None:
-        self._records = [_record(r)._asdict() | {"time_ms": r.timestamp_ns // 10**6} for r in records]
-
-    def selectExpr(self, *_: str) -> Frame:
-        return self
-
-    def toArrow(self) -> pa.Table:
-        return pa.Table.from_pylist(self._records, schema=TIMED)
-
-
-class Query:
-    """Stands for the streaming query."""
-
-    def __init__(self) -> None:
-        self.is_stopped = False
-
-    def stop(self) -> None:
-        self.is_stopped = True
 
 
 class World:
@@ -68,21 +44,14 @@ class World:
     def __init__(self, folder: Path, *, partitions: int = 1) -> None:
         self.settings = JobSettings(checkpoint_folder=str(folder), topic_partitions=partitions, bars_state_seconds=3600)
         # A millisecond from record to record.
-        self.log, self.said, self.query = MemoryEventLog(clock=count(time.time_ns(), 10**6).__next__), 0, Query()
+        self.log, self.said = MemoryEventLog(clock=count(time.time_ns(), 10**6).__next__), 0
+        self.now_ns = START
         self.archived = dict.fromkeys(range(8), 10**6)
         self.shown: list[market_pb2.OHLC] = []
 
     def begin(self) -> World:
-        self.job = BarsJob(
-            self.settings,
-            session=SimpleNamespace(sparkContext=SimpleNamespace(master="spark://nowhere")),  # type: ignore[arg-type]
-            log=self.log,
-            open_lake=lambda: self,
-            hints=self,  # type: ignore[arg-type]
-            counters=Counters(),
-        )
-        self.job.start()
-        self.read_until = dict(self.job._reached)
+        context = JobContext(self.settings, self.log, self, Counters(), clock=lambda: self.now_ns)
+        self.job = DrivenJob(lambda: BarsJob(context, lambda: self))
         return self
 
     def again(self) -> World:
@@ -111,10 +80,7 @@ class World:
 
     def turn(self) -> World:
         """Hand over what the log has got since the last turn."""
-        places = [(r, r.position) for r in self._read(TICK_TOPIC)]
-        new = [r for r, at in places if at.offset >= self.read_until.get(at.partition, 0)]
-        self.read_until.update({at.partition: at.offset + 1 for _, at in places})
-        self.job._process(Frame(new), 0)  # type: ignore[arg-type]
+        self.job.turn()
         return self
 
     def grow(self, partitions: int) -> World:
@@ -156,7 +122,7 @@ class World:
         self.log.append(TICK_TOPIC, key=TICKER.encode(), value=encode_record(message))
         return self
 
-    def _records(self, topic: str) -> list[Record]:
+    def _records(self, topic: str) -> list[RawRecord]:
         return [_record(r) for r in self._read(topic)]
 
     def _read(self, topic: str) -> list[LogRecord]:
@@ -164,33 +130,31 @@ class World:
         found = [r for p in partitions for r in self.log.read(topic, partition=p, limit=10**6)]
         return sorted(found, key=lambda record: record.timestamp_ns)
 
-    def _bars(self) -> Iterator[tuple[market_pb2.OHLC, Record]]:
+    def _bars(self) -> Iterator[tuple[market_pb2.OHLC, RawRecord]]:
         for record in self._records(HISTORY_TOPIC):
             message = decode_record(record.value or b"")[1]
             assert isinstance(message, market_pb2.OHLC)
             yield message, record
 
 
-def _record(record: LogRecord) -> Record:
+def _record(record: LogRecord) -> RawRecord:
     at = record.position
-    return Record(at.topic, at.partition, at.offset, record.key, record.value)
+    return RawRecord(at.topic, at.partition, at.offset, record.key, record.value)
 
 
 @pytest.fixture
-def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
-    yield from begun(World(tmp_path), monkeypatch)
+def world(tmp_path: Path) -> Iterator[World]:
+    yield from running(World(tmp_path))
 
 
 @pytest.fixture
-def growing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
+def growing(tmp_path: Path) -> Iterator[World]:
     """A log of two partitions; in one of three the ticker lies before the place that it has now."""
     assert (partition_of(TICKER.encode(), 2), partition_of(TICKER.encode(), 3)) == (1, 0)
-    yield from begun(World(tmp_path, partitions=2), monkeypatch)
+    yield from running(World(tmp_path, partitions=2))
 
 
-def begun(made: World, monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
-    monkeypatch.setattr(job_module, "log_stream", lambda *_, **__: None)
-    monkeypatch.setattr(job_module, "start_query", lambda *_, **__: made.query)
+def running(made: World) -> Iterator[World]:
     yield made.begin()
     made.job.close()
 
@@ -221,9 +185,7 @@ def test_a_bar_that_was_logged_and_perhaps_not_announced_is_announced_after_a_re
     assert world.logged() == [(0, 0, 51), (0, 1, 52)]
     world.shown.clear()
     # Killed here: what was saved before these bars counts.
-    killed, world.job = world.job, None  # type: ignore[assignment]
-    killed._closing.set()
-    world.begin()
+    world.job.restart(is_killed=True)
     assert [(bar.revision, bar.close, bar.is_final) for bar in world.shown] == [(1, 52, True)]
     assert world.turn().logged() == [(0, 0, 51), (0, 1, 52)]
     world.again()
@@ -236,7 +198,7 @@ def test_a_state_of_another_version_is_refused_and_the_log_read_again(
     first_bar(world).job.close()
     monkeypatch.setattr("spark_jobs.bars.engine.builder._MAGIC", b"MRBARS9\n")
     world.begin()
-    assert world.read_until == {0: 0}
+    assert world.job.runner.cursors[TICK_TOPIC].offsets == {0: 0}
     assert world.turn().logged() == [(0, 0, 51)]
 
 
@@ -245,20 +207,21 @@ def test_bars_that_the_clock_ended_and_the_log_did_not_take_are_made_again(
 ) -> None:
     world.settings = world.settings.model_copy(update={"bars_periods": (1,)})
     world.again()
-    now = (time.time_ns() - START) // S
+    now = 0
     world.beat(now - 1).trade(now + 1, 70).beat(now + 1, state="DOWN").turn()
 
     def full(*_: object, **__: object) -> None:
         raise RetryableError("the buffer is full")
 
     monkeypatch.setattr(world.log, "append", full)
-    wait_until(lambda: world.query.is_stopped, what="the failure that no record would meet", deadline_s=60)
-    with pytest.raises(RetryableError, match="broken off"):
-        world.job._process(Frame([]), 0)  # type: ignore[arg-type]
+    world.job.runner.on_timer()
+    world.now_ns += 2 * S
+    with pytest.raises(RetryableError, match="full"):
+        world.job.runner.on_timer()
+    with pytest.raises(RetryableError, match="interrupted"):
+        world.job.runner.on_timer()
     world.job.close()
     monkeypatch.undo()
-    monkeypatch.setattr(job_module, "log_stream", lambda *_, **__: None)
-    monkeypatch.setattr(job_module, "start_query", lambda *_, **__: world.query)
     assert world.logged() == []
     assert world.begin().turn().logged() == [(now + 1, 0, 70)]
 
@@ -310,7 +273,7 @@ def test_a_revision_decided_in_the_new_partition_is_not_taken_for_an_old_one(gro
     growing.beat(-1).trade(1, 50)
     for second in range(2, 61):
         growing.beat(second)
-    growing.turn().grow(3).trade(2, 55).beat(61).turn()
+    growing.grow(3).trade(2, 55).beat(61).turn()
     assert growing.logged() == [(0, 0, 50), (0, 1, 55)]
     growing.again().trade(3, 56).beat(62).turn()
     wait_until(lambda: len(growing.logged()) == 3, what="the revision after a restart", deadline_s=60)
@@ -320,7 +283,7 @@ def test_a_revision_decided_in_the_new_partition_is_not_taken_for_an_old_one(gro
 def test_of_a_ticker_that_has_moved_nothing_is_made_before_the_archive_has_its_older_place(growing: World) -> None:
     growing.archived[1] = 0
     growing.trade(5, 50).turn().grow(3).trade(6, 51).beat(60).turn()
-    store = growing.job._store
+    store = growing.job.job._store
     assert [one.partition for one in store.waiting()] == [0]
     assert store._turn(growing) == 0
     growing.archived[1] = 1
@@ -336,8 +299,8 @@ def test_offsets_of_the_place_before_are_not_waited_for_in_the_new_one(growing: 
 
 def test_a_place_that_is_not_the_keys_own_is_known_after_a_restart(growing: World) -> None:
     growing.beat(-1).trade(1, 50).turn().grow(3).again()
-    assert growing.job._places == {TICKER: 1}
+    assert growing.job.job.states[0].partitions == {TICKER: 1}
     growing.again()
-    assert growing.job._places == {TICKER: 1}
+    assert growing.job.job.states[0].partitions == {TICKER: 1}
     growing.trade(2, 51).beat(60).turn().again()
-    assert (growing.job._places, growing.logged()) == ({TICKER: 0}, [(0, 0, 51)])
+    assert (growing.job.job.states[0].partitions, growing.logged()) == ({TICKER: 0}, [(0, 0, 51)])

@@ -14,18 +14,19 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from relay.errors import RetryableError
+from relay.eventlog.cursor import LogCursor
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2, work_pb2
 from relay.tables.schema import GAPS_COLUMNS, TICKS_COLUMNS
 from spark_jobs.bars.decode import PeriodsWanted, bar_event, bar_events
 from spark_jobs.bars.engine.accumulator import Accumulator
-from spark_jobs.bars.engine.gaps import GapBook
-from spark_jobs.bars.engine.values import BarTrade, Beat, GapNotice, MadeBar
+from spark_jobs.bars.engine.gaps import GapTimeline
+from spark_jobs.bars.engine.values import BarHeartbeat, BarTrade, GapNotice, MadeBar
 from spark_jobs.bars.messages import is_same_bar, message_of_bar, message_of_row
-from spark_jobs.bars.state import BarsState
-from spark_jobs.bars.stored_bar import bar_of_ticks, gap_book_of
+from spark_jobs.bars.stored_bar import bar_of_ticks, gap_timeline_of
 from spark_jobs.bars.wanted import WantedPeriods
-from spark_jobs.runtime.records import Record
+from spark_jobs.runtime.records import RawRecord
+from spark_jobs.runtime.snapshot import JobSnapshot
 from spark_jobs.runtime.state_store import StateStore
 
 TICKER = "BTC/USDT.BINANCE"
@@ -99,7 +100,7 @@ def test_a_bar_of_stored_ticks_is_the_bar_of_the_same_trades(rows: list[tuple[in
     for trade in reversed(trades[1:]):
         sums.add(trade)
     expected = sums.bar(TICKER, 60, START, incomplete=False, is_final=True, revision=0)
-    found = bar_of_ticks(ticks_table(trades), GapBook(), ticker=TICKER, period_seconds=60, start_ns=START)
+    found = bar_of_ticks(ticks_table(trades), GapTimeline(), ticker=TICKER, period_seconds=60, start_ns=START)
     assert found is not None
     assert is_same_bar(message_of_bar(found), message_of_bar(expected))
 
@@ -127,11 +128,11 @@ def ticks_table(trades: list[BarTrade]) -> pa.Table:
 
 
 def test_no_stored_tick_is_no_bar_and_stored_gaps_make_it_incomplete() -> None:
-    assert bar_of_ticks(ticks_table([]), GapBook(), ticker=TICKER, period_seconds=60, start_ns=START) is None
+    assert bar_of_ticks(ticks_table([]), GapTimeline(), ticker=TICKER, period_seconds=60, start_ns=START) is None
     row = {"ticker": TICKER, "cause": "SEQUENCE", "said_ns": 0, "log_partition": 0}
     span = {"first_number": 2, "last_number": 3, "from_ns": START + 10**9, "to_ns": START + 2 * 10**9}
     gaps = [{**row, **span, "state": state, "log_offset": n} for n, state in enumerate(("OPEN", "UNFILLABLE"))]
-    book = gap_book_of(pa.Table.from_pylist(gaps, schema=GAPS_COLUMNS))
+    book = gap_timeline_of(pa.Table.from_pylist(gaps, schema=GAPS_COLUMNS))
     trade = BarTrade(1, START + 5 * 10**9, 1, 8, 1, 8, None, 0, True, 1)
     bar = bar_of_ticks(ticks_table([trade]), book, ticker=TICKER, period_seconds=60, start_ns=START)
     assert bar is not None
@@ -164,10 +165,10 @@ def test_records_become_events_and_what_is_no_good_is_left_out() -> None:
     gap = market_pb2.Gap(ticker=TICKER, from_trade_id="7", from_time=START, state=market_pb2.Gap.OPEN)
     events = list(bar_events(records(tick, bad, b"\x02", beat, foreign, gap)))
     assert [event.offset for event in events] == [0, 3, 5]
-    assert isinstance(events[0].said, BarTrade)
-    assert events[1].said == Beat(2, START, True)
-    assert isinstance(events[2].said, GapNotice)
-    assert (events[2].said.first, events[2].said.last) == (7, None)
+    assert isinstance(events[0].payload, BarTrade)
+    assert events[1].payload == BarHeartbeat(2, START, True)
+    assert isinstance(events[2].payload, GapNotice)
+    assert (events[2].payload.first, events[2].payload.last) == (7, None)
 
 
 @settings(max_examples=200, deadline=None)
@@ -186,7 +187,7 @@ def test_a_volume_that_no_table_holds_is_refused() -> None:
 
 def test_sums_of_stored_ticks_do_not_wrap_around() -> None:
     trades = [BarTrade(n, START + n, 1, 8, 10**27, 8, None, 0, True, n) for n in range(30)]
-    bar = bar_of_ticks(ticks_table(trades), GapBook(), ticker=TICKER, period_seconds=60, start_ns=START)
+    bar = bar_of_ticks(ticks_table(trades), GapTimeline(), ticker=TICKER, period_seconds=60, start_ns=START)
     assert bar is not None
     assert (bar.buy, bar.sell) == (30 * 10**19 * 10**18, 0)
 
@@ -203,63 +204,62 @@ def test_sums_of_stored_ticks_do_not_wrap_around() -> None:
 def test_what_is_no_ticker_or_lies_under_another_key_is_nothing(message: Message) -> None:
     for ticker, key in (("", ""), ("not a ticker", "not a ticker"), ("BINANCE:BTC/USDT", "BINANCE:BTC/USDT")):
         message.ticker = ticker  # type: ignore[attr-defined]
-        assert bar_event(Record("t", 0, 5, key.encode(), encode_record(message))) is None
+        assert bar_event(RawRecord("t", 0, 5, key.encode(), encode_record(message))) is None
     message.ticker = TICKER  # type: ignore[attr-defined]
     for key, is_good in ((b"ETH/USDT.BINANCE", False), (b"", False), (None, False), (TICKER.encode(), True)):
-        assert (bar_event(Record("t", 0, 5, key, encode_record(message))) is not None) == is_good
+        assert (bar_event(RawRecord("t", 0, 5, key, encode_record(message))) is not None) == is_good
 
 
 def test_wanted_periods_are_checked() -> None:
     realtime = work_pb2.RealtimeParams(ohlc_period_seconds=[300, 60, 300])
     good = work_pb2.DataRequest(ticker=TICKER, realtime=realtime, lease_ms=5)
     bad = work_pb2.DataRequest(ticker=TICKER, realtime=work_pb2.RealtimeParams(ohlc_period_seconds=[0]))
-    assert [event.said for event in bar_events(records(good, bad))] == [PeriodsWanted((60, 300), 5)]
+    assert [event.payload for event in bar_events(records(good, bad))] == [PeriodsWanted((60, 300), 5)]
 
 
 def test_a_wanted_period_ends_with_its_lease_or_when_it_is_left_out() -> None:
     now = 0.0
     wanted = WantedPeriods([60], clock=lambda: now)
-    wanted.tell(TICKER, [5, 10], lease_ms=1_000)
-    assert (wanted.of(TICKER), wanted.changed(), wanted.changed()) == (frozenset({5, 10, 60}), {TICKER}, set())
-    wanted.tell(TICKER, [5], lease_ms=1_000)
-    assert (wanted.of(TICKER), wanted.changed()) == (frozenset({5, 60}), {TICKER})
+    wanted.renew(TICKER, [5, 10], lease_ms=1_000)
+    assert (wanted.current().of(TICKER)) == (frozenset({5, 10, 60}))
+    wanted.renew(TICKER, [5], lease_ms=1_000)
+    assert (wanted.current().of(TICKER)) == (frozenset({5, 60}))
     now = 1.5
-    assert wanted.changed() == {TICKER}
-    assert wanted.of(TICKER) == frozenset({60})
-    assert wanted.changed() == set()
+    assert wanted.current().of(TICKER) == frozenset({60})
 
 
 def test_of_more_periods_than_a_ticker_may_have_those_wanted_before_stay() -> None:
     wanted = WantedPeriods([60], clock=lambda: 0.0, asked_max=2)
-    wanted.tell(TICKER, [30, 40], lease_ms=1_000)
-    wanted.tell("ETH/USDT.BINANCE", [5], lease_ms=1_000)
-    wanted.changed()
-    wanted.tell(TICKER, [10, 20, 30, 40], lease_ms=1_000)
-    assert (wanted.of(TICKER), wanted.changed(), wanted.refused_count) == (frozenset({30, 40, 60}), set(), 2)
-    wanted.tell(TICKER, [10, 20, 40], lease_ms=1_000)
-    assert (wanted.of(TICKER), wanted.changed(), wanted.refused_count) == (frozenset({10, 40, 60}), {TICKER}, 1)
-    wanted.tell(TICKER, [], lease_ms=0)
+    wanted.renew(TICKER, [30, 40], lease_ms=1_000)
+    wanted.renew("ETH/USDT.BINANCE", [5], lease_ms=1_000)
+    wanted.renew(TICKER, [10, 20, 30, 40], lease_ms=1_000)
+    assert (wanted.current().of(TICKER), wanted.refused_count) == (frozenset({30, 40, 60}), 2)
+    wanted.renew(TICKER, [10, 20, 40], lease_ms=1_000)
+    assert (wanted.current().of(TICKER), wanted.refused_count) == (frozenset({10, 40, 60}), 1)
+    wanted.renew(TICKER, [], lease_ms=0)
     assert wanted.refused_count == 0
 
 
-STATE = BarsState("cluster", "topic", {0: 5, 1: 7}, {0: 1}, b"book", [(TICKER, 60, START, 4, -1, 0)])
+STATE = JobSnapshot(
+    "cluster", "topic", {"ticks": LogCursor({0: 5, 1: 7}, 9)}, [b"one", b"two"], [(TICKER, 60, START, 4, -1, 0)]
+)
 
 
 def test_the_newest_state_that_can_be_read_counts_and_old_ones_go(tmp_path: Path) -> None:
-    store = StateStore(str(tmp_path), BarsState, job="bars")
+    store = StateStore(str(tmp_path), job="bars")
     assert store.load() is None
     for number in range(4):
-        store.save(BarsState("cluster", "topic", {0: number}, {}, b"", []))
+        store.save(JobSnapshot("cluster", "topic", {"ticks": LogCursor({0: number})}, []))
     files = sorted((tmp_path / "bars-state").iterdir())
     assert len(files) == 2
     files[-1].write_bytes(files[-1].read_bytes()[:-3])
-    found = StateStore(str(tmp_path), BarsState, job="bars").load()
+    found = StateStore(str(tmp_path), job="bars").load()
     assert found is not None
-    assert found.tick_offsets == {0: 2}
+    assert found.cursors["ticks"].offsets == {0: 2}
 
 
 def test_a_state_that_is_cut_or_damaged_is_not_read_as_another(tmp_path: Path) -> None:
-    store = StateStore(str(tmp_path), BarsState, job="bars")
+    store = StateStore(str(tmp_path), job="bars")
     store.save(STATE)
     [file] = (tmp_path / "bars-state").iterdir()
     whole = file.read_bytes()
@@ -275,7 +275,7 @@ def test_a_state_that_is_cut_or_damaged_is_not_read_as_another(tmp_path: Path) -
 
 
 def test_a_full_disk_is_told_and_the_state_before_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    store = StateStore(str(tmp_path), BarsState, job="bars")
+    store = StateStore(str(tmp_path), job="bars")
     store.save(STATE)
 
     def full(*_: object) -> None:
@@ -295,5 +295,5 @@ def test_one_record_that_cannot_be_neither_stops_nor_spoils_the_others() -> None
     beat = market_pb2.Heartbeat(source=market_pb2.Heartbeat.INGESTOR, ticker=TICKER, exchange_time_reached=late)
     gap = market_pb2.Gap(ticker=TICKER, from_time=START, to_time=late, state=market_pb2.Gap.UNFILLABLE)
     [event] = bar_events(records(tick, beat, gap))
-    assert isinstance(event.said, BarTrade)
-    assert (event.said.quote, event.said.quote_decimals) == (None, 0)
+    assert isinstance(event.payload, BarTrade)
+    assert (event.payload.quote, event.payload.quote_decimals) == (None, 0)

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from relay.protocol.periods import NANOSECONDS, align_down_ns
-from spark_jobs.bars.engine.values import BarRules, BarTrade, GapNotice, GapState, MadeBar
+from spark_jobs.bars.engine.values import BarRules, BarTrade, GapNotice, GapStatus, MadeBar
 from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, Key, LogWorld, Record, beat, begins, trade
 
 PERIODS = (7, 60, 300)
@@ -47,8 +47,8 @@ def feeds(draw: st.DrawFn) -> Feed:
             continue
         if hole:
             span = (hole[0].number, hole[-1].number, kept[-1].time_ns, one.time_ns)
-            records.append(GapNotice(GapState.OPEN, *span))
-            waiting.append((GapNotice(GapState.FILLED, *span), hole))
+            records.append(GapNotice(GapStatus.OPEN, *span))
+            waiting.append((GapNotice(GapStatus.FILLED, *span), hole))
             hole = []
         kept.append(one)
         records.append(one)
@@ -77,7 +77,7 @@ def _close(
         records += [*found, notice]
         kept += found
     else:
-        given_up = notice._replace(state=GapState.UNFILLABLE)
+        given_up = notice._replace(state=GapStatus.UNFILLABLE)
         records.append(given_up)
         lost.append(given_up)
 

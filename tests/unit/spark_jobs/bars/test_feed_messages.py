@@ -10,9 +10,9 @@ import pytest
 from ingestors.engine.feed import FeedEngine
 from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, Fill, GapFillRules
 from ingestors.engine.feed_values import LiveTrade, LostCause
-from spark_jobs.bars.engine.gaps import GapBook
-from spark_jobs.bars.engine.values import GapNotice, GapState
-from spark_jobs.bars.stored_bar import gap_book_of
+from spark_jobs.bars.engine.gaps import GapTimeline
+from spark_jobs.bars.engine.values import GapNotice, GapStatus
+from spark_jobs.bars.stored_bar import gap_timeline_of
 from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, TICKER, LogWorld, beat, told, trade
 
 MINUTES = range(10, 360, 10)
@@ -39,7 +39,7 @@ class Log(LogWorld):
             if isinstance(command, Emit):
                 self.read(trade(one.number, (one.time_ns - DAY) / SECOND) for one in command.trades)
             elif isinstance(command, EmitGap):
-                state = GapState(command.state.value)
+                state = GapStatus(command.state.value)
                 self.read([GapNotice(state, command.first, command.last, command.from_ns, command.to_ns)])
             else:
                 fills.append(command)
@@ -110,7 +110,7 @@ def test_the_store_says_the_same_of_a_next_attempt() -> None:
         ("FILLED", 60, 61, DAY + 500 * SECOND, DAY + 510 * SECOND),
     ]
     names = ("state", "first_number", "last_number", "from_ns", "to_ns")
-    book = gap_book_of(pa.Table.from_pylist([dict(zip(names, row, strict=True)) for row in rows]))
+    book = gap_timeline_of(pa.Table.from_pylist([dict(zip(names, row, strict=True)) for row in rows]))
     assert not book.is_incomplete(DAY + 60 * SECOND, DAY + 120 * SECOND)
     assert book.is_incomplete(DAY, DAY + 60 * SECOND)
     assert book.is_incomplete(DAY - 60 * SECOND, DAY)
@@ -138,11 +138,11 @@ def test_a_hole_that_is_filled_does_not_end_the_interruption_behind_it() -> None
 
 
 def notice(state: str, first: int | None, last: int | None, from_ns: int, to_ns: int = 0) -> GapNotice:
-    return GapNotice(GapState(state), first, last, from_ns, to_ns)
+    return GapNotice(GapStatus(state), first, last, from_ns, to_ns)
 
 
 def test_an_interruption_is_replaced_by_the_next_and_ends_with_its_own_word() -> None:
-    book = GapBook()
+    book = GapTimeline()
     book.begin(5)
     for word in (notice("OPEN", 20, 25, 7, 8), notice("OPEN", 40, 45, 10, 20), notice("OPEN", 46, None, 20)):
         assert book.take(word) is None
@@ -175,7 +175,7 @@ def test_a_hole_of_an_attempt_that_was_killed_holds_no_bar_back(resumed_after: i
 
 
 def test_an_interruption_that_begins_later_sets_the_time_before_it_free() -> None:
-    book = GapBook()
+    book = GapTimeline()
     book.take(notice("OPEN", 40, None, 10))
     assert book.take(notice("OPEN", 50, None, 60)) == (10, 60)
     assert not book.is_open(10, 60)
@@ -183,7 +183,7 @@ def test_an_interruption_that_begins_later_sets_the_time_before_it_free() -> Non
 
 
 def test_a_first_attempt_anew_ends_an_interruption_that_nobody_remembers() -> None:
-    book = GapBook()
+    book = GapTimeline()
     book.take(notice("OPEN", 46, None, 10))
     book.take(notice("OPEN", None, 99, 50, 80))
     assert book.take(notice("UNFILLABLE", None, 99, 50, 80)) == (10, 80)

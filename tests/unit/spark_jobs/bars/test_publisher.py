@@ -12,7 +12,7 @@ from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import market_pb2
 from spark_jobs.bars.engine.values import MadeBar
 from spark_jobs.bars.messages import BarKey, key_of, message_of_bar
-from spark_jobs.bars.publisher import BarOutlet, Decided
+from spark_jobs.bars.publisher import BarPublisher, FinalBar
 
 TOPIC = "market-ohlc"
 TICKER = "BTC/USDT.BINANCE"
@@ -39,10 +39,10 @@ class World:
 
     def restart(self, *, source: int = 7, from_ends: bool = False) -> None:
         starts = dict(enumerate(self.log.end_offsets(TOPIC))) if from_ends else {}
-        self.outlet = BarOutlet(
+        self.publisher = BarPublisher(
             log=self.log,
             topic=TOPIC,
-            hints=self.announced,  # type: ignore[arg-type]
+            notifier=self.announced,  # type: ignore[arg-type]
             starts=starts,
             source=source,
             counters=Counters(),
@@ -62,7 +62,7 @@ def bar(close: int, *, incomplete: bool = False) -> market_pb2.OHLC:
 
 def test_a_bar_is_logged_with_its_time_and_then_announced_without_a_stamp() -> None:
     world = World()
-    assert world.outlet.publish([Decided(bar(150), 10)]) == 1
+    assert world.publisher.publish([FinalBar(bar(150), 10)]) == 1
     assert world.logged() == [(0, 150)]
     [(topic, shown)] = world.announced.messages
     assert (topic, shown.close, shown.HasField("stamp")) == (b"BTC/USDT.BINANCE|ohlc:60", 150, False)
@@ -73,29 +73,29 @@ def test_a_bar_is_logged_with_its_time_and_then_announced_without_a_stamp() -> N
 
 def test_another_content_is_the_next_revision_and_the_same_content_is_nothing_new() -> None:
     world = World()
-    world.outlet.publish([Decided(bar(150), 10)])
-    assert world.outlet.publish([Decided(bar(150), 11)]) == 0
-    assert world.outlet.publish([Decided(bar(151), 12), Decided(bar(152), 13)]) == 2
+    world.publisher.publish([FinalBar(bar(150), 10)])
+    assert world.publisher.publish([FinalBar(bar(150), 11)]) == 0
+    assert world.publisher.publish([FinalBar(bar(151), 12), FinalBar(bar(152), 13)]) == 2
     assert world.logged() == [(0, 150), (1, 151), (2, 152)]
-    assert world.outlet.publish([Decided(bar(152, incomplete=True), 14)]) == 1
+    assert world.publisher.publish([FinalBar(bar(152, incomplete=True), 14)]) == 1
 
 
 def test_records_that_are_read_again_after_a_restart_say_nothing_again() -> None:
     world = World()
     for close, offset in ((150, 10), (151, 12)):
-        world.outlet.publish([Decided(bar(close), offset)])
+        world.publisher.publish([FinalBar(bar(close), offset)])
     world.restart()
     for close, offset in ((150, 10), (151, 12)):
-        assert world.outlet.publish([Decided(bar(close), offset)]) == 0
-    assert world.outlet.publish([Decided(bar(153), 20)]) == 1
+        assert world.publisher.publish([FinalBar(bar(close), offset)]) == 0
+    assert world.publisher.publish([FinalBar(bar(153), 20)]) == 1
     assert world.logged() == [(0, 150), (1, 151), (2, 153)]
 
 
 def test_offsets_of_another_log_prove_nothing() -> None:
     world = World()
-    world.outlet.publish([Decided(bar(150), 10)])
+    world.publisher.publish([FinalBar(bar(150), 10)])
     world.restart(source=8)
-    assert world.outlet.publish([Decided(bar(151), 3)]) == 1
+    assert world.publisher.publish([FinalBar(bar(151), 3)]) == 1
     assert world.logged() == [(0, 150), (1, 151)]
 
 
@@ -109,9 +109,9 @@ def test_the_store_is_asked_for_revisions_from_before_what_was_read() -> None:
         last.revision = 4
         return {key_of(last): last}
 
-    world.outlet.publish([Decided(bar(150), 10)], stored=stored)  # type: ignore[arg-type]
+    world.publisher.publish([FinalBar(bar(150), 10)], stored=stored)  # type: ignore[arg-type]
     assert (world.logged(), len(asked)) == ([], 1)
-    world.outlet.publish([Decided(bar(151), 10)], stored=stored)  # type: ignore[arg-type]
+    world.publisher.publish([FinalBar(bar(151), 10)], stored=stored)  # type: ignore[arg-type]
     assert (world.logged(), len(asked)) == ([(5, 151)], 1)
 
 
@@ -121,10 +121,10 @@ def test_what_the_log_does_not_take_is_an_error_and_nothing_is_said_until_the_jo
     world = World()
     monkeypatch.setattr(world.log, "flush", lambda _: 1)
     with pytest.raises(RetryableError):
-        world.outlet.publish([Decided(bar(150), 10)])
+        world.publisher.publish([FinalBar(bar(150), 10)])
     monkeypatch.undo()
     with pytest.raises(RetryableError):
-        world.outlet.publish([Decided(bar(150), 11)])
+        world.publisher.publish([FinalBar(bar(150), 11)])
     assert world.announced.messages == []
     world.restart()
-    assert world.outlet.publish([Decided(bar(151), 12)]) == 1
+    assert world.publisher.publish([FinalBar(bar(151), 12)]) == 1

@@ -10,8 +10,8 @@ from pathlib import Path
 import pyarrow.parquet as pq
 import pytest
 
-from spark_jobs.bars.engine.builder import BarBook
-from spark_jobs.bars.engine.values import BarRules, BarTrade, Beat, MadeBar, Recompute
+from spark_jobs.bars.engine.builder import BarBuilder
+from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, MadeBar, Recompute
 
 TICKER = "XRP/ETH.BINANCE"
 PERIODS = {60: "1m", 300: "5m"}
@@ -70,17 +70,17 @@ def doubled(trades: list[BarTrade]) -> list[BarTrade]:
 def played(trades: list[BarTrade], *, restart_every: int = 0) -> Iterator[MadeBar | Recompute]:
     """Final bars of trades between a beat before the first and one after the last."""
 
-    def new_book() -> BarBook:
-        return BarBook(BarRules(), lambda _: PERIODS)
+    def new_book() -> BarBuilder:
+        return BarBuilder(BarRules(), lambda _: PERIODS)
 
     book = new_book()
-    book.on_beat(TICKER, Beat(1, min(t.time_ns for t in trades) - 600 * 10**9, False))
+    book.on_heartbeat(TICKER, BarHeartbeat(1, min(t.time_ns for t in trades) - 600 * 10**9, False))
     for place, trade in enumerate(trades):
         if restart_every and place % restart_every == 0:
             state, book = book.encode(), new_book()
             book.restore(state)
         book.on_trade(TICKER, trade)
-    yield from book.on_beat(TICKER, Beat(1, max(t.time_ns for t in trades) + 600 * 10**9, False))
+    yield from book.on_heartbeat(TICKER, BarHeartbeat(1, max(t.time_ns for t in trades) + 600 * 10**9, False))
 
 
 @pytest.mark.parametrize("period_seconds", PERIODS)

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from relay.protocol.ranges import Range
 from relay.tables.schema import STORED_NUMBER, TICK_BARS_COLUMNS
-from spark_jobs.bars.engine.gaps import GapBook
+from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import MadeBar
 from spark_jobs.bars.roll_up import children_of, pieces
 from spark_jobs.bars.stored_bar import bar_of_ticks, joined_bar
@@ -41,7 +41,7 @@ def within(trades: list[Trade], part: Range) -> list[Trade]:
 
 
 def made_of(trades: list[Trade], *, seconds: int, start_ns: int) -> MadeBar | None:
-    return bar_of_ticks(table(trades), GapBook(), ticker=TICKER, period_seconds=seconds, start_ns=start_ns)
+    return bar_of_ticks(table(trades), GapTimeline(), ticker=TICKER, period_seconds=seconds, start_ns=start_ns)
 
 
 def children(trades: list[Trade], changes: dict[int, str]) -> list[MadeBar]:

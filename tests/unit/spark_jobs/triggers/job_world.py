@@ -7,8 +7,6 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-import pyarrow as pa
-
 from relay.eventlog import CONTROL_TOPIC, TICK_TOPIC, TRIGGER_TOPIC, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
@@ -16,13 +14,14 @@ from relay.protocol.envelope import decode_record, encode_record
 from relay.protocol.v1 import market_pb2, trigger_pb2
 from relay_client.pattern_builder import PatternBuilder
 from spark_jobs.runtime.settings import JobSettings
-from spark_jobs.triggers.service import TriggerService
+from spark_jobs.runtime.stream_job import JobContext
+from spark_jobs.triggers.job import TriggersJob
+from tests.support.stream_jobs import DrivenJob
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 IDS = ("11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-222222222222")
 CLIENT = "99999999-9999-4999-8999-999999999999"
 S = 10**9
-ROWS = {"topic": pa.string(), "partition": pa.int32(), "offset": pa.int64(), "key": pa.binary(), "value": pa.binary()}
 
 
 class Base:
@@ -70,24 +69,16 @@ class JobWorld:
         self.announced.append((topic.decode(), message))
 
     def start(self) -> JobWorld:
-        self.service = TriggerService(self.settings, log=self.log, hints=self, counters=self.counters)  # type: ignore[arg-type]
+        self.service = DrivenJob(lambda: TriggersJob(JobContext(self.settings, self.log, self, self.counters)))
         return self
 
     def lose_state(self) -> JobWorld:
         shutil.rmtree(self.folder / "triggers-state", ignore_errors=True)
         return self
 
-    def turn(self, limit: int = 1_000) -> JobWorld:
+    def turn(self) -> JobWorld:
         """Hand over one micro-batch."""
-        rows = []
-        for topic, offsets in self.service.offsets.items():
-            for partition, offset in offsets.items():
-                for record in self.log.read(topic, partition=partition, from_offset=offset, limit=limit):
-                    place = record.position
-                    row = (topic, partition, place.offset, record.key, record.value)
-                    rows.append(dict(zip(ROWS, row, strict=True)) | {"time_ms": record.timestamp_ns // 10**6})
-        schema = pa.schema([*ROWS.items(), ("time_ms", pa.int64())])
-        self.service.take(pa.Table.from_pylist(rows, schema=schema))
+        self.service.turn()
         return self
 
     def define(self, pattern: PatternBuilder | None, trigger_id: str = IDS[0], **fields: object) -> JobWorld:

@@ -7,7 +7,15 @@ from decimal import Decimal
 from relay.protocol.v1 import trigger_pb2
 from relay_client.pattern_builder import PatternBuilder
 from spark_jobs.triggers.engine.matcher import Matcher
-from spark_jobs.triggers.engine.values import Bar, Firing, MatcherRules, Outcome, Tick, TimeMark, Trigger
+from spark_jobs.triggers.engine.values import (
+    BarEvent,
+    MatcherOutput,
+    MatcherRules,
+    SourceWatermark,
+    TickEvent,
+    TriggerDefinition,
+    TriggerMatch,
+)
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 S = 10**9
@@ -28,7 +36,7 @@ class Market:
         self, pattern: PatternBuilder | trigger_pb2.Pattern, *, rules: MatcherRules = RULES, since: float = 0, **options
     ) -> None:
         self.matcher = Matcher(rules)
-        self.outcomes: list[Outcome] = []
+        self.outcomes: list[MatcherOutput] = []
         self.number = 0
         self.add(pattern, since=since, **options)
 
@@ -36,14 +44,14 @@ class Market:
         built = pattern if isinstance(pattern, trigger_pb2.Pattern) else pattern.build()
         end = 0 if expires is None else at(expires)
         serialised = built.SerializeToString(deterministic=True)
-        return self.matcher.add(Trigger(trigger_id, serialised, at(since), int(cooldown * S), one_shot, end))
+        return self.matcher.add(TriggerDefinition(trigger_id, serialised, at(since), int(cooldown * S), one_shot, end))
 
     def tick(self, seconds, price, amount="1", *, ticker=BTC, number=None) -> Market:
         self.number += 1
         scaled, decimals = scale(price)
         size, amount_decimals = scale(amount)
         self.outcomes += self.matcher.on_tick(
-            Tick(ticker, at(seconds), number or self.number, scaled, decimals, size, amount_decimals, self.number)
+            TickEvent(ticker, at(seconds), number or self.number, scaled, decimals, size, amount_decimals, self.number)
         )
         return self
 
@@ -71,13 +79,13 @@ class Market:
         numbers = [int(Decimal(str(x)).scaleb(decimals)) for x in (o, h, low, c)]
         volume, volume_decimals = (None, 0) if v is None else scale(v)
         self.outcomes += self.matcher.on_bar(
-            Bar(ticker, period, at(start), *numbers, decimals, volume, volume_decimals, n, revision)
+            BarEvent(ticker, period, at(start), *numbers, decimals, volume, volume_decimals, n, revision)
         )
         return self
 
     def mark(self, seconds, *tickers: str, period=None) -> Market:
         for ticker in tickers or (BTC, ETH):
-            self.outcomes += self.matcher.on_mark(TimeMark(ticker, at(seconds), period))
+            self.outcomes += self.matcher.on_watermark(SourceWatermark(ticker, at(seconds), period))
         return self
 
     def restart(self) -> Market:
@@ -87,8 +95,8 @@ class Market:
     def fired(self, trigger_id: str = ID) -> list[float]:
         return [(f.fired_at_ns - BASE) / S for f in self.firings(trigger_id)]
 
-    def firings(self, trigger_id: str = ID) -> list[Firing]:
-        return [o for o in self.outcomes if isinstance(o, Firing) and o.trigger_id == trigger_id]
+    def firings(self, trigger_id: str = ID) -> list[TriggerMatch]:
+        return [o for o in self.outcomes if isinstance(o, TriggerMatch) and o.trigger_id == trigger_id]
 
     def matched(self) -> list[list[float]]:
         """Return the seconds of the events of each firing."""

@@ -14,7 +14,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from relay.protocol.v1 import trigger_pb2
-from spark_jobs.triggers.engine.values import Bar, Tick
+from spark_jobs.triggers.engine.values import BarEvent, TickEvent
 
 MS = 10**6
 STEP = trigger_pb2.PatternStep
@@ -41,8 +41,8 @@ class Seen(NamedTuple):
 class World:
     """Everything that was ever said, and before which time the marks say that nothing is missing."""
 
-    ticks: Sequence[Tick]
-    bars: Sequence[Bar]
+    ticks: Sequence[TickEvent]
+    bars: Sequence[BarEvent]
     known: dict[tuple[str, int], int]
 
 
@@ -94,13 +94,13 @@ class _Search:
 
     # What happens on one source, from the start of the trigger on.
 
-    def ticks_of(self, ticker: str) -> list[Tick]:
+    def ticks_of(self, ticker: str) -> list[TickEvent]:
         known, start = self.world.known.get((ticker, 0), 0), self.wanted.start
         return sorted({t for t in self.world.ticks if t.ticker == ticker and start <= t.time_ns < known})
 
-    def bars_of(self, ticker: str, period: int) -> list[Bar]:
+    def bars_of(self, ticker: str, period: int) -> list[BarEvent]:
         known, start = self.world.known.get((ticker, period), 0), self.wanted.start
-        best: dict[int, Bar] = {}
+        best: dict[int, BarEvent] = {}
         for bar in self.world.bars:
             is_meant = (bar.ticker, bar.period_seconds) == (ticker, period) and start <= bar.time_ns < known
             if is_meant and (bar.start_ns not in best or bar.revision > best[bar.start_ns].revision):
@@ -138,7 +138,7 @@ class _Search:
             found.append(times[-1] + length)
         return [Seen(time, 0, leaf.ticker, length) for time in found]
 
-    def bar_holds(self, leaf: object, bars: list[Bar], place: int) -> bool:
+    def bar_holds(self, leaf: object, bars: list[BarEvent], place: int) -> bool:
         if isinstance(leaf, trigger_pb2.BarCondition):
             return all(compare(c, bars[place]) for c in leaf.comparisons)
         before = [volume(b) for b in bars[:place] if b.volume is not None]
@@ -146,7 +146,7 @@ class _Search:
             return False
         return volume(bars[place]) > Fraction(leaf.multiple) * sum(before[-leaf.count :]) / leaf.count
 
-    def level_holds(self, leaf: object, ticks: list[Tick]) -> bool:
+    def level_holds(self, leaf: object, ticks: list[TickEvent]) -> bool:
         now = ticks[-1].time_ns
         window = leaf.window_ms * MS
         if isinstance(leaf, trigger_pb2.MoveCondition):
@@ -300,14 +300,14 @@ def crossed(leaf: trigger_pb2.ThresholdCondition, prices: list[Fraction]) -> boo
     return leaf.direction == trigger_pb2.ThresholdCondition.EITHER or (leaf.direction == 0) == (now > level)
 
 
-def compare(comparison: trigger_pb2.BarCondition.Comparison, bar: Bar) -> bool:
+def compare(comparison: trigger_pb2.BarCondition.Comparison, bar: BarEvent) -> bool:
     left = field(bar, comparison.left)
     is_field = comparison.WhichOneof("right") == "field"
     right = field(bar, comparison.field) if is_field else Fraction(comparison.number)
     return left is not None and right is not None and OPERATORS[comparison.operator](left, right)
 
 
-def field(bar: Bar, number: int) -> Fraction | None:
+def field(bar: BarEvent, number: int) -> Fraction | None:
     if number < 4:
         return Fraction((bar.open, bar.high, bar.low, bar.close)[number], 10**bar.price_decimals)
     if number == 4:
@@ -315,13 +315,13 @@ def field(bar: Bar, number: int) -> Fraction | None:
     return None if bar.trades is None else Fraction(bar.trades)
 
 
-def price(tick: Tick) -> Fraction:
+def price(tick: TickEvent) -> Fraction:
     return Fraction(tick.price, 10**tick.price_decimals)
 
 
-def amount(tick: Tick) -> Fraction:
+def amount(tick: TickEvent) -> Fraction:
     return Fraction(tick.amount, 10**tick.amount_decimals)
 
 
-def volume(bar: Bar) -> Fraction:
+def volume(bar: BarEvent) -> Fraction:
     return Fraction(bar.volume or 0, 10**bar.volume_decimals)

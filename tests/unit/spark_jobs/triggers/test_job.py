@@ -15,10 +15,8 @@ from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import trigger_pb2, work_pb2
 from relay_client.pattern_builder import CLOSE, when
 from spark_jobs.bars import decode
-from spark_jobs.runtime.source import clamped_starts
 from spark_jobs.runtime.state_store import StateStore
 from spark_jobs.triggers.definitions import definition_of
-from spark_jobs.triggers.state import TriggersState
 from tests.unit.spark_jobs.triggers.job_world import BTC, CLIENT, ETH, IDS, JobWorld, S, at
 
 CROSSES = when(BTC).crosses_above("50")
@@ -87,7 +85,7 @@ def test_bad_definitions_are_counted_and_stop_nothing(world: JobWorld) -> None:
 def test_only_records_of_named_tickers_are_decoded(world: JobWorld, monkeypatch: pytest.MonkeyPatch) -> None:
     decoded: list[bytes | None] = []
 
-    def counted(record: decode.Record) -> decode.BarEvent | None:
+    def counted(record: decode.RawRecord) -> decode.FeedRecord | None:
         decoded.append(record.key)
         return bar_event(record)
 
@@ -107,7 +105,7 @@ def test_a_kill_anywhere_changes_no_firing(tmp_path: Path, killed_after: int, lo
     for second, price in enumerate(prices):
         world.tick(second, price).tick(second, 80 - price, ticker=ETH).beat(second).beat(second, ticker=ETH)
         if second == killed_after // 2:
-            world.service._save()
+            world.service.save()
         if second == killed_after:
             if loses_state:
                 world.lose_state()
@@ -129,7 +127,7 @@ def test_what_was_logged_but_perhaps_not_announced_is_announced_after_a_restart(
     world: JobWorld, loses_state: bool
 ) -> None:
     world.define(CROSSES, client_id=CLIENT).start()
-    world.service._save()
+    world.service.save()
     world.tick(0, 49).tick(1, 51).beat(2).turn()
     world.announced.clear()
     if loses_state:
@@ -148,7 +146,7 @@ def test_what_the_log_does_not_take_is_neither_announced_nor_saved(
 ) -> None:
     world.define(CROSSES).start().tick(0, 49).tick(1, 51).beat(2)
     monkeypatch.setattr(world.log, "flush", lambda timeout_s: 1)
-    with pytest.raises(RetryableError, match="has not acknowledged 1 firings"):
+    with pytest.raises(RetryableError, match="has not acknowledged 1 trigger events"):
         world.turn()
     world.service.close()
     assert (world.announced, list((world.folder / "triggers-state").iterdir())) == ([], [])
@@ -204,10 +202,10 @@ def test_a_trigger_that_expired_long_ago_is_let_go_though_its_ticker_is_silent(w
 def test_a_state_that_is_refused_is_no_state(world: JobWorld) -> None:
     world.define(CROSSES).start().tick(0, 49).tick(1, 51).beat(2).turn()
     world.service.close()
-    states = StateStore(str(world.folder), TriggersState, job="triggers")
+    states = StateStore(str(world.folder), job="triggers")
     state = states.load()
     assert state is not None
-    states.save(msgspec.structs.replace(state, matcher=state.matcher[:-1]))
+    states.save(msgspec.structs.replace(state, shards=[state.shards[0][:-1]]))
     world.start().tick(3, 49).tick(4, 51).beat(5).turn()
     assert (world.seconds(), world.counters.get("triggers.state.refused")) == ([1, 4], 1)
 
@@ -295,8 +293,8 @@ def test_what_was_left_out_is_logged_when_it_has_grown_and_not_again(world: JobW
     world.define(CROSSES.then(when(ETH).crosses_above("50"))).start()
     world.tick(0, 49).beat(1).beat(1_000, ticker=ETH).tick(2, 51).beat(3).turn()
     with capture_logs() as logs:
-        world.service._save()
-        world.service._save()
+        world.service.save()
+        world.service.save()
     assert [(log["event"], log["left_behind"]) for log in logs] == [("trigger_events_left_out", 1)]
 
 
@@ -304,7 +302,7 @@ def test_a_service_that_was_closed_fires_no_more(world: JobWorld) -> None:
     world.define(CROSSES).start()
     world.service.close()
     world.tick(0, 49).tick(1, 51).beat(2)
-    with pytest.raises(RetryableError, match="broken off"):
+    with pytest.raises(RetryableError, match="interrupted"):
         world.turn()
     assert world.fired() == []
     assert world.start().turn().seconds() == [1]
@@ -317,10 +315,7 @@ def test_ticks_of_a_topic_that_has_grown_are_read_on_in_the_order_of_appending(w
     world.tick(0.2, 49)
     world.log.grow(TICK_TOPIC, 3)
     world.tick(0.5, 51).beat(1).tick(1.2, 40).beat(2).start()
-    reached = world.service.offsets
-    starts = clamped_starts(world.log, reached, counters=world.counters, job="triggers")[TICK_TOPIC]
-    assert (sorted(reached[TICK_TOPIC]), starts) == ([0, 1], {0: 0, 1: 2, 2: 0})
-    assert world.service.catch_up(starts) == {0: 4, 1: 3, 2: 0}
+    assert world.service.runner.cursors[TICK_TOPIC].offsets == {0: 4, 1: 3, 2: 0}
     assert world.seconds() == [1]
     assert world.fired()[0].match_id
     assert world.start().turn().seconds() == [1]

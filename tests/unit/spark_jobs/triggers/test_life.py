@@ -6,7 +6,7 @@ import pytest
 
 from relay.patterns.compile import PatternError
 from relay_client.pattern_builder import CLOSE, n_of, when
-from spark_jobs.triggers.engine.values import Ended, EndReason, Trigger
+from spark_jobs.triggers.engine.values import Ended, EndReason, TriggerDefinition
 from tests.unit.spark_jobs.triggers.market import BTC, ETH, ID, RULES, Market
 
 A = when(BTC).crosses_above("50")
@@ -123,7 +123,7 @@ def test_a_wrong_pattern_is_refused_and_changes_nothing():
     market = Market(A)
     for pattern in (b"", b"\xff\xff", b"\x0a\x02\x1a\x00"):
         with pytest.raises(PatternError):
-            market.matcher.add(Trigger(OTHER, pattern, 0))
+            market.matcher.add(TriggerDefinition(OTHER, pattern, 0))
         with pytest.raises(PatternError):
-            market.matcher.add(Trigger(ID, pattern, 0))
+            market.matcher.add(TriggerDefinition(ID, pattern, 0))
     assert set(market.matcher.triggers) == {ID}

@@ -7,7 +7,7 @@ import hashlib
 from relay.protocol.v1 import trigger_pb2
 from relay_client.pattern_builder import CLOSE, when
 from spark_jobs.triggers.engine.messages import event_message
-from spark_jobs.triggers.engine.values import Trigger
+from spark_jobs.triggers.engine.values import TriggerDefinition
 from tests.unit.spark_jobs.triggers.market import BTC, ETH, ID, Market, at
 
 SEQUENCE = when(BTC).crosses_above("50").then(when(ETH).silent_for("30s")).then(when(BTC).bar("1m", CLOSE.above("1")))
@@ -48,7 +48,7 @@ def test_a_registration_makes_a_trigger():
     request = trigger_pb2.CEPTriggerRequest(
         trigger_id=ID, pattern=SEQUENCE.build(), cooldown_ms=1500, one_shot=True, expires_at=at(9)
     )
-    trigger = Trigger.of(request, since_ns=at(0))
+    trigger = TriggerDefinition.of(request, since_ns=at(0))
     assert trigger[0] == ID
     assert trigger[2:] == (at(0), 1_500_000_000, True, at(9))
     assert trigger_pb2.Pattern.FromString(trigger.pattern) == request.pattern

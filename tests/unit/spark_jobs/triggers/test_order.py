@@ -20,7 +20,7 @@ LATE = RULES._replace(lateness_ns=2 * S)
 HOLDING = RULES._replace(hold_ns=30 * S)
 
 
-def held(market: Market) -> int:
+def buffered(market: Market) -> int:
     """Return how many hits all triggers hold back."""
     return sum(len(run.state.queue) for run in market.matcher._runs.values())
 
@@ -130,7 +130,7 @@ def test_what_waits_for_a_mark_is_bounded_and_the_oldest_is_evaluated_without():
     market = Market(A, rules=RULES._replace(waiting_max=8)).prices(*([49, 51] * 10))
     assert market.fired()
     assert market.matcher.counts["forced"] > 0
-    assert len(market.matcher._sources[next(iter(market.matcher.sources))].state.intake.waiting) <= 8
+    assert len(market.matcher._sources[next(iter(market.matcher.sources))].state.buffer.waiting) <= 8
     assert market.mark(100).fired() == [float(second) for second in range(1, 20, 2)]
 
 
@@ -158,9 +158,9 @@ def test_events_between_hits_are_kept_once_for_all_triggers_and_no_longer_than_t
         market.add(STRICT, trigger_id=str(number))
     for second in range(50):
         market.tick(second, 40).mark(second + 1, BTC)
-    assert (held(market), trail(market)) == (0, 50)
+    assert (buffered(market), trail(market)) == (0, 50)
     market.mark(60, ETH).mark(61, BTC)
-    assert (held(market), trail(market)) == (0, 0)
+    assert (buffered(market), trail(market)) == (0, 0)
 
 
 def test_a_trail_is_forgotten_with_the_last_trigger_that_follows_it():
@@ -189,15 +189,15 @@ def test_a_trail_is_bounded_and_its_followers_go_on_without_the_slow_source():
 
 
 def test_what_all_triggers_hold_back_is_bounded_and_those_that_hold_most_go_on():
-    market = Market(A.then(B), rules=RULES._replace(held_max=40)).mark(0)
+    market = Market(A.then(B), rules=RULES._replace(buffered_max=40)).mark(0)
     for number in range(20):
         market.add(A.then(B), trigger_id=f"flood {number:02}")
     market.add(when(BTC).crosses_above("1000").then(B), trigger_id="few")
     market.tick(0, 900).tick(1, 1001).tick(2, 49).mark(3, BTC)
     for second in range(4, 40, 2):
         market.tick(second, 51).tick(second + 1, 49).mark(second + 2, BTC)
-        assert held(market) == market.matcher.held <= 40
-    assert market.matcher.counts["held_overflow"] > 0
+        assert buffered(market) == market.matcher.buffered <= 40
+    assert market.matcher.counts["buffer_overflow"] > 0
     market.tick(3, 59, ticker=ETH).tick(3.5, 61, ticker=ETH).mark(100)
     assert market.fired("few") == [3.5]
     assert market.matcher.counts["left_behind"] > 0
@@ -205,21 +205,21 @@ def test_what_all_triggers_hold_back_is_bounded_and_those_that_hold_most_go_on()
 
 def test_begun_matches_of_all_triggers_are_bounded_and_those_go_that_have_most():
     pattern = A.then(when(BTC).crosses_above("1000"))
-    market = Market(pattern, rules=RULES._replace(begun_max=200))
+    market = Market(pattern, rules=RULES._replace(all_partials_max=200))
     for number in range(20):
         market.add(pattern, trigger_id=f"flood {number:02}")
     market.add(when(BTC).crosses_above("900").then(when(BTC).crosses_above("1000")), trigger_id="few")
     market.tick(0, 49).tick(1, 901).tick(2, 49).mark(3)
     for second in range(4, 40, 2):
         market.tick(second, 51).tick(second + 1, 49).mark(second + 2)
-        assert market.matcher.begun == sum(len(r.partials) for r in market.matcher._runs.values()) <= 200
-    assert market.matcher.counts["begun_overflow"] > 0
+        assert market.matcher.partial_matches == sum(len(r.partials) for r in market.matcher._runs.values()) <= 200
+    assert market.matcher.counts["all_partials_overflow"] > 0
     assert market.restart().tick(50, 1001).mark(60).fired("few") == [50]
 
 
 def test_nothing_fires_on_an_absence_that_was_left_out_because_of_the_bound():
     pattern = A.then_not(B, within="5s")
-    market = Market(pattern, rules=RULES._replace(held_max=1)).prices(49, 51, 49, 51).mark(9, BTC)
+    market = Market(pattern, rules=RULES._replace(buffered_max=1)).prices(49, 51, 49, 51).mark(9, BTC)
     market.tick("2.5", 59, ticker=ETH).tick("2.6", 61, ticker=ETH).mark(100)
     assert [second for second in market.fired() if second < 8] == []
     assert market.matcher.counts["unsure"] > 0
@@ -233,7 +233,7 @@ def test_events_that_nobody_waits_for_leave_nothing_behind():
 
 def test_an_impossible_scale_is_counted_and_passed_over():
     market = Market(A)
-    tick = market.tick(0, 49).matcher._sources[(BTC, 0)].state.intake.waiting[1]
+    tick = market.tick(0, 49).matcher._sources[(BTC, 0)].state.buffer.waiting[1]
     for broken in (tick._replace(number=2, price_decimals=31), tick._replace(number=3, amount_decimals=-1)):
         assert market.matcher.on_tick(broken) == []
     assert market.matcher.counts == {"unreadable": 2}
@@ -250,7 +250,7 @@ def test_under_every_bound_too_batches_and_restarts_change_nothing(wanted, seed)
     rng.shuffle(sent)
     rules = MatcherRules(lateness_ns=S, hold_ns=2 * S, waiting_max=12, queue_max=6, partials_max=3, window_ticks_max=8)
     rules = rules._replace(
-        held_max=rng.choice([5, 500]), begun_max=rng.choice([4, 500]), trail_max=rng.choice([4, 500])
+        buffered_max=rng.choice([5, 500]), all_partials_max=rng.choice([4, 500]), trail_max=rng.choice([4, 500])
     )
     triggers = [worlds.trigger_of(f"{n:08d}", w) for n, w in enumerate(wanted)]
     whole = worlds.run(triggers, sent, random.Random(1), rules)

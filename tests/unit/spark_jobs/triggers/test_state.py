@@ -14,7 +14,7 @@ from relay.errors import StorageError
 from relay_client.pattern_builder import CLOSE, n_of, when
 from spark_jobs.triggers.engine.matcher import Matcher
 from spark_jobs.triggers.engine.state import StateError
-from spark_jobs.triggers.engine.values import TimeMark
+from spark_jobs.triggers.engine.values import SourceWatermark
 from tests.unit.spark_jobs.triggers.market import BASE, BTC, ETH, Market, S
 
 A = when(BTC).crosses_above("50")
@@ -122,7 +122,7 @@ def test_a_part_that_is_something_else_is_refused_or_harmless(data):
     except StateError:
         return
     for ticker in (BTC, ETH):
-        matcher.on_mark(TimeMark(ticker, BASE + 10_000 * S))
+        matcher.on_watermark(SourceWatermark(ticker, BASE + 10_000 * S))
 
 
 def test_parts_that_do_not_fit_each_other_are_refused():

@@ -10,14 +10,14 @@ from hypothesis import strategies as st
 from relay_client.pattern_builder import CLOSE, HIGH, LOW, OPEN, TRADES, VOLUME, n_of, when
 from spark_jobs.triggers.engine.matcher import Matcher
 from spark_jobs.triggers.engine.values import (
-    Bar,
+    BarEvent,
     Event,
-    Firing,
+    MatcherOutput,
     MatcherRules,
-    Outcome,
-    Tick,
-    TimeMark,
-    Trigger,
+    SourceWatermark,
+    TickEvent,
+    TriggerDefinition,
+    TriggerMatch,
 )
 from tests.unit.spark_jobs.triggers.oracle import STEP, Seen, Wanted, World
 
@@ -138,7 +138,7 @@ def wanteds(draw):
     )
 
 
-def ticks(rng: random.Random, count: int) -> list[Tick]:
+def ticks(rng: random.Random, count: int) -> list[TickEvent]:
     """Return trades of every ticker, numbered by time, some of one time, in changing scales."""
     made = []
     for ticker in TICKERS:
@@ -149,11 +149,13 @@ def ticks(rng: random.Random, count: int) -> list[Tick]:
                 rng.randint(1, 2),
             )
             shown = price * 10 ** (decimals - 1)
-            made.append(Tick(ticker, BASE + place * HALF, 100 + number, shown, decimals, amount, decimals % 2, number))
+            made.append(
+                TickEvent(ticker, BASE + place * HALF, 100 + number, shown, decimals, amount, decimals % 2, number)
+            )
     return made
 
 
-def bars(rng: random.Random, count: int) -> list[Bar]:
+def bars(rng: random.Random, count: int) -> list[BarEvent]:
     """Return final bars of every ticker and period, some with a revision, some without volume or trades."""
     made = []
     for ticker in TICKERS:
@@ -163,7 +165,9 @@ def bars(rng: random.Random, count: int) -> list[Bar]:
                 v, n = rng.choice([None, 0, 1, 2, 3, 4]), rng.choice([None, 0, 1, 2, 3])
                 start = BASE + place * period * S
                 revisions = range(rng.randint(1, 2))
-                made += [Bar(ticker, period, start, o, h, low, c + again, 0, v, 0, n, again) for again in revisions]
+                made += [
+                    BarEvent(ticker, period, start, o, h, low, c + again, 0, v, 0, n, again) for again in revisions
+                ]
     return made
 
 
@@ -173,7 +177,7 @@ def known_at(last: dict[str, int]) -> dict[tuple[str, int], int]:
 
 def arrival(world: World, last: dict[str, int], rng: random.Random) -> list[Event]:
     """Return the events in some order in which none is late, with marks between and repeats behind."""
-    events: list[Tick | Bar] = [*world.ticks, *world.bars]
+    events: list[TickEvent | BarEvent] = [*world.ticks, *world.bars]
     rng.shuffle(events)
     sent: list[Event] = []
     for place, event in enumerate(events):
@@ -184,29 +188,31 @@ def arrival(world: World, last: dict[str, int], rng: random.Random) -> list[Even
             ticker = rng.choice(TICKERS)
             ahead = [e.time_ns for e in events[place + 1 :] if e.ticker == ticker]
             limit = min([*ahead, last[ticker]])
-            sent.append(TimeMark(ticker, limit - rng.choice([0, 0, HALF, S]) + LATENESS))
-    tail: list[Event] = [TimeMark(ticker, last[ticker] + LATENESS) for ticker in rng.sample(TICKERS, len(TICKERS))]
+            sent.append(SourceWatermark(ticker, limit - rng.choice([0, 0, HALF, S]) + LATENESS))
+    tail: list[Event] = [
+        SourceWatermark(ticker, last[ticker] + LATENESS) for ticker in rng.sample(TICKERS, len(TICKERS))
+    ]
     return [*sent, *tail, *rng.sample(events, min(3, len(events)))]
 
 
-def trigger_of(trigger_id: str, wanted: Wanted) -> Trigger:
+def trigger_of(trigger_id: str, wanted: Wanted) -> TriggerDefinition:
     pattern = wanted.pattern.SerializeToString(deterministic=True)
-    return Trigger(trigger_id, pattern, wanted.start, wanted.cooldown, wanted.one_shot, wanted.expires)
+    return TriggerDefinition(trigger_id, pattern, wanted.start, wanted.cooldown, wanted.one_shot, wanted.expires)
 
 
 def run(
-    triggers: Sequence[Trigger],
+    triggers: Sequence[TriggerDefinition],
     sent: Sequence[Event],
     rng: random.Random,
     rules: MatcherRules,
     *,
     restarts: float = 0.0,
-) -> list[Outcome]:
+) -> list[MatcherOutput]:
     """Feed in batches of random size, with restarts out of the state between them."""
     matcher = Matcher(rules)
     for trigger in triggers:
         matcher.add(trigger)
-    out: list[Outcome] = []
+    out: list[MatcherOutput] = []
     place = 0
     while place < len(sent):
         size = rng.randint(1, 10)
@@ -219,10 +225,10 @@ def run(
     return out
 
 
-def told(outcomes: Sequence[Outcome], trigger_id: str) -> list[tuple[int, list[tuple[int, Seen]]]]:
+def told(outcomes: Sequence[MatcherOutput], trigger_id: str) -> list[tuple[int, list[tuple[int, Seen]]]]:
     """Return a trigger's firings as the oracle says them."""
     return [
         (o.fired_at_ns, [(m.step, Seen(m.item.time_ns, m.item.kind, m.item.ticker, m.item.number)) for m in o.matched])
         for o in outcomes
-        if isinstance(o, Firing) and o.trigger_id == trigger_id
+        if isinstance(o, TriggerMatch) and o.trigger_id == trigger_id
     ]

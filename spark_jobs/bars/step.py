@@ -1,0 +1,181 @@
+"""The bars job's step: folds one shard's records into bars and returns them as messages."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import msgspec
+import pyarrow as pa
+
+from relay.eventlog import partition_of
+from relay.protocol.v1 import market_pb2
+from spark_jobs.bars.decode import bar_events
+from spark_jobs.bars.engine.builder import BarBuilder
+from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, MadeBar, PendingBucket, Recompute
+from spark_jobs.bars.messages import FinalBar, message_of_bar
+from spark_jobs.bars.wanted import TickerPeriods
+
+__all__ = ["BarGauges", "BarOrders", "BarResult", "BarShard", "bars_step", "resharded"]
+
+_DECODER = msgspec.msgpack.Decoder(tuple[bytes, dict[str, int], int])
+
+
+class BarOrders(NamedTuple):
+    """What the driver decides for a micro-batch. ``now_ns`` closes the bars of feeds that have stopped."""
+
+    rules: BarRules
+    periods: TickerPeriods
+    now_ns: int
+
+
+class BarGauges(NamedTuple):
+    """A shard after a step.
+
+    Attributes:
+        due_ns: when the clock closes the next bar, or None.
+        watermarks: the oldest and the newest of its live tickers, if it has any.
+    """
+
+    due_ns: int | None = 0
+    watermarks: tuple[int, ...] = ()
+    tickers: int = 0
+    repeats: int = 0
+    gaps_forgotten: int = 0
+
+
+@dataclass(slots=True)
+class BarResult:
+    """What a step has produced.
+
+    Attributes:
+        final: a revision comes with its bucket, in case the driver has to make it from the tables instead.
+        pending: buckets that were not seen completely, to be made from the tables.
+        moved: for each ticker that has left a partition: that partition, and its last trade and gap offsets there.
+        unencodable: ticker, start and reason of the bars that fit no message.
+    """
+
+    final: list[tuple[FinalBar, PendingBucket | None]] = field(default_factory=list)
+    running: list[market_pb2.OHLC] = field(default_factory=list)
+    pending: list[PendingBucket] = field(default_factory=list)
+    moved: list[tuple[int, int, int]] = field(default_factory=list)
+    unencodable: list[tuple[str, int, str]] = field(default_factory=list)
+    gauges: BarGauges = field(default_factory=BarGauges)
+
+
+class BarShard:
+    """The bars of some tickers.
+
+    Attributes:
+        partitions: where each ticker's newest record lies.
+
+    Raises:
+        StorageError, msgspec.MsgspecError: the encoded state is damaged.
+    """
+
+    def __init__(self, data: bytes, orders: BarOrders) -> None:
+        self._periods = orders.periods
+        self.builder = BarBuilder(orders.rules, self._periods_of)
+        self.partitions: dict[str, int] = {}
+        if data:
+            bars, listed, count = _DECODER.decode(data)
+            self.builder.restore(bars)
+            # Snapshots of format 1 list only the tickers that are not where their key puts them.
+            self.partitions = {t: listed.get(t, partition_of(t.encode(), count)) for t in self.builder.tickers}
+
+    def encode(self) -> bytes:
+        return msgspec.msgpack.encode((self.builder.encode(), self.partitions, 1))
+
+    def invalidate(self, broken: Mapping[int, int], partition_count: int) -> int:
+        """Leave open bars to the tables where the log has lost records; return how many tickers that concerns."""
+        count = 0
+        for ticker, partition in self.partitions.items():
+            if partition in broken or partition_of(ticker.encode(), partition_count) in broken:
+                count += 1
+                self.builder.invalidate(ticker)
+                state, waits_for = self.builder.tickers[ticker], self._bucket(ticker, 0, 0).within(broken).bucket
+                state.trade_offset, state.gap_offset = waits_for.trade_offset, waits_for.gap_offset
+        return count
+
+    def step(self, orders: BarOrders, records: pa.Table) -> BarResult:
+        """Fold records, then close what is over by the clock."""
+        builder, result = self.builder, BarResult()
+        if orders.periods != self._periods:
+            self._periods = orders.periods
+            for ticker in builder.tickers:
+                builder.want(ticker)
+        closed = self._fold(records, result)
+        closed += [(one, offset, self.partitions[one.ticker]) for offset, one in builder.on_clock(orders.now_ns)]
+        for one, offset, partition in closed:
+            if isinstance(one, Recompute):
+                result.pending.append(PendingBucket(one, partition))
+            elif (message := _message(one, result)) is not None:
+                bucket = self._bucket(one.ticker, one.period_seconds, one.start_ns) if one.revision else None
+                result.final.append((FinalBar(message, offset, partition), bucket))
+        result.running = [message for bar in builder.running() if (message := _message(bar, result)) is not None]
+        result.gauges = self._gauges()
+        return result
+
+    def _fold(self, records: pa.Table, result: BarResult) -> list[tuple[MadeBar | Recompute, int, int]]:
+        builder, closed = self.builder, []
+        for ticker, partition, offset, payload in bar_events(records):
+            if self.partitions.get(ticker) != partition and isinstance(payload, BarTrade | GapNotice | BarHeartbeat):
+                self._move(ticker, partition, result)
+            if isinstance(payload, BarTrade):
+                builder.on_trade(ticker, payload)
+            elif isinstance(payload, GapNotice):
+                builder.on_gap(ticker, payload, offset=offset)
+            elif isinstance(payload, BarHeartbeat):
+                closed += [(one, offset, partition) for one in builder.on_heartbeat(ticker, payload)]
+        return closed
+
+    def _move(self, ticker: str, partition: int, result: BarResult) -> None:
+        if (state := self.builder.tickers.get(ticker)) is not None:
+            result.moved.append((self.partitions[ticker], state.trade_offset, state.gap_offset))
+            self.builder.move(ticker)
+        self.partitions[ticker] = partition
+
+    def _bucket(self, ticker: str, period_seconds: int, start_ns: int) -> PendingBucket:
+        state = self.builder.tickers[ticker]
+        bucket = Recompute(ticker, period_seconds, start_ns, state.trade_offset, state.gap_offset)
+        return PendingBucket(bucket, self.partitions[ticker])
+
+    def _gauges(self) -> BarGauges:
+        tickers = self.builder.tickers.values()
+        live = [one.reached_ns for one in tickers if one.reached_ns and not one.is_down]
+        return BarGauges(
+            self.builder.due_ns(),
+            (min(live), max(live)) if live else (),
+            len(tickers),
+            sum(one.repeats for one in tickers),
+            sum(one.numbers.forgotten for one in tickers),
+        )
+
+    def _periods_of(self, ticker: str) -> Iterable[int]:
+        return self._periods.of(ticker)
+
+
+def bars_step(state: BarShard | bytes, orders: BarOrders, records: pa.Table) -> tuple[BarShard, BarResult]:
+    """Run one shard over its records of a micro-batch."""
+    shard = BarShard(state, orders) if isinstance(state, bytes) else state
+    return shard, shard.step(orders, records)
+
+
+def resharded(states: Sequence[bytes], count: int, orders: BarOrders) -> list[BarShard]:
+    """Distribute the tickers of all shards over another number of shards."""
+    shards = [BarShard(b"", orders) for _ in range(count)]
+    for old in (BarShard(state, orders) for state in states):
+        for ticker, bars in old.builder.tickers.items():
+            new = shards[partition_of(ticker.encode(), count)]
+            new.builder.adopt(bars)
+            new.partitions[ticker] = old.partitions[ticker]
+    return shards
+
+
+def _message(bar: MadeBar, result: BarResult) -> market_pb2.OHLC | None:
+    try:
+        return message_of_bar(bar)
+    except ValueError as error:
+        result.unencodable.append((bar.ticker, bar.start_ns, str(error)))
+        return None

@@ -1,0 +1,100 @@
+"""Runs a job's step on Spark's executors: states and orders go out as a broadcast, results come back as rows."""
+
+from __future__ import annotations
+
+import gc
+import pickle
+import sys
+import zipimport
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyspark.sql import DataFrame
+
+from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, offset_ranges
+from spark_jobs.runtime.session import projections
+from spark_jobs.runtime.stream_job import StepFunction, StreamJob, encoded
+
+__all__ = ["ShardOutput", "SparkBatch", "run_shard"]
+
+_COLUMNS = ("topic", "partition", "offset", "key", "value", "unix_millis(timestamp) AS time_ms")
+
+
+class ShardOutput(NamedTuple):
+    """What a task returns for one shard."""
+
+    state: bytes
+    result: Any
+    ranges: list[OffsetRange]
+
+
+class SparkBatch:
+    """The records of one of Spark's micro-batches that the job has not processed yet.
+
+    Args:
+        frame: as the Kafka source gives it.
+        starts: the job's next offsets by topic and partition.
+    """
+
+    def __init__(self, frame: DataFrame, starts: Mapping[str, Mapping[int, int]]) -> None:
+        # Settings restrict topic names to letters, digits, dots, dashes and underscores.
+        firsts = " ".join(
+            f"WHEN '{topic}' THEN get(array({', '.join(f'{offsets[p]}L' for p in sorted(offsets))}), partition)"
+            for topic, offsets in starts.items()
+        )
+        self.frame = frame.where(f"offset >= CASE topic {firsts} END").selectExpr(*_COLUMNS)
+        self.cores = int(frame.sparkSession.sparkContext.defaultParallelism)
+
+    def collect(self) -> pa.Table:
+        """Bring the records into the driver."""
+        return self.frame.toArrow()
+
+    def size_bytes(self) -> int:
+        """Return the size of the values. They are added up here, because a sum in Spark needs a shuffle."""
+        return int(pc.sum(self.frame.selectExpr("length(value)").toArrow()[0]).as_py() or 0)
+
+    def run(self, job: StreamJob[Any, Any], orders: Sequence[Any]) -> list[ShardOutput]:
+        """Run the step for every shard in one Spark job; return the outputs in shard order."""
+        session, step, shards = self.frame.sparkSession, job.step, len(orders)
+        inputs = session.sparkContext.broadcast(list(zip(map(encoded, job.states), orders, strict=True)))
+
+        def task(rows):  # type: ignore[no-untyped-def]  # Spark would choose a calling convention by the hints
+            _tune_worker()
+            shard = rows["shard"][0].as_py()
+            records = rows.filter(pc.is_valid(rows["offset"])).select(RECORD_SCHEMA.names)
+            state, shard_orders = inputs.value[shard]
+            return pa.table({"shard": [shard], "output": [pickle.dumps(run_shard(step, state, shard_orders, records))]})
+
+        # Spark calls no function for a group without rows, but every shard has to get its orders.
+        placeholders = session.range(0, shards, 1, 1).selectExpr("int(id) AS shard")
+        try:
+            with projections(session, are_compiled=True):
+                outputs = (
+                    job.route(self.frame)
+                    .unionByName(placeholders, allowMissingColumns=True)
+                    # Hash partitioning would put several of the few shards into one task and leave others idle.
+                    .repartitionById(min(shards, self.cores), "shard")
+                    .groupBy("shard")
+                    .applyInArrow(task, "shard long, output binary")
+                    .toArrow()
+                )
+        finally:
+            inputs.destroy()
+        return [pickle.loads(one.as_buffer()) for one in outputs.sort_by("shard")["output"]]  # noqa: S301 - our tasks
+
+
+def run_shard(step: StepFunction[Any, Any], state: bytes, orders: object, records: pa.Table) -> ShardOutput:
+    """Do a task's work for one shard."""
+    after, result = step(state, orders, records)
+    return ShardOutput(encoded(after), result, offset_ranges(records))
+
+
+def _tune_worker() -> None:
+    """Around each task Spark's worker rereads every zip file on its path and collects garbage; make both cheap."""
+    for path, importer in list(sys.path_importer_cache.items()):
+        if isinstance(importer, zipimport.zipimporter):
+            del sys.path_importer_cache[path]
+    if not gc.get_freeze_count():
+        gc.freeze()

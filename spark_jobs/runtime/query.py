@@ -1,0 +1,119 @@
+"""A job's Structured Streaming query, with the timer that runs beside it."""
+
+from __future__ import annotations
+
+import json
+import threading
+from contextlib import ExitStack
+from functools import partial
+from itertools import count
+from typing import Any
+
+import structlog
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql.streaming.query import StreamingQuery
+
+from relay.errors import RetryableError
+from spark_jobs.runtime.checkpoints import new_checkpoint
+from spark_jobs.runtime.executors import SparkBatch
+from spark_jobs.runtime.runner import StreamRunner
+from spark_jobs.runtime.session import projections
+from spark_jobs.runtime.stream_job import StreamJob
+from spark_jobs.runtime.topic_reader import LogChangedError
+
+__all__ = ["JobQuery"]
+
+_LOG = structlog.get_logger(__name__)
+_TIMER_S = 0.5
+_VERIFY_EVERY = 10
+_TIMER_FAILED = {"history": "held_bars_not_committed", "bars": "bars_not_given"}
+_KAFKA_OPTIONS = {
+    # The job notices lost records by its own offsets, reports them, and continues.
+    "failOnDataLoss": "false",
+    "kafka.isolation.level": "read_committed",
+    "kafka.max.partition.fetch.bytes": str(16 * 1024 * 1024),
+    # A task that seeks must first wait for its consumer's pending fetch, by default half a second on an idle topic.
+    "kafka.fetch.max.wait.ms": "20",
+}
+
+
+class JobQuery:
+    """Restores a job and starts its query.
+
+    Attributes:
+        query: Spark's handle.
+        error: what the job has raised; Spark would wrap it in two stack traces.
+    """
+
+    def __init__(self, session: SparkSession, job: StreamJob[Any, Any]) -> None:
+        self._runner, self._name = StreamRunner(job), job.spec.name
+        self.error: Exception | None = None
+        self._closing = threading.Event()
+        with ExitStack() as opened:
+            opened.callback(self._runner.close)
+            self._runner.restore()
+            checkpoint = opened.enter_context(new_checkpoint(job.context.settings.checkpoint_folder, job=self._name))
+            self.query = self._start(session, job, checkpoint)
+            opened.callback(self.query.stop)
+            self._opened = opened.pop_all()
+        threading.Thread(target=self._run_timer, name=f"{self._name}-timer", daemon=True).start()
+
+    def close(self) -> None:
+        """Stop the query and save the job."""
+        self._closing.set()
+        self._opened.close()
+
+    def _start(self, session: SparkSession, job: StreamJob[Any, Any], checkpoint: str) -> StreamingQuery:
+        starts = {topic: cursor.offsets for topic, cursor in self._runner.cursors.items()}
+        records = (
+            session.readStream.format("kafka")
+            .options(**_KAFKA_OPTIONS)
+            .option("kafka.bootstrap.servers", job.context.settings.log_bootstrap_servers)
+            .option("subscribe", ",".join(starts))
+            .option("startingOffsets", json.dumps(starts))
+            .option("maxOffsetsPerTrigger", job.spec.batch_records_max)
+            .load()
+        )
+        if not job.context.is_cluster:
+            # A task for each partition of the log costs more than a hundred records do.
+            records = records.coalesce(session.sparkContext.defaultParallelism)
+        writer = (
+            records.writeStream.foreachBatch(self._process)
+            .queryName(self._name)
+            .trigger(processingTime=f"{job.spec.trigger_ms} milliseconds")
+            .option("checkpointLocation", f"file://{checkpoint}")
+        )
+        # A query runs in a copy of the session as it is at this moment.
+        with projections(session, are_compiled=False):
+            return writer.start()
+
+    def _process(self, frame: DataFrame, batch_id: int) -> None:
+        try:
+            self._runner.process(batch_id, partial(SparkBatch, frame))
+        except Exception as error:
+            self.error = self.error or error
+            raise
+
+    def _run_timer(self) -> None:
+        try:
+            for turn in count(1):
+                if self._closing.wait(_TIMER_S):
+                    return
+                self._runner.on_timer()
+                if turn % _VERIFY_EVERY == 0:
+                    self._verify()
+        except LogChangedError as error:
+            self.error = self.error or error
+        except Exception as error:  # noqa: BLE001 - no record may come for long that would run into the same failure
+            if self.error is None and not self._closing.is_set():
+                self.error = error
+                _LOG.exception(_TIMER_FAILED.get(self._name, "timer_failed"))
+
+    def _verify(self) -> None:
+        """Spark starts no micro-batch for a topic that was replaced by one of the same length."""
+        try:
+            self._runner.verify()
+        except LogChangedError:
+            raise
+        except RetryableError as error:
+            _LOG.debug("log_not_verified", job=self._name, error=str(error))

@@ -1,0 +1,191 @@
+"""Drives a stream job through its micro-batches, and decides where each one runs.
+
+::
+
+    restore ─► orders ─► step ─► publish ─► save, every few seconds
+                          ├─ few records pending: the driver reads to the end of the log and calls the step itself
+                          └─ a backlog: executors read Spark's micro-batch and call the step by shard
+
+The job's cursors are never behind the start of Spark's micro-batch, and they filter out what the driver has read
+ahead. So the driver does not need to know which offsets Spark has planned (decision 0024).
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+import pyarrow as pa
+import structlog
+
+from relay.errors import RetryableError
+from relay.eventlog.access import read_range
+from relay.eventlog.cursor import LogCursor
+from spark_jobs.runtime.executors import SparkBatch
+from spark_jobs.runtime.records import NO_RECORDS, offset_ranges, record_tables
+from spark_jobs.runtime.stream_job import BatchEnd, StreamJob
+from spark_jobs.runtime.topic_reader import TopicReader
+
+__all__ = ["StreamRunner"]
+
+_LOG = structlog.get_logger(__name__)
+_BROKER_RESTART_S = 1.0
+"""A broker cannot come back with other records in less time."""
+
+OpenBatch = Callable[[Mapping[str, Mapping[int, int]]], SparkBatch]
+"""Returns Spark's micro-batch from the given offsets on. Not called for small ones, which need nothing of the JVM."""
+
+
+class StreamRunner:
+    """Runs one job from its restore to its first failure. Thread-safe."""
+
+    def __init__(self, job: StreamJob[Any, Any]) -> None:
+        self.job, self._spec, self._counters = job, job.spec, job.context.counters
+        self._readers: dict[str, TopicReader] = {}
+        self._inputs: list[TopicReader] = []
+        self._lock = threading.Lock()
+        self._is_consistent, self._is_closed, self._is_saved = False, False, True
+        self._saved_at = time.monotonic()
+
+    @property
+    def cursors(self) -> dict[str, LogCursor]:
+        """What has been processed, by topic."""
+        return {topic: reader.cursor for topic, reader in self._readers.items()}
+
+    def restore(self) -> None:
+        """Restore the job and find where it continues.
+
+        Raises:
+            RetryableError: the log, the tables or the snapshots are unavailable.
+        """
+        log, spec = self.job.context.log, self._spec
+        log.ensure_topics(self.job.context.settings.topics())
+        identities = {topic: log.identity(topic) for topic in (*spec.topics, spec.control_topic) if topic}
+        starts = self.job.restore(identities)
+        for topic, identity in identities.items():
+            self._readers[topic] = TopicReader(log, topic, identity, starts[topic], self._counters, spec.name)
+        self._inputs = [self._readers[topic] for topic in spec.topics]
+        for reader in self._inputs:
+            if spec.save_seconds and (before := len(starts[reader.topic])) < len(reader.cursor.offsets):
+                _LOG.warning("log_has_grown", topic=reader.topic, before=before, partitions=len(reader.cursor.offsets))
+                self._catch_up(reader)
+        self._is_consistent = True
+
+    def process(self, batch_id: int, open_batch: OpenBatch) -> None:
+        """Process one micro-batch.
+
+        Raises:
+            RetryableError: the job has to be restored.
+        """
+        started, name = time.monotonic(), self._spec.name
+        # The control topic comes last, so that it holds every order that was given before these records.
+        for reader in self._readers.values():
+            reader.refresh()
+        if not any(reader.pending for reader in self._readers.values()):
+            # Spark has seen something: records that the driver has read ahead, or a change of the topic.
+            self.verify()
+            return
+        with self._changing():
+            results, end = self._step(batch_id, open_batch)
+            if time.monotonic() - started > _BROKER_RESTART_S:
+                self.verify()
+            self.job.publish(results, end)
+            for reader in self._inputs:
+                before, reader.cursor = reader.pending, end.cursors[reader.topic]
+                self._counters.add(f"{name}.records", before - reader.pending)
+            self._is_saved = False
+        self._counters.add(f"{name}.batches.{'in_driver' if end.frame is None else 'in_executors'}")
+        self._counters.set(f"{name}.batch.last_ms", round((time.monotonic() - started) * 1000))
+
+    def verify(self) -> None:
+        """Check all topics; see :meth:`TopicReader.verify`."""
+        for reader in self._readers.values():
+            reader.verify()
+
+    def on_timer(self) -> None:
+        """Let the job do what is due by the clock."""
+        with self._changing():
+            self.job.on_timer()
+
+    def close(self) -> None:
+        """Stop the job, and save it unless a micro-batch has failed or is still running."""
+        self._is_closed = True
+        self.job.close()
+        if self._lock.acquire(timeout=1.0):
+            try:
+                for reader in self._readers.values():
+                    reader.close()
+                if self._is_consistent:
+                    self._is_consistent = False
+                    self.job.save(self.cursors)
+            finally:
+                self._lock.release()
+
+    @contextmanager
+    def _changing(self) -> Iterator[None]:
+        """After a failure in this block the state is ahead of what was published: it is neither used nor saved."""
+        with self._lock:
+            if self._is_closed or not self._is_consistent:
+                raise RetryableError(f"the {self._spec.name} job was interrupted; it restarts from what it has saved")
+            self._is_consistent = False
+            yield
+            self._is_consistent = True
+            is_due = 0 < self._spec.save_seconds <= time.monotonic() - self._saved_at
+            if is_due and not (self._is_saved or self._is_closed):
+                self.job.save(self.cursors)
+                self._saved_at, self._is_saved = time.monotonic(), True
+
+    def _step(self, batch_id: int, open_batch: OpenBatch) -> tuple[Sequence[Any], BatchEnd]:
+        job, spec, control = self.job, self._spec, self._read_control()
+        pending = sum(reader.pending for reader in self._inputs)
+        if spec.driver_records_max and (records := self._follow(pending)) is not None:
+            results = job.step_in_driver(job.orders(control, 0), records)
+            return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
+        for reader in self._inputs:
+            reader.close()
+        batch = open_batch({reader.topic: reader.cursor.offsets for reader in self._inputs})
+        if self._fits_driver(min(pending, spec.batch_records_max), batch):
+            records = batch.collect()
+            results, ranges, frame = job.step_in_driver(job.orders(control, 0), records), offset_ranges(records), None
+        else:
+            outputs = batch.run(job, job.orders(control, batch.cores))
+            job.states = [output.state for output in outputs]
+            results, frame = [output.result for output in outputs], batch.frame
+            ranges = [one for output in outputs for one in output.ranges]
+        return results, BatchEnd(
+            batch_id, {reader.topic: reader.cursor_after(ranges) for reader in self._inputs}, frame
+        )
+
+    def _fits_driver(self, records: int, batch: SparkBatch) -> bool:
+        records_max, bytes_max = self._spec.driver_records_max, self._spec.driver_bytes_max
+        return records_max > 0 and (records <= records_max or (bytes_max > 0 and batch.size_bytes() <= bytes_max))
+
+    def _follow(self, pending: int) -> pa.Table | None:
+        """Return the pending records if they are few; None leaves the reading to Spark."""
+        if pending > min(self._spec.driver_records_max, self._spec.batch_records_max):
+            return None
+        try:
+            return pa.concat_tables([reader.read() for reader in self._inputs])
+        except RetryableError as error:
+            self._counters.add(f"{self._spec.name}.follower.failures")
+            _LOG.warning("log_not_followed", job=self._spec.name, error=str(error))
+            return None
+
+    def _read_control(self) -> pa.Table:
+        if self._spec.control_topic is None:
+            return NO_RECORDS
+        reader = self._readers[self._spec.control_topic]
+        records, reader.cursor = reader.read(), reader.end
+        return records
+
+    def _catch_up(self, reader: TopicReader) -> None:
+        """Read a grown topic in append order: a ticker's records continue in another partition (decision 0003)."""
+        found = read_range(self.job.context.log, reader.topic, starts=reader.cursor.offsets, ends=reader.end.offsets)
+        for records in record_tables(found):
+            results = self.job.step_in_driver(self.job.orders(NO_RECORDS, 0), records)
+            self.job.publish(results, BatchEnd(0, self.cursors))
+            self._counters.add(f"{self._spec.name}.records.caught_up", len(records))
+        reader.cursor = reader.end

@@ -1,0 +1,157 @@
+"""What a stream job consists of: restore, step, publish, save.
+
+The step is a function of one shard. It reads no clock and publishes nothing, so it gives the same result in the
+driver and on an executor, and Spark may retry it. Everything else runs in the driver.
+"""
+
+from __future__ import annotations
+
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Generic, Protocol, TypeVar
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyspark.sql import DataFrame
+
+from relay.eventlog import EventLog, LogIdentity, partition_of
+from relay.eventlog.cursor import LogCursor
+from relay.observability import Counters
+from spark_jobs.runtime.notifier import ManagerNotifier
+from spark_jobs.runtime.records import with_keys
+from spark_jobs.runtime.settings import JobSettings
+
+__all__ = ["BatchEnd", "JobContext", "ShardState", "StepFunction", "StreamJob", "StreamSpec", "encoded"]
+
+Orders = TypeVar("Orders")
+Result = TypeVar("Result")
+
+
+class ShardState(Protocol):
+    """A shard's state as a live object. It travels, and is saved, as bytes."""
+
+    def encode(self) -> bytes: ...
+
+
+StepFunction = Callable[[Any, Orders, pa.Table], tuple[ShardState | bytes, Result]]
+"""(state, orders, records) → (state, result). The state comes live or encoded; the records come in any order."""
+
+
+def encoded(state: ShardState | bytes) -> bytes:
+    """Return a shard's state as bytes."""
+    return state if isinstance(state, bytes) else state.encode()
+
+
+@dataclass(frozen=True, slots=True)
+class JobContext:
+    """What the jobs of a driver depend on. ``clock`` gives nanoseconds since the epoch."""
+
+    settings: JobSettings
+    log: EventLog
+    notifier: ManagerNotifier
+    counters: Counters
+    is_cluster: bool = False
+    clock: Callable[[], int] = time.time_ns
+
+    def topic(self, name: str) -> str:
+        """Return a topic's name with the configured prefix."""
+        return self.settings.topic_prefix + name
+
+    @property
+    def driver_ticks_max(self) -> int:
+        """The largest micro-batch of the tick topic that stays in the driver."""
+        chosen = self.settings.driver_ticks_max
+        return chosen if chosen is not None else 20_000 if self.is_cluster else 50_000
+
+
+@dataclass(frozen=True, slots=True)
+class StreamSpec:
+    """How a job's query runs.
+
+    Attributes:
+        name: of the query, and prefix of its metrics.
+        topics: whose records go to the step.
+        trigger_ms: time between micro-batches; 0 starts one as soon as there are records.
+        batch_records_max: size limit of a micro-batch.
+        driver_records_max: larger micro-batches run on executors; 0 sends all there.
+        driver_bytes_max: a micro-batch of more records still stays in the driver up to this size.
+        control_topic: read by the driver and turned into orders.
+        save_seconds: time between snapshots; 0 for a job without state, which needs no order across partitions.
+    """
+
+    name: str
+    topics: tuple[str, ...]
+    trigger_ms: int
+    batch_records_max: int
+    driver_records_max: int
+    driver_bytes_max: int = 0
+    control_topic: str | None = None
+    save_seconds: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class BatchEnd:
+    """Where a micro-batch ends in each topic. ``frame`` holds its records if it ran on executors."""
+
+    batch_id: int
+    cursors: Mapping[str, LogCursor]
+    frame: DataFrame | None = None
+
+
+class StreamJob(ABC, Generic[Orders, Result]):
+    """One run of a job; after a failure a new instance restores. Its methods are never called concurrently.
+
+    Attributes:
+        states: one for each shard; empty bytes for a shard that has none.
+    """
+
+    def __init__(self, context: JobContext, spec: StreamSpec, step: StepFunction[Orders, Result]) -> None:
+        self.context, self.spec, self.step = context, spec, step
+        self.states: list[ShardState | bytes] = [b""]
+
+    @abstractmethod
+    def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
+        """Load what was saved; return the offsets at which to continue, by topic and partition."""
+
+    @abstractmethod
+    def orders(self, control: pa.Table, executor_cores: int) -> Sequence[Orders]:
+        """Return each shard's orders for the next micro-batch. The number of shards may change here.
+
+        Args:
+            control: new records of the control topic.
+            executor_cores: how many tasks can run at once; 0 if the micro-batch stays in the driver.
+        """
+
+    @abstractmethod
+    def publish(self, results: Sequence[Result], end: BatchEnd) -> None:
+        """Commit or publish the results of all shards."""
+
+    def save(self, cursors: Mapping[str, LogCursor]) -> None:
+        """Make durable what is only in memory. Called every ``save_seconds`` and at a clean stop."""
+
+    def on_timer(self) -> None:
+        """Do what is due although no record has arrived."""
+
+    def close(self) -> None:
+        """Stop background work."""
+
+    def route(self, records: DataFrame) -> DataFrame:
+        """Add the column ``shard`` for executors; by default the CRC-32 of the key decides."""
+        return records.selectExpr("*", f"int(coalesce(crc32(key), 0) % {len(self.states)}) AS shard")
+
+    def split(self, records: pa.Table) -> Sequence[pa.Table]:
+        """Return each shard's records in the driver, as :meth:`route` assigns them."""
+        if len(self.states) == 1:
+            return [records]
+        keys: list[list[bytes | None]] = [[] for _ in self.states]
+        for key in pc.unique(records["key"]).to_pylist():
+            keys[partition_of(key or b"", len(keys))].append(key)
+        return [with_keys(records, of_shard) for of_shard in keys]
+
+    def step_in_driver(self, orders: Sequence[Orders], records: pa.Table) -> list[Result]:
+        """Run the step for every shard in this process."""
+        done = [self.step(*shard) for shard in zip(self.states, orders, self.split(records), strict=True)]
+        self.states = [state for state, _ in done]
+        return [result for _, result in done]

@@ -1,0 +1,121 @@
+"""Keeps one job's query running: after a failure the job is restored and started again, with back-off."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable
+
+import structlog
+from pyspark.errors.exceptions.base import PySparkException
+
+from relay.errors import RelayError, RetryableError, StorageError
+from relay.observability import Counters
+from relay.protocol.codes import ErrorCode
+from relay.tables.catalog import DamagedTableError
+from spark_jobs.runtime.progress import QueryProgress, progress_of
+from spark_jobs.runtime.query import JobQuery
+
+__all__ = ["SupervisedQuery"]
+
+_LOG = structlog.get_logger(__name__)
+_RETRY_S = (0.2, 1.0, 2.0, 5.0)
+_FAILURES_MAX = 20
+_FIRST_START_FAILURES_MAX = 4
+_PROGRESS_S = 1.0
+_ERROR_CHARACTERS_MAX = 2_000
+
+
+class SupervisedQuery:
+    """One job over all its restarts.
+
+    Attributes:
+        has_run: whether it has started at least once.
+        error: why it is not running.
+    """
+
+    def __init__(self, name: str, start: Callable[[], JobQuery], counters: Counters) -> None:
+        self.name, self._start, self._counters = name, start, counters
+        self.has_run = False
+        self.error: Exception | None = None
+        self._running: JobQuery | None = None
+        self._failures = self._storage_failures = 0
+        self._retry_at = self._polled_at = 0.0
+        self._progress: QueryProgress | None = None
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the query was active at the last poll."""
+        return self._running is not None
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether it waits for a damaged table to be restored, which no restart of the driver would bring about."""
+        return isinstance(self.error, DamagedTableError)
+
+    @property
+    def has_given_up(self) -> bool:
+        """Whether it has failed too often without a micro-batch in between, or its storage has never worked."""
+        never_worked = not self.has_run and self._storage_failures >= _FIRST_START_FAILURES_MAX
+        return self.error is not None and not self.is_blocked and (self._failures >= _FAILURES_MAX or never_worked)
+
+    def describe(self) -> dict[str, object]:
+        """Return its entry of ``/status``."""
+        places = ("in_driver", "in_executors")
+        return {
+            "running": self.is_running,
+            "failures": self._failures,
+            "batches": {place: self._counters.get(f"{self.name}.batches.{place}") for place in places},
+            **({} if self.error is None else {"error": str(self.error)[:_ERROR_CHARACTERS_MAX]}),
+            **({} if self._progress is None else self._progress.described()),
+        }
+
+    def poll(self) -> None:
+        """Notice a failure, and start the job when that is due.
+
+        Raises:
+            SettingsError: the job cannot run with its settings.
+        """
+        if (running := self._running) is not None:
+            if running.error is None and running.query.isActive:
+                self._read_progress(running)
+                return
+            error = running.error or running.query.exception() or RetryableError("the query was stopped")
+            if running.query.lastProgress:
+                self._failures = 0
+            self.stop()
+            self._failed(error)
+        if time.monotonic() < self._retry_at or self.has_given_up:
+            return
+        try:
+            self._running = self._start()
+        except (RetryableError, StorageError, PySparkException) as refusal:
+            self._failed(refusal)
+        else:
+            self.has_run, self.error = True, None
+            _LOG.info("query_started", job=self.name)
+
+    def stop(self) -> None:
+        """Stop the query."""
+        running, self._running = self._running, None
+        if running is not None:
+            try:
+                running.close()
+            except RelayError as error:
+                _LOG.error("job_not_closed", job=self.name, error=str(error))
+
+    def _read_progress(self, running: JobQuery) -> None:
+        if time.monotonic() - self._polled_at < _PROGRESS_S:
+            return
+        self._polled_at = time.monotonic()
+        if (report := running.query.lastProgress) is not None:
+            self._progress = progress_of(json.loads(report.json))
+            self._progress.count(self._counters, job=self.name)
+
+    def _failed(self, error: Exception) -> None:
+        self.error = error
+        self._failures += 1
+        self._storage_failures += isinstance(error, RelayError) and error.code == ErrorCode.STORAGE
+        self._retry_at = time.monotonic() + _RETRY_S[min(self._failures, len(_RETRY_S)) - 1]
+        self._counters.add(f"{self.name}.query.failures")
+        _LOG.error("query_failed", job=self.name, failures=self._failures, error=str(error)[:_ERROR_CHARACTERS_MAX])

@@ -1,0 +1,135 @@
+"""A job's position in one topic: reads small micro-batches into the driver, and notices when the log has changed."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Mapping
+
+import pyarrow as pa
+
+from relay.errors import RetryableError
+from relay.eventlog import EventLog, LogFollower, LogIdentity
+from relay.eventlog.cursor import LogCursor, end_cursor, surviving_offsets
+from relay.observability import Counters
+from spark_jobs.runtime.records import NO_RECORDS, RECORD_SCHEMA, OffsetRange
+
+__all__ = ["LogChangedError", "TopicReader", "resume_offsets"]
+
+_LOG = logging.getLogger(__name__)
+
+
+class LogChangedError(RetryableError):
+    """A topic was recreated, has grown or has lost records. The job has to restore before it reads on."""
+
+
+class TopicReader:
+    """Tracks what a job has processed of a topic.
+
+    Args:
+        identity: of the topic when the job restored.
+        starts: next offset by partition. Records that retention has removed since are counted as lost.
+        job: prefix of the metrics.
+
+    Attributes:
+        cursor: after the last processed record.
+        end: of the topic, at the last :meth:`refresh`.
+    """
+
+    def __init__(
+        self, log: EventLog, topic: str, identity: LogIdentity, starts: Mapping[int, int], counters: Counters, job: str
+    ) -> None:
+        self._log, self.topic, self._identity, self._counters, self._job = log, topic, identity, counters, job
+        self._follower: LogFollower | None = None
+        offsets = {}
+        for partition, oldest in enumerate(log.start_offsets(topic)):
+            start = starts.get(partition, 0)
+            if start < oldest:
+                self._report_loss("log_records_lost_to_retention", "lost_to_retention", partition, start, oldest)
+            offsets[partition] = max(start, oldest)
+        self.end = end_cursor(log, topic)
+        self.cursor = LogCursor(offsets, self.end.before_ms)
+
+    @property
+    def pending(self) -> int:
+        """Records between the cursor and the end."""
+        return sum(self.end.offsets[p] - offset for p, offset in self.cursor.offsets.items())
+
+    def refresh(self) -> None:
+        """Find the end of the topic, and :meth:`verify` the cursor if there is something to read."""
+        ends = dict(enumerate(self._log.end_offsets(self.topic)))
+        if ends != self.cursor.offsets:
+            self.end = end_cursor(self._log, self.topic, ends)
+            self._check_tail(self.cursor, ends)
+            self.verify()
+        else:
+            self.end = self.cursor
+
+    def verify(self) -> None:
+        """Check that the topic still holds what was processed. May be called from any thread.
+
+        Raises:
+            LogChangedError: it does not, or it has more partitions.
+            RetryableError: the log is unavailable.
+        """
+        cursor, identity = self.cursor, self._log.identity(self.topic)
+        if identity != self._identity:
+            what = "has more partitions" if identity.topic_id == self._identity.topic_id else "was recreated"
+            raise LogChangedError(f"topic {self.topic} {what}; the job restarts")
+        self._check_tail(cursor, self._log.offsets_at(self.topic, cursor.before_ms * 1_000_000))
+
+    def read(self) -> pa.Table:
+        """Return the pending records; the caller moves the cursor to the end once they are processed.
+
+        Raises:
+            RetryableError: the log is unavailable, or has removed some of them.
+        """
+        if not self.pending:
+            return NO_RECORDS
+        follower = self._follower = self._follower or self._log.follow({self.topic: self.cursor.offsets})
+        found = follower.take({self.topic: self.end.offsets})
+        self._counters.add(f"{self._job}.records.followed", len(found))
+        columns = [found.topics, found.partitions, found.offsets, found.keys, found.values, found.times_ms]
+        return pa.table(list(map(pa.array, columns, RECORD_SCHEMA.types)), schema=RECORD_SCHEMA)
+
+    def cursor_after(self, ranges: Iterable[OffsetRange]) -> LogCursor:
+        """Return the cursor after records that Spark has read.
+
+        Raises:
+            LogChangedError: Spark has skipped records that retention removed.
+        """
+        offsets, firsts = dict(self.cursor.offsets), dict[int, int]()
+        for topic, partition, first, end in ranges:
+            if topic == self.topic:
+                firsts[partition] = min(first, firsts.get(partition, first))
+                offsets[partition] = max(end, offsets[partition])
+        for partition, first in firsts.items():
+            expected = self.cursor.offsets[partition]
+            # Transaction markers take offsets too, so a jump alone proves no loss.
+            if first > expected and self._log.start_offsets(self.topic)[partition] > expected:
+                self._report_loss("log_records_skipped", "skipped_by_the_log", partition, expected, first)
+                raise LogChangedError(f"retention removed unread records of {self.topic}; the job restarts")
+        return LogCursor(offsets, self.end.before_ms)
+
+    def close(self) -> None:
+        """Stop reading ahead; the next :meth:`read` starts again at the cursor."""
+        follower, self._follower = self._follower, None
+        if follower is not None:
+            follower.close()
+
+    def _check_tail(self, cursor: LogCursor, limits: Mapping[int, int]) -> None:
+        if any(limits.get(p, offset) < offset for p, offset in cursor.offsets.items()):
+            raise LogChangedError(f"topic {self.topic} has lost records that were already read; the job restarts")
+
+    def _report_loss(self, event: str, metric: str, partition: int, first: int, end: int) -> None:
+        self._counters.add(f"{self._job}.records.{metric}", end - first)
+        _LOG.error("%s topic=%s partition=%d from=%d to=%d", event, self.topic, partition, first, end)
+
+
+def resume_offsets(log: EventLog, topic: str, saved: LogCursor) -> dict[int, int]:
+    """Return where to continue after a saved cursor, and report the partitions that have lost their tail."""
+    offsets = surviving_offsets(log, topic, saved)
+    for partition, stored in saved.offsets.items():
+        if offsets[partition] < stored:
+            text = "stored_offset_is_past_the_log topic=%s partition=%d stored=%d end=%d"
+            _LOG.error(text, topic, partition, stored, offsets[partition])
+    return offsets

@@ -1,0 +1,37 @@
+"""The tick archive's step: decodes records and writes data files, which the driver then commits."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import pyarrow as pa
+
+from relay.tables.offsets import SourceOffsets
+from relay.tables.tick_files import TickFiles, TickFileWriter
+from spark_jobs.ticks.decode import decode_ticks
+
+__all__ = ["ArchiveOrders", "ArchiveResult", "archive_step"]
+
+
+class ArchiveOrders(NamedTuple):
+    """The table to write for, its log offsets, and the time of quarantine rows."""
+
+    writer: TickFileWriter
+    stored: SourceOffsets
+    seen_at_us: int
+
+
+class ArchiveResult(NamedTuple):
+    """One shard's part of a commit; ``decoded`` counts its ticks with their repeats."""
+
+    written: TickFiles
+    decoded: int
+    gaps: pa.Table
+    quarantine: pa.Table
+
+
+def archive_step(state: bytes, orders: ArchiveOrders, records: pa.Table) -> tuple[bytes, ArchiveResult]:
+    """Write a shard's new ticks. The files of a task that fails are orphans, which maintenance removes."""
+    rows = decode_ticks(records, seen_at_us=orders.seen_at_us)
+    written = orders.writer.write(orders.stored.fresh(rows.ticks))
+    return state, ArchiveResult(written, len(rows.ticks), rows.gaps, rows.quarantine)

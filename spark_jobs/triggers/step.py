@@ -1,0 +1,90 @@
+"""The triggers job's step: applies registrations and cancellations to one shard, then matches its records."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+import pyarrow as pa
+
+from relay.eventlog import partition_of
+from relay.patterns.values import Source
+from relay.protocol.v1 import trigger_pb2
+from spark_jobs.bars.decode import bar_events
+from spark_jobs.runtime.records import with_keys
+from spark_jobs.triggers.engine.state import compile_trigger
+from spark_jobs.triggers.evaluator import OwnedMatch, TriggerEvaluator
+
+__all__ = ["TriggerChange", "TriggerOrders", "TriggerResult", "home_shard", "split_shards", "triggers_step"]
+
+
+class TriggerChange(NamedTuple):
+    """A validated registration or cancellation; events before ``since_ns`` do not count for the trigger."""
+
+    request: trigger_pb2.CEPTriggerRequest
+    since_ns: int = 0
+
+
+class TriggerOrders(NamedTuple):
+    """One shard's orders. Triggers that expired before ``expired_ns`` are removed; 0 skips that search."""
+
+    lateness_ns: int
+    changes: Sequence[TriggerChange] = ()
+    expired_ns: int = 0
+
+
+class TriggerResult(NamedTuple):
+    """What a step has produced.
+
+    Attributes:
+        tickers: whose records the shard needs.
+        trigger_ids: of its active and ended triggers, reported only with the search for expired ones.
+        counts: the matcher's counters during this step.
+        gauges: by metric name; the driver adds up those of all shards.
+    """
+
+    matches: list[OwnedMatch]
+    tickers: frozenset[str]
+    trigger_ids: set[str] | None
+    expired: int
+    counts: dict[str, int]
+    gauges: dict[str, int]
+
+
+def triggers_step(
+    state: TriggerEvaluator | bytes, orders: TriggerOrders, records: pa.Table
+) -> tuple[TriggerEvaluator, TriggerResult]:
+    """Run one shard. Records of tickers that none of its triggers names are not decoded."""
+    shard = TriggerEvaluator(state, lateness_ns=orders.lateness_ns) if isinstance(state, bytes) else state
+    for request, since_ns in orders.changes:
+        if request.action == trigger_pb2.CEPTriggerRequest.CANCEL:
+            shard.cancel(request.trigger_id)
+        else:
+            shard.register(request, since_ns=since_ns)
+    matches = shard.take(bar_events(with_keys(records, [ticker.encode() for ticker in shard.tickers])))
+    expired = shard.expire(orders.expired_ns) if orders.expired_ns else 0
+    matcher = shard.matcher
+    counts = dict(matcher.counts)
+    matcher.counts.clear()
+    gauges = {"registered": len(matcher), "buffered": matcher.buffered, "partial_matches": matcher.partial_matches}
+    trigger_ids = shard.trigger_ids if orders.expired_ns else None
+    return shard, TriggerResult(matches, shard.tickers, trigger_ids, expired, counts, gauges)
+
+
+def home_shard(sources: Iterable[Source], shards: int) -> int:
+    """Return the shard of a new trigger: that of its alphabetically first ticker."""
+    return partition_of(min(source.ticker for source in sources).encode(), shards)
+
+
+def split_shards(shards: Sequence[TriggerEvaluator], count: int, *, lateness_ns: int) -> list[TriggerEvaluator]:
+    """Split shards into a multiple of their number: each part is a copy without the triggers of the others."""
+    states, parts = [shard.encode() for shard in shards], []
+    for index in range(count):
+        part = TriggerEvaluator(states[index % len(shards)], lateness_ns=lateness_ns)
+        homes = {name: home_shard(compile_trigger(one).sources, count) for name, one in part.matcher.triggers.items()}
+        for trigger_id in part.trigger_ids:
+            # Ended triggers have no pattern any more; the first copy remembers them.
+            if homes.get(trigger_id, 0) // len(shards) != index // len(shards):
+                part.cancel(trigger_id)
+        parts.append(part)
+    return parts

@@ -1,0 +1,102 @@
+"""The steps in Spark's own tasks: routing, broadcast state, and the archive's commit of files that tasks wrote."""
+
+from __future__ import annotations
+
+import random
+import threading
+
+import pytest
+
+from relay.errors import RetryableError
+from relay.tables.catalog import open_catalog, open_table
+from relay.tables.compaction import CompactionRules, compact
+from relay.tables.transaction import LeanTransaction
+from spark_jobs.bars.engine.values import BarTrade, GapNotice
+from spark_jobs.run import STREAMING_JOBS
+from tests.support.lake import contents
+from tests.support.sharded_feeds import FeedLog, check_bars, check_triggers
+from tests.support.stream_jobs import DrivenJob
+from tests.unit.spark_jobs.test_sharding import PAIRS
+
+pytestmark = [pytest.mark.spark, pytest.mark.timeout(600)]
+SEEDS = [5, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(6, 16))]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_bars_are_those_of_one_builder(spark, tmp_path, seed):
+    check_bars(tmp_path, seed, session=spark[0], batches=4)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_events_of_triggers_over_two_tickers_are_those_of_one_evaluator(spark, tmp_path, seed):
+    assert check_triggers(tmp_path, seed, PAIRS, session=spark[0], batches=4) > 0
+
+
+class Archive:
+    """A feed and the archive job on it."""
+
+    def __init__(self, folder, session=None):
+        self.feeds, self.records, self.seconds = FeedLog(folder, random.Random(1)), [], 0
+        self.driven, self.catalog = self.start(session), open_catalog(self.feeds.settings.tables())
+
+    def start(self, session=None):
+        return DrivenJob(lambda: STREAMING_JOBS["ticks"](self.feeds.context()), session)
+
+    def feed(self):
+        self.records += [record for _ in range(5) for record in self.feeds.next_second()]
+        self.seconds += 5
+
+    def assert_stored_once(self):
+        tables = self.feeds.settings.tables()
+        rows = contents(tables, "ticks", key=("ticker", "trade_number")).to_pylist()
+        trades = {
+            (r.ticker, r.payload.number, r.payload.price) for r in self.records if isinstance(r.payload, BarTrade)
+        }
+        assert [(row["ticker"], row["trade_number"], row["price"]) for row in rows] == sorted(trades)
+        assert len(contents(tables, "gaps", key=("ticker",))) == sum(
+            isinstance(r.payload, GapNotice) for r in self.records
+        )
+        assert len(contents(tables, "quarantine", key=("offset",))) == self.seconds
+
+
+def test_executors_write_one_file_for_each_partition_and_quarantine_bad_records(spark, tmp_path):
+    archive = Archive(tmp_path, spark[0])
+    for cores in (3, 0, 2):
+        archive.feed()
+        archive.driven.turn(cores=cores)
+    archive.assert_stored_once()
+    for snapshot in open_table(archive.catalog, "ticks").snapshots():
+        assert snapshot.summary["added-data-files"] == snapshot.summary["changed-partition-count"]
+
+
+def test_retried_tasks_and_a_race_lost_to_compaction_double_nothing(tmp_path, monkeypatch):
+    archive, commit, compacted = Archive(tmp_path), LeanTransaction.commit_transaction, []
+
+    def overtaken(transaction):
+        if transaction._table.name()[-1] == "ticks":
+            monkeypatch.undo()
+            rules = CompactionRules(small_files_min=2)
+            compacted.append(
+                compact(archive.catalog, "ticks", rules, closed_before_ns=2**63, stopping=threading.Event())
+            )
+        return commit(transaction)
+
+    for turn in range(3):
+        if turn == 2:
+            monkeypatch.setattr(LeanTransaction, "commit_transaction", overtaken)
+        archive.feed()
+        archive.driven.turn(cores=2)
+    assert compacted[0].commits == 1
+    archive.assert_stored_once()
+
+
+def test_a_second_writer_is_refused(tmp_path):
+    archive = Archive(tmp_path)
+    second = archive.start()
+    archive.feed()
+    archive.driven.turn(cores=2)
+    archive.feed()
+    with pytest.raises(RetryableError, match="another ticks job"):
+        second.turn(cores=2)
+    archive.driven.turn(cores=2)
+    archive.assert_stored_once()

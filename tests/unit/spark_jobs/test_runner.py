@@ -1,0 +1,85 @@
+"""Where a micro-batch runs, and that each record reaches the step once whoever reads it."""
+
+from __future__ import annotations
+
+import pytest
+
+from relay.errors import RetryableError
+from relay.eventlog import TICK_TOPIC
+from relay.eventlog.memory import MemoryEventLog
+from relay.observability import Counters
+from spark_jobs.runtime.settings import JobSettings
+from spark_jobs.runtime.stream_job import JobContext, StreamJob, StreamSpec
+from tests.support.stream_jobs import DrivenJob
+
+
+class OffsetsJob(StreamJob):
+    """Collects the offsets of its records."""
+
+    def __init__(self, context: JobContext, seen: list[int]) -> None:
+        spec = StreamSpec("job", (TICK_TOPIC,), trigger_ms=0, batch_records_max=20, driver_records_max=10)
+        super().__init__(context, spec, lambda state, _, records: (state, records["offset"].to_pylist()))
+        self.seen = seen
+
+    def restore(self, identities):
+        return {TICK_TOPIC: {0: max(self.seen, default=-1) + 1}}
+
+    def orders(self, control, executor_cores):
+        return [None]
+
+    def publish(self, results, end):
+        self.seen += sorted(results[0])
+
+
+@pytest.fixture
+def driven() -> DrivenJob:
+    context, seen = JobContext(JobSettings(topic_partitions=1), MemoryEventLog(), None, Counters()), []
+    return DrivenJob(lambda: OffsetsJob(context, seen))
+
+
+def append(driven: DrivenJob, count: int) -> None:
+    for _ in range(count):
+        driven.job.context.log.append(TICK_TOPIC, key=b"k", value=b"v")
+
+
+def counted(driven: DrivenJob, *names: str) -> list[int]:
+    return [driven.job.context.counters.get(f"job.{name}") for name in names]
+
+
+def test_a_backlog_goes_to_executors_and_its_rest_returns_to_the_driver(driven):
+    append(driven, 10)
+    driven.runner.process(0, lambda _: pytest.fail("a small micro-batch needs no Spark task"))
+    append(driven, 45)
+    for _ in range(4):
+        driven.turn(cut=lambda start, end: min(start + 20, end))
+    assert driven.job.seen == list(range(55))
+    assert counted(driven, "batches.in_driver", "batches.in_executors", "records.followed", "records") == [2, 2, 15, 55]
+
+
+def test_spark_reads_a_small_micro_batch_that_the_driver_cannot(driven, monkeypatch):
+    def refuse(_):
+        raise RetryableError("the log is unavailable")
+
+    append(driven, 5)
+    with monkeypatch.context() as patch:
+        patch.setattr(driven.job.context.log, "follow", refuse)
+        driven.turn(cut=lambda start, _: start + 3)
+    driven.turn()
+    assert driven.job.seen == list(range(5))
+    assert counted(driven, "follower.failures", "records.followed", "batches.in_executors") == [1, 2, 0]
+
+
+def test_records_that_retention_has_removed_are_counted_and_the_job_continues(driven, monkeypatch):
+    append(driven, 15)
+    monkeypatch.setattr(driven.job.context.log, "start_offsets", lambda _: [3])
+    driven.turn()
+    assert driven.job.seen == list(range(3, 15))
+    assert counted(driven, "records.skipped_by_the_log", "records.lost_to_retention") == [3, 3]
+
+
+def test_a_closed_job_reads_nothing(driven, monkeypatch):
+    append(driven, 5)
+    driven.close()
+    monkeypatch.setattr(driven.job.context.log, "follow", lambda _: pytest.fail("the log is read"))
+    with pytest.raises(RetryableError, match="interrupted"):
+        driven.turn()
