@@ -19,7 +19,9 @@ def adopt_moved_tables(tables: TableSettings, *, report: Callable[[str], None]) 
     Raises:
         StorageError: the catalog or a table is damaged.
     """
-    if all(location.startswith(f"{tables.warehouse}/") for location in _locations(tables)):
+    # Spark writes file:/path where PyIceberg writes file:///path.
+    inside = (f"{tables.warehouse}/", f"{tables.warehouse}/".replace("file://", "file:", 1))
+    if all(location.startswith(inside) for location in _locations(tables)):
         return
     # Imported late: PyIceberg would add a second to every start.
     from relay.tables.relocation import relocate_tables

@@ -6,6 +6,7 @@ Each commit holds its log offsets, so the job that writes the table reads the mi
 from __future__ import annotations
 
 import logging
+import re
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
@@ -36,6 +37,8 @@ __all__ = [
 DAMAGE = (FileNotFoundError, ValidationError, ValueError, EOFError, zlib.error)
 """What reading a missing, empty or truncated metadata file raises."""
 _LOG = logging.getLogger(__name__)
+_ABSOLUTE = re.compile(r"(file:(//)?)?/[^/]")
+"""PyIceberg writes ``file:///path``, Spark ``file:/path``."""
 _AVRO_MAGIC = b"Obj\x01"
 _AVRO_SYNC_BYTES = 16
 
@@ -44,7 +47,7 @@ def local_tables(catalog: SqlCatalog) -> list[CatalogRow]:
     """Return the catalog's rows of the tables on this machine's file system."""
     with Session(catalog.engine) as session:
         rows = session.scalars(select(CatalogRow).where(CatalogRow.catalog_name == catalog.name))
-        return [row for row in rows if (row.metadata_location or "").startswith(("file:///", "/"))]
+        return [row for row in rows if _ABSOLUTE.match(row.metadata_location or "")]
 
 
 def roll_back(catalog: SqlCatalog, row: CatalogRow) -> None:

@@ -121,10 +121,10 @@ class BarPublisher:
         for bar, offset, partition in made:
             epoch = partition << 32 | self._source
             last = self._last.get(key_of(bar))
-            if last is not None:
-                is_old = last.stamp.publisher_epoch == epoch and offset < last.stamp.topic_sequence
-                if (is_old and stored is None) or is_same_bar(bar, last):
-                    continue
+            if last is not None and (
+                (stored is None and _is_replayed(bar, last, epoch, offset)) or is_same_bar(bar, last)
+            ):
+                continue
             bar.stamp.publisher_epoch, bar.stamp.topic_sequence = epoch, offset + 1
             self._last[key_of(bar)] = revised(bar, last)
             fresh.append(bar)
@@ -147,3 +147,12 @@ class BarPublisher:
                 self._unannounced[key] = bar
                 if len(self._unannounced) > _AGAIN_MAX:
                     del self._unannounced[next(iter(self._unannounced))]
+
+
+def _is_replayed(bar: market_pb2.OHLC, last: market_pb2.OHLC, epoch: int, offset: int) -> bool:
+    """Return whether the engine has closed a bar by a record that lies before the one of the last published bar."""
+    if last.stamp.publisher_epoch == epoch:
+        return offset < last.stamp.topic_sequence
+    # Offsets of two partitions of a grown topic cannot be compared, but a later bar has no fewer trades.
+    is_same_log = (last.stamp.publisher_epoch ^ epoch) & 0xFFFF_FFFF == 0
+    return is_same_log and (bar.trades, bar.revision) < (last.trades, last.revision)

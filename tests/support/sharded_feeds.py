@@ -128,7 +128,7 @@ def check_bars(folder: Path, seed: int, *, session: Any = None, batches: int = 1
     driven.turn(cores=2)
     driven.close()
     expected = sorted((message_of_bar(bar) for bar in made if not isinstance(bar, Recompute)), key=key_of)
-    assert len(expected) > SECONDS
+    assert any(bar.revision for bar in expected)
     assert sorted(feeds.published(HISTORY_TOPIC), key=key_of) == expected
     assert {bucket[:3] for bucket, _ in driven.job._store.waiting()} == {
         b[:3] for b in made if isinstance(b, Recompute)

@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 
 from relay.observability import Counters
+from relay.supervisor.moved_tables import adopt_moved_tables
 from relay.tables.offsets import SourceOffsets
-from relay.tables.relocation import relocate_tables
 from relay.tables.schema import OHLC_COLUMNS, OHLC_TABLE, TABLE_COLUMNS
 from relay.tables.writer import open_writable_tables
 from spark_jobs.history.contradictions import ContradictionLog
@@ -48,12 +48,13 @@ def test_both_read_the_same_instant_whoever_wrote_it_case_46(lake, spark, tmp_pa
     assert starts[:2] == starts[2:]
     rows = lake.session.sql(f"SELECT unix_micros(start) FROM {table} ORDER BY ticker, start").collect()
     assert [row[0] for row in rows] == starts
+    adopt_moved_tables(lake.settings, report=pytest.fail)
     # Manifests of both writers survive a move of the folder.
     lake.tables.sync(OHLC_TABLE)
     checksum, moved = lake.checksum(OHLC_TABLE), shutil.copytree(tmp_path, tmp_path.with_name("moved"))
     shutil.rmtree(tmp_path / "warehouse")
     settings = replace(lake_in(moved), catalog_name=lake.name)
-    relocate_tables(settings, report=print)
+    adopt_moved_tables(settings, report=print)
     assert contents(settings, OHLC_TABLE, key=("ticker", "start")) == found
     lake.session = session_on(spark, settings)
     assert lake.checksum(OHLC_TABLE) == checksum
