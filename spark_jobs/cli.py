@@ -4,62 +4,90 @@ from __future__ import annotations
 
 import threading
 from pathlib import Path
+from typing import Any
 
 import click
+from click.core import ParameterSource
 
 __all__ = ["command"]
 
-_NAMES = ["history", "ticks", "bars", "triggers", "maintenance", "archive"]
+_BATCH = ("rebuild-bars", "audit")
+_ALONE = (*_BATCH, "archive")
+_NAMES = ["history", "ticks", "bars", "triggers", "maintenance", *_ALONE]
+_ONLY_FOR = {
+    **dict.fromkeys(("once", "dry_run"), ("maintenance",)),
+    **dict.fromkeys(("tickers", "period", "start", "end", "as_json"), _BATCH),
+    **dict.fromkeys(("output", "store"), ("rebuild-bars",)),
+    "limit": ("audit",),
+}
 
 
 @click.command("job")
 @click.argument("names", metavar="NAME...", nargs=-1, required=True, type=click.Choice(_NAMES))
 @click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [job]).")
+@click.option("--data", type=click.Path(path_type=Path), help="Use the settings that `relay up` wrote to this folder.")
 @click.option("--master", help="Spark master, such as local[2] or spark://HOST:7077.")
 @click.option("--log-level", default="INFO", type=click.Choice(["DEBUG", "INFO", "WARNING", "ERROR"]))
-@click.option("--once", is_flag=True, help="maintenance: do everything once and end.")
-@click.option("--dry-run", is_flag=True, help="maintenance: say what there is to do, change nothing, and end.")
-@click.option("--parent-pid", type=int, help="End when this parent process has died.")
+@click.option("--once", is_flag=True, help="maintenance: run once and exit.")
+@click.option("--dry-run", is_flag=True, help="maintenance: print what would be done and exit.")
+@click.option("--ticker", "tickers", multiple=True, help="Batch jobs: only this ticker; may be repeated.")
+@click.option("--period", default="1m", show_default=True, help="Batch jobs: the period of the bars.")
+@click.option("--start", help="Batch jobs: bars that start at or after this ISO time (UTC unless it has a zone).")
+@click.option("--end", help="Batch jobs: bars that start before this time.")
+@click.option("--json", "as_json", is_flag=True, help="Batch jobs: print the report as JSON.")
+@click.option("--output", metavar="FOLDER", help="rebuild-bars: export the bars to a new folder of Parquet files.")
+@click.option("--store", is_flag=True, help="rebuild-bars: store new and changed bars; the bars job must be stopped.")
+@click.option(
+    "--limit", default=100, show_default=True, type=click.IntRange(1, 100_000), help="audit: disagreements to list."
+)
+@click.option("--parent-pid", type=int, help="Exit when this parent process has died.")
 def command(
     names: tuple[str, ...],
     config: Path | None,
+    data: Path | None,
     master: str | None,
     log_level: str,
     once: bool,
     dry_run: bool,
     parent_pid: int | None,
+    **batch_options: Any,
 ) -> None:
-    """Run one Spark job, or several in one driver.
+    """Run one Spark job, or several stream jobs in one driver.
 
     \b
-    history      event log -> Iceberg tables market.ohlc, market.tick_bars, market.coverage, market.symbol_metadata
-    ticks        event log -> Iceberg tables market.ticks, market.gaps
-    bars         ticks of the event log -> bars: running ones to subscribers, final ones also to the event log
-    triggers     ticks of the event log -> events of the triggers that clients registered: to the log, then to clients
-    maintenance  tables: small files become few, old snapshots and forgotten files go; by schedule, alone without Spark
-    archive      write the class archive that makes the next starts faster, and end
+    history       store fetched bars, bars made from ticks, and markets
+    ticks         store ticks and gaps
+    bars          make running and final bars from live ticks
+    triggers      match the registered triggers against live ticks
+    maintenance   compact files, expire snapshots, remove orphans; needs no Spark
+    rebuild-bars  batch job: make bars of any period from the stored ticks
+    audit         batch job: compare bars made from ticks with the exchange's candles
+    archive       write the Java class archive that speeds up later starts
 
-    On a cluster: spark-submit --master ... --jars CONNECTORS spark_jobs/jobs/submit.py history
-    (CONNECTORS: the files in the folder that `relay doctor` names for jars spark, separated by commas)
-    Ends with 0 on SIGTERM or Ctrl-C, 1 when the query cannot be kept running, 2 for wrong settings.
+    Batch jobs use the data folder .data unless other settings are given. For spark-submit, see docs/deployment.md.
+
+    Exit codes: 0 done or stopped, 1 a job keeps failing or the audit found disagreements, 2 wrong settings.
     """
     from relay.config import load_settings
     from relay.observability import configure_logging, end_group, is_orphaned, watch_parent
     from spark_jobs.runtime.settings import JobSettings
 
-    if "archive" in names and len(names) > 1:
-        raise click.UsageError("expected archive by itself: it ends when the archive is written, the others do not")
-    if (once or dry_run) and set(names) != {"maintenance"}:
-        raise click.UsageError("expected --once and --dry-run with maintenance by itself: the others do not end")
+    names = tuple(dict.fromkeys(names))
+    _check_usage(names)
     configure_logging(process=f"job-{'-'.join(names)}", level=log_level)
+    config = config or _written_config(data, is_batch=names[0] in _BATCH)
     settings = load_settings(JobSettings, overrides={"master": master}, config_file=config)
+    if names[0] in _BATCH:
+        from spark_jobs.batch.command import BatchOptions, run_batch_job
+
+        raise SystemExit(run_batch_job(names[0], settings, BatchOptions(**batch_options)))
     if names == ("archive",):
         from spark_jobs.runtime.class_archive import write_archive
 
         raise SystemExit(write_archive(settings))
     stopping = threading.Event()
     watch_parent(parent_pid, stopping.set)
-    if set(names) == {"maintenance"}:
+    if names == ("maintenance",):
         from spark_jobs.maintenance.service import keep_maintaining, maintain_once, print_plan
 
         if dry_run:
@@ -67,8 +95,35 @@ def command(
         raise SystemExit((maintain_once if once else keep_maintaining)(settings, stopping=stopping))
     from spark_jobs.run import run_jobs
 
-    code = run_jobs(settings, tuple(dict.fromkeys(names)), stopping=stopping)
+    code = run_jobs(settings, names, stopping=stopping)
     if is_orphaned(parent_pid):
-        # The JVM may wait for a Kafka that died with the parent.
+        # The JVM may be waiting for a Kafka that died with the parent.
         end_group()
     raise SystemExit(code)
+
+
+def _check_usage(names: tuple[str, ...]) -> None:
+    context = click.get_current_context()
+    for name in names:
+        if name in _ALONE and len(names) > 1:
+            raise click.UsageError(f"expected {name} by itself: it exits when it is done")
+    for option in context.command.params:
+        jobs = _ONLY_FOR.get(str(option.name), names)
+        if context.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE and set(names) - set(jobs):
+            raise click.UsageError(f"expected {option.opts[0]} only with {' or '.join(jobs)} by itself")
+
+
+def _written_config(data: Path | None, *, is_batch: bool) -> Path | None:
+    """Return the settings file of ``relay up``; batch jobs find the default one if nothing else names the tables."""
+    from relay.config import load_settings
+    from relay.errors import SettingsError
+    from spark_jobs.runtime.settings import JobSettings
+
+    if data is None and (not is_batch or "catalog_uri" in load_settings(JobSettings).model_fields_set):
+        return None
+    folder = (data or Path(".data")).resolve()
+    config = folder / "run" / "relay.toml"
+    # The file of a folder that was copied still names the original's tables.
+    if not config.is_file() or f"{folder}/" not in config.read_text():
+        raise SettingsError(f"relay up has not run in {folder}; start it there once, or choose --data or --config")
+    return config

@@ -6,7 +6,6 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 import pyspark
 from pyspark.sql import SparkSession
@@ -22,8 +21,7 @@ _SPARK = "4.1"
 _PROJECTIONS = "spark.sql.codegen.factoryMode"
 _COMPILERS = {
     "c1": ("-XX:TieredStopAtLevel=1",),
-    # Ten times Java's own thresholds. With Java's own, compiling still took a third of a processor after two minutes,
-    # with these a tenth after one.
+    # Ten times Java's own thresholds, at which compiling occupies a third of a core for minutes.
     "c2": (
         "-XX:Tier4InvocationThreshold=50000",
         "-XX:Tier4MinInvocationThreshold=6000",
@@ -33,13 +31,14 @@ _COMPILERS = {
 }
 
 
-def open_session(settings: JobSettings, *, name: str, archiving: bool = False) -> SparkSession:
+def open_session(settings: JobSettings, *, name: str, archiving: bool = False, is_batch: bool = False) -> SparkSession:
     """Open a session with the lake's catalog and Kafka's connector.
 
     Args:
         settings: of the job.
         name: application name.
         archiving: write the classes that were loaded to ``settings.class_archive`` when the JVM ends.
+        is_batch: the job may shuffle a whole table, and runs long enough for Java's optimizing compiler.
 
     Raises:
         SettingsError: no usable Java, or another Spark than the connectors are made for.
@@ -57,18 +56,20 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False) -
     properties = {
         "spark.ui.enabled": "false",
         "spark.sql.session.timeZone": "UTC",
-        "spark.sql.shuffle.partitions": "4",
+        "spark.ui.showConsoleProgress": str(is_batch and sys.stderr.isatty()).lower(),
+        **({} if is_batch else {"spark.sql.shuffle.partitions": "4"}),
         "spark.sql.execution.arrow.pyspark.enabled": "true",
         "spark.sql.streaming.metricsEnabled": "false",
         # How long a query without a trigger waits before it asks an idle log again; Spark's own is 10 ms.
         "spark.sql.streaming.pollingDelay": "50ms",
         "spark.sql.adaptive.coalescePartitions.enabled": "true",
         "spark.driver.memory": f"{settings.driver_memory_mebibytes}m",
-        **(
-            _local_properties(settings, archiving=archiving)
-            if settings.master.startswith("local")
-            else _cluster_properties(settings)
+        # The checkpoint is local and is never read after a restart, so a weaker and faster rename is enough.
+        "spark.sql.streaming.checkpointFileManagerClass": (
+            "org.apache.spark.sql.execution.streaming.checkpointing.FileSystemBasedCheckpointFileManager"
         ),
+        "spark.hadoop.fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem",
+        **_driver_properties(settings, compiler="c2" if is_batch else settings.driver_compiler, archiving=archiving),
         **spark_catalog_properties(settings),
         **settings.spark_properties,
     }
@@ -83,8 +84,7 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False) -
 def projections(session: SparkSession, *, are_compiled: bool) -> Iterator[None]:
     """Have Spark compile its projections, or go over their expressions, for the length of a block.
 
-    The Kafka source makes them anew for each partition that a micro-batch reads: to write and look up their code took a
-    third of a small task, while big ones, and merges, are quicker with it.
+    The Kafka source generates this code for every partition of every micro-batch, which pays only for large ones.
 
     Args:
         session: whose setting is changed; other sessions keep theirs.
@@ -114,31 +114,18 @@ def check_spark(version: str) -> None:
         )
 
 
-def _local_properties(settings: JobSettings, *, archiving: bool) -> dict[str, str]:
-    # The driver alone: loopback addresses, a quick collector, and class data from an archive where there is one.
-    options = ["-XX:+UseSerialGC", *_COMPILERS[settings.driver_compiler]]
+def _driver_properties(settings: JobSettings, *, compiler: str, archiving: bool) -> dict[str, str]:
+    """Under spark-submit the JVM is already running, and its own options decide these."""
+    options = ["-XX:+UseSerialGC", *_COMPILERS[compiler]]
     if settings.class_archive is not None and (archiving or settings.class_archive.exists()):
         flag = "ArchiveClassesAtExit" if archiving else "SharedArchiveFile"
         options += [f"-XX:{flag}={settings.class_archive}", "-Xlog:cds=off", "-Xlog:cds+dynamic=off", "-Xshare:auto"]
-    properties = {
-        "spark.driver.host": "127.0.0.1",
-        "spark.driver.bindAddress": "127.0.0.1",
-        "spark.driver.extraJavaOptions": " ".join(options),
-        # Correctness rests on the tables' own offsets, never on a checkpoint: a weaker rename is enough, and faster.
-        "spark.sql.streaming.checkpointFileManagerClass": (
-            "org.apache.spark.sql.execution.streaming.checkpointing.FileSystemBasedCheckpointFileManager"
-        ),
-        "spark.hadoop.fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem",
-    }
-    if settings.jars_folder is not None:
-        properties["spark.driver.extraClassPath"] = ":".join(_jars(settings.jars_folder))
+    properties = {"spark.driver.extraJavaOptions": " ".join(options)}
+    jars = [] if settings.jars_folder is None else sorted(map(str, settings.jars_folder.glob("*.jar")))
+    if jars:
+        properties["spark.driver.extraClassPath"] = ":".join(jars)
+    if settings.master.startswith("local"):
+        properties |= {"spark.driver.host": "127.0.0.1", "spark.driver.bindAddress": "127.0.0.1"}
+    elif jars:
+        properties["spark.jars"] = ",".join(jars)
     return properties
-
-
-def _cluster_properties(settings: JobSettings) -> dict[str, str]:
-    """The driver hands its jars to the executors; by spark-submit they come with ``--jars``."""
-    return {} if settings.jars_folder is None else {"spark.jars": ",".join(_jars(settings.jars_folder))}
-
-
-def _jars(folder: Path) -> list[str]:
-    return sorted(str(path) for path in folder.glob("*.jar"))

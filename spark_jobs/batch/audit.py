@@ -1,0 +1,126 @@
+"""``relay job audit``: compares bars made from the stored ticks with the exchange's stored candles."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
+
+import pyarrow as pa
+from pyspark.sql import functions as f
+
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range
+from relay.protocol.scaled import plain_text
+from relay.tables.filters import stored_time
+from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE
+from spark_jobs.bars.engine.gaps import ENDLESS_NS, GapTimeline
+from spark_jobs.batch.selection import BarSelection
+from spark_jobs.batch.tick_sums import bars_from_ticks
+
+__all__ = ["DISAGREEMENTS", "VERDICTS", "AuditReport", "audit"]
+
+DISAGREEMENTS = ("different", "no_ticks", "no_candle")
+VERDICTS = ("equal", *DISAGREEMENTS, "in_gap", "not_fetched")
+_VERDICTS = """
+WITH made AS (SELECT *, struct(open, high, low, close, volume) AS bar FROM {buckets}),
+recorded AS (SELECT ticker, min(start) AS first, max(start) AS last FROM made GROUP BY ticker),
+candles AS (
+  SELECT ticker, start, struct(open, high, low, close, volume) AS bar
+  FROM {ohlc} JOIN recorded USING (ticker)
+  WHERE is_fetched IS NOT false AND is_provisional IS NOT true AND start BETWEEN first AND last
+),
+pairs AS (
+  SELECT ticker, start, unix_micros(start) * 1000 AS start_ns, m.bar AS ticks, c.bar AS candle, m.incomplete
+  FROM made m FULL JOIN candles c USING (ticker, start)
+  WHERE m.skipped IS DISTINCT FROM 'unfinished' AND (m.bar IS NOT NULL OR c.bar.volume > 0)
+),
+covered AS (SELECT ticker, flatten(collect_list(covered)) AS ranges FROM {coverage} GROUP BY ticker),
+gaps AS (SELECT ticker, collect_list(struct(from_ns, to_ns)) AS spans FROM {gaps} GROUP BY ticker)
+SELECT /*+ BROADCAST(covered, gaps) */ ticker, string(date(start)) AS day, start_ns, ticks, candle,
+  CASE WHEN ticks = candle THEN 'equal'
+       WHEN coalesce(incomplete, exists(spans, g -> g.from_ns < start_ns + :period_ns AND g.to_ns >= start_ns))
+         THEN 'in_gap'
+       WHEN ticks IS NULL THEN 'no_ticks'
+       WHEN candle IS NOT NULL THEN 'different'
+       WHEN exists(ranges, r -> r.start_ns <= start_ns AND start_ns < r.end_ns) THEN 'no_candle'
+       ELSE 'not_fetched' END AS verdict
+FROM pairs LEFT JOIN covered USING (ticker) LEFT JOIN gaps USING (ticker)
+"""
+_GAPS = pa.schema([("ticker", pa.string()), ("state", pa.string()), ("from_ns", pa.int64()), ("to_ns", pa.int64())])
+
+
+class AuditReport(NamedTuple):
+    """Rows for JSON or a table.
+
+    Attributes:
+        days: for each ticker and UTC day, the number of bars with each of :data:`VERDICTS`.
+        gaps: that the feeds have reported and that were not filled.
+        disagreements: the first ones, with both sides' values.
+    """
+
+    days: list[dict[str, Any]]
+    gaps: list[dict[str, Any]]
+    disagreements: list[dict[str, Any]]
+
+
+def audit(selection: BarSelection, *, limit: int) -> AuditReport:
+    """Compare prices and volume exactly, from each ticker's first to its last selected tick.
+
+    Args:
+        limit: how many disagreements are listed; all are counted.
+    """
+    session, (buckets, timelines) = selection.session, bars_from_ticks(selection)
+    gaps = list(_unfilled(timelines, selection.within))
+    verdicts = session.sql(
+        _VERDICTS,
+        {"period_ns": selection.period_seconds * NANOSECONDS},
+        # Coverage before candles: what is covered is visible.
+        coverage=selection.rows(COVERAGE_TABLE).where(f.col("period_seconds") == selection.period_seconds),
+        ohlc=selection.bars(OHLC_TABLE),
+        buckets=buckets.persist(),
+        gaps=session.createDataFrame(pa.Table.from_pylist(gaps, _GAPS)),
+    ).persist()
+    try:
+        counts = [f.count_if(f.col("verdict") == verdict).alias(verdict) for verdict in VERDICTS]
+        days = sorted(verdicts.groupBy("ticker", "day").agg(*counts).collect())
+        listed = verdicts.where(f.col("verdict").isin(*DISAGREEMENTS)).sort("ticker", "start_ns").take(limit)
+    finally:
+        verdicts.unpersist()
+        buckets.unpersist()
+    return AuditReport(
+        [day.asDict() for day in days],
+        [
+            {"ticker": g["ticker"], "state": g["state"], "from": _time(g["from_ns"]), "to": _time(g["to_ns"])}
+            for g in gaps
+        ],
+        [
+            {
+                "ticker": row.ticker,
+                "start": _time(row.start_ns),
+                "verdict": row.verdict,
+                "ticks": _values(row.ticks),
+                "candle": _values(row.candle),
+            }
+            for row in listed
+        ],
+    )
+
+
+def _unfilled(timelines: Mapping[str, GapTimeline], within: Range) -> Iterator[dict[str, Any]]:
+    for ticker, timeline in sorted(timelines.items()):
+        spans = [(*span, "UNFILLABLE") for span in timeline.lost] + [
+            (g.from_ns, g.to_ns, "OPEN") for g in timeline.open
+        ]
+        for from_ns, to_ns, state in sorted(spans):
+            if from_ns < within.end_ns and to_ns >= within.start_ns:
+                yield {"ticker": ticker, "state": state, "from_ns": from_ns, "to_ns": to_ns}
+
+
+def _time(time_ns: int) -> str | None:
+    return None if time_ns == ENDLESS_NS else stored_time(time_ns).isoformat().replace("+00:00", "Z")
+
+
+def _values(bar: Any) -> dict[str, str | None] | None:
+    if bar is None:
+        return None
+    return {name: None if number is None else plain_text(number) for name, number in bar.asDict().items()}

@@ -1,0 +1,132 @@
+"""Runs a batch job for the command line: checks its options, opens Spark, prints its report."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import click
+from rich.table import Table
+from rich.text import Text
+
+from relay.errors import PeerError, SettingsError
+from relay.eventlog.kafka import KafkaEventLog
+from relay.observability.console import table_console
+from relay.protocol.periods import align_up_ns, parse_period
+from relay.protocol.ranges import Range
+from relay.protocol.tickers import parse_ticker
+from relay.protocol.times import TIME_NS_MAX
+from relay.tables.catalog import open_table, storage_errors
+from relay.tables.catalog_file import FollowedCatalog
+from relay.tables.filters import stored_time
+from relay.tables.schema import TICKS_TABLE
+from spark_jobs.batch.audit import audit
+from spark_jobs.batch.rebuild import rebuild_bars, sole_publisher
+from spark_jobs.batch.selection import BarSelection
+from spark_jobs.runtime.session import open_session
+from spark_jobs.runtime.settings import JobSettings
+
+__all__ = ["BatchOptions", "run_batch_job"]
+
+_STATUSES = ("new", "changed", "equal", "unfinished", "open gap", "overflow")
+
+
+@dataclass(frozen=True, slots=True)
+class BatchOptions:
+    """The options of ``relay job rebuild-bars`` and ``relay job audit``, as typed."""
+
+    tickers: tuple[str, ...] = ()
+    period: str = "1m"
+    start: str | None = None
+    end: str | None = None
+    output: str | None = None
+    store: bool = False
+    limit: int = 100
+    as_json: bool = False
+
+
+def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> int:
+    """Return the exit code: 1 if an audit has found disagreements.
+
+    Raises:
+        SettingsError: an option is wrong, or there are no tables.
+    """
+    selected, output = _selected(options), _new_folder(options.output)
+    with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors("opening market.ticks"):
+        if open_table(catalog.current(), TICKS_TABLE) is None:
+            raise SettingsError("the catalog has no table market.ticks; name the platform's folder with --data")
+    with ExitStack() as opened:
+        store = None
+        if options.store:
+            log = opened.enter_context(closing(KafkaEventLog(settings.log_bootstrap_servers, client_id=name)))
+            store = opened.enter_context(sole_publisher(settings, log))
+        session = open_session(settings, name=f"market-relay-{name}", is_batch=True)
+        opened.callback(session.stop)
+        selection = BarSelection(session, settings.catalog_name, *selected)
+        if name == "audit":
+            report = audit(selection, limit=options.limit)._asdict()
+        else:
+            counts = rebuild_bars(selection, output=output, store=store)
+            report = {"bars": [{"ticker": t, **dict.fromkeys(_STATUSES, 0), **found} for t, found in counts.items()]}
+    if options.as_json:
+        click.echo(json.dumps(report))
+    else:
+        _print(report, options)
+    return int(bool(report.get("disagreements")))
+
+
+def _selected(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
+    """Return tickers, period and the buckets that start in the given range."""
+    try:
+        tickers, period = tuple(str(parse_ticker(ticker)) for ticker in options.tickers), parse_period(options.period)
+    except PeerError as error:
+        raise SettingsError(str(error)) from error
+    start_ns, end_ns = _time_ns("--start", options.start, 0), _time_ns("--end", options.end, TIME_NS_MAX)
+    if start_ns >= end_ns:
+        raise SettingsError(f"expected --start before --end, got {options.start} and {options.end}")
+    return tickers, period, Range(align_up_ns(start_ns, period), align_up_ns(end_ns, period))
+
+
+def _time_ns(option: str, text: str | None, default: int) -> int:
+    if text is None:
+        return default
+    try:
+        time = datetime.fromisoformat(text)
+    except ValueError as error:
+        raise SettingsError(f"expected {option} like 2024-03-01 or 2024-03-01T12:00:00Z, got {text!r}") from error
+    micros = (time.replace(tzinfo=time.tzinfo or UTC) - stored_time(0)) // timedelta(microseconds=1)
+    return min(max(micros * 1000, 0), TIME_NS_MAX)
+
+
+def _new_folder(output: str | None) -> str | None:
+    if output is None or "://" in output:
+        return output
+    if Path(output).exists():
+        raise SettingsError(f"expected a new folder for --output, but {output} exists; choose another name")
+    return f"file://{Path(output).resolve()}"
+
+
+def _print(report: Mapping[str, Sequence[Mapping[str, Any]]], options: BatchOptions) -> None:
+    for title, rows in report.items():
+        if rows:
+            table = Table(*(name.replace("_", " ") for name in rows[0]), title=title)
+            for row in rows:
+                table.add_row(*map(_cell, row.values()))
+            table_console().print(table)
+    if not any(report.values()):
+        click.echo("No finished bars: the tables have no ticks for this selection. Subscribed tickers are recorded.")
+    elif any(day["not_fetched"] for day in report.get("days", ())):
+        click.echo("Some candles were never fetched. Fetch them with `relay history`, then audit again.")
+    elif "bars" in report and not (options.output or options.store):
+        click.echo("Nothing was written. Export the bars with --output FOLDER, or add them to the tables with --store.")
+
+
+def _cell(value: object) -> Text:
+    if isinstance(value, dict):
+        return Text("\n".join(f"{name} {number}" for name, number in value.items()))
+    return Text("" if value is None else str(value))

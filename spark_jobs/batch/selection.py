@@ -1,0 +1,48 @@
+"""The part of the tables that a batch job works on."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as f
+
+from relay.protocol.ranges import Range
+from relay.tables.schema import NAMESPACE
+
+__all__ = ["BarSelection"]
+
+
+@dataclass(frozen=True, slots=True)
+class BarSelection:
+    """Bars of one period.
+
+    Attributes:
+        tickers: empty for all.
+        within: on the period's grid.
+    """
+
+    session: SparkSession
+    catalog: str
+    tickers: tuple[str, ...]
+    period_seconds: int
+    within: Range
+
+    def rows(self, table: str) -> DataFrame:
+        """Return the tickers' rows at the table's current snapshot, whatever is committed while the job runs."""
+        name = f"`{self.catalog}`.{NAMESPACE}.{table}"
+        head = self.session.table(f"{name}.refs").where("name = 'main'").first()
+        reader = self.session.read
+        rows = (
+            reader.table(name).limit(0) if head is None else reader.option("versionAsOf", head.snapshot_id).table(name)
+        )
+        return rows.where(f.col("ticker").isin(*self.tickers)) if self.tickers else rows
+
+    def bars(self, table: str) -> DataFrame:
+        """Return the selected rows of ``market.ohlc`` or ``market.tick_bars``."""
+        return self.in_range(self.rows(table), "start").where(f.col("period_seconds") == self.period_seconds)
+
+    def in_range(self, rows: DataFrame, column: str) -> DataFrame:
+        """Filter by a timestamp column, which lets Iceberg skip partitions."""
+        start, end = (f.timestamp_micros(f.lit(ns // 1000)) for ns in (self.within.start_ns, self.within.end_ns))
+        return rows.where((f.col(column) >= start) & (f.col(column) < end))

@@ -1,0 +1,164 @@
+"""``relay job rebuild-bars`` and ``relay job audit`` on real tables, in the shared Spark session."""
+
+from __future__ import annotations
+
+import json
+import random
+import runpy
+from contextlib import closing
+from decimal import Decimal
+from pathlib import Path
+
+import pyarrow.parquet as pq
+import pytest
+import tomlkit
+from click.testing import CliRunner
+
+from relay.errors import RetryableError, SettingsError
+from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC
+from relay.protocol.periods import align_down_ns
+from relay.protocol.ranges import Range
+from relay.protocol.v1 import market_pb2
+from relay.tables.reader import open_tables
+from spark_jobs.bars.messages import message_of_bar
+from spark_jobs.bars.stored_bar import bar_of_ticks, gap_timeline_of
+from spark_jobs.cli import command
+from spark_jobs.run import STREAMING_JOBS
+from spark_jobs.runtime.checkpoints import lock_checkpoints
+from tests.support.batches import BASE_NS, BTC, MINUTE_NS, batch, record
+from tests.support.sharded_feeds import FeedLog
+from tests.support.spark import session_on
+from tests.support.stream_jobs import DrivenJob
+
+pytestmark = [pytest.mark.spark, pytest.mark.timeout(600)]
+S = 10**9
+
+
+class Lake(FeedLog):
+    """Tables that the stream jobs fill from an in-memory log."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder, random.Random(3), tick_bars_wait_seconds=0)
+        self.folder, self.number = folder, 0
+        (folder / "run").mkdir()
+        (folder / "run" / "relay.toml").write_text(tomlkit.dumps({"job": self.settings.model_dump(exclude_unset=True)}))
+
+    def put(self, message, topic: str = TICK_TOPIC) -> None:
+        self.log.append(topic, key=BTC.encode(), value=record(message))
+
+    def trade(self, time_ns: int, price: int, amount: int, **more) -> None:
+        self.number += 1
+        self.put(
+            market_pb2.Tick(
+                ticker=BTC, trade_id=str(self.number), timestamp=time_ns, price=price, amount=amount, **more
+            )
+        )
+
+    def gap(self, state: str, number: int, from_ns: int, to_ns: int) -> None:
+        ids = {"from_trade_id": str(number), "to_trade_id": str(number)}
+        self.put(market_pb2.Gap(ticker=BTC, state=state, from_time=from_ns, to_time=to_ns, **ids))
+
+    def commit(self) -> None:
+        for name in ("ticks", "history"):
+            DrivenJob(lambda name=name: STREAMING_JOBS[name](self.context())).turn()
+
+    def run(self, *arguments: str):
+        return CliRunner().invoke(command, [*arguments, "--data", str(self.folder)], catch_exceptions=False)
+
+
+@pytest.fixture
+def lake(spark, tmp_path, monkeypatch) -> Lake:
+    lake = Lake(tmp_path)
+    lake.session = session_on(spark, lake.settings.tables())
+    monkeypatch.setattr(lake.session, "stop", lambda: None)
+    monkeypatch.setattr("spark_jobs.batch.command.open_session", lambda *_, **__: lake.session)
+    monkeypatch.setattr("spark_jobs.batch.command.KafkaEventLog", lambda *_, **__: lake.log)
+    monkeypatch.setattr("relay.observability.configure_logging", lambda **_: None)
+    return lake
+
+
+def test_rebuilt_bars_are_exact_and_are_stored_as_revisions(lake: Lake, tmp_path: Path):
+    starts, rng = [align_down_ns(BASE_NS, 7) + bucket * 7 * S for bucket in range(9)], lake.rng
+    lake.gap("UNFILLABLE", 900, starts[0] - S, starts[0] + 1)
+    for _ in range(200):
+        quote = rng.choice([{}, {"quote_amount": rng.randint(1, 10**12), "quote_decimals": 18}])
+        scales = {"price_decimals": rng.choice([2, 8]), "amount_decimals": 9, "taker_buy": rng.random() < 0.5}
+        lake.trade(starts[0] + rng.randrange(21) * S, rng.randint(1, 9), rng.randint(1, 10**12), **quote, **scales)
+    lake.trade(starts[3], 1234, 15, price_decimals=8, amount_decimals=1)
+    lake.trade(starts[4], 3, 7, price_decimals=18, amount_decimals=18)  # a quote volume of 36 decimals
+    for _ in range(12):
+        lake.trade(starts[5], 1, 1, quote_amount=9 * 10**18, quote_decimals=0)  # the quote volume overflows
+        lake.trade(starts[6], 1, 9 * 10**18)  # the volume overflows
+    lake.trade(starts[5], 2, 1)
+    lake.gap("OPEN", 950, starts[7], starts[7] + 1)
+    for start in starts[6:]:
+        lake.trade(start, 2, 1)
+    lake.commit()
+    rebuild, skipped = ("rebuild-bars", "--period", "7s", "--store"), {"overflow": 1, "open gap": 1, "unfinished": 1}
+    with closing(lock_checkpoints(str(tmp_path), job="bars")), pytest.raises(SettingsError, match="bars job stopped"):
+        lake.run(*rebuild)
+
+    report = json.loads(lake.run(*rebuild, "--json", "--output", str(tmp_path / "out")).stdout)
+    assert report == {"bars": [{"ticker": BTC, "new": 6, "changed": 0, "equal": 0, **skipped}]}
+    tables = open_tables(lake.settings.tables())
+    gaps, ticks = (
+        gap_timeline_of(tables.read_gaps(BTC)),
+        {s: tables.read_ticks(BTC, within=Range(s, s + 7 * S)) for s in starts[:6]},
+    )
+    expected = [bar_of_ticks(rows, gaps, ticker=BTC, period_seconds=7, start_ns=start) for start, rows in ticks.items()]
+    assert list(lake.published(HISTORY_TOPIC)) == list(map(message_of_bar, expected))
+    assert pq.read_table(tmp_path / "out")["quote_volume"].to_pylist()[3:] == [Decimal("0.00001851"), None, None]
+    with pytest.raises(RetryableError, match="has not stored all"):
+        lake.run(*rebuild)
+
+    lake.trade(starts[3], 5, 1)
+    lake.commit()
+    report = json.loads(lake.run(*rebuild, "--json", "--ticker", BTC).stdout)
+    assert report == {"bars": [{"ticker": BTC, "new": 0, "changed": 1, "equal": 5, **skipped}]}
+    lake.commit()
+    assert tables.read_bars(BTC, 7, within=Range(0, starts[-1]))["revision"].to_pylist() == [0, 0, 0, 1, 0, 0]
+
+
+def test_the_audit_gives_each_bar_its_verdict(lake: Lake, monkeypatch, capsys):
+    fetched = batch(range(5))
+    for candle in fetched.rows:
+        candle.open = candle.high = candle.low = candle.close = 500
+        candle.price_decimals, candle.volume = 2, "3"
+    del fetched.rows[4]
+    fetched.total_rows = 4
+    lake.put(fetched, HISTORY_TOPIC)
+    lake.gap("FILLED", 800, BASE_NS - S, BASE_NS - 1)
+    lake.gap("UNFILLABLE", 900, BASE_NS + 3 * MINUTE_NS, BASE_NS + 3 * MINUTE_NS + S)
+    for minute in (0, 1, 4, 5, 6):
+        lake.trade(BASE_NS + minute * MINUTE_NS, 5, 3 * 10**18 + (minute == 1), amount_decimals=18)
+    lake.commit()
+    done = lake.run("audit", "--json")
+    report = json.loads(done.stdout)
+    [day] = report["days"]
+    assert [day[name] for name in ("equal", "different", "no_ticks", "in_gap", "no_candle", "not_fetched")] == [1] * 6
+    assert [gap["state"] for gap in report["gaps"]] == ["UNFILLABLE"]
+    different, *others = report["disagreements"]
+    assert (different["ticks"]["volume"], different["candle"]["volume"]) == ("3.000000000000000001", "3")
+    assert ([one["verdict"] for one in others], done.exit_code) == (["no_ticks", "no_candle"], 1)
+
+    # The example's own session is started by the cluster's end-to-end test; here its query runs in the shared one.
+    monkeypatch.setattr("pyspark.sql.SparkSession.Builder.getOrCreate", lambda _: lake.session)
+    monkeypatch.setattr("sys.argv", ["example", str(lake.folder)])
+    runpy.run_path(str(Path(__file__).resolve().parents[3] / "examples" / "spark_tables.py"))
+    assert f"|{BTC}|{day['day']}|4 " in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("arguments", "reason"),
+    [
+        (["--period", "soon"], "period"),
+        (["--ticker", "x' OR 1=1"], "ticker"),
+        (["--start", "yesterday"], "expected --start like"),
+        (["--start", "2024-02-01", "--end", "2024-01-01"], "before --end"),
+        (["--output", "."], "exists"),
+        ([], "no table market.ticks"),
+    ],
+)
+def test_wrong_options_are_refused_with_the_reason(lake: Lake, arguments, reason):
+    with pytest.raises(SettingsError, match=reason):
+        lake.run("rebuild-bars", *arguments)
