@@ -28,6 +28,14 @@ x-platform: &platform
   read_only: true
   tmpfs: [/tmp]
 
+x-spark: &spark
+  <<: *confined
+  image: market-relay-spark:${MARKET_RELAY_VERSION:-0.2.0}
+  build:
+    context: .
+    target: spark
+    args: *build-args
+
 x-healthy: &healthy
   interval: 2s
   timeout: 5s
@@ -178,15 +186,45 @@ services:
       resources:
         limits: {cpus: "1", memory: 512M}
 
-  history:
-    <<: *confined
-    image: market-relay-spark:${MARKET_RELAY_VERSION:-0.2.0}
-    build:
-      context: .
-      target: spark
-      args: *build-args
+  spark-master:
+    <<: *spark
+    profiles: [cluster]
+    entrypoint: [python, -m, relay.supervisor.spark_cluster, master, --host, spark-master, --port, "7077"]
     environment:
-      RELAY_JOB_MASTER: local[2]
+      # A restarted master has to remember the driver, which does not register twice.
+      SPARK_MASTER_OPTS: -Dspark.deploy.recoveryMode=FILESYSTEM -Dspark.deploy.recoveryDirectory=/tmp/recovery
+    networks: [inside]
+    healthcheck:
+      <<: *healthy
+      test: [CMD, healthy, "http://spark-master:8080/json/"]
+    deploy:
+      resources:
+        limits: {cpus: "1", memory: 512M}
+
+  spark-worker:
+    # One core each; add more with --scale spark-worker=N, also while the jobs run.
+    <<: *spark
+    profiles: [cluster]
+    entrypoint: [python, -m, relay.supervisor.spark_cluster, worker, "spark://spark-master:7077"]
+    environment:
+      SPARK_WORKER_CORES: "1"
+      SPARK_WORKER_MEMORY: 1g
+      SPARK_WORKER_DIR: /tmp/work
+    networks: [inside]
+    depends_on:
+      spark-master: {condition: service_healthy}
+    healthcheck:
+      <<: *healthy
+      test: [CMD-SHELL, "healthy http://$$(hostname):8081/json/"]
+    deploy:
+      replicas: 2
+      resources:
+        limits: {cpus: "2", memory: 2560M}
+
+  history:
+    <<: *spark
+    environment:
+      RELAY_JOB_MASTER: ${SPARK_MASTER:-local[2]}
       RELAY_JOB_LOG_BOOTSTRAP_SERVERS: kafka:9092
       RELAY_JOB_CATALOG_URI: postgresql+psycopg2://relay:${CATALOG_PASSWORD:-local-only-catalog}@catalog:5432/lake
       RELAY_JOB_CATALOG_PROPERTIES: *catalog-properties

@@ -17,7 +17,7 @@ from typing import Any
 import psutil
 
 from relay.supervisor.failure_reason import failure_reason
-from relay.supervisor.plan import Part
+from relay.supervisor.part import Part
 from relay.supervisor.restarts import RestartPolicy
 
 __all__ = ["Child", "get_json", "is_ready", "stop_all"]
@@ -106,7 +106,7 @@ def get_json(url: str) -> dict[str, Any]:
 
 
 def is_ready(part: Part, pid: int | None) -> bool:
-    """Ask a part whether it is ready; a port that somebody else than its process (or child) holds does not count."""
+    """Return whether a part is ready. A port counts only if the part's process, or a child, holds it."""
     if pid is None:
         return False
     if part.ready_url:

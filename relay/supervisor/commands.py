@@ -42,14 +42,15 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 @click.option("--replay", "replay_file", type=click.Path(path_type=Path), help="Serve a recording instead.")
 @click.option("--ticker", "replay_ticker", help="Ticker of the recording, e.g. XRP/ETH.BINANCE.")
 @click.option("--seed", type=int, help="Seed of the simulated market.")
-@click.option("--once", is_flag=True, help="End with 0 after the first result.")
+@click.option("--spark-workers", type=int, metavar="N", help="Run the jobs on a Spark cluster of N one-core workers.")
+@click.option("--once", is_flag=True, help="Exit after the first result.")
 @click.option("--no-first-request", is_flag=True, help="Only start the parts.")
 def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: Any) -> None:
     """Run the whole platform on this machine, without a container engine.
 
     Starts the simulated exchange (or --live, or --replay FILE --ticker T), Kafka, gateway, manager, ingestor and the
     Spark job under one data folder, asks for a first piece of history, and stays until Ctrl-C. A second start
-    goes on with the same data.
+    continues with the same data.
 
     \b
     Exit codes: 0 stopped (or --once: first result shown), 1 a part failed, 2 wrong settings or a taken port,
@@ -90,17 +91,17 @@ def down(*, config: Path | None, **overrides: Any) -> None:
     settings = load_settings(UpSettings, overrides=overrides, config_file=config)
     state = read_state(settings.data_folder)
     if state is None:
-        click.echo(f"nothing runs on {settings.data_folder.resolve()}")
+        click.echo(f"the platform is not running in {settings.data_folder.resolve()}")
         return
     if state["pid"] is None:
-        raise RetryableError(f"the relay up on {settings.data_folder.resolve()} starts or ends just now; try again")
+        raise RetryableError(f"the relay up on {settings.data_folder.resolve()} is starting or stopping; try again")
     with suppress(psutil.NoSuchProcess):
         psutil.Process(state["pid"]).send_signal(signal.SIGTERM)
     deadline_s = time.monotonic() + settings.stop_seconds + 10
-    # The lock is free when the supervisor is gone, whoever its parent is and whether it has been waited for.
+    # The lock is released when the supervisor exits, even if its parent has not reaped it.
     while read_state(settings.data_folder) is not None:
         if time.monotonic() > deadline_s:
-            raise RetryableError(f"relay up (pid {state['pid']}) has not ended yet; look at its terminal")
+            raise RetryableError(f"relay up (pid {state['pid']}) has not ended yet; check its terminal")
         time.sleep(0.1)
     click.echo("stopped")
 
@@ -110,9 +111,9 @@ def down(*, config: Path | None, **overrides: Any) -> None:
 @_CONFIG
 @click.option("--json", "as_json", is_flag=True, help="For machines.")
 def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
-    """Show every part of a running platform: health, memory, restarts, log; of each streaming query rates and lag.
+    """Show each part's health, memory and restarts, and each job's rate, lag and where its batches ran.
 
-    Exit codes: 0 all ready, 1 something is not ready or nothing runs.
+    Exit codes: 0 all ready, 1 something is not ready or the platform is not running.
     """
     settings = load_settings(UpSettings, overrides=overrides, config_file=config)
     state = read_state(settings.data_folder)
@@ -120,7 +121,9 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
     if as_json:
         click.echo(json.dumps({"running": state is not None, "parts": parts}))
     elif state is None:
-        click.echo(f"nothing runs on {settings.data_folder.resolve()}; start it with: {own_command()} up")
+        click.echo(
+            f"the platform is not running in {settings.data_folder.resolve()}; start it with: {own_command()} up"
+        )
     else:
         table_console().print(parts_table(parts))
         if (queries := queries_table(parts)) is not None:
@@ -134,9 +137,9 @@ def _check_replay(settings: UpSettings) -> None:
     if settings.replay_file is not None and not settings.replay_file.is_file():
         raise SettingsError(f"expected a recording at {settings.replay_file}, but there is no such file")
     if (settings.replay_file is None) != (not settings.replay_ticker):
-        raise SettingsError("--replay FILE and --ticker T go together")
+        raise SettingsError("--replay FILE and --ticker T must be given together")
     if settings.live and settings.replay_file is not None:
-        raise SettingsError("--live and --replay exclude each other")
+        raise SettingsError("--live and --replay cannot be combined")
 
 
 def _first_request(settings: UpSettings, supervisor: Supervisor, report: Any) -> int:
@@ -155,7 +158,11 @@ def _first_request(settings: UpSettings, supervisor: Supervisor, report: Any) ->
     if child.poll() is None:
         child.terminate()
         child.wait()
-    report("first result is there" if child.returncode == 0 else f"the first request ended with {child.returncode}")
+    report(
+        "the first request succeeded"
+        if child.returncode == 0
+        else f"the first request failed with exit code {child.returncode}"
+    )
     return 0 if supervisor.stopping else int(child.returncode)
 
 

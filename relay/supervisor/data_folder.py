@@ -1,4 +1,4 @@
-"""The data folder of one supervisor: its lock, what it says of its parts, and who holds it.
+"""A supervisor's data folder: its lock, and the state file that lists its parts.
 
 ::
 
@@ -71,7 +71,7 @@ class DataFolder:
         except OSError as error:
             raise SettingsError(
                 f"expected a data folder at {self.path} that can be written, but {error.filename or self.path}: "
-                f"{error.strerror}; mend its rights or free some space, or choose another --data folder"
+                f"{error.strerror}; fix its permissions or free some space, or choose another --data folder"
             ) from error
         self.was_stopped_cleanly = not self._lock.read()
         self._lock.seek(0)
@@ -81,7 +81,7 @@ class DataFolder:
         (self.path / STATE_FILE).unlink(missing_ok=True)
 
     def write_state(self, parts: Sequence[Mapping[str, Any]]) -> None:
-        """Replace what readers are told of the parts.
+        """Replace the state file.
 
         Raises:
             OSError: the disk is full or broken; readers still see the former text.
@@ -101,7 +101,7 @@ class DataFolder:
 def read_state(data_folder: Path) -> dict[str, Any] | None:
     """Return what a running supervisor has written about its parts; None when none runs on the folder.
 
-    The pid is the lock holder's; None while it cannot be told for sure. Reading never stands in a start's way.
+    The pid is the lock holder's, or None while that is uncertain. Reading never blocks a start.
 
     Raises:
         SettingsError: the path is no data folder, or must not be read.

@@ -30,7 +30,7 @@ def main(arguments: list[str]) -> int:
         for child in started:
             child.terminate()
 
-    # Before the program is there: a signal in between would end the guard alone, by a code that says nothing.
+    # Installed first: a signal during the start would otherwise end the guard and leave the program.
     signal.signal(signal.SIGTERM, stop)
     signal.signal(signal.SIGINT, stop)
     # No other thread runs yet, so the function between fork and exec is safe.

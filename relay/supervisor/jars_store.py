@@ -1,7 +1,7 @@
 """The jars of Kafka and Spark: pinned versions, checked against our own list of SHA-256 sums, fetched once.
 
 PySpark carries the Ivy resolver among its own jars; run with the Java at hand it needs no Maven on the machine, keeps
-what it has, and goes on after an interruption.
+what it has, and resumes after an interruption.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def ensure_jars(group: str, java: Java, *, report: Callable[[str], None]) -> Pat
     Args:
         group: one of :data:`JAR_GROUPS`.
         java: runs the resolver.
-        report: told in a sentence when something is fetched.
+        report: receives a message before a download.
 
     Raises:
         RetryableError: not everything could be fetched (offline?); what has come stays for the next try.
@@ -79,7 +79,7 @@ def _fetch(group: str, java: Java, folder: Path) -> None:
             raise RetryableError(
                 f"could not fetch {len(missing)} of {len(pinned_sums(group))} jars for {group} "
                 f"({', '.join(missing[:3])} …). Is this machine offline, or is the Maven repository not reachable? "
-                f"Try again: what has come stays. Resolver's last words: {_last_words(answer.stdout)}",
+                f"Try again; finished downloads are kept. Resolver output: {_last_lines(answer.stdout)}",
                 code=ErrorCode.UNAVAILABLE,
             )
         for name, digest in pinned_sums(group).items():
@@ -105,7 +105,7 @@ def _ivy_jar() -> Path:
     return found[0]
 
 
-def _last_words(text: str) -> str:
+def _last_lines(text: str) -> str:
     lines = [line.strip() for line in text.splitlines() if line.strip()]
     wrong = [line for line in lines if "not found" in line or "ERROR" in line or "Exception" in line]
     return " | ".join((wrong or lines)[-3:])

@@ -96,7 +96,7 @@ class KafkaServer:
         """Write the settings and format the storage; a formatted one is left as it is.
 
         Raises:
-            StorageError: the storage cannot be formatted; carries Kafka's words.
+            StorageError: the storage cannot be formatted; includes Kafka's output.
         """
         self.folder.mkdir(parents=True, exist_ok=True)
         (self.folder / "server.properties").write_text(

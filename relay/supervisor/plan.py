@@ -5,42 +5,24 @@ from __future__ import annotations
 import hashlib
 import os
 import sys
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from relay.supervisor.java import Java, cache_folder
 from relay.supervisor.kafka_server import JAVA_ENVIRONMENT, KafkaServer
+from relay.supervisor.part import Part, guarded
 from relay.supervisor.settings import UpSettings
+from relay.supervisor.spark_cluster import LocalSparkCluster
 
-__all__ = ["Part", "archive_part", "class_archive", "part_settings", "platform_parts"]
+__all__ = ["archive_part", "class_archive", "part_settings", "platform_parts"]
 
 RELAY = (sys.executable, "-c", "from relay.cli import main; main()")
+_BATCH_RECORDS_PER_CORE = 100_000
 
 
-@dataclass(frozen=True, slots=True)
-class Part:
-    """One process of the platform.
-
-    Attributes:
-        name: in ``relay status`` and in the log's file name.
-        command: command line.
-        ready_url: answers 200 when the part is ready; empty when readiness is a TCP port.
-        ready_port: TCP port that is open when the part is ready.
-        environment: added to the supervisor's own.
-        stop_rank: parts of a lower rank are stopped first.
-    """
-
-    name: str
-    command: Sequence[str]
-    ready_url: str = ""
-    ready_port: int = 0
-    environment: Mapping[str, str] = field(default_factory=dict)
-    stop_rank: int = 0
-
-
-def platform_parts(settings: UpSettings, *, java: Java, kafka: KafkaServer, config_file: Path) -> list[Part]:
+def platform_parts(
+    settings: UpSettings, *, java: Java, kafka: KafkaServer, cluster: LocalSparkCluster | None = None, config_file: Path
+) -> list[Part]:
     """Return the parts in the order in which they are started."""
     host, ports = settings.host, settings.ports
     parent = ("--parent-pid", str(os.getpid()))
@@ -49,6 +31,7 @@ def platform_parts(settings: UpSettings, *, java: Java, kafka: KafkaServer, conf
         "PYTHONUNBUFFERED": "1",
         "JAVA_HOME": str(java.home),
         **JAVA_ENVIRONMENT,
+        **(cluster.environment if cluster else {}),
     }
 
     def process(name: str, *arguments: str, status_port: int, health: str = "/health", stop_rank: int = 0) -> Part:
@@ -56,15 +39,18 @@ def platform_parts(settings: UpSettings, *, java: Java, kafka: KafkaServer, conf
         return Part(name, (*RELAY, *arguments, *parent), ready_url=url, environment=shared, stop_rank=stop_rank)
 
     jobs = (*settings.jobs, *(("maintenance",) if settings.maintenance else ()))
+    # Not in the settings file: the stream jobs take all of the cluster's cores, so batch jobs run on a local master.
+    master = ("--master", cluster.url) if cluster else ()
     parts = [
         Part(
             "kafka",
-            (sys.executable, "-m", "relay.supervisor.guard", str(os.getpid()), *kafka.command()),
+            guarded(*kafka.command()),
             ready_port=ports.kafka,
             environment=JAVA_ENVIRONMENT,
             stop_rank=2,
         ),
-        process("history", "job", *jobs, status_port=ports.history_status),
+        *(cluster.parts() if cluster else ()),
+        process("history", "job", *jobs, *master, status_port=ports.history_status),
         process("gateway", "gateway", status_port=ports.gateway_status, stop_rank=1),
         process("manager", "manager", status_port=ports.manager_status, stop_rank=1),
         process("ingestor", "ingestor", status_port=ports.ingestor_status),
@@ -153,6 +139,9 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "subscribe_port": ports.subscribe,
         },
     }
+    if settings.spark_workers > 2:
+        limits = ("ticks_per_batch_max", "bars_records_per_batch_max", "triggers_records_per_batch_max")
+        tables["job"] |= dict.fromkeys(limits, settings.spark_workers * _BATCH_RECORDS_PER_CORE)
     if not settings.live:
         base, sockets = (f"{scheme}://{host}:{ports.simulation}" for scheme in ("http", "ws"))
         tables["ingestor"] |= {

@@ -14,7 +14,7 @@ class RestartPolicy:
     ::
 
         started ──died──► pause 0.5 s, 1, 2 … 30 s ──► started
-           └── alive for 60 s ──► the pauses begin anew
+           └── alive for 60 s ──► the back-off is reset
     """
 
     first_pause_s: float = 0.5

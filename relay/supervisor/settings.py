@@ -39,29 +39,36 @@ class Ports(BaseModel):
     manager_status: int = Field(default=5591, ge=1, le=65_535)
     ingestor_status: int = Field(default=5592, ge=1, le=65_535)
     history_status: int = Field(default=5593, ge=1, le=65_535)
+    spark_master: int = Field(default=7077, ge=1, le=65_535)
 
 
 class UpSettings(ApplicationSettings):
-    """What the supervisor is told; TOML table ``[up]``, environment ``RELAY_UP_…``."""
+    """The supervisor's settings: TOML table ``[up]``, environment ``RELAY_UP_…``."""
 
     application: ClassVar[str] = "up"
     model_config = SettingsConfigDict(frozen=True, extra="forbid", env_prefix="RELAY_UP_", env_nested_delimiter="__")
 
-    data_folder: Path = Field(Path(".data"), description="everything that stays lies below it")
+    data_folder: Path = Field(Path(".data"), description="holds the tables, the event log, all state and the logs")
     host: str = Field("127.0.0.1", description="address that every part binds")
     ports: Ports = Ports()
     live: bool = Field(False, description="fetch from the real exchanges instead of the simulated one")
-    exchanges: tuple[ExchangeName, ...] = Field(SIMULATED_EXCHANGES, min_length=1)
-    seed: int = Field(default=1, ge=0, description="of the simulated market")
+    exchanges: tuple[ExchangeName, ...] = Field(
+        SIMULATED_EXCHANGES, min_length=1, description="exchanges that the ingestor serves"
+    )
+    seed: int = Field(default=1, ge=0, description="seed of the simulated market")
     replay_file: Path | None = Field(None, description="recording that the simulated exchange serves")
     replay_ticker: str = Field("", description="ticker of the recording")
     ready_seconds: int = Field(default=180, ge=5, le=3_600, description="how long the start may take")
     stop_seconds: int = Field(default=12, ge=2, le=300, description="how long the parts may take to stop")
     jobs: tuple[JobName, ...] = Field(
-        ("history", "ticks", "bars", "triggers"), min_length=1, description="of its driver; others run by `relay job`"
+        ("history", "ticks", "bars", "triggers"),
+        min_length=1,
+        description="stream jobs to run; start the others with `relay job`",
     )
-    spark_master: str = "local[2]"
-    maintenance: bool = Field(default=True, description="look after the tables: compaction, snapshots, orphans")
+    spark_master: str = Field("local[2]", description="Spark master of the jobs, unless spark_workers is set")
+    spark_workers: int = Field(0, ge=0, le=100, description="start a Spark cluster with this many one-core workers")
+    spark_worker_mebibytes: int = Field(640, ge=512, le=262_144, description="Java heap of each worker's executor")
+    maintenance: bool = Field(default=True, description="maintain the tables: compaction, snapshots, orphans")
     log_level: str = Field("INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$")
 
     def tables(self) -> TableSettings:

@@ -22,6 +22,7 @@ from relay.supervisor.kafka_server import KafkaServer
 from relay.supervisor.moved_tables import adopt_moved_tables
 from relay.supervisor.plan import archive_part, class_archive, part_settings, platform_parts
 from relay.supervisor.settings import UpSettings
+from relay.supervisor.spark_cluster import LocalSparkCluster
 from relay.supervisor.status_page import query_errors
 from relay.transport.ports import port_holder
 
@@ -39,7 +40,7 @@ class Supervisor:
 
     Args:
         settings: what to run and where.
-        report: told what happens, in sentences.
+        report: receives progress messages.
 
     Raises:
         SettingsError: another supervisor holds the folder, a port is taken, or Java is missing.
@@ -60,7 +61,7 @@ class Supervisor:
         """Check ports, find Java, fetch jars, write settings, format Kafka's storage."""
         settings, ports = self._settings, self._settings.ports
         deadline_s = time.monotonic() + (0.0 if self._data.was_stopped_cleanly else _LEFTOVERS_S)
-        for name, port in ports.model_dump().items():
+        for name, port in ports.model_dump(exclude=None if settings.spark_workers else {"spark_master"}).items():
             holder = self._port_holder(port, until_s=deadline_s)
             if holder:
                 raise SettingsError(
@@ -75,7 +76,16 @@ class Supervisor:
             java, jars["kafka"], self._folder / "kafka", ports.kafka, ports.kafka_controller, settings.host
         )
         kafka.prepare()
-        parts = platform_parts(settings, java=java, kafka=kafka, config_file=self.config_file)
+        cluster = None
+        if settings.spark_workers:
+            cluster = LocalSparkCluster(
+                self._folder / "run" / "spark",
+                ports.spark_master,
+                settings.spark_workers,
+                settings.spark_worker_mebibytes,
+            )
+            cluster.prepare()
+        parts = platform_parts(settings, java=java, kafka=kafka, cluster=cluster, config_file=self.config_file)
         self._children = [Child(part, self._folder / "logs" / f"{part.name}.log") for part in parts]
 
     def start(self) -> None:
@@ -104,7 +114,7 @@ class Supervisor:
             self._stopping.wait(0.1)
 
     def poll(self) -> None:
-        """Start what is due, notice what died, ask what is not ready yet; a full disk is said and waited for."""
+        """Start the parts that are due, notice exits and check readiness. A full disk is reported, not fatal."""
         now_s = time.monotonic()
         for child in self._children:
             try:
@@ -126,12 +136,12 @@ class Supervisor:
                 child.start(now_s)
                 self._is_state_due = True
         elif (code := child.exit_code()) is not None:
-            # What it had started itself would hold the data against its successor.
+            # Its own children would keep the data locked against its successor.
             child.signal(signal.SIGKILL, group=True)
             child.start_at_s = child.policy.died(now_s)
             child.ready = False
             pause_s = child.start_at_s - now_s
-            self._report(f"{child.part.name} died ({_ended(code)}); starting it again in {pause_s:.1f} s")
+            self._report(f"{child.part.name} died ({_ended(code)}); restarting in {pause_s:.1f} s")
             self._is_state_due = True
         elif not child.ready and is_ready(child.part, child.pid):
             child.ready = True
@@ -149,7 +159,7 @@ class Supervisor:
         self._archiving.start(time.monotonic())
 
     def stay(self) -> None:
-        """Look after the parts until :meth:`request_stop`."""
+        """Supervise the parts until :meth:`request_stop`."""
         while not self._stopping.wait(0.25):
             self.poll()
 
@@ -163,7 +173,7 @@ class Supervisor:
         return self._stopping.is_set()
 
     def stop(self) -> None:
-        """Stop all parts and give the folder free."""
+        """Stop all parts and release the folder."""
         if self._archiving is not None:
             self._archiving.signal(signal.SIGKILL, group=True)
         killed = stop_all(self._children, within_s=self._settings.stop_seconds)
@@ -184,14 +194,14 @@ class Supervisor:
         return holder
 
     def _report(self, text: str) -> None:
-        # The output may be a file on the disk that is full: nothing ends because it cannot be said.
+        # The output may be a file on the full disk, which must not stop the supervisor.
         with suppress(OSError):
             self._reporter(text)
 
     def _report_disk_error(self, error: OSError, consequence: str) -> None:
-        """Say once what is wrong with the disk, not at every look."""
-        what = "disk full" if error.errno in (errno.ENOSPC, errno.EDQUOT) else f"disk trouble ({error.strerror})"
-        text = f"{what} at {self._folder}: {consequence}; free some space, the parts then go on by themselves"
+        """Report a disk error once, not at every poll."""
+        what = "disk full" if error.errno in (errno.ENOSPC, errno.EDQUOT) else f"disk error ({error.strerror})"
+        text = f"{what} at {self._folder}: {consequence}; free some space, the parts then continue by themselves"
         if text != self._disk_trouble:
             self._report(text)
         self._disk_trouble = text

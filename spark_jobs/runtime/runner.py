@@ -15,7 +15,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 import pyarrow as pa
@@ -88,7 +88,9 @@ class StreamRunner:
             # Spark has seen something: records that the driver has read ahead, or a change of the topic.
             self.verify()
             return
-        with self._changing():
+        with self._changing(), ExitStack() as running:
+            self._counters.set(f"{name}.batch.running", 1)
+            running.callback(self._counters.set, f"{name}.batch.running", 0)
             results, end = self._step(batch_id, open_batch)
             if time.monotonic() - started > _BROKER_RESTART_S:
                 self.verify()

@@ -1,4 +1,4 @@
-"""A standalone Spark cluster on loopback: a master and workers as real processes."""
+"""The standalone Spark cluster of ``relay up --spark-workers``, without the supervisor."""
 
 from __future__ import annotations
 
@@ -10,83 +10,62 @@ import psutil
 import pyspark
 
 from relay.supervisor.java import find_java
+from relay.supervisor.spark_cluster import LocalSparkCluster
 from tests.support.processes import Process, free_port, wait_until
 
 __all__ = ["HOME", "SparkCluster"]
 
 HOME = Path(pyspark.__file__).parent
-_DEPLOY = "org.apache.spark.deploy"
 
 
 class SparkCluster:
-    """Workers of one core each, so that an application with two of them has an executor on both.
+    """A master and two workers as real processes."""
 
-    Args:
-        folder: for logs and the workers' folders.
-        workers: how many.
-    """
-
-    def __init__(self, folder: Path, *, workers: int = 2) -> None:
-        self.folder = folder
-        self.environment = {
-            "SPARK_HOME": str(HOME),
+    def __init__(self, folder: Path) -> None:
+        self._cluster = LocalSparkCluster(folder / "spark", free_port(), workers=2)
+        self._cluster.prepare()
+        self.url, self._parts = self._cluster.url, self._cluster.parts()
+        self.environment = self._cluster.environment | {
             "JAVA_HOME": str(find_java().home),
-            "SPARK_LOCAL_IP": "127.0.0.1",
-            "SPARK_DAEMON_MEMORY": "256m",
             "PYSPARK_PYTHON": sys.executable,
-            "PYSPARK_DRIVER_PYTHON": sys.executable,
+            "SPARK_HOME": str(HOME),
         }
-        port = free_port()
-        self.url = f"spark://127.0.0.1:{port}"
-        self.master = self._start("master", "-h", "127.0.0.1", "-p", str(port))
-        self.workers = [
-            self._start(
-                "worker",
-                *("-c", "1", "-m", "1g", "-h", "127.0.0.1", "-d", str(self.work(place)), self.url),
-                place=place,
-            )
-            for place in range(workers)
-        ]
+        self.master, *self.workers = map(self._start, self._parts)
         try:
-            wait_until(self._are_registered, what="the workers to register", deadline_s=180)
+            wait_until(lambda: "ALIVE" in self.master.log.read_text(), what="the master", deadline_s=180)
         except AssertionError:
             self.close()
             raise
 
-    def work(self, place: int) -> Path:
-        """Return where a worker's executors write."""
-        return self.folder / f"worker-{place}"
+    def tasks(self, worker: int) -> int:
+        """Return how many tasks a worker's executors have started."""
+        return self._logged(worker, "Running task")
 
-    def tasks(self, place: int) -> int:
-        """Return how many tasks the executors of a worker have begun."""
-        return sum(path.read_text(errors="replace").count("Running task") for path in self.work(place).rglob("stderr"))
+    def has_executors(self) -> bool:
+        """Return whether a driver has an executor on every worker."""
+        return all(self._logged(worker, "Starting executor with user classpath") for worker in (0, 1))
 
-    def executors(self, place: int) -> list[psutil.Process]:
-        """Return a worker's executors that live now."""
+    def executors(self, worker: int) -> list[psutil.Process]:
+        """Return a worker's living executors."""
         found = []
-        with contextlib.suppress(psutil.Error):
-            for child in psutil.Process(self.workers[place].pid).children(recursive=True):
-                with contextlib.suppress(psutil.Error):
-                    if any("CoarseGrainedExecutorBackend" in part for part in child.cmdline()):
-                        found.append(child)
+        for child in psutil.Process(self.workers[worker].pid).children(recursive=True):
+            with contextlib.suppress(psutil.Error):
+                if any("CoarseGrainedExecutorBackend" in part for part in child.cmdline()):
+                    found.append(child)
         return found
 
+    def restart_worker(self, worker: int) -> None:
+        """Kill a worker with its executors, and start it again."""
+        self.workers[worker].kill()
+        self.workers[worker] = self._start(self._parts[worker + 1])
+
     def close(self) -> None:
-        """End all."""
         for process in (*self.workers, self.master):
             process.kill()
 
-    def _start(self, role: str, *arguments: str, place: int = 0) -> Process:
-        command = [str(HOME / "bin" / "spark-class"), f"{_DEPLOY}.{role}.{role.capitalize()}"]
-        return Process(
-            [*command, "--webui-port", str(free_port()), *arguments],
-            log=self._log(role, place),
-            environment=self.environment,
-        )
+    def _start(self, part) -> Process:
+        return Process(part.command, log=self._cluster.folder / f"{part.name}.log", environment=part.environment)
 
-    def _log(self, role: str, place: int) -> Path:
-        return self.folder / f"{role}-{place}.log"
-
-    def _are_registered(self) -> bool:
-        logs = [self._log("worker", place).read_text(errors="replace") for place in range(len(self.workers))]
-        return all("Successfully registered" in said for said in logs)
+    def _logged(self, worker: int, text: str) -> int:
+        logs = (self._cluster.folder / self._parts[worker + 1].name).glob("*/*/stderr")
+        return sum(path.read_text(errors="replace").count(text) for path in logs)

@@ -19,7 +19,7 @@ from relay.supervisor.children import Child, is_ready
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
 from relay.supervisor.kafka_server import KafkaServer
-from relay.supervisor.plan import Part
+from relay.supervisor.part import Part
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.supervise import Supervisor
 from tests.support.processes import free_port, wait_until

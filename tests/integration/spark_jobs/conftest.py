@@ -10,6 +10,7 @@ import urllib.request
 import uuid
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from unittest import mock
 
@@ -26,9 +27,13 @@ from spark_jobs.run import keep_running, supervised
 from spark_jobs.runtime.notifier import ManagerNotifier
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext
+from tests.support import processes
 from tests.support.kafka import RunningKafka
 from tests.support.processes import Process, free_port
 from tests.support.spark import job_settings, session_on
+
+wait_until = partial(processes.wait_until, every_s=0.4)
+"""Conditions here scan tables; polled faster, they would take a core from the job."""
 
 
 class SharedDriver:

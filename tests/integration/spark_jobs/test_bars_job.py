@@ -23,8 +23,8 @@ from relay.protocol.envelope import decode, decode_record, encode_record
 from relay.protocol.ranges import Range
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import market_pb2
+from tests.integration.spark_jobs.conftest import wait_until
 from tests.support.kafka import RunningKafka
-from tests.support.processes import wait_until
 
 pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.timeout(600)]
 

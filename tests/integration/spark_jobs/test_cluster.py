@@ -1,30 +1,31 @@
-"""All jobs in one driver on a standalone cluster of two workers: one dies, then an executor of the other."""
+"""All jobs on a standalone cluster of two workers, with every micro-batch on executors."""
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from relay.eventlog import CONTROL_TOPIC, TRIGGER_TOPIC
+from relay.eventlog import CONTROL_TOPIC, TICK_TOPIC, TRIGGER_TOPIC
 from relay.protocol.envelope import decode_record, encode_record
-from relay.protocol.v1 import trigger_pb2
+from relay.protocol.v1 import market_pb2, trigger_pb2
 from relay_client.pattern_builder import when
+from tests.integration.spark_jobs import test_bars_job as recorded
 from tests.integration.spark_jobs import test_jobs_kill_matrix as matrix
 from tests.integration.spark_jobs.conftest import HistoryProcess
 from tests.support.kafka import RunningKafka
+from tests.support.lake import contents
+from tests.support.processes import wait_until
 from tests.support.spark_cluster import SparkCluster
 
-pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.soak, pytest.mark.timeout(2_000)]
+pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.timeout(2_000)]
 
-COMMAND = [*matrix.COMMAND, "triggers"]
+JOBS = ("history", "ticks", "bars", "triggers")
+ON_EXECUTORS = {"RELAY_JOB_DRIVER_RECORDS_MAX": "0", "RELAY_JOB_DRIVER_TICKS_MAX": "0"}
 TRIGGER = "11111111-1111-4111-8111-111111111111"
 LEVEL = 1_050
-SECONDS = (7, 14, matrix.ALL)
-"""Up to which second the feed has come when a worker is killed, when an executor is, and at the end."""
 
 
 @pytest.fixture
@@ -34,55 +35,87 @@ def cluster(tmp_path: Path) -> Iterator[SparkCluster]:
     cluster.close()
 
 
+def test_recorded_trades_give_the_recorded_candles(recorded_data: Path, history_job, cluster: SparkCluster):
+    job, messages = history_job(), recorded.records(recorded_data)
+    trades = [one for one in messages if isinstance(one, market_pb2.Tick)]
+    limits = {"RELAY_JOB_RECORDS_PER_BATCH_MAX": "10000", "RELAY_JOB_BARS_PERIODS": "[60, 300]"}
+    job.start(
+        [*recorded.COMMAND, "triggers"], RELAY_JOB_MASTER=cluster.url, **limits | ON_EXECUTORS | cluster.environment
+    )
+    for value in (b"\x02bad", *map(encode_record, [*messages, recorded.beat(trades[-1].timestamp + 600 * 10**9)])):
+        job.log.append(job.prefix + TICK_TOPIC, key=recorded.TICKER.encode(), value=value)
+    expected = {period: recorded.candles(recorded_data, period) for period in recorded.PERIODS}
+
+    def is_done() -> bool:
+        counters = job.counters()
+        return counters.get("history.records", 0) >= sum(map(len, expected.values())) and "triggers.records" in counters
+
+    wait_until(is_done, what="every bar", deadline_s=900, every_s=0.5)
+    assert {period: recorded.stored(job, period) for period in expected} == expected
+    assert recorded.archived(job) == sorted({int(trade.trade_id) for trade in trades})
+    assert contents(job.settings.tables(), "quarantine", key=("offset",))["reason"].to_pylist() == ["wrong_version"]
+    names = [name for name in job.counters() if ".batches.in_" in name or name.endswith("failures")]
+    assert set(names) == {f"{name}.batches.in_executors" for name in JOBS}
+    assert min(cluster.tasks(0), cluster.tasks(1)) > 0
+
+
 def fired(job: HistoryProcess) -> list[int]:
     """When the trigger has fired, in trades of the feed."""
     records = job.log.read(job.prefix + TRIGGER_TOPIC, key=TRIGGER.encode(), limit=10_000)
     return [(decode_record(r.value)[1].fired_at - matrix.T0_NS) * 5 // matrix.SECOND_NS for r in records]
 
 
-def test_a_worker_and_an_executor_that_die_cost_no_bar_no_tick_and_no_firing_and_double_none_case_145(
-    kafka: RunningKafka, tmp_path: Path, cluster: SparkCluster, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.soak
+@pytest.mark.parametrize("victim", ["executor", "worker", "driver"])
+def test_a_kill_during_each_job_loses_and_doubles_no_bar_tick_or_trigger_event_case_145(
+    kafka: RunningKafka, tmp_path: Path, cluster: SparkCluster, monkeypatch: pytest.MonkeyPatch, victim: str
 ):
     # A trigger sees nothing from before its registration.
     monkeypatch.setattr(matrix, "T0_NS", (time.time_ns() // matrix.SECOND_NS + 60) * matrix.SECOND_NS)
     jobs = matrix.Jobs(kafka, tmp_path)
-    job, jobs.deadline_s = jobs.job, 500.0
-    properties = {
-        "spark.driver.host": "127.0.0.1",
-        "spark.driver.bindAddress": "127.0.0.1",
-        "spark.executor.memory": "640m",
-        "spark.executor.cores": "1",
-    }
-    settings = {"MASTER": cluster.url, "SPARK_PROPERTIES": json.dumps(properties)}
-    # Every micro-batch of bars is decoded and merged by the executors.
-    settings |= {"DRIVER_RECORDS_MAX": "0", "TICK_BARS_WAIT_SECONDS": "0", "TRIGGERS_STATE_SECONDS": "1"}
+    job, jobs.deadline_s = jobs.job, 600.0
     pattern = when(matrix.TICKER).crosses_above(f"{LEVEL}.5").build()
     registration = trigger_pb2.CEPTriggerRequest(trigger_id=TRIGGER, pattern=pattern)
     job.log.append(job.prefix + CONTROL_TOPIC, key=TRIGGER.encode(), value=encode_record(registration)).result(30)
+
+    def start() -> None:
+        environment = cluster.environment | ON_EXECUTORS
+        jobs.start(
+            command=[*matrix.COMMAND, "triggers"],
+            environment=environment,
+            MASTER=cluster.url,
+            TRIGGERS_STATE_SECONDS="1",
+        )
+
+    def all_jobs_are_in_a_micro_batch() -> bool:
+        counters = job.counters()
+        return all(counters.get(f"{name}.batch.running") for name in JOBS)
+
     try:
-        jobs.start(command=COMMAND, environment=cluster.environment, **settings)
-        jobs.put(*matrix.said(range(SECONDS[0])))
-        jobs.wait(lambda: len(matrix.stored(job)) == SECONDS[0], what="bars of two workers")
-        jobs.wait(lambda: cluster.tasks(0) and cluster.tasks(1), what="tasks on both workers")
-
-        jobs.put(*matrix.said(range(SECONDS[0], SECONDS[0] + 1)))
-        cluster.workers[0].kill()
-        before = cluster.tasks(1)
-        jobs.put(*matrix.said(range(SECONDS[0] + 1, SECONDS[1])))
-        jobs.wait(lambda: len(matrix.stored(job)) == SECONDS[1], what="bars of one worker")
-        assert cluster.tasks(1) > before
-
-        jobs.put(*matrix.said(range(SECONDS[1], SECONDS[1] + 1)))
-        killed = cluster.executors(1)
-        for executor in killed:
-            executor.kill()
-        assert killed
-        jobs.put(*matrix.said(range(SECONDS[1] + 1, SECONDS[2])))
-        jobs.wait(lambda: {e.pid for e in cluster.executors(1)} - {e.pid for e in killed}, what="another executor")
-        jobs.is_whole()
+        start()
+        jobs.wait(cluster.has_executors, what="executors")
+        jobs.put(*matrix.said(range(7)))
+        jobs.wait(lambda: job.counters().get("history.batch.running"), what="the first bars")
+        # Frozen executors hold every job inside its micro-batch until the kill.
+        frozen = [cluster.executors(worker)[0] for worker in (0, 1)]
+        for executor in frozen:
+            executor.suspend()
+        jobs.put(*matrix.said(range(7, 14)))
+        jobs.wait(all_jobs_are_in_a_micro_batch, what="every job to wait for its tasks")
+        if victim == "executor":
+            frozen[0].kill()
+        elif victim == "worker":
+            cluster.restart_worker(0)
+        else:
+            jobs.kill()
+            frozen[0].resume()
+            start()
+        frozen[1].resume()
+        jobs.put(*matrix.said(range(14, matrix.ALL)))
         prices = [matrix.trade(number).price for number in range(5 * matrix.ALL)]
         crossed = [n for n in range(1, len(prices)) if prices[n - 1] <= LEVEL < prices[n]]
+        jobs.wait(lambda: len(fired(job)) >= len(crossed) > 3, what="the trigger events")
+        jobs.is_whole()
         assert fired(job) == crossed
-        assert len(crossed) > 3
     finally:
         jobs.job.close()

@@ -16,8 +16,8 @@ from relay.protocol.ranges import Range
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import open_catalog
+from tests.integration.spark_jobs.conftest import wait_until
 from tests.support.batches import BASE_NS, BTC, MINUTE_NS, batch, record, tick_bar
-from tests.support.processes import wait_until
 from tests.support.spark_cluster import HOME, SparkCluster
 
 pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.timeout(600)]
@@ -100,7 +100,7 @@ def test_the_same_job_runs_by_spark_submit_on_a_cluster_with_big_batches_merged_
         assert job.log.flush(30) == 0
         submit = [
             str(HOME / "bin" / "spark-submit"),
-            *("--master", cluster.url, "--conf", "spark.executor.memory=700m"),
+            *("--master", cluster.url),
             *("--jars", ",".join(str(path) for path in sorted(job.settings.jars_folder.glob("*.jar")))),
             *("--conf", "spark.driver.host=127.0.0.1", "--conf", "spark.driver.bindAddress=127.0.0.1"),
             str(Path(__file__).resolve().parents[3] / "spark_jobs" / "jobs" / "submit.py"),

@@ -31,10 +31,9 @@ from relay.protocol.envelope import decode_record, encode_record
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.schema import OHLC_TABLE, TICK_BARS_TABLE
-from tests.integration.spark_jobs.conftest import HistoryProcess
+from tests.integration.spark_jobs.conftest import HistoryProcess, wait_until
 from tests.support.kafka import RunningKafka
 from tests.support.lake import contents
-from tests.support.processes import wait_until
 
 pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.timeout(600)]
 
@@ -153,7 +152,7 @@ class Jobs:
             assert self.job.process.returncode is None, self.job.process.tail()
             return condition()
 
-        wait_until(checked, what=what, deadline_s=self.deadline_s)
+        wait_until(checked, what=what, deadline_s=self.deadline_s, every_s=0.1)
 
     def has_state(self) -> bool:
         return bool(list((self.job.folder / "checkpoints" / "bars-state").glob("*.state")))

@@ -18,9 +18,9 @@ from relay.protocol.envelope import encode_record
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import open_catalog
+from tests.integration.spark_jobs.conftest import wait_until
 from tests.support.batches import batch
 from tests.support.lake import contents
-from tests.support.processes import wait_until
 
 pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.timeout(600)]
 

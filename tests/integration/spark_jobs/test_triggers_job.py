@@ -16,7 +16,7 @@ from relay.protocol.envelope import decode, decode_record, encode_record
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import market_pb2, trigger_pb2
 from relay_client.pattern_builder import CLOSE, when
-from tests.support.processes import wait_until
+from tests.integration.spark_jobs.conftest import wait_until
 
 pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.timeout(300)]
 

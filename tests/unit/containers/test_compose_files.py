@@ -24,7 +24,8 @@ from spark_jobs.runtime.settings import JobSettings
 ROOT = Path(__file__).resolve().parents[3]
 SECRETS = ("CATALOG_PASSWORD", "CATALOG_READER_PASSWORD", "S3_ACCESS_KEY", "S3_SECRET_KEY", "S3_READER_SECRET_KEY")
 ONE_SHOT = ("bucket", "reader-account")
-OURS = (*ONE_SHOT, "simulation", "history", "manager", "gateway", "ingestor", "ingestor-live")
+CLUSTER = ("spark-master", "spark-worker")
+OURS = (*ONE_SHOT, *CLUSTER, "simulation", "history", "manager", "gateway", "ingestor", "ingestor-live")
 PUBLISHED = {"gateway": {"5558", "5559"}, "catalog": {"5432"}, "objects": {"7070"}}
 
 
@@ -76,7 +77,7 @@ def test_our_containers_have_no_rights_that_they_do_not_need(name):
     service = compose()["services"][name]
     assert service["cap_drop"] == ["ALL"]
     assert service["security_opt"] == ["no-new-privileges:true"]
-    assert service.get("read_only", False) or name == "history"
+    assert service.get("read_only", False) or name in ("history", *CLUSTER)
 
 
 @pytest.mark.parametrize(("name", "service"), services())
@@ -87,7 +88,7 @@ def test_only_what_clients_need_is_published_and_only_on_loopback(name, service)
     assert ("edge" in service.get("networks", [])) == (name in PUBLISHED or name == "ingestor-live")
 
 
-@pytest.mark.parametrize("name", [name for name in OURS if name not in (*ONE_SHOT, "simulation")])
+@pytest.mark.parametrize("name", [name for name in OURS if name not in (*ONE_SHOT, *CLUSTER, "simulation")])
 def test_all_parts_share_one_memory_that_belongs_to_their_user_alone(name):
     service = compose()["services"][name]
     assert "memory:/run/market-relay" in service["volumes"]
@@ -105,7 +106,9 @@ def test_the_network_between_the_parts_has_no_way_out():
 
 def test_the_default_is_the_simulated_exchange_and_live_is_a_project_of_its_own():
     by_profile = {name: s.get("profiles") for name, s in compose()["services"].items() if s.get("profiles")}
-    assert by_profile == {"simulation": ["simulated"], "ingestor": ["simulated"], "ingestor-live": ["live"]}
+    assert by_profile == {"simulation": ["simulated"], "ingestor": ["simulated"], "ingestor-live": ["live"]} | {
+        name: ["cluster"] for name in CLUSTER
+    }
     assert "COMPOSE_PROFILES=simulated\n" in (ROOT / ".env").read_text()
     live = (ROOT / "docker" / "live.env").read_text()
     assert "COMPOSE_PROFILES=live\n" in live
@@ -163,6 +166,14 @@ def test_the_manager_gets_no_password_that_may_write():
     assert "given" not in str(compose(S3_SECRET_KEY="given", CATALOG_PASSWORD="given")["services"]["manager"])
 
 
+def test_the_cluster_settings_point_the_jobs_at_workers_of_the_same_image():
+    given = dict(re.findall(r"^(\w+)=(.*)$", (ROOT / "docker" / "cluster.env").read_text(), re.MULTILINE))
+    driver, worker = (compose(**given)["services"][name] for name in ("history", "spark-worker"))
+    assert worker["profiles"][0] in given["COMPOSE_PROFILES"].split(",")
+    assert (driver["environment"]["RELAY_JOB_MASTER"], driver["image"]) == (worker["entrypoint"][-1], worker["image"])
+    assert not {"container_name", "ports", "volumes"} & set(worker), "replicas could not share these"
+
+
 def test_the_standins_stand_in_for_third_party_images_only():
     text = (ROOT / "docker" / "compose.offline.yml").read_text()
     override = safe_load(re.sub(r"\$\{(\w+):[^}]*\}", r"\1", text))
@@ -210,7 +221,7 @@ def test_an_image_holds_what_the_lock_names_at_the_locked_version():
 
 @pytest.mark.skipif(not compose_works(), reason="no docker compose on this machine")
 @pytest.mark.parametrize("more", [(), ("-f", "docker/compose.offline.yml")], ids=["published", "offline"])
-@pytest.mark.parametrize("profile", ["simulated", "live"])
+@pytest.mark.parametrize("profile", ["simulated", "live", "cluster"])
 def test_compose_takes_the_files(more, profile):
     command = ["docker", "compose", "-f", "docker-compose.yml", *more, "--profile", profile, "config", "--quiet"]
     done = subprocess.run(

@@ -67,7 +67,7 @@ def test_the_archive_and_the_engine_take_the_same_quote_amount(decimals: int | N
     event = bar_event(RawRecord("market-tick", 0, 5, BTC.encode(), value))
     assert event is not None
     assert isinstance(event.payload, BarTrade)
-    quote = None if event.payload.quote is None else Decimal(event.said.quote).scaleb(-event.said.quote_decimals)
+    quote = None if event.payload.quote is None else Decimal(event.payload.quote).scaleb(-event.payload.quote_decimals)
     assert row["quote_amount"] == quote
     assert (quote is None) == (decimals in (None, 19))
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.support.processes import wait_until
 
-SCRIPT = Path(__file__).parents[2] / "run.sh"
+SCRIPT = Path(__file__).parents[3] / "run.sh"
 LANE = """#!{python}
 import os, signal, sys
 name = "{folder}/" + str(os.getpid())

@@ -1,0 +1,36 @@
+"""A process that the supervisor runs."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+__all__ = ["Part", "guarded"]
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """One process of the platform.
+
+    Attributes:
+        name: in ``relay status`` and in the log's file name.
+        command: command line.
+        ready_url: answers 200 when the part is ready; empty when readiness is a TCP port.
+        ready_port: TCP port that is open when the part is ready.
+        environment: added to the supervisor's own.
+        stop_rank: parts of a lower rank are stopped first.
+    """
+
+    name: str
+    command: Sequence[str]
+    ready_url: str = ""
+    ready_port: int = 0
+    environment: Mapping[str, str] = field(default_factory=dict)
+    stop_rank: int = 0
+
+
+def guarded(*command: str) -> tuple[str, ...]:
+    """Return a command line that ends the program when this process dies."""
+    return (sys.executable, "-m", "relay.supervisor.guard", str(os.getpid()), *command)
