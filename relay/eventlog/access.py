@@ -1,4 +1,4 @@
-"""Whole stretches of the log: read up to an end, appended until all is acknowledged."""
+"""Reading a range of the log, and appending records until all are acknowledged."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ def read_range(log: EventLog, topic: str, *, starts: Mapping[int, int], ends: Ma
     Args:
         log: the event log.
         topic: of it.
-        starts: first offset by partition; the oldest record where nothing is said, or where it is gone.
+        starts: first offset by partition; the oldest record if none is given or it was removed.
         ends: by partition, offset after the last record that is wanted.
 
     Raises:
-        RetryableError: the log is away.
+        RetryableError: the log is unavailable.
     """
     oldest = log.start_offsets(topic)
     parts = [
@@ -96,7 +96,7 @@ def append_acknowledged(log: EventLog, topic: str, records: Iterable[tuple[bytes
 
     for key, value in waiting:
         log.append_then(topic, key=key, value=value, done=done)
-    # The last acknowledgements may be out of the queue and not yet told.
+    # The last acknowledgements may have left the queue before their callbacks have run.
     queued = log.flush(_ACKNOWLEDGED_S)
     if queued or not is_over.wait(_CALLBACKS_S):
         raise RetryableError(f"the log has not acknowledged {queued or left} {what}", code=ErrorCode.UNAVAILABLE)

@@ -1,4 +1,4 @@
-"""What the log's client library says about itself, thinned out: a broker that is away is no reason to fill a disk."""
+"""Rate-limits the Kafka client's own log, so that an unavailable broker does not fill the disk."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class RepeatFilter(logging.Filter):
     """Lets the first message of a kind pass, then one every interval, with the number of those left out.
 
     A kind is a level and the first word of the message: librdkafka's facility, such as ``FAIL`` for a connection that
-    could not be made, which it tries anew up to forty times a second.
+    could not be made, which it retries up to forty times a second.
 
     Args:
         every_s: seconds between two messages of one kind.

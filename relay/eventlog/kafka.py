@@ -35,7 +35,7 @@ _LOG.addFilter(RepeatFilter())
 _ADMIN_TIMEOUT_S = 10.0
 _READ_TIMEOUT_S = 10.0
 _PREPARE_TIMEOUT_S = 2.0
-"""Short: whoever prepares asks again, and its process cannot end before the answer."""
+"""Short, because the caller retries and its process cannot exit during the call."""
 _STALE_EPOCH = (KafkaError.FENCED_LEADER_EPOCH, KafkaError.UNKNOWN_LEADER_EPOCH)
 _NO_LEADER_YET = (
     KafkaError.NOT_LEADER_FOR_PARTITION,
@@ -69,7 +69,7 @@ class KafkaEventLog:
             | {
                 "enable.idempotence": True,
                 "acks": "all",
-                # Records wait for the log as long as it takes; who appended decides when to give up.
+                # Records wait for the log indefinitely; the caller decides when to give up.
                 "message.timeout.ms": 0,
                 # A few milliseconds together make one request of many records: less work for us and for the broker.
                 "linger.ms": 5,

@@ -1,4 +1,4 @@
-"""Reads on in topics of Kafka, stretch by stretch, for who knows where each stretch ends."""
+"""Reads Kafka topics continuously, up to end offsets that the caller gives."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _AHEAD = {
     "fetch.queue.backoff.ms": 20,
     "fetch.wait.max.ms": 100,
 }
-"""What is read ahead while nobody takes: some seconds of thousands of ticks, and no more memory than that."""
+"""Bounds of the read-ahead: a few seconds at thousands of ticks a second."""
 
 _AHEAD_MAX = 100_000
 """Records kept that lie behind the ends: one partition brings them while another does not answer."""
@@ -85,7 +85,7 @@ class KafkaFollower:
         return {place: end - self._reached[place] for place, end in wanted.items() if end > self._reached[place]}
 
     def _sort(self, messages: Iterable[Message], wanted: Mapping[_Place, int], found: LogColumns) -> None:
-        """Take what lies before the ends, and keep the rest for the next stretch: none before it is left then."""
+        """Collect the records before the ends, and keep the others for the next call."""
         for message in messages:
             if message.error() is not None:
                 raise KafkaException(message.error())

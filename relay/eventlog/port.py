@@ -50,7 +50,7 @@ class TopicSpec:
     Attributes:
         name: topic name, prefix included.
         partitions: count at creation; the key decides the partition, so keys move when a topic grows.
-        retention_ms: how long records are kept; -1 for ever.
+        retention_ms: how long records are kept; -1 forever.
     """
 
     name: str
@@ -102,20 +102,20 @@ class LogColumns:
 
 
 class LogFollower(Protocol):
-    """Reads on in some topics, stretch by stretch; used by one thread at a time."""
+    """Reads some topics continuously; used by one thread at a time."""
 
     def take(self, ends: Mapping[str, Mapping[int, int]]) -> LogColumns:
-        """Return all records from where the last stretch ended, up to the ends.
+        """Return all records from the ends of the previous call up to these.
 
         Args:
             ends: by topic and partition, the offset after the last record that is wanted; of all that are followed.
 
         Raises:
-            RetryableError: the log is away, or no longer holds a record; the follower is of no use any more.
+            RetryableError: the log is unavailable or has removed a record; the follower must be closed.
         """
 
     def close(self) -> None:
-        """Let go of the connection."""
+        """Close the connection."""
 
 
 class EventLog(Protocol):
@@ -126,20 +126,20 @@ class EventLog(Protocol):
 
         Raises:
             SettingsError: a topic exists with fewer partitions.
-            RetryableError: the log is away.
+            RetryableError: the log is unavailable.
         """
 
     def prepare(self, topic: str) -> None:
         """Learn what an append needs to know of a topic, so that appends to it never wait.
 
         Raises:
-            RetryableError: the log is away, or the topic does not exist yet.
+            RetryableError: the log is unavailable, or the topic does not exist yet.
         """
 
     def append(self, topic: str, *, key: bytes, value: bytes) -> Future[LogPosition]:
         """Append a record; the future ends when the log has acknowledged it (all in-sync replicas).
 
-        Records of one key stay in order. While the log is away records wait in a bounded buffer.
+        Records of one key stay in order. While the log is unavailable records wait in a bounded buffer.
 
         Raises:
             RetryableError: OVERLOADED, the buffer is full; wait and try again.
@@ -179,7 +179,7 @@ class EventLog(Protocol):
         stops at the end of the log. With a key, records of other keys are left out.
 
         Raises:
-            RetryableError: the log is away.
+            RetryableError: the log is unavailable.
         """
 
     def follow(self, starts: Mapping[str, Mapping[int, int]]) -> LogFollower:

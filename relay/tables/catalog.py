@@ -113,7 +113,7 @@ def ensure_tables(catalog: Catalog) -> None:
 
 
 def _check_name(catalog: Catalog) -> None:
-    """An SQL catalog keeps each table under the catalog's name: with another name it looks empty, for ever."""
+    """An SQL catalog keeps each table under the catalog's name: with another name it looks empty, forever."""
     if not isinstance(catalog, SqlCatalog):
         return
     with Session(catalog.engine) as session:
@@ -179,7 +179,7 @@ def open_table(catalog: Catalog | None, name: str) -> Table | None:
 
 @contextmanager
 def storage_errors(what: str) -> Iterator[None]:
-    """Translate what PyIceberg raises while catalog or store are away.
+    """Translate what PyIceberg raises while catalog or store are unavailable.
 
     Raises:
         RetryableError: chained to the cause; reading again later may work.

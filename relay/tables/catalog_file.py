@@ -1,6 +1,6 @@
 """A catalog that is read for long: notices when the file of a SQLite catalog was deleted or replaced meanwhile.
 
-An open connection goes on reading a deleted file for ever and never learns that the writer has begun a new one.
+An open connection keeps reading a deleted file, and never sees the new one that the writer has created.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def catalog_file(catalog_uri: str) -> Path | None:
 class FollowedCatalog:
     """The catalog as it is now. One thread at a time.
 
-    A file that is not there holds no tables; it is never created by who only reads, because the writer makes it.
+    A missing file holds no tables. Only the writer creates it.
 
     Args:
         settings: where the catalog is.
@@ -80,7 +80,7 @@ class FollowedCatalog:
         return self._catalog
 
     def close(self) -> None:
-        """Let go of the connections; the next use opens the catalog again."""
+        """Close the connections; the next use opens the catalog again."""
         catalog, self._catalog, self._identity = self._catalog, None, None
         if catalog is not None:
             catalog.close()
@@ -103,7 +103,7 @@ class FollowedCatalog:
             return None
         except OSError as error:
             raise RetryableError(
-                f"the catalog's file {self._file} cannot be looked at: {error.strerror}; check the path and its rights",
+                f"the catalog's file {self._file} cannot be accessed: {error.strerror}; check path and permissions",
                 code=ErrorCode.STORAGE,
             ) from error
         return status.st_dev, status.st_ino

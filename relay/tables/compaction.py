@@ -59,7 +59,7 @@ _DAY_NS = 86_400 * NANOSECONDS
 
 @dataclass(frozen=True, slots=True)
 class _Layout:
-    """How a table's files are put together.
+    """How a table's files are merged.
 
     Attributes:
         grouped_by: files whose lowest values of this column are neighbours come together, so that each new file spans
@@ -83,7 +83,7 @@ _LAYOUTS = {
     QUARANTINE_TABLE: _Layout("offset", ("topic", "partition", "offset")),
 }
 COMPACTED_TABLES = tuple(_LAYOUTS)
-"""``symbol_metadata`` is left out: each commit of it writes one file anew."""
+"""Without ``symbol_metadata``, whose single file is rewritten by each commit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,7 +129,7 @@ class Compacted:
 
 
 def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[SmallFile]]:
-    """Return which files are put together, each group into one new file; pure.
+    """Return which files are merged, each group into one new file; pure.
 
     Args:
         files: of one table, all of them, in any order.
@@ -197,7 +197,7 @@ def compact(
         stopping: when it is set, what is not committed is given up.
 
     Raises:
-        RetryableError: the table is away; what has been committed stays.
+        RetryableError: the table is unavailable; what has been committed stays.
     """
     done = Compacted()
     with storage_errors(f"compacting market.{name}"):
@@ -212,7 +212,7 @@ def compact(
             try:
                 swaps.append(_rewritten(table, _LAYOUTS[name], [tasks[file.path] for file in group]))
             except (pa.ArrowInvalid, FileNotFoundError, _RowsDifferError) as error:
-                # One damaged file must not keep all others from being looked after.
+                # One damaged file must not keep all others from being maintained.
                 done.files_given_up += len(group)
                 _LOG.error("compaction_group_unreadable table=%s error=%s", name, str(error)[:500])
                 continue
@@ -240,7 +240,7 @@ class _Swap:
 
 
 class _RowsDifferError(Exception):
-    """A group of files has not as many rows as the table says."""
+    """A group of files does not have the number of rows that the metadata records."""
 
 
 class _NotingIO(FileIO):

@@ -1,4 +1,4 @@
-"""Old snapshots are forgotten: each one makes every commit and every opening of a table dearer."""
+"""Expires old snapshots, each of which makes commits and table loads slower."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def expirable_snapshots(table: Table, *, older_than: datetime, count_max: int) -
     Args:
         table: at its head.
         older_than: snapshots before this time go.
-        count_max: of the others only so many stay, the newest.
+        count_max: how many of the newest snapshots are kept at most.
     """
     newest_first = sorted(table.metadata.snapshots, key=lambda s: s.sequence_number or 0, reverse=True)
     kept = {ref.snapshot_id for ref in table.metadata.refs.values()} | snapshots_with_offsets(table)
@@ -51,7 +51,7 @@ def expire_snapshots(catalog: Catalog, name: str, *, older_than: datetime, count
         at_least: fewer are not worth a commit.
 
     Raises:
-        RetryableError: the table is away.
+        RetryableError: the table is unavailable.
     """
     with storage_errors(f"expiring snapshots of market.{name}"):
         table = open_table(catalog, name)

@@ -99,7 +99,7 @@ def ticks_filter(tickers: Iterable[str], within: Range) -> BooleanExpression:
 def union(filters: Iterable[BooleanExpression]) -> BooleanExpression:
     """Rows that match any of the filters.
 
-    Put together as a balanced tree: a chain of a thousand would be deeper than Python's stack.
+    Built as a balanced tree: a chain of a thousand would exceed Python's recursion limit.
     """
     level = list(filters)
     while len(level) > 1:

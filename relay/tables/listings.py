@@ -39,7 +39,7 @@ FACTS = (
     "supported_periods",
     "alias_of",
 )
-"""What is a change when it differs. Since when there is history is what we know, not what the exchange says."""
+"""The columns whose difference counts as a change. The start of history is our finding, not the exchange's."""
 _DELISTED = "DELISTED"
 _VANISHED_FEW = 10
 Row = dict[str, Any]
@@ -102,7 +102,7 @@ def _take(record: Row, present: dict[str, Row], changes: list[Row]) -> None:
         return
     place = (record["log_partition"], record["log_offset"])
     if before is not None and before["valid_from_ns"] is None:
-        # A row of before changes were kept: what it said is the first thing known.
+        # Rows older than the change history: their values become the first entry.
         before = {**before, "valid_from_ns": before["updated_at_ns"]}
         changes.append(_placed(before, place))
     is_same = before is not None and all(before[name] == record[name] for name in FACTS)

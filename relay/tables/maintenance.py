@@ -1,4 +1,4 @@
-"""Looking after the tables: compaction, then expiry of snapshots, then orphans; one face for the maintenance job."""
+"""The maintenance job's interface to the tables: compaction, snapshot expiry and orphan removal."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ __all__ = [
 ]
 
 MAINTAINED_TABLES = tuple(TABLE_COLUMNS)
-"""Names of the tables that are looked after."""
+"""Names of the tables that are maintained."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class MaintenancePlan:
     Attributes:
         files, small_files: data files of the head that may be compacted, and those that would be.
         files_after: how many the latter would become.
-        snapshots, snapshots_old: of the table, and those that would be forgotten.
+        snapshots, snapshots_old: of the table, and those that would expire.
         manifests: of the head.
         orphans, orphan_bytes: files that would be removed.
     """
@@ -76,7 +76,7 @@ class TableMaintenance:
     def compact(
         self, name: str, rules: CompactionRules, *, closed_before_ns: int, stopping: threading.Event
     ) -> Compacted:
-        """Put small files together; a table that nobody has committed to since the last time is not read again.
+        """Compact small files; a table without a commit since the last run is skipped.
 
         Arguments and errors as for :func:`relay.tables.compaction.compact`.
         """
@@ -136,7 +136,7 @@ class TableMaintenance:
         )
 
     def close(self) -> None:
-        """Let go of the catalog's connections."""
+        """Close the catalog's connections."""
         self._catalog.close()
 
     def _head(self, name: str) -> str:
@@ -147,7 +147,7 @@ class TableMaintenance:
 
 
 def checked_names(names: Sequence[str]) -> tuple[str, ...]:
-    """Return the tables that are meant: those that are named, in the order in which they are looked after, or all.
+    """Return the named tables in maintenance order, or all if none is named.
 
     Raises:
         SettingsError: there is no table of that name.
@@ -155,6 +155,6 @@ def checked_names(names: Sequence[str]) -> tuple[str, ...]:
     unknown = [name for name in names if name not in MAINTAINED_TABLES]
     if unknown:
         raise SettingsError(
-            f"expected tables to look after out of {', '.join(MAINTAINED_TABLES)}, got {', '.join(unknown)}"
+            f"expected tables to maintain out of {', '.join(MAINTAINED_TABLES)}, got {', '.join(unknown)}"
         )
     return tuple(name for name in MAINTAINED_TABLES if not names or name in names)

@@ -47,7 +47,7 @@ def latest_rows(rows: pa.Table, *, key: Sequence[str], order: Sequence[str]) -> 
     Args:
         rows: rows with possibly repeated keys.
         key: columns that identify a row.
-        order: columns that say which comes later, most significant first.
+        order: the columns that decide which row is later, most significant first.
 
     Cost: one sort, O(n log n), without a Python object per row.
     """

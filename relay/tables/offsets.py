@@ -79,7 +79,7 @@ class SourceOffsets:
 
         Args:
             rows: of records of this topic.
-            partition, offset: names of the columns that tell each row's place in the log.
+            partition, offset: the columns with each row's log position.
         """
         for number, end in self.end_offsets.items():
             old = pc.and_(pc.equal(rows[partition], number), pc.less(rows[offset], end))
@@ -95,7 +95,7 @@ def stored_offsets(table: Table, *, job: str, cluster_id: str, topic_id: str) ->
 def covered_offsets(table: Table, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
     """Return before which offsets every batch had its coverage row when the newest commit of a job was made.
 
-    Only commits of ``market.tick_bars`` say so: records that make no coverage rows move nothing in that table.
+    Only commits of ``market.tick_bars`` carry these offsets, for records that add no coverage rows.
     """
     return _newest(table, _COVERED, job, cluster_id, topic_id)
 
@@ -103,7 +103,7 @@ def covered_offsets(table: Table, *, job: str, cluster_id: str, topic_id: str) -
 def snapshots_with_offsets(table: Table) -> set[int]:
     """Return the snapshots that keep the offsets of each job and log: expiry must leave them.
 
-    Of each job those of the :data:`_SOURCES_MAX` logs that were written last: one that was made anew never comes back.
+    For each job, those of its last :data:`_SOURCES_MAX` topics; a deleted topic's id never returns.
     """
     found: dict[tuple[str, str, str], int] = {}
     sources: dict[str, list[str]] = {}
@@ -122,7 +122,7 @@ def snapshots_with_offsets(table: Table) -> set[int]:
 
 
 def carried_offsets(table: Table) -> dict[str, str]:
-    """Return the snapshot properties by which a commit that changes no row goes on keeping the newest offsets.
+    """Return the snapshot properties with which a commit that changes no row carries the newest offsets forward.
 
     With them no older snapshot, and none of the files that it names, has to stay for the sake of its offsets. Those of
     other jobs and logs stay where they are.
@@ -144,9 +144,9 @@ def _newest(table: Table, name: str, job: str, cluster_id: str, topic_id: str) -
 
 
 def _lineage(table: Table) -> Iterator[Snapshot]:
-    """The head and what it descends from, newest first; a hole that expiry has left is gone over.
+    """Yield the head and its ancestors, newest first, across the gaps that expiry leaves.
 
-    Expiry takes from a snapshot the name of a parent that it removes, so a hole looks like a beginning: what is behind
+    Expiry clears the parent id of a snapshot whose parent it removes, so a gap looks like the start. What precedes
     it is found by the sequence number, which rises with each commit.
     """
     by_id = {snapshot.snapshot_id: snapshot for snapshot in table.metadata.snapshots}

@@ -1,4 +1,4 @@
-"""Files that no snapshot names: of kills, of commits that lost a race, and of snapshots that were forgotten.
+"""Orphan files: left by killed writers, commits that lost a race, and expired snapshots.
 
 A file that is written becomes part of a table only by its commit, so a young file may belong to a commit under way:
 only old ones are removed. The files are listed before the table is opened, so that whatever was committed meanwhile
@@ -52,7 +52,7 @@ def find_orphans(catalog: Catalog, name: str, *, older_than: datetime) -> list[O
         older_than: longer ago than the longest commit takes.
 
     Raises:
-        RetryableError: the table is away.
+        RetryableError: the table is unavailable.
     """
     with storage_errors(f"looking for orphans of market.{name}"):
         table = open_table(catalog, name)

@@ -59,7 +59,7 @@ class PrematureRange:
 class TableReader(Protocol):
     """Reads of the three tables. Coverage is read first, then bars: covered implies visible.
 
-    Every method raises ``RetryableError`` while the catalog or the store is away.
+    Every method raises ``RetryableError`` while the catalog or the store is unavailable.
     """
 
     @property

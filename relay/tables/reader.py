@@ -97,7 +97,7 @@ class LakeTables:
         """See the port.
 
         Quarantine is committed after coverage, so what it has reached is covered, too; and the bars made from ticks,
-        which come between batches and make no coverage rows, say with each commit what is.
+        which add no coverage rows, record with each commit how far coverage is complete.
         """
         reached = SourceOffsets(HISTORY_JOB, cluster_id, topic_id)
         with storage_errors("reading how far the tables have come"):
@@ -157,10 +157,10 @@ class LakeTables:
         limit: int | None = None,
         snapshot_ids: Sequence[int] = (),
     ) -> tuple[pa.Table, int, Sequence[int]]:
-        """Read bars at the head, which should descend from every snapshot that was told.
+        """Read bars at the head, which should descend from each of the given snapshots.
 
         Returns:
-            Bars ascending by start; the head's snapshot id (0 without one); told snapshots that are not among its
+            Bars ascending by start; the head's snapshot id (0 without one); given snapshots that are not among its
             ancestors: not visible yet, or expired.
         """
         with storage_errors("reading market.ohlc"):
@@ -202,11 +202,11 @@ class LakeTables:
         return numbers.sort_by(name)[name]
 
     def read_gaps(self, ticker: str) -> pa.Table:
-        """Return everything that was said about the gaps of a ticker, in the order it was said."""
+        """Return a ticker's gap messages in log order."""
         return self.read_gaps_of([ticker])
 
     def read_gaps_of(self, tickers: Sequence[str]) -> pa.Table:
-        """Return everything that was said about the gaps of some tickers, each ticker's in the order it was said."""
+        """Return the gap messages of some tickers, each ticker's in log order."""
         with storage_errors("reading market.gaps"):
             table = open_table(self._catalog.current(), GAPS_TABLE)
             if table is None or not tickers:
@@ -222,7 +222,7 @@ class LakeTables:
             starts_ns: nanoseconds since the epoch; a start that was never made has no row.
 
         Returns:
-            Rows in the columns of ``market.tick_bars``. Offsets that :meth:`offsets` said of that table before this
+            Rows in the columns of ``market.tick_bars``. Offsets that :meth:`offsets` gave for that table before this
             call are in the answer whole; what is behind them the log holds.
         """
         keys = pa.table(
@@ -290,7 +290,7 @@ class LakeTables:
             return stored_offsets(table, job=job, cluster_id=cluster_id, topic_id=topic_id)
 
     def close(self) -> None:
-        """Let go of the catalog's connections."""
+        """Close the catalog's connections."""
         self._catalog.close()
 
     def markets(

@@ -189,7 +189,7 @@ GAPS_COLUMNS = pa.schema(
         _required("log_offset", pa.int64()),
     ]
 )
-"""What feeds said about holes, in the order of the log: the present state of a gap is what was said last."""
+"""The feeds' gap messages in log order; the last one gives a gap's current state."""
 TICK_BARS_COLUMNS = pa.schema(
     [
         *(OHLC_COLUMNS.field(name) for name in OHLC_COLUMNS.names[: OHLC_COLUMNS.get_field_index("source") + 1]),

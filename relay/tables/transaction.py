@@ -17,7 +17,7 @@ class LeanTransaction(Transaction):
     most of a commit's time. Nobody changes the copy, so one is enough.
 
     The plain one also moves a change that lost a race onto the new head without reading it: an append that was
-    decided on "nothing is there yet" would then double its keys. Here the race is told, and the writer decides anew.
+    decided on an empty range would then double its keys. Here the conflict is raised, and the writer starts over.
 
     Args:
         table: to be changed; the change is committed at the end of the ``with`` block.
@@ -29,7 +29,7 @@ class LeanTransaction(Transaction):
 
     @property
     def table_metadata(self) -> TableMetadata:
-        """Metadata with what is staged so far; identity tells whether table or staged updates are others by now."""
+        """Metadata with the staged updates, rebuilt only when the table or the updates have changed."""
         base, updates = self._table.metadata, self._updates
         if self._built is None or self._built[0] is not base or self._built[1] is not updates:
             self._built = (base, updates, update_table_metadata(base, updates) if updates else base)
@@ -37,4 +37,4 @@ class LeanTransaction(Transaction):
 
     def _rebuild_snapshot_updates(self) -> None:
         """Called before a lost commit is tried again on another head, which is not this transaction's to decide."""
-        raise CommitFailedException("the table has another head by now; decide anew on it")
+        raise CommitFailedException("the table has another head by now; decide again on it")

@@ -1,7 +1,7 @@
 """Small commits from one process by PyIceberg: no job, no executor, no shuffle (numbers: docs/performance.md).
 
 Every commit carries the log offsets that the table has reached. A conflict with another committer (maintenance)
-means: do the whole replacement again on the new head. Offsets that somebody else has moved mean that a second
+means: do the whole replacement again on the new head. Offsets that another process has moved mean that a second
 writer is at work: nothing is committed then, because the same records would be there twice.
 """
 
@@ -57,7 +57,7 @@ class IcebergTables:
         return stored_offsets(self._table(name), job=job, cluster_id=cluster_id, topic_id=topic_id)
 
     def covered(self, name: str, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
-        """Return before which offsets of a topic every batch is covered, as a table's commits say."""
+        """Return the offsets before which every batch is covered, according to a table's commits."""
         return covered_offsets(self._table(name), job=job, cluster_id=cluster_id, topic_id=topic_id)
 
     def merge_bars(
@@ -69,7 +69,7 @@ class IcebergTables:
         known: SourceOffsets | None = None,
         on_contradicted: Callable[[pa.Table], None] | None = None,
     ) -> int | None:
-        """Put bars into ``market.ohlc``: of one key the row stays that :mod:`relay.tables.merge` says.
+        """Merge bars into ``market.ohlc``; :mod:`relay.tables.merge` decides which row of a key stays.
 
         Args:
             rows: bars, in the table's columns; of one key there may be several.
@@ -83,7 +83,7 @@ class IcebergTables:
             The snapshot id of the commit; None when nothing changed.
 
         Raises:
-            RetryableError: the table is away, or another writer has moved its offsets.
+            RetryableError: the table is unavailable, or another writer has moved its offsets.
         """
         rows = fitted(rows, TABLE_COLUMNS[OHLC_TABLE])
         latest = latest_bars(rows)
@@ -114,7 +114,7 @@ class IcebergTables:
     def merge_markets(
         self, rows: pa.Table, *, reached: SourceOffsets, batch_id: int, known: SourceOffsets | None = None
     ) -> int | None:
-        """Put markets into ``market.symbol_metadata``, as :mod:`relay.tables.listings` says."""
+        """Merge markets into ``market.symbol_metadata`` by the rules of :mod:`relay.tables.listings`."""
         rows = fitted(rows, TABLE_COLUMNS[SYMBOL_TABLE])
         return self._replace(
             SYMBOL_TABLE,
@@ -257,7 +257,7 @@ class IcebergTables:
 
 @dataclass(frozen=True, slots=True)
 class _Fence:
-    """Tells a commit of our own that landed although it was reported lost from another writer's."""
+    """Distinguishes our own commit, which succeeded although it was reported lost, from another writer's."""
 
     known: SourceOffsets | None
     reached: SourceOffsets
@@ -266,7 +266,7 @@ class _Fence:
         """Return whether the table has what is to be committed already.
 
         Raises:
-            RetryableError: somebody else has moved the table's offsets.
+            RetryableError: another writer has moved the table's offsets.
         """
         known = self.known
         if known is None:

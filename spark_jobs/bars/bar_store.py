@@ -49,7 +49,7 @@ class BarLake(Protocol):
         """Return the stored ticks of some tickers, ascending by ticker, time and number."""
 
     def read_gaps_of(self, tickers: Sequence[str]) -> pa.Table:
-        """Return what was said about the gaps of some tickers, each ticker's in the order it was said."""
+        """Return the gap messages of some tickers, each ticker's in log order."""
 
     def last_tick_bars_of(self, keys: pa.Table) -> pa.Table:
         """Return the last revisions of bars made from ticks."""
@@ -58,7 +58,7 @@ class BarLake(Protocol):
         """Return the last revisions of a ticker's bars of one period that start in a range."""
 
     def close(self) -> None:
-        """Let go of the catalog."""
+        """Close the catalog."""
 
 
 def stored_bar_offsets(lake: BarLake, history: LogIdentity) -> Mapping[int, int]:

@@ -20,14 +20,14 @@ __all__ = ["FeedRecord", "PeriodsWanted", "bar_event", "bar_events"]
 
 
 class PeriodsWanted(NamedTuple):
-    """A manager's word: bars of these periods (seconds) are wanted for so long."""
+    """The manager's lease on bars of these periods, in seconds."""
 
     periods: tuple[int, ...]
     lease_ms: int
 
 
 class FeedRecord(NamedTuple):
-    """One record: its ticker, its place in the log, and what it says."""
+    """A decoded record with its ticker and log position."""
 
     ticker: str
     partition: int
@@ -36,7 +36,7 @@ class FeedRecord(NamedTuple):
 
 
 def bar_events(records: pa.Table) -> Iterator[FeedRecord]:
-    """Yield what records say, in the order of the log; what is no good is left out (the archive quarantines it).
+    """Yield decoded records in log order. Invalid ones are skipped; the archive quarantines them.
 
     Args:
         records: columns :data:`~spark_jobs.runtime.records.RECORD_COLUMNS`, and ``time_ms`` where it is known.
@@ -48,7 +48,7 @@ def bar_events(records: pa.Table) -> Iterator[FeedRecord]:
 
 
 def bar_event(record: RawRecord) -> FeedRecord | None:
-    """Return what a record says; None when that is nothing for bars, or no good."""
+    """Decode a record; return None if it is invalid or irrelevant for bars."""
     try:
         return _event(record)
     except (EnvelopeError, ValueError, PeerError):
@@ -64,7 +64,7 @@ def _event(record: RawRecord) -> FeedRecord | None:
         if message.source != market_pb2.Heartbeat.INGESTOR:
             return None
         check_ticker(message.ticker, record.key or b"")
-        # One word from the end of time would make every later trade a late one.
+        # A single heartbeat from the far future would make every later trade late.
         _check_time(message.exchange_time_reached, message.stamp.published_at)
         payload = BarHeartbeat(
             message.attempt, message.exchange_time_reached, message.state == market_pb2.Heartbeat.DOWN

@@ -99,12 +99,12 @@ def message_of_row(row: dict[str, Any]) -> market_pb2.OHLC:
 
 
 def is_same_bar(one: market_pb2.OHLC, other: market_pb2.OHLC) -> bool:
-    """Return whether two bars say the same, whatever their revisions and stamps."""
+    """Return whether two bars are equal apart from their revisions and stamps."""
     return _content(one) == _content(other)
 
 
 def revised(bar: market_pb2.OHLC, last: market_pb2.OHLC | None) -> market_pb2.OHLC:
-    """Return the bar under the revision that it has after the last final one: the same when they say the same."""
+    """Give a bar the revision after the last final one, or the same if they are equal."""
     bar.revision = 0 if last is None else last.revision + (not is_same_bar(bar, last))
     return bar
 

@@ -39,7 +39,7 @@ class BarPublisher:
         counters: of the process.
 
     Raises:
-        RetryableError: the log is away.
+        RetryableError: the log is unavailable.
     """
 
     def __init__(
@@ -76,15 +76,15 @@ class BarPublisher:
     def publish(self, made: Iterable[FinalBar], *, stored: LastStored | None = None) -> int:
         """Log and announce final bars; return how many were new.
 
-        A bar that says what the last one said keeps its revision and is not logged again. One that was decided before
-        the last one was (records are read again after a restart) has been said already.
+        A bar that equals the last one keeps its revision and is not logged again. One that was closed before
+        the last one (records are read again after a restart) has already been published.
 
         Args:
             made: by the engine; or by the store, which always knows at least what the last bar knew.
             stored: for bars of the store, finds last revisions that are older than what this process has read.
 
         Raises:
-            RetryableError: the log does not acknowledge; what was not told is told again.
+            RetryableError: the log does not acknowledge; the restarted job publishes what is missing.
         """
         with self._lock:
             fresh = self._revised(list(made), stored)

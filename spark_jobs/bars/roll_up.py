@@ -1,7 +1,7 @@
 """A long bar out of final short ones, where these provably hold every trade, and out of ticks where they do not. Pure.
 
-A minute without a bar may be one without trades or one that nobody has made yet; time alone does not tell. Trade
-numbers do: bars whose numbers run on without a hole, inside and from one to the next, miss nothing.
+A minute without a bar may have had no trades, or its bar may not be made yet; time alone does not tell. Trade
+numbers do: bars whose numbers run on without a gap, inside and from one to the next, miss nothing.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ def children_of(rows: pa.Table) -> list[MadeBar]:
 
 
 def pieces(children: Sequence[MadeBar], within: Range) -> Iterator[MadeBar | Range]:
-    """Yield what a stretch of time is made of, in its order: bars that stand for their trades, else ranges of ticks.
+    """Yield the pieces of a time range in order: provably complete bars, and ranges to read ticks for.
 
     Args:
         children: final bars that start in the range, ascending by start.
-        within: the stretch; its first and last bar are never proven, for their neighbours are not seen.
+        within: its first and last bar are never proven, because their neighbours are not seen.
     """
     reached_ns = within.start_ns
     for before, bar, after in zip(children, children[1:], children[2:], strict=False):

@@ -1,4 +1,4 @@
-"""A bar made anew from stored ticks, by Arrow: exact, and as fast for a day as for a minute. Pure."""
+"""Makes an exact bar from stored ticks with Arrow."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def joined_bar(first: MadeBar | None, second: MadeBar | None) -> MadeBar | None:
 
 
 def gap_timeline_of(gaps: pa.Table) -> GapTimeline:
-    """Return what the rows of a ticker's ``market.gaps``, in the order of the log, say together."""
+    """Fold a ticker's rows of ``market.gaps``, given in log order."""
     timeline = GapTimeline()
     for row in gaps.select(["state", "first_number", "last_number", "from_ns", "to_ns"]).to_pylist():
         timeline.take(
@@ -105,7 +105,7 @@ def _quote(ticks: pa.Table) -> int:
 
 
 def _sum(column: pa.ChunkedArray) -> pa.Scalar:
-    """Return the exact sum of stored numbers: one of their own width wraps around without a word."""
+    """Sum exactly in 256 bits; a 128-bit sum would wrap around silently."""
     return pc.sum(column.cast(_WIDE))
 
 

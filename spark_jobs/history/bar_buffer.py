@@ -16,7 +16,7 @@ class TickBarBuffer:
 
     Args:
         wait_s: how long the oldest waits; 0 holds nothing.
-        rows_max: with so many bars nothing waits any more.
+        rows_max: this many bars are committed at once.
     """
 
     def __init__(self, *, wait_s: float, rows_max: int) -> None:

@@ -24,7 +24,7 @@ def bars_table(rows: Sequence[market_pb2.OHLC], **given: Any) -> pa.Table:
 
     Args:
         rows: at least one; their prices and volumes are checked here.
-        given: the columns that a bar does not say itself, or not alone: ticker, period_seconds, start, fetched_at_ns,
+        given: the columns that come from the record, not the bar: ticker, period_seconds, start, fetched_at_ns,
             log_partition, log_offset, is_fetched, is_provisional; one value for each row.
 
     Raises:

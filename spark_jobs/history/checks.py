@@ -1,5 +1,4 @@
-"""What a well-formed batch, or bar made from ticks, must say to be believed: its own market, real times, bars that can
-be bars.
+"""Plausibility checks for a batch or a bar made from ticks: its market, its times and its prices.
 
 Everything raises ValueError (or PeerError) with what was expected and what it was; the record goes to quarantine whole.
 """
@@ -111,7 +110,7 @@ def _check_times(batch: market_pb2.OHLCBatch, *, seen_at_us: int) -> None:
         if covered.end > batch.fetched_at + _CLOCK_SLACK_NS:
             raise ValueError(
                 f"covered ends at {format_ns(covered.end)}, later than it was fetched ({format_ns(batch.fetched_at)}): "
-                "nobody knows the future"
+                "a range cannot be covered in advance"
             )
 
 

@@ -8,7 +8,7 @@
             ─► trim by changes'       ─► append       first: what holds now has its change
             ─► trim by symbols'       ─► merge markets
             ─► trim by quarantine's   ─► append
-    after all commits are visible: hints to the manager
+    after all commits are visible: notifications to the manager
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Says when a bar made from ticks yields to a fetched bar with other numbers: counted, and the first ones logged."""
+"""Counts and logs bars made from ticks that yield to a fetched bar with different values."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from relay.tables.merge import BAR_NUMBERS
 __all__ = ["EXAMPLES_MAX", "ContradictionLog"]
 
 EXAMPLES_MAX = 10
-"""So many of one commit are logged with their numbers; the others are only counted."""
+"""How many of one commit are logged with their values; the rest are only counted."""
 
 _LOG = logging.getLogger(__name__)
 

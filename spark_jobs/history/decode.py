@@ -1,7 +1,7 @@
 """Log records → table rows, over Arrow batches. Pure: no Spark, no I/O, so that driver and executors share it.
 
-A record that is no good (bytes, version, type, numbers) becomes a quarantine row with its place and reason; the
-others go on.
+A record that is invalid (bytes, version, type, numbers) becomes a quarantine row with its place and reason; the
+others are processed.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def decode_records(records: pa.Table, *, seen_at_us: int) -> Decoded:
     for record in records_of(records):
         try:
             _, message = decode_record(record.value or b"")
-            # Whatever a record can be wrong by shows here, where it costs this record only.
+            # Every check runs here, where a failure affects only this record.
             if isinstance(message, market_pb2.OHLCBatch):
                 check_batch(message, record.key, seen_at_us=seen_at_us)
                 rows = _bars(message, record)

@@ -21,12 +21,12 @@ _Found = Sequence[tuple[market_pb2.OHLC, RawRecord]]
 
 
 def tick_bars_of(found: _Found) -> tuple[pa.Table, list[tuple[RawRecord, Exception]]]:
-    """Return the bars of records in the columns of ``market.ohlc``, and the records that are no good, each with why.
+    """Return the records' bars in the columns of ``market.ohlc``, and the invalid records with their errors.
 
     Args:
         found: bars that have passed ``check_tick_bar``, and their records.
 
-    Cost: all at once, by column. Only when one of them is no good each goes by itself, so that it costs itself only.
+    All are converted at once; after an error the list is bisected to isolate the invalid ones.
     """
     if not found:
         return OHLC_COLUMNS.empty_table(), []

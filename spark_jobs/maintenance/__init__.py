@@ -1,1 +1,1 @@
-"""Looks after the tables: small files become few, old snapshots and forgotten files go."""
+"""Table maintenance: compaction, snapshot expiry and orphan removal."""

@@ -1,7 +1,7 @@
-"""One turn of maintenance: at each table compaction, then expiry, then orphans.
+"""One maintenance run: for each table compaction, then expiry, then orphan removal.
 
 In this order each step leaves work to the next one only: compaction leaves snapshots with the old files, expiry leaves
-files that no snapshot names. A step that loses against a writer is tried again in a later turn.
+files that no snapshot names. A step that loses a race against a writer is retried in a later run.
 """
 
 from __future__ import annotations
@@ -26,24 +26,24 @@ __all__ = ["MaintenanceRunner", "MaintenanceWork"]
 _LOG = structlog.get_logger(__name__)
 _MEBIBYTE = 2**20
 _WORTH_A_COMMIT = 20
-"""Old snapshots that are too few for a commit of their own wait for company, or for the turn that removes orphans."""
+"""Fewer old snapshots are not worth a commit, except in the run that removes orphans."""
 
 
 @dataclass(frozen=True, slots=True)
 class MaintenanceWork:
-    """What a turn does besides forgetting old snapshots."""
+    """What a run does besides expiring snapshots."""
 
     is_compacting: bool = True
     is_removing_orphans: bool = True
 
 
 class MaintenanceRunner:
-    """Does turns, and says what a turn would do.
+    """Runs maintenance, or reports what a run would do.
 
     Args:
         settings: of the jobs.
-        counters: ``maintenance.…`` says what was done.
-        open_lake: opens the tables, once for each turn.
+        counters: receive ``maintenance.…``.
+        open_lake: opens the tables.
         now: the present time in UTC.
     """
 
@@ -66,9 +66,9 @@ class MaintenanceRunner:
         )
 
     def run(self, work: MaintenanceWork, *, stopping: threading.Event) -> bool:
-        """Do one turn; return whether every table could be looked after.
+        """Run once; return whether every step succeeded.
 
-        What goes wrong at a table is counted and logged, and the others have their turn.
+        A failure is counted and logged, and does not stop the other steps and tables.
         """
         started = time.monotonic_ns()
         is_whole = True
@@ -95,10 +95,10 @@ class MaintenanceRunner:
         return is_whole
 
     def plans(self) -> Iterator[MaintenancePlan]:
-        """Yield what a turn would do at each table; nothing is changed.
+        """Yield what a run would do to each table, without changing anything.
 
         Raises:
-            RetryableError: the tables are away.
+            RetryableError: the tables are unavailable.
         """
         now, settings = self._now(), self._settings
         for name in self._names:
@@ -114,7 +114,7 @@ class MaintenanceRunner:
                 yield plan
 
     def close(self) -> None:
-        """Let go of the catalog; the next turn opens it again."""
+        """Close the catalog; the next run opens it again."""
         lake, self._lake = self._lake, None
         if lake is not None:
             lake.close()

@@ -21,7 +21,7 @@ _LOG = structlog.get_logger(__name__)
 
 
 class WorkSchedule:
-    """Which work is due; the first turn does everything."""
+    """Decides which work is due; the first run does everything."""
 
     def __init__(self, settings: JobSettings) -> None:
         self._compaction_s, self._orphans_s = (
@@ -44,7 +44,7 @@ class WorkSchedule:
 
 
 class MaintenanceThread:
-    """Does turns until it is closed; the first one some minutes after the start, which has more urgent things to do."""
+    """Runs maintenance on a schedule. The first run waits one interval, to keep the start fast."""
 
     def __init__(self, settings: JobSettings, counters: Counters) -> None:
         self._settings = settings
@@ -63,14 +63,14 @@ class MaintenanceThread:
         while not self._closing.wait(self._settings.maintenance_expiry_seconds):
             try:
                 self._turns.run(self._schedule.due(time.monotonic()), stopping=self._closing)
-            except Exception:  # noqa: BLE001 - a dead thread would let files and snapshots grow without a word
+            except Exception:  # noqa: BLE001 - a dead thread would let files and snapshots grow unnoticed
                 self._counters.add("maintenance.failures")
                 _LOG.exception("maintenance_turn_failed")
         self._turns.close()
 
 
 def keep_maintaining(settings: JobSettings, *, stopping: threading.Event) -> int:
-    """Do turns by schedule until ``stopping`` is set by a signal or otherwise; returns the exit code.
+    """Run on a schedule until ``stopping`` is set; return the exit code.
 
     Needs no Spark session.
 
@@ -99,7 +99,7 @@ def keep_maintaining(settings: JobSettings, *, stopping: threading.Event) -> int
 
 
 def maintain_once(settings: JobSettings, *, stopping: threading.Event) -> int:
-    """Do one turn with all its work; returns the exit code, 1 when a table could not be looked after.
+    """Run all maintenance once; return the exit code, 1 if a step failed.
 
     Raises:
         SettingsError: another process does maintenance on the same checkpoint folder.
@@ -119,17 +119,17 @@ def maintain_once(settings: JobSettings, *, stopping: threading.Event) -> int:
 
 
 def print_plan(settings: JobSettings, *, report: Callable[[str], None]) -> int:
-    """Say what a turn would do, one line a table; returns the exit code.
+    """Print what a run would do, one line for each table; return the exit code.
 
     Raises:
-        RetryableError: the tables are away.
+        RetryableError: the tables are unavailable.
     """
     turns = MaintenanceRunner(settings, Counters())
     try:
         for table in turns.plans():
             report(
                 f"market.{table.name}: {table.small_files} of {table.files} files become {table.files_after}; "
-                f"{table.snapshots_old} of {table.snapshots} snapshots are forgotten; {table.orphans} orphans "
+                f"{table.snapshots_old} of {table.snapshots} snapshots expire; {table.orphans} orphans "
                 f"({table.orphan_bytes / 1e6:.1f} MB) are removed; {table.manifests} manifests stay"
             )
     finally:

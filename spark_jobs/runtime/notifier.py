@@ -1,4 +1,4 @@
-"""Hints to the manager: PUSH → 5561. The fast way only; what is lost here the manager finds in the tables."""
+"""Notifications to the manager. They only speed things up: the tables and the log hold the same facts."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class ManagerNotifier:
     def send(self, topic: bytes, message: Message) -> None:
         """Queue one message for the manager."""
         frames = [topic, *encode(message)]
-        # A job that is made anew shares it with what may still run of the one before.
+        # A restarted job shares the socket with threads of its predecessor that may still run.
         with self._lock:
             outcome = send(self._socket, frames)
         self._counters.add("notifications.sent" if outcome is SendOutcome.SENT else "notifications.dropped")

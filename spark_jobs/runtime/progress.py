@@ -1,4 +1,4 @@
-"""How far a query is, as Spark tells it after each micro-batch: rates, lag behind the log, durations."""
+"""Spark's progress report of a micro-batch: rates, lag and durations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Records of the event log as the jobs read them, and what becomes of one that is no good."""
+"""Log records as Arrow tables, and the quarantine row of an invalid record."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ def offset_ranges(records: pa.Table) -> list[OffsetRange]:
 
 
 def quarantine_row(record: RawRecord, reason: str, error: Exception, *, seen_at_us: int) -> dict[str, Any]:
-    """Return the row of ``market.quarantine`` that keeps a record that is no good.
+    """Return the ``market.quarantine`` row of an invalid record.
 
     Args:
         record: what was read; of its value the first 64 KiB are kept.

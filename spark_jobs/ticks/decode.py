@@ -58,7 +58,7 @@ class DecodedTicks:
 
 
 def decode_ticks(records: pa.Table, *, seen_at_us: int) -> DecodedTicks:
-    """Decode log records; beats are passed over, what is no good goes to quarantine with its reason.
+    """Decode log records. Heartbeats are skipped; invalid records go to quarantine with the reason.
 
     Args:
         records: columns :data:`~spark_jobs.runtime.records.RECORD_COLUMNS`.
@@ -120,7 +120,7 @@ def check_ticker(ticker: str, key: bytes) -> None:
     Raises:
         ValueError, PeerError: it is no ticker in its one form, or another than the key.
     """
-    # By the key, not by the text: a text of the message is made anew each time, and has to be hashed each time.
+    # Cached by key: protobuf creates the ticker string at each access, so its hash is never reused.
     if _ticker_of(key) != ticker:
         parse_ticker(ticker)
         raise ValueError(f"expected the ticker as the record's key, got {ticker!r} under {key[:80]!r}")

@@ -14,7 +14,7 @@ _ACTIONS = (trigger_pb2.CEPTriggerRequest.REGISTER, trigger_pb2.CEPTriggerReques
 
 
 def definition_of(key: bytes, value: bytes) -> trigger_pb2.CEPTriggerRequest | None:
-    """Return what a record says about a trigger, its pattern unread; None when it is about something else.
+    """Return a record's trigger request without checking its pattern; None for other messages.
 
     Raises:
         PeerError: the bytes are no record, or ids or action are not as they must be.

@@ -2,10 +2,10 @@
 
 ::
 
-    definition ──► matcher ──► tickers and periods that it looks at
+    definition ──► matcher ──► the tickers and periods that it needs
     trade, gap ──► bars                    │
     trade ───────► matcher                 ▼
-    beat ────────► bars ──► final bars ──► matcher, then the mark ──► firings
+    heartbeat ───► bars ──► final bars ──► matcher, then the watermark ──► matches
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ _DECODER = msgspec.msgpack.Decoder(tuple[bytes, bytes, dict[str, str]])
 
 
 class OwnedMatch(NamedTuple):
-    """A firing, and the client that is told of it besides whoever listens; empty for none."""
+    """A match, and the client that owns its trigger; empty for none."""
 
-    firing: TriggerMatch
+    match: TriggerMatch
     client_id: str
 
 
 class TriggerEvaluator:
-    """Takes definitions and the log's records of the tickers that they name; gives firings.
+    """Takes definitions and the records of their tickers, and returns matches.
 
     Args:
         state: as :meth:`encode` returned it; a damaged one raises ``StorageError`` or ``MsgspecError``.
@@ -55,7 +55,7 @@ class TriggerEvaluator:
         self._lateness_ns = lateness_ns
         self._rules = MatcherRules(lateness_ns=lateness_ns)
         self.matcher = Matcher(self._rules)
-        # A bar counts once, when it is first made: none is kept for revisions, but what a hole may still bring is.
+        # Only a bar's first version counts, so bars are kept for open gaps but not for revisions.
         self._bars = BarBuilder(BarRules(lateness_ns=lateness_ns, keep_ns=0, keeps_gaps=True), self._periods_of)
         self._named: dict[str, frozenset[int]] = {}
         self._clients: dict[str, str] = {}
@@ -82,7 +82,7 @@ class TriggerEvaluator:
         return self._clients.get(trigger_id, "")
 
     def register(self, request: trigger_pb2.CEPTriggerRequest, *, since_ns: int) -> bool:
-        """Match a trigger; what is told again changes nothing.
+        """Register a trigger; repeating a registration changes nothing.
 
         Args:
             request: its definition.
@@ -143,9 +143,9 @@ class TriggerEvaluator:
         return msgspec.msgpack.encode((self.matcher.encode(), self._bars.encode(), self._clients))
 
     def _on_heartbeat(self, ticker: str, heartbeat: BarHeartbeat, fired: list[OwnedMatch]) -> None:
-        # Also of a feed that has stopped: the attempt that comes next fills the hole, or says that nobody can.
+        # A stopped feed's gaps stay open too: the next attempt fills them or reports them as unfillable.
         for made in self._bars.on_heartbeat(ticker, heartbeat._replace(is_down=False)):
-            # What was not seen whole is no event: nobody knows what it would say.
+            # An incomplete bar is no event, because its true values are unknown.
             if isinstance(made, MadeBar) and not made.incomplete and not made.revision:
                 self._note(self.matcher.on_bar(_bar(made)), fired)
         if not heartbeat.is_down and heartbeat.attempt >= self._bars.tickers[ticker].attempt:
@@ -153,7 +153,7 @@ class TriggerEvaluator:
                 self._note(self.matcher.on_watermark(watermark), fired)
 
     def _watermarks(self, ticker: str) -> Iterator[SourceWatermark]:
-        """Yield how far a ticker's ticks have come, and its bars: not past one that a hole may still bring."""
+        """Yield a ticker's watermarks; those of its bars stop before a bar that an open gap may still change."""
         state = self._bars.tickers[ticker]
         yield SourceWatermark(ticker, state.reached_ns, 0)
         for period_seconds, series in state.series.items():

@@ -1,4 +1,4 @@
-"""Where firings go: into the log, and then to the manager, which publishes them."""
+"""Publishes trigger events: to the log, then to the manager, which forwards them."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _AGAIN_NS = 60 * NANOSECONDS
 
 
 class _Last(msgspec.Struct):
-    """The newest firings of a trigger that the log holds: their time, which they were, and when the last was made."""
+    """A trigger's newest events in the log: their time, their match ids, and when the last was published."""
 
     fired_at_ns: int
     match_ids: set[str]
@@ -35,20 +35,20 @@ class _Last(msgspec.Struct):
 
 
 class TriggerEventPublisher:
-    """Publishes firings: each goes to the log once, and from there to whoever listens, once at least.
+    """Writes each event to the log once, and announces it at least once.
 
-    A trigger's firings come in the order of their times. So what is older than its last one in the log, or has its
+    A trigger's events come in the order of their times. So what is older than its last one in the log, or has its
     time and match_id, was logged before: records are read again after a restart.
 
     Args:
         log: the event log.
-        topic: of firings; the key is the trigger_id.
+        topic: of events; the key is the trigger_id.
         notifier: towards the manager.
-        starts: by partition, from where the log's own firings are read: where the state was saved; empty for all.
+        starts: by partition, from where the log's own events are read: where the state was saved; empty for all.
         counters: of the process.
 
     Raises:
-        RetryableError: the log is away.
+        RetryableError: the log is unavailable.
     """
 
     def __init__(
@@ -61,7 +61,7 @@ class TriggerEventPublisher:
         self._read_own(starts)
 
     def made_ns(self, trigger_id: str) -> int:
-        """Return when a trigger's last firing that was read or logged was made, by the clock; 0 for none."""
+        """Return when a trigger's last event that was read or logged was made, by the clock; 0 for none."""
         last = self._last.get(trigger_id)
         return 0 if last is None else last.made_ns
 
@@ -82,19 +82,19 @@ class TriggerEventPublisher:
         self._unannounced.clear()
 
     def publish(self, fired: Iterable[OwnedMatch]) -> int:
-        """Log and then announce firings; return how many were new.
+        """Log and then announce events; return how many were new.
 
         Args:
             fired: each trigger's in the order of their times.
 
         Raises:
-            RetryableError: the log does not acknowledge; the job has to begin anew from its last state.
+            RetryableError: the log does not acknowledge; the job has to restart from its last state.
         """
         made_ns = time.time_ns()
         fresh, known = [], 0
         for one in fired:
-            if self._is_new(one.firing, made_ns):
-                event = event_message(one.firing)
+            if self._is_new(one.match, made_ns):
+                event = event_message(one.match)
                 event.stamp.published_at = made_ns
                 fresh.append((event, one.client_id))
             else:
@@ -107,20 +107,20 @@ class TriggerEventPublisher:
         return len(fresh)
 
     def _announce(self, event: trigger_pb2.CEPTriggerEvent, client_id: str) -> None:
-        # The stamp stays: by when it was made the manager tells a firing from one of an earlier trigger of that id.
+        # The stamp stays: by its time the manager recognizes events of an earlier trigger with the same id.
         self._notifier.send(trigger_topic(event.trigger_id).encode(), event)
         if client_id:
             self._notifier.send(response_topic(client_id).encode(), event)
 
-    def _is_new(self, firing: TriggerMatch, made_ns: int) -> bool:
-        """Return whether a firing was not logged yet, and note it."""
-        last = self._last.get(firing.trigger_id)
+    def _is_new(self, match: TriggerMatch, made_ns: int) -> bool:
+        """Return whether a event was not logged yet, and note it."""
+        last = self._last.get(match.trigger_id)
         if last is not None and (
-            firing.fired_at_ns < last.fired_at_ns
-            or (firing.fired_at_ns == last.fired_at_ns and firing.match_id in last.match_ids)
+            match.fired_at_ns < last.fired_at_ns
+            or (match.fired_at_ns == last.fired_at_ns and match.match_id in last.match_ids)
         ):
             return False
-        self._note(firing.trigger_id, firing.fired_at_ns, firing.match_id, made_ns)
+        self._note(match.trigger_id, match.fired_at_ns, match.match_id, made_ns)
         return True
 
     def _note(self, trigger_id: str, fired_at_ns: int, match_id: str, made_ns: int) -> None:

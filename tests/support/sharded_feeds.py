@@ -171,6 +171,6 @@ def check_triggers(folder: Path, seed: int, patterns: Sequence[Any], *, session:
             driven.restart()
     driven.turn(cores=2)
     driven.close()
-    expected = sorted((event_message(match.firing) for match in matches), key=lambda event: event.trigger_id)
+    expected = sorted((event_message(match.match) for match in matches), key=lambda event: event.trigger_id)
     assert sorted(feeds.published(TRIGGER_TOPIC), key=lambda event: event.trigger_id) == expected
     return len(expected)

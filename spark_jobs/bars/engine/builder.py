@@ -44,7 +44,7 @@ class BarBuilder:
         return self._tickers
 
     def want(self, ticker: str) -> None:
-        """Ask anew which periods a ticker's bars are made for."""
+        """Update the periods of a ticker's bars."""
         state = self._tickers.get(ticker)
         if state is not None:
             state.want(self._periods(ticker))
@@ -77,7 +77,7 @@ class BarBuilder:
         return min(ends, default=None)
 
     def forget(self, ticker: str) -> None:
-        """Make a ticker's bars no longer; it begins anew with its next record."""
+        """Drop a ticker's state; its next record starts it again."""
         self._tickers.pop(ticker, None)
         self._moving.discard(ticker)
         self._down.discard(ticker)
@@ -88,11 +88,11 @@ class BarBuilder:
         self._of(ticker).on_trade(trade, self._rules)
 
     def on_gap(self, ticker: str, gap: GapNotice, *, offset: int) -> None:
-        """Take a notice of a hole."""
+        """Apply a gap message."""
         self._of(ticker).on_gap(gap, offset=offset)
 
     def on_heartbeat(self, ticker: str, heartbeat: BarHeartbeat) -> list[MadeBar | Recompute]:
-        """Take a beat; return what is final by it."""
+        """Apply a heartbeat; return the bars that it closes."""
         state = self._of(ticker)
         made = state.on_heartbeat(heartbeat, self._rules)
         if state.is_down:
@@ -102,7 +102,7 @@ class BarBuilder:
         return made
 
     def on_clock(self, now_ns: int) -> list[tuple[int, MadeBar | Recompute]]:
-        """Return what is over by the clock (ns) of feeds that have stopped, with the offset of their last word."""
+        """Close the bars of stopped feeds by the clock; each comes with the offset of its feed's last record."""
         made: list[tuple[int, MadeBar | Recompute]] = []
         for ticker in sorted(self._down):
             state = self._tickers[ticker]

@@ -1,4 +1,4 @@
-"""The holes of one ticker's feed: which are open, and which time was lost for good."""
+"""The gaps of one ticker's feed: the open ones, and the time ranges that are lost for good."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class _OpenGap(msgspec.Struct, frozen=True):
 
 
 class GapTimeline(msgspec.Struct):
-    """Takes notices in the order of the log; times are inclusive: the trades around a hole stand at its ends.
+    """Takes notices in the order of the log; times are inclusive: the trades around a gap stand at its ends.
 
     A notice without a begin in time (0: an attempt that knows no trade before its own) begins at the newest trade that
     is known here.
@@ -80,7 +80,7 @@ class GapTimeline(msgspec.Struct):
     def begin_attempt(self) -> tuple[int, int] | None:
         """Another attempt lives, which has opened an interruption: up to there everything is in the log or given up.
 
-        Holes that the attempt before had opened are closed by nobody any more. Returns the time whose buckets it
+        The previous attempt can no longer close the gaps that it opened. Returns the time whose buckets it
         changes.
         """
         if not self.open or self.open[-1].last is not None:
@@ -104,7 +104,7 @@ class GapTimeline(msgspec.Struct):
         return any(from_ns < end_ns and to_ns >= start_ns for from_ns, to_ns in self.lost)
 
     def forget(self, before_ns: int) -> None:
-        """Forget what was lost before a time that nobody asks for any more."""
+        """Drop the lost ranges that end before a time."""
         if self.lost and self.lost[0][1] < before_ns:
             self.lost = [span for span in self.lost if span[1] >= before_ns]
 

@@ -16,7 +16,7 @@ __all__ = ["Series"]
 
 
 class _Published(NamedTuple):
-    """What tells a bucket's last final bar from another: trades are only ever added."""
+    """Identifies a bucket's last final bar; the count suffices because trades are only added."""
 
     trades: int
     incomplete: bool
@@ -42,13 +42,13 @@ class Series(msgspec.Struct):
 
     A bucket is open until its bar is final, then closed and kept for a while, so that a late trade makes a revision.
     A bucket that is neither and ends at or before the floor is known to the store alone. Closed ones are many and
-    seldom touched, so they are kept as the state has them: little memory, and a state is saved without a look at them.
+    seldom touched, so they stay encoded: they need little memory, and saving the state only copies them.
 
     Attributes:
         ticker, period_seconds: whose.
         active_ns: a bucket that began earlier was not seen whole here; its bar is made from stored ticks.
-        floor_ns: buckets that end here or earlier are no longer kept. Before the first beat that is everything: only
-            the beat says that what came earlier in time has come.
+        floor_ns: buckets that end here or earlier are no longer kept. Before the first heartbeat that is all: only
+            a heartbeat confirms that all earlier trades have arrived.
     """
 
     ticker: str
@@ -114,13 +114,13 @@ class Series(msgspec.Struct):
         self.stored.update(start for start in ends if start + self.period_ns <= self.floor_ns)
 
     def begin(self, time_ns: int) -> None:
-        """The first beat: what is later than this has not come yet."""
+        """Start at the first heartbeat: buckets that begin after this time are seen completely."""
         if self.active_ns == ENDLESS_NS:
             self.active_ns = time_ns + 1
             self.floor_ns = self.start_of(self.active_ns)
 
     def invalidate(self) -> None:
-        """Records are missing from here on: what is not final has to come from the store, as at a first beat."""
+        """After lost records, leave all unfinished bars to the tables and wait for a heartbeat to start again."""
         self.stored.update(self.open, self.touched)
         self.open.clear()
         self.closed.clear()
@@ -136,8 +136,8 @@ class Series(msgspec.Struct):
         Args:
             gaps: of the ticker.
             limit_ns: buckets that end here or earlier are over.
-            keep_ns: closed buckets that end so long before the limit are forgotten.
-            is_down: nobody listens to the exchange any more: what was not seen is not waited for.
+            keep_ns: how long closed buckets are kept.
+            is_down: the feed has stopped, so open gaps hold no bar back.
             offsets: of the ticker's newest trade and gap in the log.
         """
         made: list[MadeBar | Recompute] = []

@@ -1,7 +1,7 @@
 """All bars of one ticker.
 
 Final bars depend on the log alone, never on how it was cut into batches: they are decided when the ticker's own time
-(its beat in the log) has passed a bucket, and what is decided by a record is the same whenever it is read again.
+(its heartbeat) has passed a bucket, and a record has the same effect whenever it is read again.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class TickerBars(msgspec.Struct):
     is_down: bool = False
 
     def want(self, periods: Iterable[int]) -> None:
-        """Make these periods, and no others; a new one begins with the next beat."""
+        """Make these periods, and no others; a new one begins with the next heartbeat."""
         wanted = set(periods)
         for period in set(self.series) - wanted:
             del self.series[period]
@@ -58,14 +58,14 @@ class TickerBars(msgspec.Struct):
             series.add(trade, limit_ns=limit_ns)
 
     def on_gap(self, gap: GapNotice, *, offset: int) -> None:
-        """Take a notice of a hole."""
+        """Apply a gap message."""
         self.gap_offset = offset
         self._reconsider(self.gaps.take(gap))
 
     def on_heartbeat(self, heartbeat: BarHeartbeat, rules: BarRules) -> list[MadeBar | Recompute]:
-        """Take a beat; return the bars that are final by it. Those of an attempt that was replaced mean nothing.
+        """Apply a heartbeat; return the bars that it closes. Heartbeats of a replaced attempt are ignored.
 
-        But a manager that has forgotten a job (idle for days, or a lost store) counts its attempts anew: a lower one
+        But a manager that has forgotten a job (idle for days, or a lost store) restarts its attempt count: a lower one
         that is far ahead is the one that lives.
         """
         if heartbeat.attempt < self.attempt and heartbeat.reached_ns <= self.reached_ns + _ANEW_NS:

@@ -36,7 +36,7 @@ class BarTrade(NamedTuple):
 
 
 class GapStatus(Enum):
-    """What a feed says of a hole."""
+    """The state that a gap message reports."""
 
     OPEN = "OPEN"
     FILLED = "FILLED"
@@ -44,7 +44,7 @@ class GapStatus(Enum):
 
 
 class GapNotice(NamedTuple):
-    """A feed's word about missing trades; numbers inclusive, None where unknown, times of the trades around.
+    """A gap message: inclusive trade numbers, None where unknown, and the times of the neighbouring trades.
 
     ``to_ns`` of an OPEN one without a last number means nothing.
     """
@@ -69,8 +69,8 @@ class BarRules(msgspec.Struct, frozen=True):
 
     Attributes:
         lateness_ns: how long after its end a bucket is waited with, by the ticker's own time.
-        keep_ns: final bars whose end lies further back are made anew from stored ticks when a trade comes late.
-        keeps_gaps: whether buckets that an OPEN gap may touch are kept however old they are: for whoever has no store.
+        keep_ns: a late trade revises older final bars from the stored ticks.
+        keeps_gaps: keep every bucket that an open gap may touch, for callers without access to the tables.
         spans_max: of separate ranges of known trade numbers of a ticker.
     """
 
@@ -108,7 +108,7 @@ class MadeBar(NamedTuple):
     revision: int
 
     def is_same(self, other: MadeBar) -> bool:
-        """Return whether two final bars of one bucket say the same, whatever their revisions."""
+        """Return whether two final bars are equal apart from their revisions."""
         return self._replace(revision=0) == other._replace(revision=0)
 
 

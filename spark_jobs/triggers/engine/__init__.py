@@ -1,1 +1,1 @@
-"""The matcher, pure: no Spark, no clock, no I/O. The batching and the order of what comes in change no firing."""
+"""The matcher, without Spark, clock or I/O. Batching and arrival order do not change its matches."""

@@ -1,4 +1,4 @@
-"""What all triggers hold together, and its bound: a flood is the loss of whoever makes it."""
+"""A bound on what all triggers buffer together. An overflow costs the triggers that cause it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class BacklogShare(Protocol):
 
 
 class Backlog:
-    """Counts what is held, by trigger; over the bound those give way that hold most.
+    """Counts each trigger's buffered entries, and evicts from the largest buffers above the bound.
 
     Args:
         buffered_max: of all triggers together.
@@ -58,7 +58,7 @@ class Backlog:
             self._is_relieving = False
 
     def _relieve(self, out: list[MatcherOutput]) -> None:
-        """Halve whatever is above half of the mean: at least a quarter of all goes, so this is seldom done."""
+        """Evict half of each buffer above half the mean. That frees at least a quarter, so it is rare."""
         holding = [(trigger_id, holder) for trigger_id, holder in self._holders.items() if holder.buffered]
         share = self.buffered // (2 * len(holding))
         for trigger_id, holder in holding:

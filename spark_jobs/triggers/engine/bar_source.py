@@ -41,7 +41,7 @@ _COMPARE: Mapping[Operator, Callable[[int, int], bool]] = MappingProxyType(
 
 
 class BarState(msgspec.Struct, omit_defaults=True):
-    """What has to be known of a ticker's bars to go on.
+    """The saved state of one ticker's bars.
 
     Attributes:
         source: whose, of which period.
@@ -110,7 +110,7 @@ class BarEventSource:
         self.listeners.remove(listener)
 
     def take(self, bar: BarEvent, out: list[MatcherOutput]) -> None:
-        """Let a bar wait for the mark."""
+        """Buffer a bar until the watermark passes it."""
         if not (0 <= bar.price_decimals <= EXACT_DECIMALS and 0 <= bar.volume_decimals <= EXACT_DECIMALS):
             self._counts["unreadable"] += 1
             return
@@ -122,7 +122,7 @@ class BarEventSource:
             self._go_on(out)
 
     def advance(self, reached_ns: int, out: list[MatcherOutput]) -> None:
-        """Take a time mark; evaluate what it lets through."""
+        """Advance the watermark and evaluate the bars that it releases."""
         if self.state.buffer.advance(reached_ns, self._rules.lateness_ns):
             self._go_on(out)
 

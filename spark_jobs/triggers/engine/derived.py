@@ -16,7 +16,7 @@ class NOfMState(msgspec.Struct, omit_defaults=True, tag="n_of_m"):
     last_ns: list[int | None]
 
     def judge(self, condition: NOfM, item: MatchItem, mask: int) -> bool:
-        """Take an event; return whether so many members lie in the window with it, and did not without it."""
+        """Apply an event; return whether it brings the members in the window up to the required number."""
         open_ns = item.time_ns - condition.window_ns
         before = self._count(open_ns)
         is_hit = False
@@ -36,7 +36,7 @@ class RepeatState(msgspec.Struct, omit_defaults=True, tag="repeat"):
     matches: list[tuple[int, int]] = msgspec.field(default_factory=list)
 
     def judge(self, condition: Repeat, item: MatchItem, mask: int) -> bool:
-        """Take an event; return whether so many matches lie in the window with it, and did not just before it."""
+        """Apply an event; return whether it brings the matches in the window up to the required number."""
         if not mask >> condition.member & 1:
             return False
         needed = condition.n - 1
@@ -47,7 +47,7 @@ class RepeatState(msgspec.Struct, omit_defaults=True, tag="repeat"):
         return is_full and not was_full
 
     def _is_inside(self, count: int, condition: Repeat, now_ns: int, newest: int) -> bool:
-        """Return whether the last so many matches lie in the window that ends at a time and with an event."""
+        """Return whether the required number of matches lies in the window that ends at a time and event."""
         if len(self.matches) < count:
             return False
         time_ns, ordinal = self.matches[-count]

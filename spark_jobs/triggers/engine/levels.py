@@ -75,7 +75,7 @@ class CrossIndex(_Levels):
 
 
 class RatioSeries(_Levels):
-    """A number that is computed anew at each tick; conditions hold while it is at least their level.
+    """A number that is computed again at each tick; conditions hold while it is at least their level.
 
     Attributes:
         value: at the last tick; None when it had none.

@@ -27,10 +27,10 @@ class SourceListener(Protocol):
         """Id of the trigger."""
 
     def take(self, item: MatchItem, mask: int, out: list[MatcherOutput]) -> None:
-        """Something happened; the mask says which signals hold."""
+        """Receive an event; the mask has a bit for each signal that holds."""
 
     def settle(self, out: list[MatcherOutput]) -> None:
-        """A source has gone on in time."""
+        """React to a source's advancing watermark."""
 
 
 Hits = dict[SourceListener, int]
@@ -45,7 +45,7 @@ class SourceListeners:
         self._timed: dict[str, SourceListener] = {}
 
     def add(self, listener: SourceListener, *, is_strict: bool, is_timed: bool) -> None:
-        """Add one that has to see every event, or to be told of time."""
+        """Add a listener that needs every event, or every watermark."""
         if is_strict:
             self._strict[listener.trigger_id] = listener
         if is_timed:
@@ -57,7 +57,7 @@ class SourceListeners:
         self._timed.pop(listener.trigger_id, None)
 
     def is_watched(self) -> bool:
-        """Return whether an event matters to anybody although no signal holds on it."""
+        """Return whether any listener needs events on which no signal holds."""
         return any(listener.is_watching for listener in self._strict.values())
 
     @staticmethod
@@ -73,7 +73,7 @@ class SourceListeners:
                 listener.take(item, 0, out)
 
     def settle(self, out: list[MatcherOutput]) -> None:
-        """Tell of time."""
+        """Pass an advanced watermark on."""
         for listener in list(self._timed.values()):
             listener.settle(out)
 

@@ -1,4 +1,4 @@
-"""All triggers of one part of the market: events and time marks in, firings out."""
+"""The triggers of one shard: events and watermarks in, matches out."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ __all__ = ["Matcher"]
 class Matcher:
     """Matches triggers against events of any arrival order, cut into batches anyhow.
 
-    Every call takes what the log holds next and returns what follows from it. A mark closes the time before it: what
+    Every call takes the log's next record and returns its consequences. A watermark closes the time before it: what
     belongs there has to be handed in first, a bar too.
 
     Args:
@@ -66,7 +66,7 @@ class Matcher:
 
     @property
     def sources(self) -> frozenset[Source]:
-        """What the triggers look at; everything else is passed over."""
+        """The sources that triggers name; other events are ignored."""
         return frozenset(self._sources)
 
     @property
@@ -76,7 +76,7 @@ class Matcher:
 
     @property
     def partial_matches(self) -> int:
-        """How many matches are begun."""
+        """The number of partial matches."""
         return self._partial_matches.buffered
 
     def add(self, trigger: TriggerDefinition) -> bool:
@@ -142,7 +142,7 @@ class Matcher:
         return out
 
     def on_watermark(self, watermark: SourceWatermark) -> list[MatcherOutput]:
-        """Take a time mark."""
+        """Advance a ticker's watermark."""
         out: list[MatcherOutput] = []
         for period_seconds, source in sorted(self._periods.get(watermark.ticker, {}).items()):
             if watermark.period_seconds is None or watermark.period_seconds == period_seconds:
@@ -177,7 +177,7 @@ class Matcher:
 
     @classmethod
     def decode(cls, data: bytes, rules: MatcherRules | None = None) -> Matcher:
-        """Return a matcher that goes on where an encoded one was; its counters begin anew.
+        """Restore an encoded matcher; its counters start at zero.
 
         Raises:
             StateError: the bytes are cut short, damaged, of another version, or do not hang together.

@@ -9,14 +9,14 @@ from spark_jobs.triggers.engine.values import EventKind, Matched, TriggerMatch
 __all__ = ["event_message"]
 
 
-def event_message(firing: TriggerMatch) -> trigger_pb2.CEPTriggerEvent:
-    """Return the message of a firing; it is not stamped yet."""
+def event_message(match: TriggerMatch) -> trigger_pb2.CEPTriggerEvent:
+    """Return the unstamped trigger event of a match."""
     return trigger_pb2.CEPTriggerEvent(
-        trigger_id=firing.trigger_id,
-        fired_at=firing.fired_at_ns,
-        ticker=firing.matched[-1].item.ticker,
-        matched=[_matched_message(matched) for matched in firing.matched],
-        match_id=firing.match_id,
+        trigger_id=match.trigger_id,
+        fired_at=match.fired_at_ns,
+        ticker=match.matched[-1].item.ticker,
+        matched=[_matched_message(matched) for matched in match.matched],
+        match_id=match.match_id,
     )
 
 

@@ -1,4 +1,4 @@
-"""The begun matches of one trigger, and how an event moves them on.
+"""The partial matches of one trigger, and how an event moves them on.
 
 ::
 
@@ -29,7 +29,7 @@ WatermarkOf = Callable[[Source], int]
 
 
 class Partial(msgspec.Struct, omit_defaults=True):
-    """A begun match.
+    """A partial match.
 
     Attributes:
         matched: its events.
@@ -41,17 +41,17 @@ class Partial(msgspec.Struct, omit_defaults=True):
 
 
 class PartialState(msgspec.Struct, omit_defaults=True):
-    """Begun matches by place, and how many events the trigger has seen."""
+    """Partial matches by place, and how many events the trigger has seen."""
 
     places: list[list[Partial]]
     seen: int = 0
 
 
 class PartialMatches:
-    """Moves begun matches.
+    """Moves partial matches.
 
     Args:
-        pattern: what is looked for.
+        pattern: to match.
         state: of one trigger; taken over and changed.
         partials_max: over it the one that began first is dropped (counted).
         watermark_of: how far sources are known.
@@ -114,7 +114,7 @@ class PartialMatches:
 
     @property
     def buffered(self) -> int:
-        """How many matches are begun."""
+        """The number of partial matches."""
         return len(self)
 
     def evict_half(self, out: list[MatcherOutput]) -> None:  # noqa: ARG002
@@ -193,7 +193,7 @@ class PartialMatches:
         return min(limits, default=None)
 
     def _is_known(self, absent: tuple[Source, ...], time_ns: int) -> bool:
-        """Return whether what did not come from sources before a time really did not happen, as far as marks say."""
+        """Return whether the sources' watermarks prove that nothing happened before a time."""
         if not (absent and self._is_blind) and all(self._watermark_of(source) >= time_ns for source in absent):
             return True
         self._counts["unsure"] += 1

@@ -1,4 +1,4 @@
-"""Where a source's events wait for its time mark: sorted, each once, late ones refused."""
+"""Buffers a source's events until its watermark passes them: sorted, deduplicated, late ones dropped."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
     Attributes:
         waiting: events that are not evaluated yet, by number.
         evaluated: numbers of those that are.
-        watermark_ns: before it, by the source's own mark less the lateness, everything has come.
+        watermark_ns: the source's watermark minus the lateness; all earlier events have arrived.
         frontier_ns: before it everything is evaluated; ahead of ``watermark_ns`` only when too much waited.
     """
 
@@ -46,7 +46,7 @@ class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
         return len(waiting)
 
     def advance(self, reached_ns: int, lateness_ns: int) -> bool:
-        """Take a mark; return whether anything has become evaluable by it."""
+        """Advance the watermark; return whether that may release events."""
         watermark_ns = reached_ns - lateness_ns
         if watermark_ns <= self.watermark_ns:
             return False
@@ -57,7 +57,7 @@ class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
         return True
 
     def force(self) -> None:
-        """Go on without a mark: about the older quarter of what waits is evaluated now."""
+        """Release about the oldest quarter of the buffer without waiting for the watermark."""
         times = sorted(event.time_ns for event in self.waiting.values())
         self.frontier_ns = max(self.frontier_ns, times[len(times) // 4] + 1)
 

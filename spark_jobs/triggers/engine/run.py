@@ -1,4 +1,4 @@
-"""One trigger at work: its sources' events in one order, its begun matches, when it fires and when it is over."""
+"""One running trigger: merges its sources' events, tracks its partial matches, fires and ends."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ __all__ = ["RunState", "TriggerRun"]
 
 
 class RunState(msgspec.Struct, omit_defaults=True):
-    """What has to be known of a trigger to go on.
+    """The saved state of one trigger.
 
     Attributes:
         trigger: as it was registered.
         start_ns: events before it do not exist for the trigger.
         fresh: signals that their source judges for this trigger alone, and whether they held at the last tick.
-        partials: begun matches.
+        partials: partial matches.
         derived: of derived conditions, in their order.
         queue: hits of several sources that wait for the slowest; a heap.
         frontier_ns: before it everything of the trigger is evaluated; kept for several sources only.
@@ -87,10 +87,10 @@ class TriggerRun:
     Args:
         pattern: the trigger's.
         state: of the trigger; taken over and changed.
-        sources: all that the pattern looks at.
+        sources: all that the pattern names.
         rules: bounds.
-        backlog: counts what is held back.
-        partial_matches: counts begun matches.
+        backlog: counts buffered hits.
+        partial_matches: counts partial matches.
         counts: takes counters.
     """
 
@@ -139,7 +139,7 @@ class TriggerRun:
 
     @property
     def is_timed(self) -> bool:
-        """Whether it has to be told of time."""
+        """Whether it needs every watermark."""
         return self._only is None or self.pattern.tail is not None or self.state.trigger.expires_ns != 0
 
     def take(self, item: MatchItem, mask: int, out: list[MatcherOutput]) -> None:
@@ -158,7 +158,7 @@ class TriggerRun:
                 self.force(self.state.queue[0][0].time_ns + 1, out)
 
     def settle(self, out: list[MatcherOutput]) -> None:
-        """A source has gone on in time: do what was waiting for that."""
+        """Process what was waiting for a source's watermark."""
         if self.is_over:
             return
         if self._only is not None:
@@ -168,12 +168,12 @@ class TriggerRun:
         self._go_on(max(min(reached), max(reached) - self._rules.hold_ns), out)
 
     def force(self, frontier_ns: int, out: list[MatcherOutput]) -> None:
-        """Go on up to a time without the sources that have not come so far."""
+        """Advance to a time without waiting for lagging sources."""
         if not self.is_over:
             self._go_on(frontier_ns, out)
 
     def evict_half(self, out: list[MatcherOutput]) -> None:
-        """Go on past the older half of what waits, however far the sources are: what did not happen is not known."""
+        """Process the older half of the buffer without waiting for the sources; absences there stay unproven."""
         times = sorted(item.time_ns for item, _ in self.state.queue)
         with self.partials.blind():
             self.force(times[len(times) // 2] + 1, out)
@@ -196,7 +196,7 @@ class TriggerRun:
             self._pass_time(state.frontier_ns, out)
 
     def _pass_over(self, after: MatchItem | int, before: MatchItem | int, out: list[MatcherOutput]) -> None:
-        """Take the first of the events between two hits; those behind it, being no hits either, change nothing."""
+        """Only the first event without a hit matters for a strict sequence."""
         if not self.is_watching or self.is_over:
             return
         times = [source.first_between(after, before) for source in self._sources.values()]
@@ -247,7 +247,7 @@ class TriggerRun:
             out.append(Ended(self.trigger_id, reason))
 
     def _watch(self) -> None:
-        """Say whether an event on which nothing holds matters now."""
+        """Update whether events on which no signal holds are needed."""
         self.is_watching = self.pattern.is_strict and len(self.partials) > 0
 
     def _watermark_of(self, source: Source) -> int:

@@ -42,11 +42,11 @@ _HEAD_BYTES = len(_MAGIC) + 8 + 4
 
 
 class StateError(StorageError):
-    """A stored state cannot be gone on from."""
+    """A saved state cannot be restored."""
 
 
 class MatcherState(msgspec.Struct, omit_defaults=True):
-    """Everything that a matcher has to know to go on.
+    """The saved state of a matcher.
 
     Attributes:
         ticks, bars: by source.

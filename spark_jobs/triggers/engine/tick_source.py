@@ -22,7 +22,7 @@ _POWERS = tuple(10 ** (EXACT_DECIMALS - decimals) for decimals in range(EXACT_DE
 
 
 class TickState(msgspec.Struct, omit_defaults=True):
-    """What has to be known of a ticker to go on.
+    """The saved state of one ticker's ticks.
 
     Attributes:
         buffer: order of its ticks.
@@ -118,7 +118,7 @@ class TickEventSource:
         self.listeners.remove(listener)
 
     def take(self, tick: TickEvent, out: list[MatcherOutput]) -> None:
-        """Let a tick wait for the mark."""
+        """Buffer a tick until the watermark passes it."""
         if not (0 <= tick.price_decimals <= EXACT_DECIMALS and 0 <= tick.amount_decimals <= EXACT_DECIMALS):
             self._counts["unreadable"] += 1
             return
@@ -130,7 +130,7 @@ class TickEventSource:
             self._go_on(checked_ns, out)
 
     def advance(self, reached_ns: int, out: list[MatcherOutput]) -> None:
-        """Take a time mark; evaluate what it lets through."""
+        """Advance the watermark and evaluate the ticks that it releases."""
         buffer = self.state.buffer
         checked_ns = buffer.frontier_ns
         if buffer.advance(reached_ns, self._rules.lateness_ns):
@@ -144,7 +144,7 @@ class TickEventSource:
                 series.value = series.at(state.window, state.last_ns, state.price, 0)
 
     def _go_on(self, checked_ns: int, out: list[MatcherOutput]) -> None:
-        """Evaluate up to the frontier; silences that ended before ``checked_ns`` were told already."""
+        """Evaluate up to the frontier; silences that ended before ``checked_ns`` were already emitted."""
         for tick in self.state.buffer.release(self._rules):
             if self._silences:
                 self._emit_silences(checked_ns, tick.time_ns, out)
@@ -158,7 +158,7 @@ class TickEventSource:
         state = self.state
         for due_ns, duration_ns, hits in self._silences.ended(state.last_ns, checked_ns, until_ns):
             if due_ns >= state.buffer.watermark_ns:
-                self._counts["unsure"] += len(hits)  # evaluated without the mark: nobody knows that it was silent
+                self._counts["unsure"] += len(hits)  # ahead of the watermark, so the silence is not proven
             else:
                 self.listeners.hand(MatchItem(due_ns, EventKind.SILENCE, state.ticker, duration_ns), hits, out)
 

@@ -25,7 +25,7 @@ class TrailReader(Protocol):
         """Before it nothing is looked up any more."""
 
     def force(self, frontier_ns: int, out: list[MatcherOutput]) -> None:
-        """Go on up to a time without the sources that have not come so far."""
+        """Advance to a time without waiting for lagging sources."""
 
 
 class Trail:
@@ -37,7 +37,7 @@ class Trail:
     Args:
         times: of the state; taken over and changed.
         key: kind, ticker and, of bars, period: where the source's events sort among others of their time.
-        times_max: over it the followers go on past the oldest quarter.
+        times_max: above it, readers are advanced past the oldest quarter.
         counts: takes counters.
     """
 

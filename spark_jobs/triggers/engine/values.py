@@ -172,7 +172,7 @@ class TriggerDefinition(NamedTuple):
     Attributes:
         pattern: serialised ``Pattern``.
         since_ns: events before it do not exist for the trigger.
-        cooldown_ns: a match less than this after a firing does not fire; 0 for none.
+        cooldown_ns: the least time between two trigger events; 0 for none.
         expires_ns: events from here on do not exist for the trigger; 0 for never.
     """
 
@@ -200,14 +200,14 @@ class MatcherRules(NamedTuple):
     """Bounds.
 
     Attributes:
-        lateness_ns: an event counts once its source's mark is past it by this.
-        hold_ns: a source whose mark is this far behind another of the same trigger holds the trigger no longer.
-        waiting_max: events of one source that wait for its mark; over it the oldest are evaluated without.
+        lateness_ns: an event counts once its source's watermark is past it by this.
+        hold_ns: a trigger stops waiting for a source whose watermark is this far behind another's.
+        waiting_max: buffered events of one source; above it, the oldest are evaluated without the watermark.
         queue_max: hits that one trigger of several sources holds back; over it likewise.
-        buffered_max: hits that all of them hold back; over it those that hold most go on without.
+        buffered_max: hits that all triggers buffer; above it, the largest buffers stop waiting.
         trail_max: events of one source whose times are kept for triggers that ask which event was next; likewise.
-        partials_max: begun matches of one trigger; over it the one that began first is dropped.
-        all_partials_max: begun matches of all triggers; over it the older half is dropped of those that have most.
+        partials_max: partial matches of one trigger; over it the one that began first is dropped.
+        all_partials_max: partial matches of all triggers; above it, those with most lose their older half.
         window_ticks_max: ticks that one ticker's windows reach back to; over it the oldest leave early.
         spans_max: spans of trade numbers that are remembered against repeats.
         ended_max: triggers that are remembered as over.
@@ -227,6 +227,6 @@ class MatcherRules(NamedTuple):
 
 
 def match_id(trigger_id: str, matched: Sequence[Matched]) -> str:
-    """Return 32 hexadecimal digits that say which events a trigger fired on."""
+    """Return 32 hexadecimal digits that identify the events that a trigger fired on."""
     parts = [trigger_id, *(f"{step}|{item.identity}" for step, item in matched)]
     return hashlib.blake2b("\n".join(parts).encode(), digest_size=16).hexdigest()

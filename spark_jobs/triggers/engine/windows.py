@@ -104,7 +104,7 @@ class TickHistory(msgspec.Struct, omit_defaults=True):
 class TickWindow(msgspec.Struct, omit_defaults=True):
     """All that is remembered of one ticker; parts that no condition needs are None.
 
-    How far back each part reaches is not part of the state: conditions say it anew.
+    How far back each part reaches is not saved: the conditions set it again.
     """
 
     lows: Extremes | None = None
