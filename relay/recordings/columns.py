@@ -1,0 +1,216 @@
+"""Finds the role of each column: from the user's options, the header, or the layout that the first rows fit."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from relay.errors import SettingsError
+from relay.protocol.tickers import Ticker
+from relay.recordings.layouts import ALIASES, LAYOUTS, REQUIRED, ROLES, SIDES, Layout, normal_name
+from relay.recordings.options import ReadOptions
+
+__all__ = ["ColumnPlan", "candidate_plans"]
+
+_CLOCK = re.compile(r"\d\d?:\d\d.*|\d{1,6}")
+_LIKE_A_TIME = re.compile(r"\d{8,}.*|\w+[-/. ]\w+[-/., ]+\d.*")
+_SIDE_WORDS = frozenset({"buy", "sell", "b", "s", "bid", "ask", "buyer", "seller", "true", "false", "1", "-1"})
+_NOT_A_SIDE = frozenset({"isbestmatch", "bestmatch", "ignore", "backfill"})
+_Roles = dict[str, int | None]
+"""Position by role; None for a role that the user has turned off."""
+Sample = Sequence[Sequence[str]]
+"""The first values of each column that are not missing."""
+
+
+@dataclass(frozen=True, slots=True)
+class ColumnPlan:
+    """One way to read a file: ``kind`` is ``bars`` or ``trades``."""
+
+    layout: str
+    kind: str
+    positions: dict[str, int]
+
+
+def candidate_plans(
+    header: Sequence[str] | None, sample: Sample, ticker: Ticker, options: ReadOptions, note: Callable[[str], None]
+) -> list[ColumnPlan]:
+    """Return the ways to read a file. There are several only without a header; the values then decide."""
+    names = header or [f"column {at + 1}" for at in range(len(sample))]
+    given = _parse(options.columns, names) if options.columns else {}
+    layout = _named(options.layout) if options.layout else None
+    if options.columns and "=" not in options.columns:
+        return [_plan("given", given, names)]
+    if layout is not None and "=" not in layout.roles:
+        return [_plan(layout.name, _parse(layout.roles, names, layout.optional) | given, names)]
+    if header is None:
+        plans = [_plan(name, roles | given, names) for name, roles in _fitting(names, sample)]
+        return [_plan("given", given, names)] if _kind(given) else plans
+    layout = layout or _recognized(header, sample, ticker, given, note)
+    if layout is not None:
+        given = {r: at for r, at in _parse(layout.roles, names).items() if at not in given.values()} | given
+    roles = _by_name(header, sample, ticker, given)
+    plan = _plan(layout.name if layout else "header", roles, names)
+    _check_unambiguous(plan, header, sample, given)
+    return [plan]
+
+
+def _named(name: str) -> Layout:
+    for layout in LAYOUTS:
+        if layout.name == name.lower():
+            return layout
+    raise SettingsError(f"expected --layout out of {', '.join(layout.name for layout in LAYOUTS)}, got {name!r}")
+
+
+def _parse(text: str, names: Sequence[str], optional: int = 0) -> _Roles:
+    items = [item.strip() for item in text.split(",")]
+    roles: _Roles
+    if "=" in text:
+        pairs = (item.partition("=") for item in items)
+        roles = {role.strip().lower(): _position(name.strip(), names) for role, _, name in pairs}
+    elif len(items) - optional <= len(names) <= len(items):
+        roles = {role.lower(): at for at, role in enumerate(items[: len(names)])}
+    else:
+        raise SettingsError(f"expected {len(items)} columns ({text}), found {len(names)}; write - for one to ignore")
+    roles = {_role(role): at for role, at in roles.items() if role not in ("-", "")}
+    return dict.fromkeys(SIDES) | roles if roles.keys() & SIDES.keys() else roles
+
+
+def _role(name: str) -> str:
+    role = name if name in ALIASES else next((r for r, known in ALIASES.items() if normal_name(name) in known), None)
+    if role is None:
+        raise SettingsError(f"expected a role in --columns out of {', '.join(ALIASES)}, got {name!r}")
+    return role
+
+
+def _position(name: str, names: Sequence[str]) -> int | None:
+    if name.lower() in ("none", ""):
+        return None
+    for key in (str, normal_name):
+        if key(name) in (known := [key(one) for one in names]):
+            return known.index(key(name))
+    if name.isdecimal() and 1 <= int(name) <= len(names):
+        return int(name) - 1
+    raise SettingsError(f"expected a column named {name!r}, found {_listed(names)}")
+
+
+def _fitting(names: Sequence[str], sample: Sample) -> list[tuple[str, _Roles]]:
+    """Return the layouts of the file's width, ignoring pandas' row numbers and a trailing separator."""
+    skip = int(len(sample[0]) > 1 and list(sample[0]) == [str(n) for n in range(len(sample[0]))])
+    found: dict[str, _Roles] = {}
+    for start, end in dict.fromkeys([(0, len(names)), (skip, len(names) - (not sample[-1]))]):
+        for layout in LAYOUTS:
+            width = layout.roles.count(",") + 1
+            if "=" not in layout.roles and width - layout.optional <= end - start <= width:
+                roles = {
+                    r: at + start for r, at in _parse(layout.roles, names[start:end], width).items() if at is not None
+                }
+                digits = {len(re.split("[.,]", cell)[0]) for cell in sample[roles["time"]]}
+                if not layout.time_digits or digits <= set(layout.time_digits):
+                    found.setdefault(layout.name, dict(roles))
+    return list(found.items())
+
+
+def _recognized(
+    header: Sequence[str], sample: Sample, ticker: Ticker, given: _Roles, note: Callable[[str], None]
+) -> Layout | None:
+    normal = [normal_name(name) for name in header]
+
+    def has(name: str) -> bool:
+        return name in header if len(name) == 1 else normal_name(name) in normal
+
+    layouts = (one for one in LAYOUTS if "=" in one.roles and all(map(has, re.findall(r"=(\w+)", one.roles))))
+    layout = next(layouts, None)
+    if layout is None or "maker_side" not in layout.roles or given.keys() & SIDES.keys():
+        return layout
+    if ticker.exchange == "COINBASE" or "productid" in normal:
+        note("side is read as the maker's, as Coinbase sends it; pass --columns side=side if it is the taker's")
+        return layout
+    if any(":" in cell for cell in sample[normal.index("time")]):
+        raise SettingsError(
+            "expected to know whose side the column side is, found the columns of Coinbase, which sends the maker's; "
+            "pass --layout coinbase-trades, or --columns side=side if it is the taker's"
+        )
+    return None
+
+
+def _by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: _Roles) -> _Roles:
+    free = {normal_name(name): at for at, name in reversed(list(enumerate(header))) if at not in given.values()}
+    clocks = {at for at in free.values() if sample[at] and all(map(_CLOCK.fullmatch, sample[at]))}
+    base, quote = normal_name(ticker.base), normal_name(ticker.quote)
+    assets = {"volume": base, "amount": base, "quote_volume": quote, "quote_amount": quote}
+    assets |= dict.fromkeys(("price", "open", "high", "low", "close"), quote)
+    roles: _Roles = {}
+    for role, usual in ALIASES.items():
+        stems = ALIASES[role.removeprefix("quote_")] if role in assets else ()
+        with_unit = [name for stem in stems for name in (stem + assets[role], assets[role] + stem)]
+        found = [free[name] for name in (*with_unit, *usual) if name in free]
+        if role in ("time", "clock"):
+            found = [at for at in found if (at in clocks) == (role == "clock")]
+        if found:
+            roles[role] = found[0]
+    # pandas leaves its index unnamed, and other programs put the time first under any name.
+    others = (
+        at for at in (free.get("indexlevel0"), 0) if at is not None and not re.search("close|end", header[at].lower())
+    )
+    timelike = (at for at in others if sample[at] and all(map(_LIKE_A_TIME.fullmatch, sample[at])))
+    roles.setdefault("time", next((at for at in timelike if at != roles.get("id")), free.get("time")))
+    roles |= given
+    time = roles["time"]
+    if (
+        time is None
+        or time == roles.get("clock")
+        or any(re.search(r"\d{9}|:(?!00)|[1-9]\d?:", c) for c in sample[time])
+    ):
+        roles["clock"] = given.get("clock")
+    return roles
+
+
+def _kind(roles: _Roles) -> str:
+    return next((kind for kind, needed in REQUIRED.items() if all(roles.get(role) is not None for role in needed)), "")
+
+
+def _plan(layout: str, roles: _Roles, names: Sequence[str]) -> ColumnPlan:
+    if roles.get("open") is None and "volume" in roles:
+        roles = {"amount": roles["volume"]} | roles
+    kind = _kind(roles)
+    if not kind or (kind == "trades" and all(roles.get(role) is not None for role in ("open", "high", "low"))):
+        raise SettingsError(
+            "expected columns of candles (time, open, high, low, close, volume) or of trades (time, price, amount); "
+            f"found {_listed(names)}. Name them with --columns, such as --columns time=Day,close=Price"
+        )
+    positions = {role: at for role, at in roles.items() if at is not None and role in ROLES[kind]}
+    for extra in [role for role in SIDES if role in positions][1:]:
+        del positions[extra]
+    return ColumnPlan(layout, kind, positions)
+
+
+def _check_unambiguous(plan: ColumnPlan, header: Sequence[str], sample: Sample, given: _Roles) -> None:
+    unused = {at: normal_name(name) for at, name in enumerate(header) if at not in plan.positions.values()}
+    if header[-1] == "\0" and sample[-1]:
+        raise SettingsError(f"expected {len(header) - 1} columns as in the header, but row 1 has {len(header)}")
+    for role, at in plan.positions.items():
+        if role not in given and header[at] and header.count(header[at]) > 1:
+            raise SettingsError(f"expected one column {header[at]!r}, found several; pass --columns {role}=POSITION")
+    if plan.kind == "bars" and "volume" not in given:
+        chosen = header[plan.positions["volume"]]
+        rivals = [header[at] for at, name in unused.items() if re.fullmatch(r"vol(ume)?[a-z]{3,4}|amount", name)]
+        rivals = [name for name in rivals if not re.search("ma$|avg|mean|std|diff", name.lower())]
+        if rivals and normal_name(chosen) in ("volume", "vol"):
+            raise SettingsError(
+                f"expected one volume in the base asset, found {chosen!r} and {rivals[0]!r}; pass --columns volume=NAME"
+            )
+    if plan.kind == "trades" and not (plan.positions.keys() | given.keys()) & SIDES.keys():
+        for at, name in unused.items():
+            values = {cell.lower() for cell in sample[at]}
+            if name not in _NOT_A_SIDE and (
+                re.search("side|[mt]aker$", name) or (values - {"1"} and values <= _SIDE_WORDS)
+            ):
+                raise SettingsError(
+                    f"expected a known column for the side, found {header[at]!r}; pass --columns ROLE={header[at]} "
+                    f"with a role out of {', '.join(SIDES)}, or --columns side=none"
+                )
+
+
+def _listed(names: Sequence[str]) -> str:
+    return ", ".join(repr(name[:40])[1:-1] for name in names[:30])

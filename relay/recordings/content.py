@@ -1,0 +1,98 @@
+"""The bytes of a file, decompressed within limits. Formats are recognized by content, not by file name."""
+
+from __future__ import annotations
+
+import gzip
+import io
+import zipfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path, PurePosixPath
+from typing import IO, Any, Final
+
+from relay.errors import SettingsError
+
+__all__ = ["FileContent"]
+
+DECOMPRESSED_BYTES_MAX: Final = 256 * 2**30
+RATIO_MAX: Final = 200
+"""Market data compresses about tenfold."""
+_RATIO_FROM_BYTES = 16 * 2**20
+_HEAD_BYTES = 256 * 1024
+
+
+class FileContent:
+    """A plain, gzip or zip file that can be read more than once.
+
+    Attributes:
+        compression: ``gzip``, ``zip`` or empty.
+        head: the first decompressed bytes.
+        fraction_read: of the file on disk, by the latest read.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path, self._size, self.fraction_read = path, max(1, path.stat().st_size), 0.0
+        with path.open("rb") as file:
+            magic = file.read(4)
+        self.compression = "gzip" if magic[:2] == b"\x1f\x8b" else "zip" if magic == b"PK\x03\x04" else ""
+        with self.open() as stream:
+            self.head = stream.read(_HEAD_BYTES)
+
+    @property
+    def encoding(self) -> str:
+        """UTF-16 if a byte-order mark says so, else UTF-8, else Latin-1 as older Windows programs write."""
+        if self.head[:2] in (b"\xff\xfe", b"\xfe\xff"):
+            return "utf-16"
+        try:
+            self.head.decode()
+        except UnicodeDecodeError as error:
+            return "utf-8-sig" if error.start >= _HEAD_BYTES - 3 else "latin-1"
+        return "utf-8-sig"
+
+    @contextmanager
+    def open(self) -> Iterator[io.BufferedReader[Any]]:
+        """Open the decompressed bytes."""
+        with ExitStack() as stack:
+            file = stack.enter_context(self.path.open("rb"))
+            inner: Any = file
+            if self.compression == "gzip":
+                inner = stack.enter_context(gzip.GzipFile(fileobj=file))
+            elif self.compression == "zip":
+                inner = stack.enter_context(_only_member(stack.enter_context(zipfile.ZipFile(file))))
+            yield io.BufferedReader(_Counted(self, file, inner))
+
+    def count(self, *, stored: int, produced: int) -> None:
+        """Note the progress of a read, and refuse a file that expands beyond the limits."""
+        self.fraction_read = stored / self._size
+        if self.compression and produced > min(DECOMPRESSED_BYTES_MAX, max(_RATIO_FROM_BYTES, RATIO_MAX * stored)):
+            raise SettingsError(
+                f"expected a file that expands at most {RATIO_MAX}-fold and to {DECOMPRESSED_BYTES_MAX >> 30} GiB, "
+                f"found {produced} bytes in the first {stored}; if it is genuine, decompress it first"
+            )
+
+
+class _Counted(io.RawIOBase):
+    def __init__(self, content: FileContent, file: IO[bytes], inner: io.BufferedIOBase) -> None:
+        self._content, self._file, self._inner, self._produced = content, file, inner, 0
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        count = self._inner.readinto(memoryview(buffer)[: 4 * 2**20])
+        self._produced += count
+        self._content.count(stored=self._file.tell(), produced=self._produced)
+        return count
+
+
+def _only_member(archive: zipfile.ZipFile) -> IO[bytes]:
+    if "xl/workbook.xml" in archive.NameToInfo or "content.xml" in archive.NameToInfo:
+        raise SettingsError("expected CSV, JSON, Parquet or Feather, found a spreadsheet workbook; save it as CSV")
+    # macOS adds hidden files to every archive.
+    members = [one for one in archive.infolist() if not one.is_dir() and PurePosixPath(one.filename).name[:1] != "."]
+    if len(members) != 1:
+        names = [one.filename for one in members[:5]]
+        raise SettingsError(f"expected one file in the zip archive, found {len(members)} {names}; unpack it first")
+    if members[0].flag_bits & 1 or members[0].compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
+        raise SettingsError("expected a plain zip archive, found a password or another compression; unpack it first")
+    return archive.open(members[0])

@@ -1,0 +1,146 @@
+"""CSV and its relatives: finds separator, title rows and header, then reads with pyarrow."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Iterator, Sequence
+
+import pyarrow as pa
+import pyarrow.csv as arrow_csv
+
+from relay.errors import SettingsError
+from relay.recordings.content import FileContent
+from relay.recordings.layouts import count_known
+from relay.recordings.source import LINE_BYTES_MAX, RawTable, check_width
+
+__all__ = ["check_lines", "delimited_table"]
+
+_SEPARATORS = {"\t": "tab", ";": "semicolon", "|": "bar", ",": "comma", " ": "space"}
+"""A comma may be a decimal mark and a space part of a time, so they count only if the others do not fit."""
+_SNIFFED_LINES = 200
+_BLOCK_BYTES = 4 * 2**20
+_NUMBER = re.compile(r"\s*[-+$€£]?\s*[.,]?\d[\d\s.,:/'+\-TZeE]*")
+
+
+def delimited_table(content: FileContent) -> RawTable:
+    """Return the table of a delimited text file."""
+    lines = re.split(r"\r\n?|\n", content.head.decode(content.encoding, "ignore"))[:_SNIFFED_LINES]
+    check_lines("\n".join(lines).encode())
+    if any("\0" in line for line in lines):
+        raise SettingsError("expected CSV, TSV, JSON, Parquet or Feather (plain, gzip or zip), found other binary data")
+    separator = _separator(lines)
+    rows = [_split(line, separator) for line in lines]
+    header_at, first = _find_start(rows)
+    width = check_width(len(rows[first]))
+    header = None if header_at is None else _header(rows[header_at], width)
+    # yfinance names the market in a row between header and data.
+    facts = {"symbol": row[1] for row in rows[(header_at or 0) + 1 : first] if row[:1] == ["Ticker"] and row[1:]}
+
+    def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
+        rows_before = 0
+        for block in _blocks(content, skip_lines=first):
+            table = _parse(block, separator, width, positions, rows_before)
+            rows_before += len(table)
+            yield from (batch.columns for batch in table.to_batches() if len(batch))
+
+    container = f"{_SEPARATORS[separator]}-separated text"
+    return RawTable(container, header, width, batches, lambda: content.fraction_read, facts)
+
+
+def check_lines(block: bytes) -> None:
+    """Refuse a line over the limit, without splitting the block."""
+    start = 0
+    while len(block) - start > LINE_BYTES_MAX:
+        end = start + LINE_BYTES_MAX + 1
+        start = block.rfind(b"\n", start, end) + 1 or block.rfind(b"\r", start, end) + 1
+        if not start:
+            raise SettingsError(f"expected lines of at most {LINE_BYTES_MAX} bytes, found a longer one")
+
+
+def _split(line: str, separator: str) -> list[str]:
+    return [cell.strip() for cell in next(csv.reader([line], delimiter=separator), [])]
+
+
+def _numbers_in(row: Sequence[str]) -> int:
+    return sum(bool(_NUMBER.fullmatch(cell)) for cell in row)
+
+
+def _separator(lines: Sequence[str]) -> str:
+    declared = re.match(r'"?sep=(.)', lines[0], re.IGNORECASE)
+    if declared and declared[1] in _SEPARATORS:
+        return declared[1]
+    counts = {one: sum(_numbers_in(_split(line, one)) >= 3 for line in lines) for one in _SEPARATORS}
+    most = max(counts.values())
+    return next(one for one, count in counts.items() if 2 * count > most) if most else ","
+
+
+def _find_start(rows: Sequence[Sequence[str]]) -> tuple[int | None, int]:
+    """Return the positions of the header, if there is one, and of the first row of data."""
+    data = next((at for at, row in enumerate(rows) if _numbers_in(row) >= 3), len(rows))
+    known = [(count_known(row), at) for at, row in enumerate(rows[:data])]
+    count, header_at = max(known, default=(0, 0))
+    if count < 3:
+        # No usual names: a row of words that is as wide as the data is a header, anything else a title.
+        words = [at for at, row in enumerate(rows[:data]) if sum(map(bool, row)) > 1 and not _numbers_in(row)]
+        header_at = next((at for at in reversed(words) if data == len(rows) or len(rows[at]) == len(rows[data])), -1)
+    first = data if header_at < 0 and data < len(rows) else None
+    if first is None:
+        first = next((at for at in range(header_at + 1, len(rows)) if _numbers_in(rows[at])), None)
+    if first is None:
+        raise SettingsError("expected a file of trades or candles, found no rows with numbers")
+    if header_at < 0 and [cell for cell in rows[first] if cell][:3] == ["0", "1", "2"] and first + 1 < len(rows):
+        # pandas numbers the columns of a frame without names.
+        first += 1
+    return (header_at if header_at >= 0 else None), first
+
+
+def _header(names: Sequence[str], width: int) -> tuple[str, ...]:
+    """Trailing separators may make the header wider or narrower than the rows."""
+    if any(names[width:]) or width > len(names) + 1:
+        raise SettingsError(f"expected {len(names)} columns as in the header, but row 1 has {width}")
+    return (*names, "\0")[:width]
+
+
+def _blocks(content: FileContent, *, skip_lines: int) -> Iterator[bytes]:
+    """Yield whole lines as UTF-8."""
+    with content.open() as stream:
+        text = None if content.encoding == "utf-8-sig" else io.TextIOWrapper(stream, content.encoding, newline="")
+        rest = b""
+        while chunk := stream.read(_BLOCK_BYTES) if text is None else text.read(_BLOCK_BYTES).encode():
+            block = rest + chunk
+            if skip_lines:
+                block, skip_lines = re.split(rb"\r\n?|\n", block, maxsplit=skip_lines)[-1], 0
+            check_lines(block)
+            end = block.rfind(b"\n") + 1 or block.rfind(b"\r") + 1
+            rest = block[end:]
+            if end:
+                yield block[:end]
+        if rest:
+            yield rest + b"\n"
+
+
+def _parse(block: bytes, separator: str, width: int, positions: Sequence[int], rows_before: int) -> pa.Table:
+    refused: list[str] = []
+
+    def on_other_width(row: arrow_csv.InvalidRow) -> str:
+        if not row.text.strip(f'{separator} \t"\x1a'):
+            return "skip"
+        refused.append(f"row {rows_before + row.number} has {row.actual_columns}: {row.text[:80]!r}")
+        return "error"
+
+    names = [str(position) for position in range(width)]
+    try:
+        return arrow_csv.read_csv(
+            pa.BufferReader(block),
+            arrow_csv.ReadOptions(column_names=names, use_threads=False, block_size=len(block) + 1),
+            arrow_csv.ParseOptions(delimiter=separator, invalid_row_handler=on_other_width),
+            arrow_csv.ConvertOptions(
+                column_types=dict.fromkeys(names, pa.string()), include_columns=[names[at] for at in positions]
+            ),
+        )
+    except pa.ArrowInvalid as error:
+        if refused:
+            raise SettingsError(f"expected {width} columns, but {refused[0]}; correct or remove that row") from error
+        raise

@@ -1,0 +1,108 @@
+"""What columns are called, and the layouts of files without a header. A new source is a row here, not new code."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final
+
+__all__ = ["ALIASES", "LAYOUTS", "REQUIRED", "ROLES", "SIDES", "Layout", "count_known", "normal_name"]
+
+_ALIASES = {
+    "time": "timens timestamp unix unixtimestamp unixtime epoch opentime opentimestamp klineopentime starttime start "
+    "transacttime tradetime tsevent ts t datetime time date gmttime localtime timeperiodstart createdtime mts datum",
+    "clock": "time zeit uhrzeit",
+    "symbol": "ticker symbol pair productid market instrument instrumentid instrumentname instid s",
+    "id": "tradenumber tradeid aggtradeid aggregatetradeid id tid a",
+    "price": "price tradeprice p px",
+    "amount": "amount size qty quantity basevolume baseqty volume vol q sz",
+    "quote_amount": "quoteamount quoteqty quotequantity",
+    "side": "side takerside aggressorside aggressor direction buysell",
+    "maker_side": "makerside",
+    "taker_buy": "takerbuy istakerbuy isbuy",
+    "buyer_maker": "isbuyermaker buyermaker buyerismaker wasthebuyerthemaker m",
+    "price_decimals": "pricedecimals",
+    "amount_decimals": "amountdecimals",
+    "open": "open openprice priceopen o",
+    "high": "high highprice pricehigh h",
+    "low": "low lowprice pricelow l",
+    "close": "close closeprice priceclose closelast c last",
+    "volume": "basevolume baseassetvolume volumefrom volume vol volumetraded v amount",
+    "quote_volume": "quotevolume quoteassetvolume volumeto volumecurrency turnover",
+    "trades": "trades count numtrades numberoftrades tradecount tradescount",
+    "buy_volume": "buyvolume takerbuyvolume takerbuybasevolume takerbuybaseassetvolume",
+    "sell_volume": "sellvolume",
+    "buy_quote_volume": "takerbuyquotevolume takerbuyquoteassetvolume",
+    "vwap": "vwap",
+    "period_seconds": "periodseconds",
+    "is_final": "isfinal",
+    "incomplete": "incomplete",
+    "is_provisional": "isprovisional",
+}
+ALIASES: Final = {role: tuple(names.split()) for role, names in _ALIASES.items()}
+"""The normalized column names of each role; the first that a file has is used."""
+_ORDER = tuple(ALIASES)
+ROLES: Final = {
+    "bars": (*_ORDER[: _ORDER.index("id")], *_ORDER[_ORDER.index("open") :]),
+    "trades": _ORDER[: _ORDER.index("open")],
+}
+REQUIRED: Final = {"bars": ("time", "open", "high", "low", "close", "volume"), "trades": ("time", "price", "amount")}
+_BUY, _SELL = ("buy", "b", "buyer", "bid"), ("sell", "s", "seller", "ask")
+_TRUE, _FALSE = ("true", "1", "t", "yes", "wahr"), ("false", "0", "f", "no", "falsch")
+SIDES: Final = {
+    "taker_buy": (_TRUE, _FALSE),
+    "buyer_maker": (_FALSE, _TRUE),
+    "maker_side": (_SELL, _BUY),
+    "side": (_BUY, _SELL),
+}
+"""For each role that gives the side: the values that mean the taker bought, and those that mean the taker sold."""
+_KNOWN = frozenset(name for names in ALIASES.values() for name in names)
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """A known arrangement of columns.
+
+    Attributes:
+        roles: of each column in order, ``-`` for one that is ignored; or ``role=name`` pairs for a file with a header.
+        optional: how many trailing columns may be absent.
+        time_digits: of its integer times, where the source always uses one unit.
+    """
+
+    name: str
+    roles: str
+    optional: int = 0
+    time_digits: tuple[int, ...] = ()
+
+
+_SECONDS, _FINER = (9, 10), (12, 13, 15, 16)
+LAYOUTS: Final = (
+    Layout("binance-klines", "time,open,high,low,close,volume,-,quote_volume,trades,buy_volume,buy_quote_volume,-", 1),
+    Layout("binance-trades", "id,price,amount,quote_amount,time,buyer_maker,-", 1, _FINER),
+    Layout("binance-aggtrades", "id,price,amount,-,-,time,buyer_maker,-", 1, _FINER),
+    Layout("kraken-ohlcvt", "time,open,high,low,close,volume,trades", 0, _SECONDS),
+    Layout("kraken-ohlc", "time,open,high,low,close,vwap,volume,trades", 0, _SECONDS),
+    Layout("kraken-trades", "time,price,amount"),
+    Layout("kraken-rest-trades", "price,amount,time,side,-,-,id", 1, _SECONDS),
+    Layout("ccxt-ohlcv", "time,open,high,low,close,volume"),
+    Layout("coinbase-candles", "time,low,high,open,close,volume", 0, _SECONDS),
+    Layout("freqtrade-trades", "time,id,-,side,price,amount,-"),
+    Layout("bybit-klines", "time,open,high,low,close,volume,quote_volume", 0, _FINER),
+    Layout("metatrader", "time,clock,open,high,low,close,volume"),
+    Layout("binance-stream-trades", "id=t,time=T,price=p,amount=q,buyer_maker=m"),
+    Layout("coinbase-trades", "id=trade_id,time=time,price=price,amount=size,maker_side=side"),
+    Layout("tardis-trades", "symbol=symbol,time=timestamp,-=local_timestamp,side=side,price=price,amount=amount"),
+)
+
+
+def normal_name(name: str) -> str:
+    """Return a column name without case, punctuation, and a trailing zone or unit: ``Open Time (UTC)`` is ``opentime``."""
+    plain = re.sub(r"[\W_]", "", name.lower())
+    short = re.sub(r"(utc|gmt|ms|us|ns|sec|seconds)$", "", plain)
+    return short if plain not in _KNOWN and len(short) > 1 and short in ALIASES["time"] else plain
+
+
+def count_known(names: Iterable[str]) -> int:
+    """Return how many of a row's cells are usual column names."""
+    return len({normal_name(name) for name in names} & _KNOWN)

@@ -1,0 +1,129 @@
+"""Cells to exact decimals and flags. Clean columns take one Arrow cast; others are normalized first."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from decimal import Context, Decimal
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.errors import SettingsError
+from relay.recordings.source import BadCellError
+
+__all__ = ["NUMBER", "cleaned", "decimal_mark", "refuse_first", "to_flags", "to_integers", "to_numbers"]
+
+NUMBER = pa.decimal128(38, 18)
+_MISSING = pa.array(["", "nan", "null", "none", "na", "n/a", "#n/a", "nat", "<na>", "-", "\\n"])
+_PLAIN = r"^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d{1,3})?$"
+_SAFE = r"^[-+]?(\d{0,18}(\.\d{0,18})?|\d(\.\d{0,8})?[eE][-+]?0?\d)$"
+"""What Arrow's cast converts without overflow or rounding."""
+_AMBIGUOUS = re.compile(r"[1-9]\d{0,2}[.,]\d{3}")
+_STEP, _WIDE = Decimal("1e-18"), Context(prec=60)
+_DOUBLE_DIGITS = 15
+
+
+def cleaned(cells: pa.Array) -> pa.Array:
+    """Return cells as trimmed text, with null for the usual spellings of a missing value."""
+    text = pc.utf8_trim(cells.cast(pa.string()), ' \t"\u00a0\ufeff')
+    return pc.if_else(pc.is_in(pc.ascii_lower(text), _MISSING), None, text)
+
+
+def refuse_first(is_bad: pa.Array, cells: pa.Array, expected: str, advice: str = "") -> None:
+    """Raise for the first cell that a mask marks."""
+    if pc.any(is_bad).as_py():
+        index = pc.index(is_bad, True).as_py()
+        raise BadCellError(index, f"expected {expected}, found {str(cells[index].as_py())[:80]!r}{advice}")
+
+
+def decimal_mark(cells: Iterable[str], *, may_group_by_point: bool) -> str:
+    """Return the decimal mark that the cells prove: ``.``, ``,``, or empty if they have neither.
+
+    Raises:
+        SettingsError: every mark could also separate thousands.
+    """
+    doubtful = ""
+    for cell in cells:
+        digits = re.sub(r"[^\d.,]", "", cell)
+        marks = re.findall(r"[.,]", digits)
+        if _AMBIGUOUS.fullmatch(digits):
+            doubtful = cell if marks[0] == "," or may_group_by_point else doubtful
+        elif marks:
+            return str(marks[-1]) if marks.count(marks[-1]) == 1 else ",."[marks[-1] == ","]
+    if doubtful:
+        raise SettingsError(
+            f"expected a clear decimal mark, found {doubtful!r}; pass --decimal point or --decimal comma"
+        )
+    return ""
+
+
+def to_numbers(cells: pa.Array, mark: str) -> tuple[pa.Array, int]:
+    """Return exact decimals, and how many binary floats had to be rounded to 18 decimals.
+
+    A float enters as its shortest decimal text.
+    """
+    if cells.type == NUMBER:
+        return cells, 0
+    mark = mark if cells.type in (pa.string(), pa.large_string()) else "."
+    text = cells.cast(pa.string())
+    if mark != "," and _is_short_and_plain(text):
+        try:
+            return text.cast(NUMBER), 0
+        except pa.ArrowInvalid:
+            pass
+    text = _normalized(cleaned(text), mark)
+    is_other = pc.invert(pc.match_substring_regex(text, _SAFE)).fill_null(False)
+    numbers = pc.if_else(is_other, None, text).cast(NUMBER)
+    others = zip(pc.indices_nonzero(is_other).to_pylist(), text.filter(is_other).to_pylist(), strict=True)
+    fitted = [_fitted(index, cell) for index, cell in others]
+    numbers = pc.replace_with_mask(numbers, is_other, pa.array([number for number, _ in fitted], NUMBER))
+    return numbers, sum(is_rounded for _, is_rounded in fitted)
+
+
+def to_integers(cells: pa.Array, mark: str) -> pa.Array:
+    """Return whole numbers; pandas writes them as ``12.0`` once a value is missing."""
+    try:
+        return cells.cast(pa.int64())
+    except pa.ArrowInvalid:
+        numbers, _ = to_numbers(cells, mark)
+    whole = numbers.cast(pa.int64(), safe=False)
+    refuse_first(pc.not_equal(whole.cast(NUMBER), numbers), cells, "a whole number")
+    return whole
+
+
+def to_flags(cells: pa.Array, yes: Sequence[str], no: Sequence[str], advice: str = "") -> pa.Array:
+    """Return true for the values in ``yes``, false for those in ``no``, and null for missing ones."""
+    encoded = cells.cast(pa.string()).dictionary_encode()
+    words = pc.ascii_lower(cleaned(encoded.dictionary)).to_pylist()
+    is_bad = [word not in (*yes, *no, None, "unknown", "no_aggressor") for word in words]
+    if any(is_bad):
+        refuse_first(pa.array(is_bad).take(encoded.indices), cells, " or ".join(sorted((yes[0], no[0]))), advice)
+    return pa.array([word in yes if word in (*yes, *no) else None for word in words], pa.bool_()).take(encoded.indices)
+
+
+def _is_short_and_plain(text: pa.Array) -> bool:
+    """Arrow's cast can overflow silently on long digit strings and large exponents."""
+    data = bytes(text.buffers()[2] or b"")
+    return (pc.max(pc.binary_length(text)).as_py() or 0) <= 20 and b"e" not in data and b"E" not in data
+
+
+def _normalized(text: pa.Array, mark: str) -> pa.Array:
+    """Remove currency signs and thousands separators, and make the decimal mark a point."""
+    if mark != "," and pc.all(pc.match_substring_regex(text, _PLAIN), min_count=0).as_py():
+        return text
+    plain = pc.utf8_trim(text, "$€£¥ \u00a0")
+    group, point = "[" + {".": ",", ",": ".", "": ""}[mark] + " '\u2019\u00a0\u202f]", re.escape(mark or ".")
+    pattern = rf"^[-+]?((\d+|[1-9]\d{{0,2}}({group}\d{{3}})+)({point}\d*)?|{point}\d+)([eE][-+]?\d{{1,3}})?$"
+    advice = "; if the decimal mark is the cause, pass --decimal point or --decimal comma"
+    refuse_first(pc.invert(pc.match_substring_regex(plain, pattern)), text, "a number", advice)
+    return pc.replace_substring(pc.replace_substring_regex(plain, group, ""), ",", ".")
+
+
+def _fitted(index: int, cell: str) -> tuple[Decimal, bool]:
+    number = Decimal(cell)
+    if number.copy_abs() < 10**20:
+        fitted = number.quantize(_STEP, context=_WIDE)
+        if fitted == number or (fitted and len(number.normalize(_WIDE).as_tuple().digits) >= _DOUBLE_DIGITS):
+            return fitted, fitted != number
+    raise BadCellError(index, f"expected at most 20 digits before and 18 after the decimal mark, found {cell[:80]!r}")

@@ -1,0 +1,55 @@
+"""What a user can state about a file, as a value and as command-line options."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, fields
+from typing import Any, TypeVar
+
+import click
+
+__all__ = ["ReadOptions", "read_options"]
+
+F = TypeVar("F", bound=Callable[..., Any])
+_HELP = {
+    "timezone": "Zone of times that name none, such as UTC, Europe/Berlin or +02:00.",
+    "layout": "Name of a known layout, such as kraken-ohlcvt; an unknown name lists them all.",
+    "columns": "Columns by role (time=Date,volume=Volume BTC,id=none), or all roles in order (time,price,amount).",
+    "symbol": "The market to take from a file that names others, as the file spells it.",
+    "date_order": "dmy or mdy, for dates such as 01/02/2024.",
+    "decimal": "The decimal mark, point or comma, for numbers such as 1,234.",
+    "period": "Period of the bars, such as 1m, if the file does not show it.",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ReadOptions:
+    """Each field is the text of the option of the same name; empty means that it is detected."""
+
+    timezone: str = ""
+    layout: str = ""
+    columns: str = ""
+    symbol: str = ""
+    date_order: str = ""
+    decimal: str = ""
+    period: str = ""
+
+    @classmethod
+    def take(cls, arguments: dict[str, Any]) -> ReadOptions:
+        """Remove the options from a command's keyword arguments and return them."""
+        return cls(**{field.name: arguments.pop(field.name) or "" for field in fields(cls)})
+
+    def arguments(self) -> list[str]:
+        """Return the options as a command line."""
+        return [f"{_flag(name)}={getattr(self, name)}" for name in _HELP if getattr(self, name)]
+
+
+def read_options(command: F) -> F:
+    """Add the options to a command."""
+    for name, text in reversed(_HELP.items()):
+        command = click.option(_flag(name), help=text)(command)
+    return command
+
+
+def _flag(name: str) -> str:
+    return "--" + name.replace("_", "-")

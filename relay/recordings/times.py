@@ -1,0 +1,185 @@
+"""Cells to nanoseconds since the epoch. Zone and day order are never guessed."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Callable, Iterable
+from datetime import date
+from decimal import Decimal
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.errors import SettingsError
+from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
+from relay.recordings.numbers import cleaned, refuse_first
+from relay.recordings.source import BadCellError
+
+__all__ = ["TimeParser", "check_zone", "find_date_order"]
+
+_SECOND, _DAY = 10**9, 86_400 * 10**9
+_UNITS = (10**9, 10**6, 10**3, 1)
+"""Between 1985 and 2100, the size of a number shows whether it counts seconds, milli-, micro- or nanoseconds."""
+_MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
+_EPOCH_DAY = date(1970, 1, 1).toordinal()
+_TEXT = re.compile(
+    r"(?:(?P<compact>\d{8})|(?P<a>\d{1,4}|[a-z]{3,9})(?P<mark>[-/. ])(?P<b>\d\d?|[a-z]{3,9})(?:[-/. ]|, )(?P<c>\d{1,4}))"
+    r"(?:(?:[t _]|, |(?<=\d{8})) ?(?P<hour>\d\d?)(?::?(?P<minute>\d\d)(?::?(?P<second>\d\d)(?:[.,]?(?P<part>\d{1,9}))?)?)?"
+    r"(?:[ -]?(?P<half>[ap])m)?)? ?(?P<utc>z|utc|gmt)?(?:(?P<sign>[-+])(?P<east>\d\d?):?(?P<east_minute>\d\d)?)?",
+    re.ASCII,
+)
+_EXPECTED = "a time between 1985 and 2100"
+
+
+def check_zone(zone: str) -> str:
+    """Return a zone as Arrow knows it."""
+    zone = "UTC" if zone.upper() in ("UTC", "GMT", "Z") else re.sub(r"^(?:UTC|GMT)(?=[-+])", "", zone)
+    try:
+        pc.assume_timezone(pa.array([0], pa.timestamp("s")), zone or "UTC")
+    except pa.ArrowInvalid as error:
+        raise SettingsError(f"expected --timezone such as UTC, Europe/Berlin or +02:00, got {zone!r}") from error
+    return zone
+
+
+def find_date_order(columns: Iterable[pa.Array]) -> str:
+    """Return ``dmy`` or ``mdy`` as soon as a day above 12 proves it; empty if none does."""
+    for cells in columns:
+        parts = pc.extract_regex(cleaned(cells), r"^(?P<dmy>\d\d?)[-/. ](?P<mdy>\d\d?)[-/. ]").drop_null()
+        for order in ("dmy", "mdy"):
+            if (pc.max(parts.field(order).cast(pa.int8())).as_py() or 0) > 12:
+                return order
+    return ""
+
+
+class TimeParser:
+    """Parses the time column of one file.
+
+    Args:
+        zone: of times that name none; empty if it is not known.
+        date_order: called when the order of day and month matters; returns ``dmy``, ``mdy`` or empty.
+        note: receives each assumption that is made.
+    """
+
+    def __init__(self, zone: str, date_order: Callable[[], str], note: Callable[[str], None]) -> None:
+        self._zone, self._date_order, self._note = zone, date_order, note
+
+    def parse(self, cells: pa.Array, clock: pa.Array | None = None) -> pa.Array:
+        """Return nanoseconds; ``clock`` is the time of day where it has a column of its own."""
+        if clock is not None:
+            days = pc.replace_substring_regex(cleaned(cells), r"[ T]00:00:00(\.0+)?$", "")
+            cells = pc.binary_join_element_wise(days, _clock_text(cleaned(clock)), " ")
+        times = self._by_column(cells)
+        if times is None:
+            cells = cleaned(cells)
+            times = self._by_column(cells)
+        if times is None:
+            times = self._by_cell(cells)
+        refuse_first(pc.or_(pc.less(times, TIME_NS_MIN), pc.greater(times, TIME_NS_MAX)), cells, _EXPECTED)
+        return times
+
+    def _by_column(self, cells: pa.Array) -> pa.Array | None:
+        """The usual forms, without a Python object for each row."""
+        if pa.types.is_timestamp(cells.type):
+            times = cells.cast(pa.timestamp("ns", cells.type.tz)).cast(pa.int64())
+            return times if cells.type.tz else self._localized(times, cells)
+        if pa.types.is_date(cells.type):
+            return None
+        for kind in (pa.int64(), pa.timestamp("ns", "UTC"), pa.timestamp("ns")):
+            with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):
+                # A cast that fails is slow, so the first cell is tried alone.
+                cells.slice(0, 1).cast(kind)
+                values = cells.cast(kind)
+                if kind == pa.int64():
+                    return _in_one_unit(values)
+                return values.cast(pa.int64()) if kind.tz else self._localized(values.cast(pa.int64()), cells)
+        return None
+
+    def _by_cell(self, cells: pa.Array) -> pa.Array:
+        exact: list[int | None] = [None] * len(cells)
+        local = exact.copy()
+        for index, cell in enumerate(cells.to_pylist()):
+            if cell is not None:
+                try:
+                    time_ns, has_zone = self._one(cell[:80].lower())
+                except (ValueError, ArithmeticError) as error:
+                    advice = "; a spreadsheet may have rounded it" if "e+" in cell.lower() else ""
+                    raise BadCellError(index, f"expected {_EXPECTED}, found {cell[:80]!r}{advice}") from error
+                (exact if has_zone else local)[index] = max(0, min(time_ns, 2 * TIME_NS_MAX))
+        return pc.coalesce(pa.array(exact, pa.int64()), self._localized(pa.array(local, pa.int64()), cells))
+
+    def _one(self, text: str) -> tuple[int, bool]:
+        if re.fullmatch(r"\d{1,3}([,. ']\d{3}){3,}", text):
+            text = re.sub(r"\D", "", text)
+        if re.fullmatch(r"\d+([.,]\d*)?|\d[.,]\d{9,}e\+?\d\d?", text):
+            number = Decimal(text.replace(",", "."))
+            for unit in _UNITS:
+                if TIME_NS_MIN <= number * unit <= TIME_NS_MAX:
+                    return int(number * unit), True
+        found = _TEXT.fullmatch(text)
+        if found is None:
+            raise ValueError(text)
+        hour, minute, second = (int(found[name] or 0) for name in ("hour", "minute", "second"))
+        if hour > (12 if found["half"] else 23) or minute > 59 or second > 59:
+            raise ValueError(text)
+        if found["half"]:
+            hour = hour % 12 + 12 * (found["half"] == "p")
+        east = (int(found["east"] or 0) * 60 + int(found["east_minute"] or 0)) * (-1 if found["sign"] == "-" else 1)
+        seconds = (self._date(found).toordinal() - _EPOCH_DAY) * 86_400 + (hour * 60 + minute - east) * 60 + second
+        return seconds * _SECOND + int((found["part"] or "").ljust(9, "0")), bool(found["utc"] or found["sign"])
+
+    def _date(self, found: re.Match[str]) -> date:
+        if found["compact"]:
+            return date.fromisoformat(found["compact"])
+        a, b, c = found["a"], found["b"], found["c"]
+        if a.isdigit() and len(a) == 4:
+            year, month, day = a, b, c
+        else:
+            order = "mdy" if a.isalpha() else "dmy" if b.isalpha() or int(a) == int(b) else self._date_order()
+            if not order and found["mark"] != ".":
+                raise SettingsError(
+                    f"expected dates that show the order of day and month, found {found[0]!r}; "
+                    "pass --date-order dmy or --date-order mdy"
+                )
+            if not order:
+                self._note("dates with points are read as day.month.year; --date-order changes that")
+            year, month, day = (c, a, b) if order == "mdy" else (c, b, a)
+        if len(year) < 4:
+            self._note("the last number of a date is read as its two-digit year")
+        century = 0 if len(year) == 4 else 1900 if int(year) >= 85 else 2000
+        return date(century + int(year), int(month) if month.isdigit() else _MONTHS.index(month[:3]) + 1, int(day))
+
+    def _localized(self, local: pa.Array, cells: pa.Array) -> pa.Array:
+        if local.null_count == len(local) or self._zone == "UTC":
+            return local
+        if not self._zone:
+            has_clock = pc.not_equal(pc.multiply(pc.divide(local, _DAY), _DAY), local)
+            if not pa.types.is_timestamp(cells.type):
+                has_clock = pc.or_(has_clock, pc.match_substring(cells.cast(pa.string()), ":"))
+            refuse_first(
+                has_clock, cells, "a time with a zone", " with no zone; pass --timezone, such as --timezone UTC"
+            )
+            self._note("dates without a time are read as days in UTC; --timezone changes that")
+            return local
+        early, late = (
+            pc.assume_timezone(local.cast(pa.timestamp("ns")), self._zone, ambiguous=choice, nonexistent=choice)
+            for choice in ("earliest", "latest")
+        )
+        advice = ", which a change of daylight saving time skips or repeats; save the file with UTC times"
+        refuse_first(pc.not_equal(early, late), cells, f"a time that occurs once in {self._zone}", advice)
+        return early.cast(pa.int64())
+
+
+def _in_one_unit(values: pa.Array) -> pa.Array | None:
+    bounds = pc.min_max(values).as_py()
+    for unit in _UNITS:
+        if bounds["min"] is None or TIME_NS_MIN <= bounds["min"] * unit <= bounds["max"] * unit <= TIME_NS_MAX:
+            return pc.multiply(values, unit)
+    return None
+
+
+def _clock_text(clock: pa.Array) -> pa.Array:
+    """Restore the leading zeros that an HHMMSS or HHMM column loses as a number."""
+    if not pc.all(pc.ascii_is_decimal(clock)).as_py():
+        return clock
+    return pc.ascii_lpad(clock, 6 if pc.max(pc.binary_length(clock)).as_py() > 4 else 4, "0")
