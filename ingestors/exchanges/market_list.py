@@ -11,8 +11,9 @@ from ingestors.clock import Clock
 from ingestors.engine.values import Listing
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.market_names import suggestion
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.tickers import Ticker, alias_advice, parse_ticker
+from relay.protocol.tickers import Ticker, parse_ticker
 
 __all__ = ["FRESH_NS", "REFRESH_FLOOR_NS", "Listings", "MarketList", "make_ticker", "read_listings"]
 
@@ -100,7 +101,7 @@ class MarketList:
         if listing is None:
             raise PeerError(
                 f"{ticker} is not among the {len(self._listings)} markets that the exchange lists; "
-                f"ask for its symbols to see which are{alias_advice(ticker)}",
+                f"ask for its symbols to see which are{suggestion(ticker, self._listings)}",
                 code=ErrorCode.UNKNOWN_SYMBOL,
             )
         return listing

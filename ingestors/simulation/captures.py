@@ -8,6 +8,7 @@ version 1, which have no ids: they are counted from 1 in the order of arrival.
 from __future__ import annotations
 
 import gzip
+import re
 import zlib
 from collections.abc import Iterable, Iterator
 from decimal import Decimal
@@ -15,8 +16,7 @@ from pathlib import Path
 
 import msgspec
 
-from ingestors.simulation.recorded_rows import TradeRow
-from ingestors.simulation.replay import Recording, recording_of_trades
+from ingestors.simulation.replay import Recording, TradeRow, recording_of_trades
 from relay.errors import PeerError, SettingsError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import parse_number
@@ -33,8 +33,14 @@ _EXPECTED = "expected captured traffic of Binance, Coinbase or Kraken (gzip, one
 
 
 def is_capture(path: Path) -> bool:
-    """Return whether a file's name is one of a capture."""
-    return path.suffix == ".gz"
+    """Return whether a file is a capture: gzip, and not a compressed table."""
+    if path.suffix != ".gz":
+        return False
+    try:
+        with gzip.open(path) as lines:
+            return re.match(rb"\S+://\S+ (<-|->|<->) |[\d.]+: |configuration: ", lines.readline(65_536)) is not None
+    except (OSError, EOFError, zlib.error):
+        return False
 
 
 def load_captures(path: Path) -> list[Recording]:

@@ -17,6 +17,7 @@ from ingestors.simulation.server import SimulatedExchange
 from relay.errors import RelayError
 from relay.observability import configure_logging, is_orphaned, watch_parent
 from relay.protocol.times import parse_iso_ns
+from relay.recordings.options import ReadOptions, read_options
 
 __all__ = ["command"]
 
@@ -52,6 +53,7 @@ _PARENT_CHECK_SECONDS = 1
     metavar="TICKER RATE SINCE",
     help="Give a market RATE trades a second since an ISO time. A restart serves the same trades.",
 )
+@read_options
 @click.option("--parent-pid", type=int, help="Exit when the parent process is no longer this one.")
 def command(
     *,
@@ -65,6 +67,7 @@ def command(
     live_from: str | None,
     drive: tuple[tuple[str, int, str], ...],
     parent_pid: int | None,
+    **reading: str | None,
 ) -> None:
     """Serve Binance, Kraken and Coinbase shapes from one seeded market, or from a recording.
 
@@ -73,7 +76,7 @@ def command(
     configure_logging(process="simulation")
     watch_parent(parent_pid, lambda: None)
     try:
-        recordings = _recordings(replay, ticker=ticker, exchange=exchange)
+        recordings = _recordings(replay, ReadOptions.take(reading), ticker=ticker, exchange=exchange)
         server = SimulatedExchange(
             seed=seed, host=host, port=port, recordings=recordings, replay=_live_replay(live_speed, live_from)
         )
@@ -85,7 +88,9 @@ def command(
         raise click.ClickException(str(error)) from error
 
 
-def _recordings(replay: Path | None, *, ticker: str | None, exchange: str | None) -> list[Recording]:
+def _recordings(
+    replay: Path | None, options: ReadOptions, *, ticker: str | None, exchange: str | None
+) -> list[Recording]:
     if replay is None:
         if ticker or exchange:
             raise click.UsageError("--ticker and --exchange say what --replay FILE is served as; there is no --replay")
@@ -96,7 +101,7 @@ def _recordings(replay: Path | None, *, ticker: str | None, exchange: str | None
         return load_captures(replay)
     if ticker is None:
         raise click.UsageError("--replay needs --ticker, such as --ticker XRP/ETH.BINANCE")
-    return [load_recording(replay, f"{ticker}.{exchange}" if exchange else ticker)]
+    return [load_recording(replay, f"{ticker}.{exchange}" if exchange else ticker, options)]
 
 
 def _live_replay(speed: str | None, from_text: str | None) -> LiveReplay | None:

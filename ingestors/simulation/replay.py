@@ -3,28 +3,37 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import Counter
 from collections.abc import Sequence
 from copy import copy
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from decimal import Context, Decimal, Inexact, InvalidOperation
-from itertools import pairwise
 from pathlib import Path
+from typing import Any
 
 from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.grids import Grid
-from ingestors.simulation.recorded_files import read_table
-from ingestors.simulation.recorded_rows import CandleRow, TradeRow, candle_rows, is_candles, trade_rows
 from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade, Visible
-from relay.errors import PeerError, SettingsError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import decimals_needed
 from relay.protocol.tickers import Ticker, parse_ticker
+from relay.recordings.options import ReadOptions
+from relay.recordings.reader import RecordedFile
 
-__all__ = ["Recording", "load_recording", "recording_of_trades"]
+__all__ = ["Recording", "TradeRow", "load_recording", "recording_of_trades"]
 
 _MINUTE_NS = 60 * NANOSECONDS
 _EXACT = Context(prec=200, traps=[Inexact, InvalidOperation])
+
+
+@dataclass(frozen=True, slots=True)
+class TradeRow:
+    """A trade as recorded."""
+
+    trade_id: int
+    time_ns: int
+    price: Decimal
+    size: Decimal
+    taker_buy: bool
 
 
 class Recording:
@@ -117,28 +126,29 @@ class Recording:
         return self._trades[max(start, 0) : max(end, 0)]
 
 
-def load_recording(path: Path, ticker: str) -> Recording:
-    """Read a file of trades or candles.
+def load_recording(path: Path, ticker: str, options: ReadOptions | None = None) -> Recording:
+    """Read a file of trades or candles (``docs/files.md``) to be served as a ticker.
 
-    CSV, Parquet, Feather or Arrow, JSON lines, JSON (a list of rows, Binance klines, a Kraken OHLC answer). Columns
-    are found by their usual names, units of times by size. Doubles enter by their shortest decimal text.
-
-    Args:
-        path: the file.
-        ticker: ``BASE/QUOTE.EXCHANGE`` that it is served as.
+    An exchange's API cannot leave out ids or sides. Without ids, trades count from 1; without a side, a trade counts
+    as bought unless its price fell.
 
     Raises:
-        SettingsError: the file is no such file; says what was expected and what was found.
+        SettingsError: the file cannot be read; says what was expected and what was found.
         PeerError: INVALID_TICKER.
     """
     parsed = parse_ticker(ticker)
-    table = read_table(path)
-    try:
-        if is_candles(table):
-            return _of_candles(parsed, candle_rows(table), cursor_ns=table.cursor_ns)
-        return recording_of_trades(parsed, trade_rows(table))
-    except PeerError as error:
-        raise SettingsError(f"{path}: {error}") from error
+    file = RecordedFile(path, parsed, options)
+    rows = file.read().to_pylist()
+    if file.plan.kind == "bars":
+        return _of_candles(parsed, rows, file.period_seconds or 60)
+    trades: list[TradeRow] = []
+    for number, row in enumerate(rows, start=1):
+        is_uptick = not trades or row["price"] >= trades[-1].price
+        taker_buy = is_uptick if row["taker_buy"] is None else row["taker_buy"]
+        trades.append(
+            TradeRow(number if rows[0]["id"] < 0 else row["id"], row["time"], row["price"], row["amount"], taker_buy)
+        )
+    return recording_of_trades(parsed, trades)
 
 
 def recording_of_trades(ticker: Ticker, rows: Sequence[TradeRow], *, live_ns: int | None = None) -> Recording:
@@ -167,55 +177,39 @@ def recording_of_trades(ticker: Ticker, rows: Sequence[TradeRow], *, live_ns: in
     return Recording(ticker=ticker, listing=listing, end_ns=end_ns, trades=trades, live_ns=live_ns)
 
 
-def _of_candles(ticker: Ticker, rows: Sequence[CandleRow], *, cursor_ns: int | None) -> Recording:
-    prices = [
-        price for row in rows for price in (row.open, row.high, row.low, row.close, row.vwap) if price is not None
-    ]
-    price_decimals = decimals_needed(prices)
-    volumes = [volume for row in rows for volume in (row.volume, row.buy_volume) if volume is not None]
-    size_decimals = decimals_needed(volumes)
-    quotes = [quote for row in rows for quote in (row.quote_volume, row.buy_quote_volume) if quote is not None]
-    size_decimals = max(size_decimals, decimals_needed(quotes) - price_decimals)
-    listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, min(row.start_ns for row in rows))
-    candles = sorted((_candle(row, listing) for row in rows), key=lambda candle: candle.start_ns)
-    period_seconds = _period_seconds(candles)
-    last_ns = candles[-1].start_ns
-    end_ns = last_ns + period_seconds * NANOSECONDS
-    if cursor_ns is not None and cursor_ns < last_ns:
-        end_ns = last_ns + period_seconds * NANOSECONDS // 2  # the answer itself says that its last row still runs
+def _of_candles(ticker: Ticker, rows: Sequence[dict[str, Any]], period_seconds: int) -> Recording:
+    def decimals(*names: str) -> int:
+        return decimals_needed(row[name] for row in rows for name in names if row[name] is not None)
+
+    price_decimals = decimals("open", "high", "low", "close", "vwap")
+    size_decimals = max(decimals("volume", "buy_volume"), decimals("quote_volume", "buy_quote_volume") - price_decimals)
+    listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, rows[0]["time"])
+    # The exchange's clock stops inside a last bar that the file marks as unfinished.
+    end_ns = rows[-1]["time"] + period_seconds * NANOSECONDS // (2 if rows[-1]["is_unfinished"] else 1)
+    candles = [_candle(row, listing) for row in rows]
     return Recording(ticker=ticker, listing=listing, end_ns=end_ns, candles=candles, period_seconds=period_seconds)
 
 
-def _candle(row: CandleRow, listing: SimulatedListing) -> Candle:
+def _candle(row: dict[str, Any], listing: SimulatedListing) -> Candle:
     def optional(number: Decimal | None, decimals: int) -> int | None:
         return None if number is None else _units(number, decimals)
 
     price, size, quote = listing.price_decimals, listing.size_decimals, listing.quote_decimals
     return Candle(
-        start_ns=row.start_ns,
-        open_units=_units(row.open, price),
-        high_units=_units(row.high, price),
-        low_units=_units(row.low, price),
-        close_units=_units(row.close, price),
-        volume_units=_units(row.volume, size),
-        quote_units=optional(row.quote_volume, quote),
-        trades=row.trades,
-        buy_volume_units=optional(row.buy_volume, size),
-        buy_quote_units=optional(row.buy_quote_volume, quote),
-        vwap_units=optional(row.vwap, price),
+        start_ns=row["time"],
+        open_units=_units(row["open"], price),
+        high_units=_units(row["high"], price),
+        low_units=_units(row["low"], price),
+        close_units=_units(row["close"], price),
+        volume_units=_units(row["volume"], size),
+        quote_units=optional(row["quote_volume"], quote),
+        trades=row["trades"],
+        buy_volume_units=optional(row["buy_volume"], size),
+        buy_quote_units=optional(row["buy_quote_volume"], quote),
+        vwap_units=optional(row["vwap"], price),
     )
 
 
 def _units(number: Decimal, decimals: int) -> int:
     """Return the exact units; of any size, since what fits no 64 bits must reach the one who reads it as it is."""
     return int(number.scaleb(decimals, _EXACT))
-
-
-def _period_seconds(candles: Sequence[Candle]) -> int:
-    """Return the most common distance of neighbours, the smaller one of equals; a lone row counts as a minute."""
-    distances = Counter(later.start_ns - earlier.start_ns for earlier, later in pairwise(candles))
-    distances.pop(0, None)
-    if not distances:
-        return 60
-    distance_ns = min(distances, key=lambda ns: (-distances[ns], ns))
-    return max(distance_ns // NANOSECONDS, 1)

@@ -42,7 +42,9 @@ def read_tables(config_file: Path) -> set[str]:
         SettingsError: there is no such file, it cannot be read, is no TOML in UTF-8, or names what no application has.
     """
     try:
-        tables = tomllib.loads(config_file.read_bytes().decode())
+        data = config_file.read_bytes()
+        # Windows editors write a byte-order mark, and PowerShell writes UTF-16.
+        tables = tomllib.loads(data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"))
     except FileNotFoundError as error:
         raise SettingsError(f"expected a settings file at {config_file}, but there is none") from error
     except OSError as error:

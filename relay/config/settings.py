@@ -11,9 +11,9 @@ from pydantic import Field, ValidationError, field_validator, model_validator
 from pydantic_core import ErrorDetails
 from pydantic_settings import (
     BaseSettings,
+    InitSettingsSource,
     PydanticBaseSettingsSource,
     SettingsConfigDict,
-    TomlConfigSettingsSource,
 )
 
 from relay.config.environment import EnvironmentSource, is_secret
@@ -77,9 +77,7 @@ class ApplicationSettings(BaseSettings):
         del env_settings, dotenv_settings, file_secret_settings
         sources: list[PydanticBaseSettingsSource] = [init_settings, EnvironmentSource(settings_cls)]
         if cls._toml_file is not None:
-            sources.append(
-                TomlConfigSettingsSource(settings_cls, toml_file=cls._toml_file, toml_table_header=(cls.application,))
-            )
+            sources.append(InitSettingsSource(settings_cls, read_tables(cls._toml_file).get(cls.application, {})))
         return tuple(sources)
 
 

@@ -20,6 +20,7 @@ from relay.manager.engine.evidence import (
 from relay.manager.engine.model import Job, JobState, Route
 from relay.manager.engine.refetch import provisional_of
 from relay.manager.workers import WorkerPool
+from relay.protocol.market_names import suggestion
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.tables.port import CoverageRow, TableReader
@@ -62,6 +63,7 @@ class SymbolsFound:
     markets: tuple[market_pb2.Market, ...]
     snapshot_id: int
     stored: Mapping[str, int]
+    advice: str = ""
 
     @property
     def stored_count(self) -> int:
@@ -143,12 +145,14 @@ def _find_symbols(tables: TableReader, question: SymbolsQuestion) -> SymbolsFoun
     wanted = {"ticker": query.ticker, "exchange": question.exchange, "text": query.text}
     markets, snapshot_id = tables.markets(**wanted, limit=limit)
     stored = Counter(market.exchange_id for market in markets)
+    advice = ""
     if not markets:
         everything, _ = tables.markets(exchange=question.exchange, limit=_MARKETS_MAX)
         stored = Counter(market.exchange_id for market in everything)
+        advice = suggestion(query.ticker or query.text, (market.market_id for market in everything))
         # Counted before the last look: what has come since is seen, and is never told to be unknown.
         markets, snapshot_id = tables.markets(**wanted, limit=limit)
-    return SymbolsFound(question, tuple(markets), snapshot_id, stored)
+    return SymbolsFound(question, tuple(markets), snapshot_id, stored, advice)
 
 
 def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Sequence[LogEnds] = ()) -> list[Evidence]:

@@ -127,8 +127,11 @@ class SymbolService:
         reply.notices.extend(f"{job.exchange}: {job.error_message}" for job in jobs if job.error_message)
         if not found.markets:
             asked = found.question.query.ticker or found.question.query.text or found.question.exchange
+            reply.notices.extend([found.advice.removeprefix("; ")] if found.advice else [])
             reply.status, reply.error_code = _Reply.NOT_FOUND, ErrorCode.UNKNOWN_SYMBOL
-            reply.error_message = f"no market matches {asked[:128]!r}; ask with refresh if it was listed lately"
+            reply.error_message = (
+                f"no market matches {asked[:128]!r}; ask with refresh if it was listed lately{found.advice}"
+            )
         return SendReply(found.question.routing, reply)
 
     def _is_arriving(self, found: SymbolsFound, exchanges: list[str], *, now_ns: int) -> bool:

@@ -19,7 +19,6 @@ __all__ = [
     "BUILT_IN_EXCHANGES",
     "TICKER_BYTES_MAX",
     "Ticker",
-    "alias_advice",
     "check_exchange",
     "parse_ticker",
 ]
@@ -76,7 +75,8 @@ def parse_ticker(text: str) -> Ticker:
         if dot and symbol is not None and _EXCHANGE.fullmatch(exchange) and (text.isascii() or _is_canonical(text)):
             return Ticker(symbol["base"], symbol["quote"], exchange, symbol["settle"])
     raise PeerError(
-        f"expected a ticker BASE/QUOTE.EXCHANGE such as BTC/USDT.BINANCE (upper-case), got {text[:TICKER_BYTES_MAX]!r}",
+        f"expected a ticker BASE/QUOTE.EXCHANGE such as BTC/USDT.BINANCE (upper-case), got {text[:TICKER_BYTES_MAX]!r}"
+        "; `relay symbols NAME` finds a ticker by another name",
         code=ErrorCode.INVALID_TICKER,
     )
 
@@ -93,12 +93,6 @@ def check_exchange(text: str) -> str:
             code=ErrorCode.INVALID_REQUEST,
         )
     return text
-
-
-def alias_advice(text: str) -> str:
-    """Return advice to append to "not found" when a ticker or search text has an asset's alias; else nothing."""
-    usual = re.sub(r"\w+", lambda word: ASSET_ALIASES.get(word[0].upper(), word[0]), text)
-    return "" if usual == text else f"; did you mean {usual}?"
 
 
 def _is_canonical(text: str) -> bool:

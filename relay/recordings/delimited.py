@@ -36,7 +36,8 @@ def delimited_table(content: FileContent) -> RawTable:
     width = check_width(len(rows[first]))
     header = None if header_at is None else _header(rows[header_at], width)
     # yfinance names the market in a row between header and data.
-    facts = {"symbol": row[1] for row in rows[(header_at or 0) + 1 : first] if row[:1] == ["Ticker"] and row[1:]}
+    named = [row[1] for row in rows[(header_at or 0) + 1 : first] if row[:1] == ["Ticker"] and row[1:]]
+    facts = {"symbol": named[0]} if named else {}
 
     def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
         rows_before = 0

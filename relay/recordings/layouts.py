@@ -97,7 +97,7 @@ LAYOUTS: Final = (
 
 
 def normal_name(name: str) -> str:
-    """Return a column name without case, punctuation, and a trailing zone or unit: ``Open Time (UTC)`` is ``opentime``."""
+    """Drop case, punctuation, and a trailing zone or unit: ``Open Time (UTC)`` becomes ``opentime``."""
     plain = re.sub(r"[\W_]", "", name.lower())
     short = re.sub(r"(utc|gmt|ms|us|ns|sec|seconds)$", "", plain)
     return short if plain not in _KNOWN and len(short) > 1 and short in ALIASES["time"] else plain

@@ -24,8 +24,10 @@ _UNITS = (10**9, 10**6, 10**3, 1)
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _EPOCH_DAY = date(1970, 1, 1).toordinal()
 _TEXT = re.compile(
-    r"(?:(?P<compact>\d{8})|(?P<a>\d{1,4}|[a-z]{3,9})(?P<mark>[-/. ])(?P<b>\d\d?|[a-z]{3,9})(?:[-/. ]|, )(?P<c>\d{1,4}))"
-    r"(?:(?:[t _]|, |(?<=\d{8})) ?(?P<hour>\d\d?)(?::?(?P<minute>\d\d)(?::?(?P<second>\d\d)(?:[.,]?(?P<part>\d{1,9}))?)?)?"
+    r"(?:(?P<compact>\d{8})|(?P<a>\d{1,4}|[a-z]{3,9})(?P<mark>[-/. ])"
+    r"(?P<b>\d\d?|[a-z]{3,9})(?:[-/. ]|, )(?P<c>\d{1,4}))"
+    r"(?:(?:[t _]|, |(?<=\d{8})) ?(?P<hour>\d\d?)(?::?(?P<minute>\d\d)"
+    r"(?::?(?P<second>\d\d)(?:[.,]?(?P<part>\d{1,9}))?)?)?"
     r"(?:[ -]?(?P<half>[ap])m)?)? ?(?P<utc>z|utc|gmt)?(?:(?P<sign>[-+])(?P<east>\d\d?):?(?P<east_minute>\d\d)?)?",
     re.ASCII,
 )

@@ -9,6 +9,7 @@ import signal
 import subprocess
 import time
 from contextlib import suppress
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,8 @@ from rich.markup import escape
 from relay.config import load_settings
 from relay.errors import RetryableError, SettingsError
 from relay.observability.console import table_console
+from relay.protocol.tickers import parse_ticker
+from relay.recordings.options import ReadOptions, read_options
 from relay.supervisor.children import get_json
 from relay.supervisor.data_folder import read_state
 from relay.supervisor.own_command import own_command
@@ -45,6 +48,7 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 @click.option("--spark-workers", type=int, metavar="N", help="Run the jobs on a Spark cluster of N one-core workers.")
 @click.option("--once", is_flag=True, help="Exit after the first result.")
 @click.option("--no-first-request", is_flag=True, help="Only start the parts.")
+@read_options
 def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: Any) -> None:
     """Run the whole platform on this machine, without a container engine.
 
@@ -56,8 +60,11 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     Exit codes: 0 stopped (or --once: first result shown), 1 a part failed, 2 wrong settings or a taken port,
     4 not ready in time.
     """
+    overrides["replay_options"] = {name: text for name, text in asdict(ReadOptions.take(overrides)).items() if text}
     settings = load_settings(UpSettings, overrides=overrides, config_file=config)
     _check_replay(settings)
+    if settings.replay_file is not None:
+        _read_recording(settings.replay_file, settings)
     console = Console(stderr=True, highlight=False)
     started_s = time.monotonic()
 
@@ -131,6 +138,21 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
         if (tickers := tickers_table(parts)) is not None:
             table_console().print(tickers)
     raise SystemExit(0 if parts and all(part["health"] == "ready" for part in parts) else 1)
+
+
+def _read_recording(path: Path, settings: UpSettings) -> None:
+    """Refuse an unreadable file before any process starts, and show what was assumed about a readable one."""
+    from relay.recordings.reader import RecordedFile
+
+    file = RecordedFile(path, parse_ticker(settings.replay_ticker), settings.replay_options)
+    rows = file.read()
+    notes = [f"{len(rows)} {file.plan.kind}", *file.notes, *(f"skipped {n} {what}" for what, n in file.skipped.items())]
+    if file.plan.kind == "bars":
+        notes.append(f"period {file.period_seconds or 60} s; --period changes that")
+    elif unknown := rows["taker_buy"].null_count:
+        notes.append(f"{unknown} trades have no side and are served as bought unless the price fell; see --columns")
+    for note in notes:
+        click.echo(f"{path.name}: {note}", err=True)
 
 
 def _check_replay(settings: UpSettings) -> None:

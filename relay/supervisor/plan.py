@@ -59,6 +59,7 @@ def platform_parts(
         simulation = ["simulation", "--host", host, "--port", str(ports.simulation), "--seed", str(settings.seed)]
         if settings.replay_file is not None:
             simulation += ["--replay", str(settings.replay_file), "--ticker", settings.replay_ticker]
+            simulation += settings.replay_options.arguments()
         parts.append(
             process("simulation", *simulation, status_port=ports.simulation, health="/control/health", stop_rank=1)
         )

@@ -11,6 +11,7 @@ from pydantic_settings import SettingsConfigDict
 from relay.config import ApplicationSettings
 from relay.config.known import nearest
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
+from relay.recordings.options import ReadOptions
 from relay.tables.settings import TableSettings
 
 __all__ = ["Ports", "UpSettings"]
@@ -58,6 +59,8 @@ class UpSettings(ApplicationSettings):
     seed: int = Field(default=1, ge=0, description="seed of the simulated market")
     replay_file: Path | None = Field(None, description="recording that the simulated exchange serves")
     replay_ticker: str = Field("", description="ticker of the recording")
+    replay_options: ReadOptions = Field(default_factory=ReadOptions)
+    """How the recording is read: the options of ``relay import``, such as ``{"timezone": "UTC"}``."""
     ready_seconds: int = Field(default=180, ge=5, le=3_600, description="how long the start may take")
     stop_seconds: int = Field(default=12, ge=2, le=300, description="how long the parts may take to stop")
     jobs: tuple[JobName, ...] = Field(

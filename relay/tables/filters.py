@@ -32,6 +32,7 @@ __all__ = [
     "ticker_bars_filter",
     "tickers_filter",
     "ticks_filter",
+    "trade_numbers_filter",
     "union",
 ]
 
@@ -94,6 +95,13 @@ def ticks_filter(tickers: Iterable[str], within: Range) -> BooleanExpression:
     exact = And(GreaterThanOrEqual("time_ns", within.start_ns), LessThan("time_ns", within.end_ns))
     coarse = And(GreaterThanOrEqual("time", _text(within.start_ns)), LessThan("time", _text(within.end_ns + 999)))
     return And(tickers_filter(tickers), And(coarse, exact))
+
+
+def trade_numbers_filter(ticker: str, first: int, last: int) -> BooleanExpression:
+    """Ticks of a ticker with a trade number from ``first`` to ``last``."""
+    return And(
+        EqualTo("ticker", ticker), And(GreaterThanOrEqual("trade_number", first), LessThan("trade_number", last + 1))
+    )
 
 
 def union(filters: Iterable[BooleanExpression]) -> BooleanExpression:

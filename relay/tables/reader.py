@@ -9,6 +9,7 @@ import pyarrow.compute as pc
 from pyiceberg.expressions import AlwaysTrue, BooleanExpression
 from pyiceberg.table import Table
 
+from relay.protocol.market_names import matches_search
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import TableSettings, open_table, storage_errors
@@ -304,7 +305,8 @@ class LakeTables:
             found = table.scan(row_filter=markets_filter(ticker, exchange)).to_arrow()
         found = fitted(found, SYMBOL_COLUMNS).sort_by("ticker")
         if text:
-            found = found.filter(pc.match_substring(found["ticker"], text, ignore_case=True))
+            names = zip(found["ticker"].to_pylist(), found["native_symbol"].to_pylist(), strict=True)
+            found = found.filter(pa.array([matches_search(text, *pair) for pair in names], pa.bool_()))
         return [market_of_row(row) for row in found.slice(0, limit).to_pylist()], snapshot.snapshot_id
 
     def market_changes(self, ticker: str) -> Sequence[market_pb2.Market]:

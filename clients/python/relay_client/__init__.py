@@ -33,7 +33,7 @@ from relay_client.engine.live_values import (
 from relay_client.engine.trigger_feed import MatchedEvent, TriggerEvent, TriggerLoss
 from relay_client.history.checks import Disagreement
 from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
-from relay_client.history.result import Bar, History
+from relay_client.history.result import Bar, Histories, History
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.async_tick_player import AsyncTickPlayer
@@ -82,6 +82,7 @@ __all__ = [
     "FeedItem",
     "FeedState",
     "Gap",
+    "Histories",
     "History",
     "HistoryJoined",
     "KnownGap",

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import weakref
 from collections.abc import Iterable, Mapping
+from functools import partial
 from pathlib import Path
 from types import TracebackType
+from typing import Any, overload
 
 from relay.protocol.times import TimeUnit
 from relay_client.client import SYMBOLS_MAX
@@ -16,9 +18,16 @@ from relay_client.common.settings import ClientSettings, Encoding, Idle, Transpo
 from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
 from relay_client.engine.completeness import Completeness
-from relay_client.history.flows import OnProgress, history, history_query, request_status, submit, wait_for_requests
+from relay_client.history.flows import (
+    OnProgress,
+    histories,
+    history_query,
+    request_status,
+    submit,
+    wait_for_requests,
+)
 from relay_client.history.outcome import Outcome, Request, id_of
-from relay_client.history.result import History
+from relay_client.history.result import Histories, History
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.history.tick_flows import read_completeness, read_ticks
 from relay_client.live.async_subscription import AsyncSubscription
@@ -73,9 +82,13 @@ class AsyncClient:
         """Triggers; see :attr:`relay_client.Client.triggers`."""
         return AsyncTriggers(self, self._context)
 
-    async def history(
+    @overload
+    async def history(self, ticker: str, **options: Any) -> History: ...
+    @overload
+    async def history(self, ticker: list[str] | tuple[str, ...], **options: Any) -> Histories: ...
+    async def history(  # type: ignore[misc]
         self,
-        ticker: str,
+        ticker: str | Iterable[str],
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -86,11 +99,11 @@ class AsyncClient:
         timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, told to the engine
         on_progress: OnProgress | None = None,
         refresh: bool = False,
-    ) -> History:
+    ) -> History | Histories:
         """Return bars; see :meth:`relay_client.Client.history`. ``on_progress`` is called in the loop."""
-        query = history_query(
+        query_of = partial(
+            history_query,
             self._context,
-            ticker,
             start=start,
             end=end,
             last=last,
@@ -99,7 +112,7 @@ class AsyncClient:
             unit=unit,
             refresh=refresh,
         )
-        return await run_async(history(self._context, query, timeout_s=timeout, on_progress=on_progress))
+        return await run_async(histories(self._context, ticker, query_of, timeout_s=timeout, on_progress=on_progress))
 
     async def submit(
         self,

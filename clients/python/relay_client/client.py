@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Iterable, Mapping
+from functools import partial
 from pathlib import Path
 from types import TracebackType
+from typing import Any, overload
 
 from relay.protocol.times import TimeUnit
 from relay_client.common.arguments import items
@@ -15,9 +17,16 @@ from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
 from relay_client.engine.completeness import Completeness
 from relay_client.history.checks import BarChecks
-from relay_client.history.flows import OnProgress, history, history_query, request_status, submit, wait_for_requests
+from relay_client.history.flows import (
+    OnProgress,
+    histories,
+    history_query,
+    request_status,
+    submit,
+    wait_for_requests,
+)
 from relay_client.history.outcome import Outcome, Request, id_of
-from relay_client.history.result import History
+from relay_client.history.result import Histories, History
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.history.tick_flows import read_completeness, read_ticks
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
@@ -38,7 +47,8 @@ class Client:
     """A client of one relay.
 
     Use it as a context manager, or call :meth:`close`; a client that is dropped closes itself. One background thread
-    owns its sockets and reconnects by itself. It does not survive a fork.
+    owns its sockets and reconnects by itself. It does not survive a fork. Every call raises ``SettingsError`` for an
+    invalid argument, and ``RetryableError`` while a service is unavailable.
 
     Args:
         host: of the relay; else ``RELAY_CLIENT_HOST``, the file, 127.0.0.1.
@@ -94,9 +104,13 @@ class Client:
         """Read-only checks of stored bars: ``disagreements`` and ``premature``."""
         return BarChecks(self, self._context)
 
-    def history(
+    @overload
+    def history(self, ticker: str, **options: Any) -> History: ...
+    @overload
+    def history(self, ticker: list[str] | tuple[str, ...], **options: Any) -> Histories: ...
+    def history(  # type: ignore[misc]
         self,
-        ticker: str,
+        ticker: str | Iterable[str],
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -107,11 +121,11 @@ class Client:
         timeout: float | None = None,
         on_progress: OnProgress | None = None,
         refresh: bool = False,
-    ) -> History:
+    ) -> History | Histories:
         """Return bars: what the tables hold, and what is missing there fetched first.
 
         Args:
-            ticker: ``BASE/QUOTE.EXCHANGE``.
+            ticker: ``BASE/QUOTE.EXCHANGE``, or a list of them, which gives a mapping of histories.
             start, end: bars that start in [start, end): aware datetimes, ISO text with a zone, or integers with
                 ``unit``; an end left out is now.
             last: instead of ``start``: ``1h``, ``7d`` before the end.
@@ -128,9 +142,9 @@ class Client:
             PeerError: the request was refused, or ended with an error that trying again does not mend.
             RetryableError: a service is unavailable, or the deadline has passed; what was fetched is not fetched twice.
         """
-        query = history_query(
+        query_of = partial(
+            history_query,
             self._context,
-            ticker,
             start=start,
             end=end,
             last=last,
@@ -139,7 +153,7 @@ class Client:
             unit=unit,
             refresh=refresh,
         )
-        return run(history(self._context, query, timeout_s=timeout, on_progress=on_progress))
+        return run(histories(self._context, ticker, query_of, timeout_s=timeout, on_progress=on_progress))
 
     def submit(
         self,
@@ -156,12 +170,7 @@ class Client:
     ) -> Request:
         """Submit a history request without waiting for its end; it is durable when this returns.
 
-        Args:
-            request_id: UUID text, to submit the same request again; else a new one.
-            timeout: seconds; else ``request_timeout_seconds``. The other arguments are those of :meth:`history`.
-
-        Raises:
-            SettingsError, PeerError, RetryableError: as :meth:`history`.
+        Pass the same ``request_id`` (a UUID) to retry safely. The other arguments are those of :meth:`history`.
         """
         query = history_query(
             self._context, ticker, start=start, end=end, last=last, period=period, limit=limit, unit=unit
@@ -313,10 +322,6 @@ class Client:
         Args:
             ticker, start, end, last, unit, limit: as in :meth:`history`.
             timeout: seconds for finding the tables; else ``request_timeout_seconds``.
-
-        Raises:
-            SettingsError: an argument is wrong.
-            RetryableError: relay, catalog or store are away.
         """
         return run(
             read_ticks(
@@ -366,10 +371,6 @@ class Client:
             start, end: exchange times; an end left out is now.
             speed: seconds of market time in a second; as fast as it goes without.
             timeout: seconds for each read.
-
-        Raises:
-            SettingsError: an argument is wrong.
-            RetryableError: a service is unavailable.
         """
         return open_player(
             topics,

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from relay.errors import PeerError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.tickers import alias_advice, check_exchange
+from relay.protocol.tickers import check_exchange
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client.common.arguments import checked_ticker, flag, seconds, whole
 from relay_client.common.arguments import text as checked_text
@@ -135,7 +135,7 @@ def check_tickers(
         if not found:
             raise PeerError(
                 f"expected a known ticker, got {ticker}; look it up with symbols() or `relay symbols`"
-                f"{alias_advice(ticker)}",
+                + "".join(f"; {notice}" for notice in found.notices),
                 code=ErrorCode.UNKNOWN_SYMBOL,
             )
 

@@ -202,7 +202,7 @@ def _bar(row: list[Any]) -> FetchedBar:
         low=number(row[3]),
         close=number(row[4]),
         volume=number(row[6]),
-        trades=whole(row[7]),
+        trades=None if row[7] is None else whole(row[7]),
     )
 
 

@@ -25,10 +25,10 @@ def kline_row(row: Candle, listing: SimulatedListing, *, end_ns: int, unit_ns: i
         fixed_text(row.close_units, price, PLACES),
         fixed_text(row.volume_units, size, PLACES),
         end_ns // unit_ns - 1,
-        fixed_text(row.quote_units or 0, quote, PLACES),
-        row.trades or 0,
-        fixed_text(row.buy_volume_units or 0, size, PLACES),
-        fixed_text(row.buy_quote_units or 0, quote, PLACES),
+        None if row.quote_units is None else fixed_text(row.quote_units, quote, PLACES),
+        row.trades,
+        None if row.buy_volume_units is None else fixed_text(row.buy_volume_units, size, PLACES),
+        None if row.buy_quote_units is None else fixed_text(row.buy_quote_units, quote, PLACES),
         "0",
     ]
 

@@ -36,7 +36,7 @@ def ohlc_row(row: Candle, listing: SimulatedListing) -> list[object]:
         fixed_text(row.close_units, price),
         fixed_text(vwap_units, price),
         fixed_text(row.volume_units, listing.size_decimals, _LOT_PLACES),
-        row.trades or 0,
+        row.trades,
     ]
 
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -17,7 +15,6 @@ from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client, range_options
 
 if TYPE_CHECKING:
-    from relay_client.history.outcome import Progress
     from relay_client.history.result import History
 
 __all__ = ["command"]
@@ -64,8 +61,8 @@ def command(
     if output is not None:
         check_format(output)
     asked = {name: options.pop(name) for name in ("start", "end", "last", "period", "limit", "refresh")}
-    with open_client(**options) as client, _progress() as on_progress:
-        bars = client.history(ticker, **asked, timeout=timeout, on_progress=on_progress)
+    with open_client(**options) as client:
+        bars = client.history(ticker, **asked, timeout=timeout)
     _check_known(bars)
     if output is not None:
         write_file(bars, output)
@@ -88,37 +85,6 @@ def _check_known(bars: History) -> None:
             "look it up with `relay symbols`",
             code=ErrorCode.UNKNOWN_SYMBOL,
         )
-
-
-@contextmanager
-def _progress() -> Iterator[Callable[[Progress], object] | None]:
-    """A bar on a terminal's standard error, else nothing."""
-    if not sys.stderr.isatty():
-        yield None
-        return
-    from rich import progress as rich_progress
-    from rich.console import Console
-
-    columns = (
-        rich_progress.TextColumn("fetching"),
-        rich_progress.BarColumn(),
-        rich_progress.TextColumn("{task.description}"),
-        rich_progress.TimeElapsedColumn(),
-    )
-    with rich_progress.Progress(*columns, console=Console(stderr=True), transient=True) as shown:
-        task = shown.add_task("", start=False, visible=False)
-
-        def update(progress: Progress) -> None:
-            shown.start_task(task)
-            shown.update(
-                task,
-                visible=True,
-                total=progress.wanted_ns or None,
-                completed=progress.covered_ns,
-                description=f"{progress.requests_done} of {progress.requests_total} requests",
-            )
-
-        yield update
 
 
 def _show(bars: History, *, chart: bool) -> None:

@@ -10,7 +10,6 @@ import click
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.tickers import alias_advice
 from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.values.symbols import Symbol, SymbolState
@@ -68,8 +67,6 @@ def command(
         found = client.symbols(text, ticker=ticker, exchange=exchange, refresh=refresh, limit=limit, timeout=timeout)
     for notice in found.notices:
         click.echo(notice, err=True)
-    if not found and (advice := alias_advice(ticker or text)):
-        click.echo(f"no market matches{advice}", err=True)
     if as_json:
         click.echo(json.dumps([asdict(symbol) for symbol in found]))
         return

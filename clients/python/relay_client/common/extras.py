@@ -11,7 +11,7 @@ from relay.protocol.codes import ErrorCode
 __all__ = ["extra"]
 
 
-def extra(name: str) -> Any:
+def extra(name: str, extra_name: str = "") -> Any:
     """Import an optional package.
 
     Raises:
@@ -21,5 +21,6 @@ def extra(name: str) -> Any:
         return importlib.import_module(name)
     except ImportError as error:
         raise SettingsError(
-            f"expected {name} to be installed; install market-relay-client[{name}]", code=ErrorCode.MISSING_EXTRA
+            f"expected {name} to be installed; install market-relay-client[{extra_name or name}]",
+            code=ErrorCode.MISSING_EXTRA,
         ) from error

@@ -71,6 +71,8 @@ class ClientSettings(ApplicationSettings):
     )
     provisional_reuse_seconds: int = Field(default=60, ge=0, le=86_400)
     """How long stored provisional bars answer a history call without a new request to the exchange."""
+    progress: bool = True
+    """Show a progress bar, in a terminal or notebook, for history calls that take longer than two seconds."""
     requests_max: int = Field(8, ge=1, le=1_000, description="requests for one history; closest gaps are merged")
     rows_per_request_max: int = Field(1_000_000, ge=1, le=10_000_000)
     """Longer histories are split into several requests."""

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from google.protobuf.message import Message
 
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
+from relay.observability.progress import is_interactive, progress_bar
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import align_down_ns
 from relay.protocol.ranges import Range, intersect
@@ -27,13 +29,14 @@ from relay_client.connection.session import Pending
 from relay_client.engine.answers import error_for
 from relay_client.engine.plan import HistoryQuery, plan_requests
 from relay_client.history.outcome import Outcome, Progress, Request
-from relay_client.history.result import History
+from relay_client.history.result import Histories, History
 from relay_client.history.table_reads import StoredCoverage, count_changes, read_history, stored_state
 
-__all__ = ["OnProgress", "history", "history_query", "request_status", "submit", "wait_for_requests"]
+__all__ = ["OnProgress", "histories", "history", "history_query", "request_status", "submit", "wait_for_requests"]
 
 OnProgress = Callable[[Progress], object]
 _PROGRESS_S = 1.0
+_BAR_AFTER_S = 2
 _AT_ONCE_MAX = 2
 """Requests of one call that run at a time: a long history must leave slots to others."""
 _UPDATE_WAIT_S = 10.0
@@ -91,10 +94,7 @@ def history(
             return read_history(tables, query, outcomes)
 
     def plan(known: Sequence[Range]) -> list[Range]:
-        now_ns = reply.server_time + time.monotonic_ns() - located_ns
-        return plan_requests(
-            query, known, now_ns=now_ns, requests_max=settings.requests_max, rows_max=settings.rows_per_request_max
-        )
+        return _plan(context, query, known, reply.server_time + time.monotonic_ns() - located_ns)
 
     if query.refresh:
         before = yield from call(read)
@@ -118,6 +118,44 @@ def history(
             raise
         return replace((yield from call(read)), warning=f"provisional bars could not be updated: {error}")
     return (yield from call(lambda: read(outcomes)))
+
+
+def histories(
+    context: ClientContext,
+    tickers: str | Iterable[str],
+    query_of: Callable[[str], HistoryQuery],
+    *,
+    timeout_s: float | None,
+    on_progress: OnProgress | None,
+) -> Flow[History | Histories]:
+    """Return the history of one ticker, or of several over the same range."""
+    if isinstance(tickers, str | bytes) or not isinstance(tickers, Iterable):
+        return (yield from history(context, query_of(tickers), timeout_s=timeout_s, on_progress=on_progress))
+    names = list(dict.fromkeys(map(checked_ticker, tickers)))
+    if not names:
+        raise SettingsError("expected at least one ticker, got none", code=ErrorCode.INVALID_TICKER)
+    first, settings = query_of(names[0]), context.settings
+    queries = [replace(first, ticker=name) for name in names]
+    wait_s = seconds("timeout", timeout_s, settings.history_timeout_seconds)
+    reply = yield from context.located(timeout_s=min(wait_s, settings.request_timeout_seconds))
+    deadline, found = Deadline(wait_s), Histories()
+    # The exchanges work side by side on requests that are submitted ahead; each later call joins its running job.
+    for query in queries[1:] if first.limit is None and not first.refresh else ():
+        stored = yield from call(partial(_stored_state, context, reply, query))
+        for span in _plan(context, query, stored.covered, reply.server_time)[:1]:
+            if _plan(context, query, stored.reusable, reply.server_time):
+                deadline.check(f"{query.ticker} was not requested yet")
+                ahead = replace(query, start_ns=span.start_ns, end_ns=span.end_ns)
+                yield from submit(context, ahead, request_id=None, timeout_s=deadline.left_s())
+    for query in queries:
+        deadline.check(f"{len(found)} of {len(queries)} tickers are done")
+        found[query.ticker] = yield from history(context, query, timeout_s=deadline.left_s(), on_progress=on_progress)
+    return found
+
+
+def _plan(context: ClientContext, query: HistoryQuery, known: Sequence[Range], now_ns: int) -> list[Range]:
+    most, rows_max = context.settings.requests_max, context.settings.rows_per_request_max
+    return plan_requests(query, known, now_ns=now_ns, requests_max=most, rows_max=rows_max)
 
 
 def _stored_state(context: ClientContext, reply: request_pb2.ProbeReply, query: HistoryQuery) -> StoredCoverage:
@@ -187,12 +225,19 @@ class _Fetch:
         on_progress: OnProgress | None,
     ) -> None:
         self._context, self._reply, self._query, self._deadline = context, reply, query, deadline
-        self._on_progress = on_progress
+        self._on_progress, self._quiet_s = on_progress, 0
         closed_ns = align_down_ns(reply.server_time, query.period_seconds)
         self._wanted = Range(query.wanted.start_ns, min(query.end_ns, closed_ns))
 
     def run(self, ranges: Sequence[Range], *, limit: int | None) -> Flow[list[Outcome]]:
         """Submit the ranges, a few at a time, and return their ends in the same order."""
+        with progress_bar(self._query.ticker) as show:
+            if self._on_progress is None and is_interactive() and self._context.settings.progress:
+                self._on_progress = lambda progress: show(progress.covered_ns / max(progress.wanted_ns, 1))
+                self._quiet_s = _BAR_AFTER_S
+            return (yield from self._submit_all(ranges, limit))
+
+    def _submit_all(self, ranges: Sequence[Range], limit: int | None) -> Flow[list[Outcome]]:
         session = self._context.session
         ask: Pending[Message] | None = None
         watches: list[Pending[request_pb2.HistoryReadyNotification]] = []
@@ -217,7 +262,7 @@ class _Fetch:
         """Wait until fewer than so many requests run; tell about the progress meanwhile."""
         while True:
             running = [watch.future for watch in watches if not watch.future.done()]
-            if self._on_progress is not None and watches:
+            if self._on_progress is not None and watches and self._deadline.elapsed_s() >= self._quiet_s:
                 covered_ns = yield from call(self._covered_ns)
                 wanted_ns = max(0, self._wanted.end_ns - self._wanted.start_ns)
                 done = len(watches) - len(running)

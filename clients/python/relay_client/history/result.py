@@ -5,27 +5,23 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any
 
-from relay.errors import SettingsError
 from relay.protocol.ranges import Range, intersect, subtract
 from relay.protocol.scaled import plain_text
-from relay_client.common.extras import extra
+from relay_client.common.frames import Numbers, Tabular
 from relay_client.common.times import from_ns
 from relay_client.engine.plan import HistoryQuery
 from relay_client.history.outcome import Outcome, RequestStatus
 from relay_client.history.rollup import Origin, Rollup
+from relay_client.history.views import bars_html, plot_bars
 from relay_client.values.bar import Bar
 
 if TYPE_CHECKING:
-    import duckdb
-    import pandas as pd
-    import polars as pl
     import pyarrow as pa
 
-__all__ = ["Bar", "History", "Numbers"]
+__all__ = ["Bar", "Histories", "History", "Numbers"]
 
-Numbers = Literal["exact", "decimal", "float"]
 _ROWS_AT_ONCE = 4_096
 
 
@@ -34,7 +30,7 @@ _NUMBERS = ("open", "high", "low", "close", "volume", "quote_volume", "buy_volum
 
 
 @dataclass(frozen=True, slots=True, repr=False, eq=False)
-class History:
+class History(Tabular):
     """Bars of one ticker and period, ascending by start.
 
     Attributes:
@@ -121,43 +117,39 @@ class History:
         """Return the Arrow table: prices and volumes are decimal(38,18), start is a UTC timestamp."""
         return self._bars
 
-    def to_pandas(self, *, numbers: Numbers = "exact") -> pd.DataFrame:
-        """Return a DataFrame indexed by start (UTC).
-
-        Args:
-            numbers: ``exact``: Arrow-backed decimals; ``decimal``: Python Decimals; ``float``: 64-bit floats, which
-                round, for plots and statistics.
+    def plot(self) -> Any:
+        """Draw candles and volume, with missing and provisional ranges shaded; return the price ``Axes``.
 
         Raises:
-            SettingsError: MISSING_EXTRA; pandas is not installed.
+            SettingsError: MISSING_EXTRA; the extra ``plot`` is not installed.
         """
-        pandas = extra("pandas")
-        table = _with_floats(self._bars) if numbers == "float" else self._bars
-        if numbers not in ("exact", "decimal", "float"):
-            raise SettingsError(f"expected numbers 'exact', 'decimal' or 'float', got {numbers!r}")
-        arrow_backed = {table.schema.field(n).type: pandas.ArrowDtype(table.schema.field(n).type) for n in _NUMBERS}
-        frame = table.to_pandas(types_mapper=arrow_backed.get if numbers == "exact" else None)
-        return frame.set_index("start")
+        shaded = {"missing": self.missing, "provisional": self.provisional}
+        return plot_bars(self._numbered("float"), self.query, shaded)
 
-    def to_polars(self) -> pl.DataFrame:
-        """Return a polars DataFrame with decimals.
+    def _repr_html_(self) -> str:
+        rows = list(self) if len(self) <= 10 else [*self.head(5), None, *self.tail(5)]
+        return bars_html(f"{self!r} {self.warning}", rows)
 
-        Raises:
-            SettingsError: MISSING_EXTRA; polars is not installed.
-        """
-        return extra("polars").from_arrow(self._bars)
+    def _index(self) -> list[str]:
+        return ["start"]
 
-    def to_duckdb(self, connection: duckdb.DuckDBPyConnection | None = None) -> duckdb.DuckDBPyRelation:
-        """Return a DuckDB relation over the bars, without a copy.
+    def _is_arrow_backed(self) -> bool:
+        return False
 
-        Args:
-            connection: to query it with; else DuckDB's default one.
 
-        Raises:
-            SettingsError: MISSING_EXTRA; duckdb is not installed.
-        """
-        module = extra("duckdb")
-        return (connection or module).from_arrow(self._bars)
+class Histories(dict[str, History], Tabular):
+    """The histories of several tickers, by ticker. As a DataFrame they are indexed by ticker and start."""
+
+    def to_arrow(self) -> pa.Table:
+        import pyarrow as pa
+
+        return pa.concat_tables(history.to_arrow() for history in self.values())
+
+    def _index(self) -> list[str]:
+        return ["ticker", "start"]
+
+    def _is_arrow_backed(self) -> bool:
+        return False
 
 
 def _bar(row: dict[str, Any]) -> Bar:
@@ -165,10 +157,3 @@ def _bar(row: dict[str, Any]) -> Bar:
         if row[name] is not None:
             row[name] = Decimal(plain_text(row[name]))
     return Bar(**row)
-
-
-def _with_floats(table: pa.Table) -> pa.Table:
-    import pyarrow as pa
-
-    kinds = [pa.field(f.name, pa.float64() if f.name in _NUMBERS else f.type) for f in table.schema]
-    return table.cast(pa.schema(kinds))

@@ -10,13 +10,11 @@ from typing import TYPE_CHECKING, Any
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import decimals_needed
 from relay.protocol.v1 import market_pb2
-from relay_client.common.extras import extra
+from relay_client.common.frames import Tabular
 from relay_client.engine.completeness import Completeness
 from relay_client.engine.items import Origin, Tick
 
 if TYPE_CHECKING:
-    import pandas as pd
-    import polars as pl
     import pyarrow as pa
 
 __all__ = ["StoredTicks"]
@@ -25,7 +23,7 @@ _ROWS_AT_ONCE = 4_096
 
 
 @dataclass(frozen=True, slots=True, repr=False, eq=False)
-class StoredTicks:
+class StoredTicks(Tabular):
     """Stored trades of one ticker, ascending by exchange time and id.
 
     Attributes:
@@ -55,23 +53,8 @@ class StoredTicks:
         """Return the Arrow table: price and amount are decimal(38,18), time is a UTC timestamp."""
         return self._rows
 
-    def to_pandas(self) -> pd.DataFrame:
-        """Return a DataFrame indexed by time (UTC), numbers as Arrow-backed decimals.
-
-        Raises:
-            SettingsError: MISSING_EXTRA; pandas is not installed.
-        """
-        pandas = extra("pandas")
-        frame = self._rows.to_pandas(types_mapper=pandas.ArrowDtype)
-        return frame.set_index("time")
-
-    def to_polars(self) -> pl.DataFrame:
-        """Return a polars DataFrame with decimals.
-
-        Raises:
-            SettingsError: MISSING_EXTRA; polars is not installed.
-        """
-        return extra("polars").from_arrow(self._rows)
+    def _index(self) -> list[str]:
+        return ["time"]
 
 
 def _tick(row: Mapping[str, Any]) -> Tick:

@@ -10,11 +10,10 @@ from typing import TYPE_CHECKING, Any
 
 from relay.protocol.v1 import market_pb2
 from relay_client.common.extras import extra
+from relay_client.common.frames import Tabular
 from relay_client.common.times import from_ns
 
 if TYPE_CHECKING:
-    import pandas as pd
-    import polars as pl
     import pyarrow as pa
 
 __all__ = ["ROW_COLUMNS", "ExchangeStatistics", "TickerStatistics", "UsdRate", "statistics_of"]
@@ -71,7 +70,7 @@ class UsdRate:
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class ExchangeStatistics:
+class ExchangeStatistics(Tabular):
     """The 24 h statistics of an exchange, ascending by ticker.
 
     Attributes:
@@ -114,25 +113,8 @@ class ExchangeStatistics:
         values = {name: [getattr(row, name) for row in self.rows] for name in ROW_COLUMNS}
         return arrow.table(values, schema=columns)
 
-    def to_pandas(self) -> pd.DataFrame:
-        """Return a DataFrame indexed by ticker, numbers as Arrow-backed decimals.
-
-        Raises:
-            SettingsError: MISSING_EXTRA; pandas is not installed.
-        """
-        pandas: Any = extra("pandas")
-        frame: pd.DataFrame = self.to_arrow().to_pandas(types_mapper=pandas.ArrowDtype).set_index("ticker")
-        return frame
-
-    def to_polars(self) -> pl.DataFrame:
-        """Return a polars DataFrame.
-
-        Raises:
-            SettingsError: MISSING_EXTRA; polars is not installed.
-        """
-        polars: Any = extra("polars")
-        frame: pl.DataFrame = polars.from_arrow(self.to_arrow())
-        return frame
+    def _index(self) -> list[str]:
+        return ["ticker"]
 
 
 def statistics_of(parts: Iterable[market_pb2.Ticker24h]) -> ExchangeStatistics:

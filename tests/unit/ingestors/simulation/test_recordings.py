@@ -163,7 +163,7 @@ def test_off_grid_candles_stay_where_they_were(tmp_path: Path) -> None:
         ("a.csv", "", "no rows"),
         ("a.csv", "a,b\n1,2\n", "found a, b"),
         ("a.csv", "time,price,amount,side\n5,1,1,buy\n", "row 1"),
-        ("a.csv", "time,price,amount,side\n1735689600000,nan,1,buy\n", "'nan'"),
+        ("a.csv", "time,price,amount,side\n1735689600000,nan,1,buy\n", "no rows with values"),
         ("a.csv", "time,price,amount,side\n1735689600000,1,1,up\n", "'up'"),
         ("a.csv", "time,price,amount,side\n1735689600000,-1,1,buy\n", "above 0"),
         ("a.csv", "time,price,amount,side\n1735689600000,1\n", "row 1 has 2"),

@@ -1,0 +1,95 @@
+"""Arrow tables of exact numbers as pandas, polars and DuckDB objects."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Literal, get_args
+
+from relay.errors import SettingsError
+from relay_client.common.extras import extra
+
+if TYPE_CHECKING:
+    import duckdb
+    import pandas as pd
+    import polars as pl
+    import pyarrow as pa
+
+__all__ = ["Numbers", "Tabular"]
+
+Numbers = Literal["exact", "decimal", "float"]
+
+
+class Tabular:
+    """A result with ``to_arrow()``. Each conversion raises ``SettingsError`` if its library is not installed."""
+
+    __slots__ = ()
+
+    def to_arrow(self) -> pa.Table:
+        """Return the rows with decimal(38,18) numbers and UTC timestamps."""
+        raise NotImplementedError
+
+    def to_pandas(self, *, numbers: Numbers = "exact") -> pd.DataFrame:
+        """Return a DataFrame. Bars and ticks have a UTC ``DatetimeIndex``; statistics are indexed by ticker.
+
+        Args:
+            numbers: ``exact`` for Arrow-backed decimals, ``decimal`` for Python Decimals, or ``float`` for 64-bit
+                floats, which round but support all of pandas.
+        """
+        pandas, table = extra("pandas"), self._numbered(numbers)
+        import pyarrow as pa
+
+        from relay_client.common.decimal_array import DecimalDtype
+
+        def dtype(kind: pa.DataType) -> Any:
+            if pa.types.is_decimal(kind):
+                return DecimalDtype(kind)
+            return pandas.ArrowDtype(kind) if self._is_arrow_backed() and not pa.types.is_timestamp(kind) else None
+
+        return table.to_pandas(types_mapper=dtype if numbers == "exact" else None).set_index(self._index())
+
+    def to_polars(self, *, numbers: Numbers = "exact") -> pl.DataFrame:
+        """Return a polars DataFrame with decimals, or with floats for ``numbers="float"``."""
+        return extra("polars").from_arrow(self._numbered(numbers))
+
+    def to_duckdb(
+        self, connection: duckdb.DuckDBPyConnection | None = None, *, numbers: Numbers = "exact"
+    ) -> duckdb.DuckDBPyRelation:
+        """Return a relation on a connection, by default DuckDB's own.
+
+        Decimals keep only the scale that they need, because DuckDB adds the scales of a product.
+        """
+        module = extra("duckdb")
+        return (connection or module).from_arrow(_with_decimals(self._numbered(numbers), _narrowed))
+
+    def _index(self) -> list[str]:
+        raise NotImplementedError
+
+    def _is_arrow_backed(self) -> bool:
+        return True
+
+    def _numbered(self, numbers: Numbers) -> pa.Table:
+        if numbers not in get_args(Numbers):
+            raise SettingsError(f"expected numbers 'exact', 'decimal' or 'float', got {numbers!r}")
+        return _with_decimals(self.to_arrow(), _as_float) if numbers == "float" else self.to_arrow()
+
+
+def _with_decimals(table: pa.Table, convert: Callable[[pa.ChunkedArray], pa.ChunkedArray]) -> pa.Table:
+    import pyarrow as pa
+
+    columns = [convert(column) if pa.types.is_decimal(column.type) else column for column in table.columns]
+    return pa.table(columns, names=table.column_names)
+
+
+def _as_float(column: pa.ChunkedArray) -> pa.ChunkedArray:
+    return column.cast("float64")
+
+
+def _narrowed(column: pa.ChunkedArray) -> pa.ChunkedArray:
+    import pyarrow as pa
+
+    for scale in (8, 12):
+        try:
+            return column.cast(pa.decimal128(38, scale))
+        except pa.ArrowInvalid:
+            continue
+    return column

@@ -1,0 +1,67 @@
+"""Bars for the eye: a notebook table and a chart."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from html import escape
+from typing import TYPE_CHECKING, Any
+
+from relay.protocol.periods import format_period
+from relay.protocol.ranges import Range
+from relay_client.common.extras import extra
+from relay_client.common.times import from_ns
+from relay_client.engine.plan import HistoryQuery
+from relay_client.values.bar import Bar
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = ["bars_html", "plot_bars"]
+
+_NUMBERS = ("open", "high", "low", "close", "volume")
+_CANDLES_MAX = 500
+"""More candles than this are narrower than a pixel, so the close is drawn as a line."""
+_COLORS = {"missing": "tab:red", "provisional": "tab:orange"}
+
+
+def bars_html(caption: str, bars: Iterable[Bar | None]) -> str:
+    """Return a table; None stands for rows that are left out."""
+
+    def row(cells: Iterable[str], tag: str = "td") -> str:
+        return "<tr>" + "".join(f"<{tag}>{escape(cell)}</{tag}>" for cell in cells) + "</tr>"
+
+    def cells(bar: Bar) -> list[str]:
+        numbers = (f"{getattr(bar, name):f}" for name in _NUMBERS)
+        return [f"{bar.start:%Y-%m-%d %H:%M:%S}", *numbers, "provisional" if bar.is_provisional else ""]
+
+    body = "".join(row("…" if bar is None else cells(bar)) for bar in bars)
+    return f"<p>{escape(caption)}</p><table>{row(('start (UTC)', *_NUMBERS, ''), 'th')}{body}</table>"
+
+
+def plot_bars(bars: pa.Table, query: HistoryQuery, shaded: Mapping[str, Iterable[Range]]) -> Any:
+    """Draw bars whose numbers are floats, and return the price axes."""
+    pyplot, dates = extra("matplotlib.pyplot", "plot"), extra("matplotlib.dates", "plot")
+    _, (prices, volumes) = pyplot.subplots(2, sharex=True, height_ratios=(3, 1), figsize=(10, 5), layout="constrained")
+    width = query.period_seconds / 86_400
+    middle = dates.date2num(bars["start"].to_numpy()) + width / 2
+    opened, high, low, close, volume = (bars[name].to_numpy() for name in _NUMBERS)
+    if len(bars) > _CANDLES_MAX:
+        prices.plot(middle, close, linewidth=1)
+        volumes.fill_between(middle, volume, step="mid")
+    elif len(bars):
+        colors = ["tab:green" if rose else "tab:red" for rose in close >= opened]
+        prices.use_sticky_edges = False
+        prices.vlines(middle, low, high, colors=colors, linewidth=0.8)
+        prices.bar(middle, close - opened, 0.7 * width, opened, color=colors, edgecolor=colors, linewidth=0.5)
+        volumes.bar(middle, volume, 0.7 * width, color=colors)
+    for label, spans in shaded.items():
+        for index, span in enumerate(spans):
+            edges = dates.date2num([from_ns(span.start_ns), from_ns(span.end_ns)])
+            prices.axvspan(*edges, alpha=0.15, color=_COLORS[label], label=None if index else label)
+    if prices.get_legend_handles_labels()[0]:
+        prices.legend()
+    locator = dates.AutoDateLocator()
+    volumes.xaxis.set(major_locator=locator, major_formatter=dates.ConciseDateFormatter(locator))
+    volumes.set(xlabel="UTC", ylabel="volume")
+    prices.set_title(f"{query.ticker}, {format_period(query.period_seconds)}", parse_math=False)
+    return prices

@@ -1,0 +1,123 @@
+"""Bulk writes beside the streaming jobs: files are written anywhere, then become visible in one commit."""
+
+from __future__ import annotations
+
+import contextlib
+import uuid
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyiceberg.exceptions import CommitFailedException
+from pyiceberg.expressions import BooleanExpression
+from pyiceberg.io import FileIO, load_file_io
+from pyiceberg.io.pyarrow import _dataframe_to_data_files
+from pyiceberg.manifest import DataFile
+from pyiceberg.table import DataScan, Table
+from pyiceberg.table.metadata import TableMetadata
+
+from relay.errors import RetryableError
+from relay.protocol.ranges import Range
+from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, storage_errors
+from relay.tables.filters import bars_filter, ticks_filter, trade_numbers_filter, union
+from relay.tables.schema import NAMESPACE, TABLE_COLUMNS, TICKS_TABLE, fitted
+from relay.tables.transaction import LeanTransaction
+
+__all__ = ["BULK_WRITE_PROPERTY", "BulkWriter", "DataFile", "SeriesView"]
+
+BULK_WRITE_PROPERTY = "market-relay.bulk-write"
+"""A table property that changes with every bulk write, so that streaming writers drop what they have cached."""
+_COMMIT_TRIES = 20
+
+
+@dataclass(frozen=True, slots=True)
+class SeriesView:
+    """One ticker's ticks, or its bars of one period, at one version of the table. Can be sent to an executor."""
+
+    name: str
+    ticker: str
+    period_seconds: int
+    metadata: TableMetadata
+    properties: dict[str, str]
+
+    def matching(self, spans: Sequence[Range]) -> BooleanExpression:
+        """Return the filter of the series' rows in some ranges."""
+        if self.name == TICKS_TABLE:
+            return union(ticks_filter([self.ticker], span) for span in spans)
+        return union(bars_filter(self.ticker, self.period_seconds, span) for span in spans)
+
+    def read(self, span: Range, *, or_numbers: tuple[int, int] | None = None) -> pa.Table:
+        """Return the rows in a range, and the ticks with a trade number between two bounds wherever they are."""
+        more = [] if or_numbers is None else [trade_numbers_filter(self.ticker, *or_numbers)]
+        with storage_errors(f"reading market.{self.name}"):
+            rows = DataScan(self.metadata, self._io(), union([self.matching([span]), *more])).to_arrow()
+        return fitted(rows, TABLE_COLUMNS[self.name])
+
+    def write(self, rows: pa.Table) -> list[DataFile]:
+        """Write data files, which no reader sees until they are committed."""
+        with storage_errors(f"writing files of market.{self.name}"):
+            return list(_dataframe_to_data_files(self.metadata, rows, self._io())) if len(rows) else []
+
+    def discard(self, files: Sequence[DataFile]) -> None:
+        """Delete files that were never committed; maintenance removes any that this misses."""
+        for file in files:
+            with contextlib.suppress(OSError):
+                self._io().delete(file.file_path)
+
+    def _io(self) -> FileIO:
+        return load_file_io(self.properties, self.metadata.location)
+
+
+class BulkWriter:
+    """Opens the catalog, and creates or upgrades the tables."""
+
+    def __init__(self, settings: TableSettings) -> None:
+        self._catalog = open_catalog(settings)
+        with storage_errors("creating the tables"):
+            ensure_tables(self._catalog)
+
+    def view(self, name: str, ticker: str, period_seconds: int = 0) -> SeriesView:
+        """Return a series at the table's head."""
+        with storage_errors(f"opening market.{name}"):
+            table = self._catalog.load_table((NAMESPACE, name))
+        return SeriesView(name, ticker, period_seconds, table.metadata, dict(table.io.properties))
+
+    def commit(
+        self, view: SeriesView, files: Sequence[DataFile], *, read: Sequence[Range] = (), replaced: Sequence[Range] = ()
+    ) -> bool:
+        """Delete the series' rows in ``replaced`` and add the files, atomically.
+
+        Returns:
+            False, with nothing committed, if another writer has changed the rows in ``read`` since the view was taken.
+        """
+        for _ in range(_COMMIT_TRIES):
+            with storage_errors(f"committing to market.{view.name}"), contextlib.suppress(CommitFailedException):
+                table = self._catalog.load_table((NAMESPACE, view.name))
+                if read and _has_changed(view, table, view.matching(read)):
+                    return False
+                with LeanTransaction(table) as change:
+                    if replaced:
+                        change.delete(view.matching(replaced))
+                    with change.update_snapshot().fast_append() as append:
+                        for file in files:
+                            append.append_data_file(file)
+                    change.set_properties({BULK_WRITE_PROPERTY: uuid.uuid4().hex})
+                return True
+        raise RetryableError(f"other writers kept changing market.{view.name}; try again, or stop the platform first")
+
+
+def _has_changed(view: SeriesView, table: Table, matching: BooleanExpression) -> bool:
+    column = "received_ns" if view.name == TICKS_TABLE else "fetched_at_ns"
+    then, now = (DataScan(metadata, table.io, matching, (column,)) for metadata in (view.metadata, table.metadata))
+    if {task.file.file_path for task in then.plan_files()} == {task.file.file_path for task in now.plan_files()}:
+        return False
+    # Compaction and writes of other series change the files but not these rows.
+    return _checksum(then) != _checksum(now)
+
+
+def _checksum(scan: DataScan) -> tuple[int, int]:
+    count = total = 0
+    for batch in scan.to_arrow_batch_reader():
+        count, total = count + len(batch), total + (pc.sum(batch[0]).as_py() or 0)
+    return count, total % 2**64

@@ -1,0 +1,171 @@
+"""Decides which imported rows are stored, given the rows that the table holds. No I/O."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.errors import SettingsError
+from relay.protocol.periods import NANOSECONDS, format_period, origin_seconds
+from relay.protocol.ranges import Range
+from relay.protocol.times import format_ns
+from relay.recordings.rows import any_of
+from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask
+from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICKS_COLUMNS, fitted
+
+__all__ = ["ADDED", "KEPT", "Resolution", "as_bars", "as_ticks", "bar_spans", "resolve_bars", "resolve_ticks"]
+
+ADDED, UNCHANGED, REPLACED, KEPT = "added", "already stored", "replaced", "differ from stored rows, which were kept"
+_SAME_TRADE_NS = 60 * NANOSECONDS
+"""A file, a socket and a REST page round the time of one trade differently."""
+
+
+@dataclass(frozen=True, slots=True)
+class Resolution:
+    """What to write for one chunk.
+
+    Attributes:
+        rows: to add; if ``is_rewrite``, all rows of the chunk's range, which replace the stored ones.
+        unsettled: ranges where a provisional bar stays, so that they must not become covered.
+    """
+
+    rows: pa.Table
+    is_rewrite: bool
+    counts: Counter[str]
+    unsettled: list[Range] = field(default_factory=list)
+
+
+def as_bars(rows: pa.Table, *, ticker: str, period_seconds: int, now_ns: int) -> pa.Table:
+    """Return the reader's bars in the columns of ``market.ohlc``."""
+    times = rows["time"].to_numpy()
+    off_grid = np.flatnonzero((times - origin_seconds(period_seconds) * NANOSECONDS) % (period_seconds * NANOSECONDS))
+    if len(off_grid):
+        raise SettingsError(
+            f"{rows['imported_from'][off_grid[0]]}: expected bars that start on the UTC grid of "
+            f"{format_period(period_seconds)}, found one at {format_ns(int(times[off_grid[0]]))}; check --period and "
+            "--timezone, or pass --skip-off-grid"
+        )
+    wide = pa.decimal256(38, 18)
+    sold = pc.subtract(rows["volume"].cast(wide), rows["buy_volume"].cast(wide)).cast(rows["volume"].type)
+    columns = {name: rows[name] for name in (*BAR_NUMBERS, "imported_from")} | {"start": _stored_time(rows)}
+    columns["sell_volume"] = pc.coalesce(rows["sell_volume"], sold)
+    constants = {"ticker": ticker, "period_seconds": period_seconds, "source": "IMPORT", "fetched_at_ns": now_ns}
+    flags = {"is_final": True, "incomplete": False, "is_fetched": True, "is_provisional": False, "revision": 0}
+    return _table(columns, constants | flags, OHLC_COLUMNS)
+
+
+def as_ticks(rows: pa.Table, *, ticker: str) -> pa.Table:
+    """Return the reader's trades in the columns of ``market.ticks``."""
+    columns = {name: rows[name] for name in ("price", "amount", "quote_amount", "taker_buy", "imported_from")}
+    columns |= {"trade_number": rows["id"], "time": _stored_time(rows), "time_ns": rows["time"]}
+    return _table(columns, {"ticker": ticker, "backfill": False, "received_ns": 0}, TICKS_COLUMNS)
+
+
+def bar_spans(starts_ns: pa.ChunkedArray, period_seconds: int) -> list[Range]:
+    """Return the ranges of consecutive bars."""
+    starts, period_ns = np.sort(starts_ns.to_numpy()), period_seconds * NANOSECONDS
+    firsts = starts[np.diff(starts, prepend=-(2**62)) != period_ns]
+    lasts = starts[np.diff(starts, append=2**63 - 1) != period_ns]
+    return [Range(first, last + period_ns) for first, last in zip(firsts.tolist(), lasts.tolist(), strict=True)]
+
+
+def resolve_bars(new: pa.Table, stored: pa.Table, *, period_seconds: int, replace: bool) -> Resolution:
+    """Stored bars stay, except incomplete ones made from ticks, and with ``replace`` all that differ."""
+    differs = _is_in(stored, differing_bars(new, stored), "start")
+    is_provisional = stored["is_provisional"].fill_null(False)
+    is_partial = pc.and_not(stored["incomplete"], fetched_mask(stored))
+    yields = pc.and_(
+        _is_in(stored, new, "start"), any_of([is_partial, *([differs, is_provisional] if replace else [])])
+    )
+    resolution = _resolved(new, stored, "start", differs=differs, yields=yields)
+    doubtful = stored.filter(pc.and_not(pc.or_(is_provisional, is_partial), yields))
+    resolution.unsettled.extend(bar_spans(pc.multiply(doubtful["start"].cast(pa.int64()), 1_000), period_seconds))
+    return resolution
+
+
+def resolve_ticks(new: pa.Table, stored: pa.Table, span: Range, *, replace: bool) -> Resolution:
+    """Stored trades stay, unless ``replace`` is set.
+
+    Args:
+        stored: the ticks in ``span``, and those elsewhere whose numbers lie among the new ones.
+
+    Raises:
+        SettingsError: the file numbers its trades differently than the table, so that trades would be doubled or lost.
+    """
+    twins = new.take(pc.index_in(stored["trade_number"], new["trade_number"]))
+    is_far = pc.greater(pc.abs(pc.subtract(twins["time_ns"], stored["time_ns"])), _SAME_TRADE_NS).fill_null(False)
+    if pc.any(is_far).as_py():
+        row = stored.filter(is_far).slice(0, 1).to_pylist()[0]
+        raise SettingsError(
+            f"expected the id {row['trade_number']} to be the stored trade of {format_ns(row['time_ns'])}, found it at "
+            "another time; check --timezone, or pass --columns id=none if the file has ids of another kind"
+        )
+    is_inside = pc.and_(pc.greater_equal(stored["time_ns"], span.start_ns), pc.less(stored["time_ns"], span.end_ns))
+    differs = any_of(pc.not_equal(twins[name], stored[name]) for name in ("price", "amount", "taker_buy"))
+    is_foreign = pc.and_(is_inside, _is_numbered_otherwise(new, stored, has_twin=twins["time_ns"].is_valid()))
+    if pc.any(is_foreign).as_py() and not replace:
+        first_ns = pc.min(stored.filter(is_foreign)["time_ns"]).as_py()
+        raise SettingsError(
+            f"expected the file's trade ids to match the stored ones, found trades with other ids from "
+            f"{format_ns(first_ns)} on, which the import would double; pass --replace to store the file's instead"
+        )
+    yields = pc.and_(pc.and_(pc.or_(differs, is_foreign), is_inside), replace)
+    return _resolved(new, stored, "trade_number", differs=differs, yields=yields, is_inside=is_inside)
+
+
+def _is_numbered_otherwise(new: pa.Table, stored: pa.Table, *, has_twin: pa.ChunkedArray) -> pa.ChunkedArray:
+    """A stored trade that the file lacks, amid the file's times, must have an id amid the file's ids."""
+    times, ids = (pc.min_max(new[name]).as_py() for name in ("time_ns", "trade_number"))
+    at, number = stored["time_ns"], stored["trade_number"]
+    is_above = pc.and_(pc.greater(number, ids["max"]), pc.less(at, times["max"]))
+    is_below = pc.and_(pc.less(number, ids["min"]), pc.greater(at, times["min"]))
+    # Made-up numbers follow from times, which another file may round differently.
+    is_amid = pc.and_(pc.greater_equal(at, times["min"]), pc.less_equal(at, times["max"]))
+    is_made_up = pc.and_(is_amid, pc.or_(pc.less(number, 0), ids["min"] < 0))
+    is_foreign = pc.and_not(any_of([is_above, is_below, is_made_up]), has_twin)
+    if pc.any(has_twin).as_py():
+        return pc.and_not(is_made_up, has_twin)
+    return pc.or_(is_foreign, pc.and_(is_amid, pc.any(is_foreign, min_count=0)))
+
+
+def _resolved(
+    new: pa.Table,
+    stored: pa.Table,
+    key: str,
+    *,
+    differs: pa.ChunkedArray,
+    yields: pa.ChunkedArray,
+    is_inside: Any = True,
+) -> Resolution:
+    stays = pc.invert(yields)
+    taken = new.filter(pc.invert(_is_in(new, stored.filter(stays), key))) if len(stored) else new
+    replaced, kept = _count(yields), _count(pc.and_(differs, stays))
+    added = len(taken) - _count(_is_in(taken, stored, key))
+    counts = Counter({ADDED: added, UNCHANGED: len(new) - len(taken) - kept, REPLACED: replaced, KEPT: kept})
+    if replaced:
+        taken = pa.concat_tables([stored.filter(pc.and_(stays, is_inside)), taken]).sort_by(key)
+    return Resolution(taken, bool(replaced), counts)
+
+
+def _is_in(rows: pa.Table, others: pa.Table, key: str) -> pa.ChunkedArray:
+    return pc.is_in(rows[key], others[key].combine_chunks())
+
+
+def _count(mask: pa.ChunkedArray) -> int:
+    return int(pc.sum(mask).as_py() or 0)
+
+
+def _stored_time(rows: pa.Table) -> pa.ChunkedArray:
+    return pc.divide(rows["time"], 1_000).cast(STORED_TIME)
+
+
+def _table(columns: dict[str, Any], constants: dict[str, Any], schema: pa.Schema) -> pa.Table:
+    count = len(columns["imported_from"])
+    # These rows were never in the event log.
+    constants = constants | {"log_partition": -1, "log_offset": -1}
+    return fitted(pa.table(columns | {name: pa.repeat(value, count) for name, value in constants.items()}), schema)

@@ -1,0 +1,57 @@
+"""Runs the chunks of an import in this process, or as a Spark job."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
+from typing import TYPE_CHECKING
+
+from relay.errors import RetryableError
+from relay.observability.progress import progress_bar
+from spark_jobs.imports.staging import Chunk
+from spark_jobs.imports.step import ChunkResult, ImportOrders, import_step
+
+if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
+__all__ = ["ChunkRunner", "run_here", "run_on_executors"]
+
+ChunkRunner = Callable[[ImportOrders, Sequence[Chunk]], list[ChunkResult]]
+
+
+def run_here(orders: ImportOrders, chunks: Sequence[Chunk]) -> list[ChunkResult]:
+    """Run the chunks one after another, up to the first that fails."""
+    results: list[ChunkResult] = []
+    with progress_bar("writing" if orders.view else "checking") as show:
+        for chunk in chunks:
+            show(len(results) / len(chunks))
+            results.append(import_step(orders, chunk))
+            if results[-1].error:
+                break
+    return results
+
+
+def run_on_executors(session: SparkSession, orders: ImportOrders, chunks: Sequence[Chunk]) -> list[ChunkResult]:
+    """Run one task for each chunk."""
+    from py4j.protocol import Py4JError
+
+    context = session.sparkContext
+    done = context.accumulator(0)
+
+    def task(chunk: Chunk) -> ChunkResult:
+        done.add(1)
+        return import_step(orders, chunk)
+
+    thread = ThreadPoolExecutor(1)
+    job = thread.submit(context.parallelize(chunks, len(chunks)).map(task).collect)
+    # After Ctrl-C, stopping the session cancels the job.
+    thread.shutdown(wait=False)
+    with progress_bar("writing on executors") as show:
+        while wait([job], timeout=0.5).not_done:
+            show(done.value / len(chunks))
+    try:
+        return list(job.result())
+    except Py4JError as error:
+        raise RetryableError(
+            f"the Spark job failed and nothing was imported; try --no-spark: {error!s:.2000}"
+        ) from error
