@@ -16,6 +16,7 @@ NAMES = (
     "churn",
     "decode_merge",
     "read_bars",
+    "import_files",
     "history_latency",
     "memory",
     "live_parse",

@@ -129,8 +129,13 @@ def _check_name(catalog: Catalog) -> None:
 
 
 def _add_missing_columns(table: Table, columns: pa.Schema) -> None:
-    """Added columns may be null, so that rows written before stay as they are and nothing is rewritten."""
-    while missing := [c for c in columns if c.name not in table.schema().column_names]:
+    """Add columns, and allow null in columns that need it. Neither rewrites a row."""
+
+    def is_outdated(column: pa.Field) -> bool:
+        found = next((field for field in table.schema().fields if field.name == column.name), None)
+        return found is None or (column.nullable and found.required)
+
+    while missing := list(filter(is_outdated, columns)):
         try:
             with table.update_schema() as change:
                 change.union_by_name(pa.schema(missing))

@@ -83,6 +83,7 @@ OHLC_COLUMNS = pa.schema(
         _required("log_offset", pa.int64()),
         pa.field("is_fetched", pa.bool_()),
         pa.field("is_provisional", pa.bool_()),
+        pa.field("imported_from", pa.string()),
     ]
 )
 """One row a bar. ``is_fetched``: it came in a batch that was fetched from the exchange, so it stands before a bar made
@@ -166,15 +167,19 @@ TICKS_COLUMNS = pa.schema(
         _required("price", STORED_NUMBER),
         _required("amount", STORED_NUMBER),
         pa.field("quote_amount", STORED_NUMBER),
-        _required("taker_buy", pa.bool_()),
+        pa.field("taker_buy", pa.bool_()),
         _required("backfill", pa.bool_()),
         _required("received_ns", pa.int64()),
         pa.field("sequence", pa.int64()),
         _required("log_partition", pa.int32()),
         _required("log_offset", pa.int64()),
+        pa.field("imported_from", pa.string()),
     ]
 )
-"""One row a trade, unique by (ticker, trade_number): the exchange's id as a number."""
+"""One row a trade, unique by (ticker, trade_number): the exchange's id as a number.
+
+Imported trades name their file in ``imported_from``. If it had no ids, their numbers are negative; if it had no sides,
+``taker_buy`` is null."""
 GAPS_COLUMNS = pa.schema(
     [
         _required("ticker", pa.string()),

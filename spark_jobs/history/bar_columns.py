@@ -33,6 +33,7 @@ def bars_table(rows: Sequence[market_pb2.OHLC], **given: Any) -> pa.Table:
     """
     columns: dict[str, Any] = {
         **given,
+        "imported_from": pa.nulls(len(rows), pa.string()),
         "volume": stored_numbers_of_text([row.volume for row in rows]),
         "trades": [row.trades if row.HasField("trades") else None for row in rows],
         "first_trade_id": [row.first_trade_id or None for row in rows],

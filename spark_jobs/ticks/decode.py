@@ -203,6 +203,7 @@ def _table(ticks: list[tuple[Any, ...]]) -> pa.Table:
         "amount": stored_numbers_of_units(values["amount"], values["amount_decimals"]),
         "quote_amount": stored_numbers_of_units(values["quote_amount"], values["quote_decimals"]),
     }
+    made["imported_from"] = pa.nulls(len(values["taker_buy"]), pa.string())
     return pa.table(
         {f.name: made.get(f.name, values.get(f.name)) for f in TICKS_COLUMNS},
         schema=TICKS_COLUMNS,

@@ -16,6 +16,7 @@ PAGES = (
     "README.md",
     "clients/python/README.md",
     "docs/history.md",
+    "docs/files.md",
     "docs/live.md",
     "docs/triggers.md",
     "docs/operations.md",
@@ -43,6 +44,8 @@ def test_the_code_runs_and_prints_what_the_page_shows(platform, page, tmp_path, 
         elif language == "text":
             # What follows "…" depends on the time of day.
             assert code.partition("…")[0] in capsys.readouterr().out
+        elif language == "csv":
+            (tmp_path / "bars.csv").write_text(code)
         elif language == "toml":
             (tmp_path / "relay.toml").write_text(code)
             load_settings(ClientSettings, config_file=tmp_path / "relay.toml")

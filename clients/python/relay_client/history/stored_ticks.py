@@ -8,7 +8,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
 from relay.protocol.ranges import Range
-from relay.protocol.scaled import decimals_needed
+from relay.protocol.scaled import INT64_MAX, decimals_needed
 from relay.protocol.v1 import market_pb2
 from relay_client.common.frames import Tabular
 from relay_client.engine.completeness import Completeness
@@ -57,6 +57,19 @@ class StoredTicks(Tabular):
         return ["time"]
 
 
+class _SidelessTick(Tick):
+    """A trade that was imported from a file without sides."""
+
+    __slots__ = ()
+
+    @property
+    def taker_buy(self) -> Any:
+        return None
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.message, self.origin)
+
+
 def _tick(row: Mapping[str, Any]) -> Tick:
     """Return a row as a live tick looks, with as few decimals as hold its numbers."""
     price, price_decimals = _scaled(row["price"])
@@ -75,8 +88,10 @@ def _tick(row: Mapping[str, Any]) -> Tick:
         sequence=row["sequence"],
     )
     if row["quote_amount"] is not None:
-        message.quote_amount, message.quote_decimals = _scaled(row["quote_amount"])
-    return Tick(message, Origin.HISTORY)
+        units, decimals = _scaled(row["quote_amount"])
+        if units <= INT64_MAX:
+            message.quote_amount, message.quote_decimals = units, decimals
+    return (_SidelessTick if row["taker_buy"] is None else Tick)(message, Origin.HISTORY)
 
 
 def _scaled(number: Decimal) -> tuple[int, int]:

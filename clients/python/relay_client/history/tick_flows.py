@@ -116,6 +116,8 @@ def runs_of(numbers: pa.ChunkedArray) -> list[tuple[int, int]]:
     import numpy as np
 
     ordered = np.sort(numbers.to_numpy())
+    # An import makes up negative numbers for trades without ids; they say nothing about missing ones.
+    ordered = ordered[ordered >= 0]
     if not len(ordered):
         return []
     ends = np.flatnonzero(np.diff(ordered) != 1)

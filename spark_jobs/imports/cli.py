@@ -1,0 +1,76 @@
+"""``relay import``."""
+
+from __future__ import annotations
+
+import json
+import signal
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import click
+
+from relay.errors import PeerError, SettingsError
+from relay.protocol.tickers import parse_ticker
+from relay.recordings.options import ReadOptions, read_options
+
+__all__ = ["command"]
+
+_SPARK_FROM_ROWS = 1_000_000
+
+
+@click.command("import")
+@click.argument("files", metavar="FILE...", nargs=-1, required=True, type=click.Path(path_type=Path))
+@click.option("--ticker", required=True, help="The market that the files hold, such as BTC/USDT.BINANCE.")
+@click.option("--dry-run", is_flag=True, help="Check the files and show layout, range and first rows; store nothing.")
+@click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
+@click.option("--replace", is_flag=True, help="Overwrite stored rows that differ from the files.")
+@click.option("--complete", is_flag=True, help="State that periods without a bar inside a file had no trades.")
+@click.option("--skip-off-grid", is_flag=True, help="Skip bars that do not start on their period's UTC grid.")
+@read_options
+@click.option(
+    "--spark/--no-spark", default=None, help=f"Write on Spark's executors.  [default: from {_SPARK_FROM_ROWS:,} rows]"
+)
+@click.option("--data", type=click.Path(path_type=Path), help="Data folder of `relay up`.  [default: .data]")
+@click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [job]).")
+def command(
+    files: tuple[Path, ...],
+    ticker: str,
+    data: Path | None,
+    config: Path | None,
+    *,
+    dry_run: bool,
+    as_json: bool,
+    spark: bool | None,
+    **options: Any,
+) -> None:
+    """Store files of bars or trades in the tables, all or nothing. The platform may be running or stopped.
+
+    Reads CSV, TSV, JSON, JSON Lines, Parquet and Feather, also in gzip or zip. Importing twice changes nothing.
+
+    Exit codes: 0 done, 2 a file or an option is invalid, 4 try again.
+    """
+    from spark_jobs.imports.job import ImportRequest, run_import
+    from spark_jobs.imports.runners import ChunkRunner, run_here, run_on_executors
+    from spark_jobs.runtime.data_folder import batch_settings
+
+    settings = None if dry_run else batch_settings(config, data)
+    with ExitStack() as stack:
+        stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
+
+        def runner_for(rows: int) -> ChunkRunner:
+            if settings is None or not (rows >= _SPARK_FROM_ROWS if spark is None else spark):
+                return run_here
+            from spark_jobs.runtime.session import open_session
+
+            session = open_session(settings, name="market-relay-import")
+            stack.callback(session.stop)
+            return partial(run_on_executors, session)
+
+        try:
+            request = ImportRequest(files, parse_ticker(ticker), ReadOptions.take(options), **options)
+            report = run_import(request, settings.tables() if settings else None, runner_for)
+        except PeerError as error:
+            raise SettingsError(str(error), code=error.code) from error
+    click.echo(json.dumps(report.as_json()) if as_json else "\n".join(report.lines()))

@@ -1,0 +1,192 @@
+"""Imports into real tables."""
+
+import json
+import os
+import random
+from decimal import Decimal
+from functools import partial
+
+import pyarrow.parquet as pq
+import pytest
+from click.testing import CliRunner
+
+from relay.errors import RetryableError, SettingsError
+from relay.protocol.ranges import Range
+from relay.protocol.tickers import parse_ticker
+from relay.recordings.options import ReadOptions
+from relay.tables.reader import open_tables
+from relay.tables.writer import open_writable_tables
+from relay_client import StoredTicks
+from spark_jobs.imports import staging
+from spark_jobs.imports.cli import command
+from spark_jobs.imports.job import ImportRequest, run_import
+from spark_jobs.imports.runners import run_here, run_on_executors
+from tests.support.lake import FIRST_DAY_NS, TICKS, add_ticks, bars, lake_in, ticks
+
+BTC, EVERYTHING, T0 = "BTC/USDT.BINANCE", Range(0, 4 * 10**18), FIRST_DAY_NS // 10**9
+
+
+def bar_file(minutes, price=2):
+    return "time,open,high,low,close,volume\n" + "".join(f"{T0 + 60 * m}{f',{price}' * 5}\n" for m in minutes)
+
+
+def trade_file(numbers, *, id_offset=0, amount="0.1", step_ms=1):
+    rows = (f"{n + id_offset},{T0 * 1000 + n * step_ms},{n % 977 + 1},{amount},{n % 2}\n" for n in numbers)
+    return "id,time,price,amount,taker_buy\n" + "".join(rows)
+
+
+def span(first, end):
+    return Range((T0 + 60 * first) * 10**9, (T0 + 60 * end) * 10**9)
+
+
+class Lake:
+    def __init__(self, folder):
+        self.folder, self.settings = folder, lake_in(folder)
+        self.writer, self.reader = open_writable_tables(self.settings), open_tables(self.settings)
+
+    def load(self, *contents, runner=run_here, saved_s=None, **options):
+        paths = [self.folder / f"{index}.csv" for index in range(len(contents))]
+        for path, content in zip(paths, contents, strict=True):
+            path.write_text(content)
+            os.utime(path, saved_s and (saved_s, saved_s))
+        return run_import(ImportRequest(paths, parse_ticker(BTC), **options), self.settings, lambda _: runner).as_json()
+
+    def fetch(self, minutes, **options):
+        self.writer.merge_bars(bars(minutes, **options), reached=TICKS, batch_id=1)
+
+    def bars(self, column):
+        return self.reader.read_bars(BTC, 60, within=EVERYTHING)[column].to_pylist()
+
+    def ticks(self, column):
+        return self.reader.read_ticks(BTC, within=EVERYTHING)[column].to_pylist()
+
+    def covered(self):
+        return self.reader.coverage(BTC, 60, within=EVERYTHING)
+
+    def files(self):
+        return {path for path in (self.folder / "warehouse").rglob("*") if path.is_file()}
+
+
+@pytest.fixture
+def lake(tmp_path, monkeypatch):
+    monkeypatch.setattr(staging, "CHUNK_ROWS", 500)
+    return Lake(tmp_path)
+
+
+def test_only_the_bars_in_the_file_become_covered_and_a_second_import_changes_nothing(lake):
+    report = lake.load(bar_file([0, 1, 5, 6]))
+    assert (report["added"], report["gaps"], lake.covered()) == (4, 1, [span(0, 2), span(5, 7)])
+    assert (set(lake.bars("imported_from")), set(lake.bars("trades"))) == ({"0.csv"}, {None})
+    before = lake.files()
+    assert (lake.load(bar_file([0, 1, 5, 6]))["unchanged"], lake.files()) == (4, before)
+    lake.load(bar_file([0, 1, 5, 6]), bar_file([20, 21]), complete=True)
+    assert lake.covered() == [span(0, 7), span(20, 22)]
+
+
+def test_bars_that_had_not_settled_when_the_file_was_saved_are_left_out(lake):
+    report = lake.load(bar_file(range(10)), saved_s=T0 + 590, complete=True)
+    assert (report["added"], sum(report["skipped"].values()), lake.covered()) == (4, 6, [span(0, 4)])
+
+
+def test_fetched_bars_are_replaced_only_on_request_and_a_later_fetch_wins(lake):
+    lake.fetch(range(1, 3))
+    lake.fetch(range(1, 3), ticker="ETH/USDT.BINANCE")
+    assert (lake.load(bar_file([0, 1, 3]))["differing"], lake.bars("close")) == (1, [2, 1, 1, 2])
+    assert (lake.load(bar_file([0, 1, 3]), replace=True)["replaced"], lake.bars("close")) == (1, [2, 2, 1, 2])
+    assert lake.reader.count_bars("ETH/USDT.BINANCE", 60, within=EVERYTHING) == 2
+    lake.fetch(range(1), close=9, fetched_at_ns=4 * 10**18)
+    assert (lake.bars("close"), lake.bars("imported_from")) == ([9, 2, 1, 2], [None, "0.csv", None, "0.csv"])
+
+
+def test_a_fetch_during_the_import_is_neither_doubled_nor_replaced(lake):
+    def racing(orders, chunks):
+        lake.fetch(range(1, 2))
+        return run_here(orders, chunks)
+
+    lake.load(bar_file(range(3)), runner=racing)
+    assert lake.bars("close") == [2, 1, 2]
+
+
+def test_shuffled_and_overlapping_files_give_each_trade_once(lake):
+    numbers = random.Random(1).sample(range(2_000), 2_000)
+    report = lake.load(trade_file(numbers, step_ms=50_000), trade_file(range(1_900, 2_100), step_ms=50_000))
+    assert (report["skipped"], lake.ticks("trade_number")) == ({"duplicate rows": 100}, list(range(2_100)))
+
+
+def test_an_import_and_the_archive_do_not_double_each_others_trades(lake):
+    add_ticks(lake.writer, range(5))
+    report = lake.load(trade_file(range(3, 10)))
+    assert (report["added"], report["unchanged"]) == (5, 2)
+    add_ticks(lake.writer, range(5, 12))
+    assert lake.ticks("trade_number") == list(range(12))
+    written = lake.writer.tick_writer().write(ticks(range(12, 14)))
+    lake.load(trade_file(range(12, 14)))
+    with pytest.raises(RetryableError, match="import"):
+        lake.writer.commit_ticks([written], reached=TICKS, batch_id=1, known=None)
+    assert lake.load(trade_file([4], amount="7"), replace=True)["replaced"] == 1
+    assert lake.ticks("amount") == [7 if n == 4 else Decimal("0.1") for n in range(14)]
+
+
+@pytest.mark.parametrize("columns", ["", "id=none"])
+def test_the_same_trades_under_other_ids_are_refused_or_replace_the_stored_ones(lake, columns):
+    add_ticks(lake.writer, range(10))
+    load = partial(lake.load, trade_file(range(10), id_offset=500), options=ReadOptions(columns=columns))
+    with pytest.raises(SettingsError, match="would double"):
+        load()
+    load(replace=True)
+    assert lake.ticks("imported_from") == ["0.csv"] * 10
+
+
+def test_trades_without_ids_and_sides_keep_their_order_and_are_stored_once(lake):
+    content = f"{T0},3,1\n{T0},3,1\n{T0},2,1\n{T0 + 1},5,1\n"
+    assert [lake.load(content)["added"] for _ in range(2)] == [4, 0]
+    stored = StoredTicks(BTC, EVERYTHING, None, lake.reader.read_ticks(BTC, within=EVERYTHING))
+    assert [(tick.price, tick.taker_buy) for tick in stored] == [(3, None), (3, None), (2, None), (5, None)]
+
+
+@pytest.mark.parametrize(
+    ("contents", "cause"),
+    [
+        ((bar_file(range(9)), bar_file(range(9, 999)) + "x,1,1,1,1,1\n"), "row 991"),
+        ((bar_file(range(999)) + f"{T0 + 99_999},1,1,1,1,1\n",), "--skip-off-grid"),
+        ((bar_file(range(9)), trade_file(range(9))), "found both"),
+        ((trade_file(range(9)), trade_file(range(9_000, 9_009), id_offset=-9_000)), "id=none"),
+        ((bar_file([30_000_000, 30_000_001]),), "in the past"),
+    ],
+    ids=["row", "grid", "kinds", "ids", "future"],
+)
+def test_a_bad_import_leaves_nothing(lake, contents, cause):
+    before = lake.files()
+    with pytest.raises(SettingsError, match=cause):
+        lake.load(*contents)
+    assert lake.files() == before
+
+
+def test_an_interrupted_import_stores_nothing(lake):
+    def interrupted(orders, chunks):
+        run_here(orders, chunks[:1])
+        raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        lake.load(bar_file(range(999)), runner=interrupted)
+    assert (lake.bars("close"), lake.covered()) == ([], [])
+
+
+@pytest.mark.spark
+def test_executors_store_the_recorded_trades_exactly(lake, spark, recorded_data, monkeypatch):
+    monkeypatch.setattr(staging, "CHUNK_ROWS", 4_000)
+    path = recorded_data / "binance" / "XRPETH-trades-2019-10-11_13.parquet"
+    run_import(ImportRequest([path], parse_ticker(BTC)), lake.settings, lambda _: partial(run_on_executors, spark[0]))
+    recorded = pq.read_table(path).to_pydict()
+    assert lake.ticks("trade_number") == recorded["id"]
+    assert lake.ticks("price") == [Decimal(repr(price)) for price in recorded["price"]]
+
+
+def test_a_dry_run_needs_no_platform_and_writes_nothing(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "a.csv").write_text(bar_file(range(7)))
+    run = partial(CliRunner().invoke, command, catch_exceptions=False)
+    report = json.loads(run(["a.csv", "--ticker", BTC, "--dry-run", "--json"]).stdout)
+    assert (report["rows"], report["period_seconds"], report["files"][0]["first_rows"][0]["close"]) == (7, 60, "2")
+    assert "7 1m bars of BTC/USDT.BINANCE can be imported" in run(["a.csv", "--ticker", BTC, "--dry-run"]).stdout
+    assert [path.name for path in tmp_path.iterdir()] == ["a.csv"]

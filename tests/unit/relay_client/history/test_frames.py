@@ -1,0 +1,127 @@
+"""Results as data frames, files and pictures."""
+
+import io
+import pickle
+from dataclasses import replace
+from decimal import Decimal
+
+import duckdb
+import pandas as pd
+import polars as pl
+import pyarrow as pa
+import pytest
+
+from relay.protocol.market_names import matches_search, suggestion
+from relay.protocol.tickers import parse_ticker
+from relay.recordings.reader import RecordedFile
+from relay_client import Histories, History, RequestStatus, StoredTicks
+from relay_client.cli.output import write_file
+from relay_client.cli.tick_file import TickFile
+from relay_client.engine.plan import HistoryQuery
+from relay_client.history.result import BAR_COLUMNS
+from tests.support.client_world import BTC, bar_rows, minutes
+from tests.support.lake import ticks
+
+SPAN = minutes(0, 12)
+PRICE, VOLUME = Decimal("64400.12345678"), Decimal("0.0000001")
+BARS = History(
+    HistoryQuery(BTC, 60, SPAN.start_ns, SPAN.end_ns),
+    RequestStatus.OK,
+    (SPAN,),
+    (),
+    "",
+    1,
+    (),
+    bar_rows(SPAN, price=str(PRICE)).select(BAR_COLUMNS),
+)
+TICKS = StoredTicks(BTC, SPAN, None, ticks(range(4)))
+
+
+@pytest.mark.parametrize(
+    ("calculate", "expected"),
+    [
+        (lambda f: f.high - f.low, 2),
+        (lambda f: f.close.diff(), 0),
+        (lambda f: f.close.pct_change() * 100, 0),
+        (lambda f: f.close * f.volume, PRICE * VOLUME),
+        (lambda f: (f.high + f.low + f.close) / 3 * f.volume, PRICE * VOLUME),
+        (lambda f: 1 - f.close / f.open, 0),
+        (lambda f: f.close * Decimal("1.5"), PRICE * Decimal("1.5")),
+        (lambda f: (f.high - f.low) * 0.25, 0.5),
+        (lambda f: (f.high - f.low) / 3, Decimal("0.666666666666666667")),
+        (lambda f: (f.close / (f.volume * 0)).isna(), True),
+        (lambda f: (f[["high", "low"]] - f[["high", "low"]].shift()).high, 0),
+        (lambda f: f.high.resample("1h").max() - f.low.resample("1h").min(), 2),
+        (lambda f: (f.high - f.low).rolling(5).mean(), 2),
+        (lambda f: pickle.loads(pickle.dumps(f)).high - f.low, 2),
+    ],
+)
+def test_the_default_frame_can_be_calculated_with(calculate, expected):
+    assert calculate(BARS.to_pandas()).iloc[-1] == expected
+
+
+def test_frames_still_join_and_pass_to_other_libraries():
+    frame = BARS.to_pandas()
+    stored = pd.ArrowDtype(pa.decimal128(38, 18))
+    assert pd.concat([frame, frame.astype({"close": stored})]).close.dtype == stored
+    joined = frame.join(frame, rsuffix="_other")
+    assert (joined.close - joined.close_other).sum() == 0
+    assert pd.read_parquet(io.BytesIO(frame.to_parquet())).close.tolist() == [PRICE] * 12
+    assert duckdb.sql("select max(close) from frame").fetchall()[0][0] == pl.from_pandas(frame)["close"].max() == PRICE
+
+
+def test_turnover_is_exact_in_duckdb_and_polars():
+    big = BARS.to_arrow().set_column(BAR_COLUMNS.index("volume"), "volume", BARS.to_arrow()["close"])
+    bars = replace(BARS, _bars=big)
+    assert bars.to_duckdb().aggregate("sum(close * volume)").fetchall()[0][0] == 12 * PRICE * PRICE
+    assert bars.to_polars().select((pl.col("close") * pl.col("volume")).sum()).item() == 12 * PRICE * PRICE
+
+
+@pytest.mark.parametrize("numbers", ["exact", "float"])
+def test_ticks_have_a_datetime_index(numbers):
+    frame = TICKS.to_pandas(numbers=numbers).tz_convert("Asia/Tokyo")
+    assert frame.loc["2023-11-14"].price.resample("1min").max().tolist() == [4]
+
+
+def test_several_histories_are_indexed_by_ticker_and_start():
+    assert Histories({BTC: BARS}).to_pandas(numbers="float").close.unstack("ticker").shape == (12, 1)
+
+
+def test_the_notebook_view_escapes_text_and_the_chart_shows_what_is_missing(monkeypatch):
+    monkeypatch.setenv("MPLBACKEND", "agg")
+    bars = replace(BARS, warning="<script>", missing=(minutes(12, 15),))
+    assert "&lt;script&gt;" in bars._repr_html_()
+    assert bars._repr_html_().count("<tr>") == 12
+    axes = bars.plot()
+    assert (len(axes.containers[0]), axes.get_legend_handles_labels()[1]) == (12, ["missing"])
+
+
+@pytest.mark.parametrize("form", ["csv", "parquet", "arrow", "json"])
+def test_exported_bars_are_read_back(tmp_path, form):
+    write_file(BARS, tmp_path / f"bars.{form}")
+    rows = RecordedFile(tmp_path / f"bars.{form}", parse_ticker(BTC)).read()
+    names = ["open", "high", "low", "close", "volume", "quote_volume", "trades"]
+    assert rows.select(names).to_pylist() == BARS.to_arrow().select(names).to_pylist()
+
+
+def test_exported_ticks_are_read_back_with_their_sides(tmp_path):
+    with TickFile(tmp_path / "watched.parquet") as file:
+        for tick in TICKS:
+            file.append(tick)
+    TICKS.to_pandas().to_csv(tmp_path / "stored.csv")
+    for path in tmp_path.iterdir():
+        rows = RecordedFile(path, parse_ticker(BTC)).read().to_pylist()
+        assert [(r["time"], r["price"], r["taker_buy"]) for r in rows] == [
+            (t.time_ns, t.price, t.taker_buy) for t in TICKS
+        ]
+
+
+def test_markets_are_found_by_their_usual_names():
+    for name in ("BTCUSD", "btc-usd", "XBT/USD", "XXBTZUSD", "xbt", "KRAKEN:BTCUSD", "btc/"):
+        assert matches_search(name, "BTC/USD.KRAKEN", "XXBTZUSD")
+        assert not matches_search(name, "ETH/USD.KRAKEN", "XETHZUSD")
+    known = ["BTC/USD.KRAKEN", "DOGE/EUR.KRAKEN"]
+    assert (
+        suggestion("XBT/USD.KRAKEN", known) == suggestion("BTC/UDS.KRAKEN", known) == "; did you mean BTC/USD.KRAKEN?"
+    )
+    assert suggestion("QQQ/WWW.KRAKEN", known) == ""
