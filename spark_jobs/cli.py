@@ -70,12 +70,13 @@ def command(
     """
     from relay.config import load_settings
     from relay.observability import configure_logging, end_group, is_orphaned, watch_parent
+    from spark_jobs.runtime.data_folder import written_config
     from spark_jobs.runtime.settings import JobSettings
 
     names = tuple(dict.fromkeys(names))
     _check_usage(names)
     configure_logging(process=f"job-{'-'.join(names)}", level=log_level)
-    config = config or _written_config(data, is_batch=names[0] in _BATCH)
+    config = config or written_config(data, is_batch=names[0] in _BATCH)
     settings = load_settings(JobSettings, overrides={"master": master}, config_file=config)
     if names[0] in _BATCH:
         from spark_jobs.batch.command import BatchOptions, run_batch_job
@@ -111,19 +112,3 @@ def _check_usage(names: tuple[str, ...]) -> None:
         jobs = _ONLY_FOR.get(str(option.name), names)
         if context.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE and set(names) - set(jobs):
             raise click.UsageError(f"expected {option.opts[0]} only with {' or '.join(jobs)} by itself")
-
-
-def _written_config(data: Path | None, *, is_batch: bool) -> Path | None:
-    """Return the settings file of ``relay up``; batch jobs find the default one if nothing else names the tables."""
-    from relay.config import load_settings
-    from relay.errors import SettingsError
-    from spark_jobs.runtime.settings import JobSettings
-
-    if data is None and (not is_batch or "catalog_uri" in load_settings(JobSettings).model_fields_set):
-        return None
-    folder = (data or Path(".data")).resolve()
-    config = folder / "run" / "relay.toml"
-    # The file of a folder that was copied still names the original's tables.
-    if not config.is_file() or f"{folder}/" not in config.read_text():
-        raise SettingsError(f"relay up has not run in {folder}; start it there once, or choose --data or --config")
-    return config

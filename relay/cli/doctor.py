@@ -123,7 +123,7 @@ def _accelerator() -> list[_Finding]:
 def _settings(config: Path | None) -> list[_Finding]:
     """Read what is set of every application that is installed; what only the supervisor writes may be missing."""
     config = config or (Path(os.environ[CONFIG_FILE_VARIABLE]) if os.environ.get(CONFIG_FILE_VARIABLE) else None)
-    tables = read_tables(config) if config is not None else set()
+    tables = read_tables(config) if config is not None else {}
     findings = []
     for name, place in APPLICATIONS.items():
         module_name, _, class_name = place.partition(":")

@@ -35,8 +35,8 @@ def nearest(name: str, known: Iterable[str], *, cutoff: float = 0.6) -> str:
     return f"; did you mean {found[0]}?" if found else ""
 
 
-def read_tables(config_file: Path) -> set[str]:
-    """Return the names of the applications that a settings file speaks of; each has its own table.
+def read_tables(config_file: Path) -> dict[str, dict[str, object]]:
+    """Return the tables of a settings file by application.
 
     Raises:
         SettingsError: there is no such file, it cannot be read, is no TOML in UTF-8, or names what no application has.
@@ -63,7 +63,7 @@ def read_tables(config_file: Path) -> set[str]:
             )
         if not isinstance(table, dict):
             raise SettingsError(f"expected a table [{name}] in {config_file}, got {name} = {table!r}")
-    return set(tables)
+    return tables
 
 
 def check_variables(prefix: str, fields: Iterable[str]) -> None:

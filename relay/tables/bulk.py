@@ -24,11 +24,17 @@ from relay.tables.filters import bars_filter, ticks_filter, trade_numbers_filter
 from relay.tables.schema import NAMESPACE, TABLE_COLUMNS, TICKS_TABLE, fitted
 from relay.tables.transaction import LeanTransaction
 
-__all__ = ["BULK_WRITE_PROPERTY", "BulkWriter", "DataFile", "SeriesView"]
+__all__ = ["BULK_WRITE_PROPERTY", "BulkWriter", "DataFile", "SeriesView", "warehouse_properties"]
 
 BULK_WRITE_PROPERTY = "market-relay.bulk-write"
 """A table property that changes with every bulk write, so that streaming writers drop what they have cached."""
 _COMMIT_TRIES = 20
+_CATALOG_SECRETS = ("uri", "token", "credential", "auth", "header.")
+
+
+def warehouse_properties(table: Table) -> dict[str, str]:
+    """Return what an executor needs to reach a table's files, without access to the catalog."""
+    return {name: value for name, value in table.io.properties.items() if not name.startswith(_CATALOG_SECRETS)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +87,7 @@ class BulkWriter:
         """Return a series at the table's head."""
         with storage_errors(f"opening market.{name}"):
             table = self._catalog.load_table((NAMESPACE, name))
-        return SeriesView(name, ticker, period_seconds, table.metadata, dict(table.io.properties))
+        return SeriesView(name, ticker, period_seconds, table.metadata, warehouse_properties(table))
 
     def commit(
         self, view: SeriesView, files: Sequence[DataFile], *, read: Sequence[Range] = (), replaced: Sequence[Range] = ()

@@ -19,6 +19,7 @@ from pyiceberg.table import Table
 
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
+from relay.tables.bulk import BULK_WRITE_PROPERTY, warehouse_properties
 from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, open_table, storage_errors
 from relay.tables.filters import bars_of_filter, exchanges_filter, union
 from relay.tables.listings import merge_listings
@@ -34,7 +35,6 @@ __all__ = ["IcebergTables", "open_writable_tables"]
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
 _COMMIT_TRIES_MAX = 10
-_CATALOG_SECRETS = ("uri", "token", "credential", "auth", "header.")
 
 
 def open_writable_tables(settings: TableSettings) -> IcebergTables:
@@ -50,6 +50,7 @@ class IcebergTables:
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
+        self._bulk_write: str | None = None
         self._highest: dict[str, int] = {}
 
     def offsets(self, name: str, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
@@ -159,10 +160,9 @@ class IcebergTables:
     def tick_writer(self) -> TickFileWriter:
         """Return a writer of files for the current version of ``market.ticks``; it has no access to the catalog."""
         table = self._table(TICKS_TABLE)
-        properties = {
-            name: value for name, value in table.io.properties.items() if not name.startswith(_CATALOG_SECRETS)
-        }
-        return TickFileWriter(table.metadata, properties, self._highest)
+        if (bulk_write := table.properties.get(BULK_WRITE_PROPERTY)) != self._bulk_write:
+            self._bulk_write, self._highest = bulk_write, {}
+        return TickFileWriter(table.metadata, warehouse_properties(table), self._highest)
 
     def commit_ticks(
         self, written: Sequence[TickFiles], *, reached: SourceOffsets, batch_id: int, known: SourceOffsets | None
@@ -173,6 +173,8 @@ class IcebergTables:
         def commit(table: Table) -> None:
             if fence.is_passed(table):
                 return
+            if table.properties.get(BULK_WRITE_PROPERTY) != self._bulk_write:
+                raise RetryableError("an import has added ticks since this batch was deduplicated; it is read again")
             with (
                 LeanTransaction(table) as change,
                 change.update_snapshot(reached.summary(batch_id=batch_id)).merge_append() as append,

@@ -51,11 +51,15 @@ def command(
 
     Exit codes: 0 done, 2 a file or an option is invalid, 4 try again.
     """
+    from relay.config import load_settings
     from spark_jobs.imports.job import ImportRequest, run_import
     from spark_jobs.imports.runners import ChunkRunner, run_here, run_on_executors
-    from spark_jobs.runtime.data_folder import batch_settings
+    from spark_jobs.runtime.data_folder import written_config
+    from spark_jobs.runtime.settings import JobSettings
 
-    settings = None if dry_run else batch_settings(config, data)
+    settings = (
+        None if dry_run else load_settings(JobSettings, config_file=config or written_config(data, is_batch=True))
+    )
     with ExitStack() as stack:
         stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
 
