@@ -27,7 +27,7 @@ def adopt_moved_tables(tables: TableSettings, *, report: Callable[[str], None]) 
     from relay.tables.relocation import relocate_tables
 
     report("the data folder was moved or copied; updating the paths in its tables")
-    relocate_tables(tables, report=report)
+    relocate_tables(tables)
 
 
 def _locations(tables: TableSettings) -> list[str]:

@@ -22,6 +22,7 @@ from sqlalchemy import select, update
 from sqlalchemy.orm import Session
 
 from relay.tables.files import SyncedFileIO, is_local, plain_path, sync_path
+from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE
 
 __all__ = [
     "DAMAGE",
@@ -56,8 +57,22 @@ def roll_back(catalog: SqlCatalog, row: CatalogRow) -> None:
     if is_intact(head, newest_only=True):
         return
     intact = next(filter(is_intact, earlier_versions(row, head.parent)), None)
-    if intact is not None and point_to(catalog, row, intact):
+    if intact is None or (row.table_name == OHLC_TABLE and not _uncover(catalog, _metadata(intact).last_updated_ms)):
+        return
+    if point_to(catalog, row, intact):
         _LOG.error("table_rolled_back table=%s damaged=%s current=%s", row.table_name, head, intact)
+
+
+def _uncover(catalog: SqlCatalog, after_ms: int) -> bool:
+    """Take back the coverage committed after a time, so that lost bars are fetched again if the log lacks them."""
+    for row in local_tables(catalog):
+        if (row.table_namespace, row.table_name) == (NAMESPACE, COVERAGE_TABLE):
+            head = _path(str(row.metadata_location))
+            for version in filter(is_intact, (head, *earlier_versions(row, head.parent))):
+                metadata = _metadata(version)
+                if metadata.last_updated_ms <= after_ms or not metadata.snapshots:
+                    return version == head or point_to(catalog, row, version)
+    return False
 
 
 def earlier_versions(row: CatalogRow, folder: Path) -> list[Path]:
@@ -83,7 +98,7 @@ def point_to(catalog: SqlCatalog, row: CatalogRow, metadata: Path) -> bool:
 def is_intact(path: Path, *, newest_only: bool = False) -> bool:
     """Return whether a table version lies in its own folder with all its files, or those of its newest commit."""
     try:
-        metadata = FromInputFile.table_metadata(SyncedFileIO().new_input(str(path)))
+        metadata = _metadata(path)
         if not (newest_only or path.is_relative_to(plain_path(metadata.location))):
             return False
         return all(size in (None, file.stat().st_size) for file, size in _files(metadata, newest_only=newest_only))
@@ -125,6 +140,10 @@ def _files(metadata: TableMetadata, *, newest_only: bool) -> Iterator[tuple[Path
         for entry in manifest.fetch_manifest_entry(io):
             if not newest_only or entry.snapshot_id == snapshot.snapshot_id:
                 yield _path(entry.data_file.file_path), entry.data_file.file_size_in_bytes
+
+
+def _metadata(path: Path) -> TableMetadata:
+    return FromInputFile.table_metadata(SyncedFileIO().new_input(str(path)))
 
 
 def _path(location: str) -> Path:

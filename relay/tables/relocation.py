@@ -20,7 +20,7 @@ from pyiceberg.types import StructType
 from relay.errors import StorageError
 from relay.tables.catalog import open_catalog, storage_errors
 from relay.tables.files import SyncedFileIO, plain_path
-from relay.tables.recovery import DAMAGE, check_avro, earlier_versions, is_intact, local_tables, point_to
+from relay.tables.recovery import DAMAGE, check_avro, is_intact, local_tables, point_to
 from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings
 
@@ -29,7 +29,7 @@ __all__ = ["relocate_tables"]
 _POSITION_DELETES = 1
 
 
-def relocate_tables(settings: TableSettings, *, report: Callable[[str], None]) -> None:
+def relocate_tables(settings: TableSettings) -> None:
     """Point every table that the catalog places elsewhere at its folder in the warehouse. No writer may run.
 
     Raises:
@@ -44,26 +44,17 @@ def relocate_tables(settings: TableSettings, *, report: Callable[[str], None]) -
             old = Path(plain_path(str(row.metadata_location)))
             head = warehouse.joinpath(*old.parts[-4:])  # namespace/table/metadata/file
             if head != old and (row.table_namespace == NAMESPACE or head.exists()):
-                point_to(catalog, row, _relocated(row, head, report))
+                point_to(catalog, row, _relocated(row, head))
 
 
-def _relocated(row: CatalogRow, head: Path, report: Callable[[str], None]) -> Path:
-    name, errors = f"{row.table_namespace}.{row.table_name}", []
-    # A copy taken while the platform ran may lack part of the newest commit. Version 0 is the empty table.
-    earlier = [path for path in earlier_versions(row, head.parent) if not path.name.startswith("00000-")]
-    for version in (head, *earlier[:1]):
-        try:
-            rewritten = _MetadataRewriter(version).rewrite()
-        except DAMAGE as error:
-            errors.append(str(error))
-            continue
-        if version != head:
-            report(f"the newest commit of {name} is incomplete; its records are read from the event log again")
-        return rewritten
-    raise StorageError(
-        f"table {name} is incomplete in {head.parent.parent}: {errors[0]}; "
-        "copy the whole data folder again while the platform is stopped"
-    )
+def _relocated(row: CatalogRow, head: Path) -> Path:
+    try:
+        return _MetadataRewriter(head).rewrite()
+    except DAMAGE as error:
+        raise StorageError(
+            f"table {row.table_namespace}.{row.table_name} is incomplete in {head.parent.parent}: {error}; "
+            "copy the whole data folder again while the platform is stopped"
+        ) from error
 
 
 class _MetadataRewriter:

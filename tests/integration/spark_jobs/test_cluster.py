@@ -35,9 +35,17 @@ def cluster(tmp_path: Path) -> Iterator[SparkCluster]:
     cluster.close()
 
 
+def register(job: HistoryProcess, ticker: str) -> None:
+    request = trigger_pb2.CEPTriggerRequest(
+        trigger_id=TRIGGER, pattern=when(ticker).crosses_above(f"{LEVEL}.5").build()
+    )
+    job.log.append(job.prefix + CONTROL_TOPIC, key=TRIGGER.encode(), value=encode_record(request)).result(30)
+
+
 def test_recorded_trades_give_the_recorded_candles(recorded_data: Path, history_job, cluster: SparkCluster):
     job, messages = history_job(), recorded.records(recorded_data)
     trades = [one for one in messages if isinstance(one, market_pb2.Tick)]
+    register(job, recorded.TICKER)
     limits = {"RELAY_JOB_RECORDS_PER_BATCH_MAX": "10000", "RELAY_JOB_BARS_PERIODS": "[60, 300]"}
     job.start(
         [*recorded.COMMAND, "triggers"], RELAY_JOB_MASTER=cluster.url, **limits | ON_EXECUTORS | cluster.environment
@@ -74,9 +82,7 @@ def test_a_kill_during_each_job_loses_and_doubles_no_bar_tick_or_trigger_event_c
     monkeypatch.setattr(matrix, "T0_NS", (time.time_ns() // matrix.SECOND_NS + 60) * matrix.SECOND_NS)
     jobs = matrix.Jobs(kafka, tmp_path)
     job, jobs.deadline_s = jobs.job, 600.0
-    pattern = when(matrix.TICKER).crosses_above(f"{LEVEL}.5").build()
-    registration = trigger_pb2.CEPTriggerRequest(trigger_id=TRIGGER, pattern=pattern)
-    job.log.append(job.prefix + CONTROL_TOPIC, key=TRIGGER.encode(), value=encode_record(registration)).result(30)
+    register(job, matrix.TICKER)
 
     def start() -> None:
         environment = cluster.environment | ON_EXECUTORS

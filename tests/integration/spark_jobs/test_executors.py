@@ -13,6 +13,8 @@ from relay.tables.compaction import CompactionRules, compact
 from relay.tables.transaction import LeanTransaction
 from spark_jobs.bars.engine.values import BarTrade, GapNotice
 from spark_jobs.run import STREAMING_JOBS
+from spark_jobs.runtime.executors import SparkBatch
+from spark_jobs.runtime.records import NO_RECORDS
 from tests.support.lake import contents
 from tests.support.sharded_feeds import FeedLog, check_bars, check_triggers
 from tests.support.stream_jobs import DrivenJob
@@ -30,6 +32,19 @@ def test_bars_are_those_of_one_builder(spark, tmp_path, seed):
 @pytest.mark.parametrize("seed", SEEDS)
 def test_events_of_triggers_over_two_tickers_are_those_of_one_evaluator(spark, tmp_path, seed):
     assert check_triggers(tmp_path, seed, PAIRS, session=spark[0], batches=4) > 0
+
+
+@pytest.mark.soak
+def test_the_default_heap_carries_a_large_state_through_many_micro_batches(spark, tmp_path):
+    """Ten minutes of one-second bars of 200 tickers are about 40 MB."""
+    feeds = FeedLog(tmp_path, random.Random(0))
+    job = STREAMING_JOBS["bars"](feeds.context())
+    states = job.states = [feeds.rng.randbytes(20 * 10**6) for _ in range(2)]
+    job.step = lambda state, orders, records: (state, None)
+    frame = spark[0].createDataFrame(NO_RECORDS).selectExpr("*", "now() AS timestamp")
+    for _ in range(20):
+        job.states = [output.state for output in SparkBatch(frame, {"topic": {0: 0}}).run(job, [None, None])]
+    assert job.states == states
 
 
 class Archive:

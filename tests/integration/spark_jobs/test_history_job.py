@@ -30,7 +30,7 @@ def rows(job, name: str) -> list[dict]:
     return open_catalog(job.settings.tables()).load_table(("market", name)).scan().to_arrow().to_pylist()
 
 
-def test_poison_goes_to_quarantine_kills_lose_and_double_nothing_and_hints_are_sent_case_115_129_130(
+def test_poison_goes_to_quarantine_kills_lose_and_double_nothing_and_notifications_are_sent_case_115_129_130(
     history_job, spark
 ):
     job = history_job()

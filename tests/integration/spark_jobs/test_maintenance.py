@@ -37,7 +37,7 @@ def lake(spark, tmp_path) -> SparkLake:
     return SparkLake(spark, tmp_path)
 
 
-def test_spark_reads_the_same_rows_after_files_were_put_together(lake):
+def test_spark_reads_the_same_rows_after_files_were_compacted(lake):
     for number in range(6):
         add_ticks(lake.tables, range(number * 10, number * 10 + 10))
     before = lake.checksum(TICKS_TABLE)

@@ -114,7 +114,7 @@ def test_an_exchange_whose_clock_is_a_little_ahead_is_heard() -> None:
     assert (len(decoded.ticks), len(decoded.quarantine)) == (1, 0)
 
 
-def test_beats_are_passed_over_and_gaps_keep_what_was_said() -> None:
+def test_heartbeats_are_passed_over_and_gaps_keep_what_was_said() -> None:
     gap = market_pb2.Gap(
         ticker=BTC,
         from_trade_id="4",

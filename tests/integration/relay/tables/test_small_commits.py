@@ -68,7 +68,7 @@ def test_the_head_stays_however_old_it_is(settings):
     assert len(open_tables(settings).read_bars(BTC, 60, within=EVERYTHING)) == 12
 
 
-def test_the_last_snapshot_of_each_job_stays_and_its_offsets_are_found_over_the_hole(settings):
+def test_the_last_snapshot_of_each_job_stays_and_its_offsets_are_found_over_the_gap(settings):
     tables = open_writable_tables(settings)
     sources = [SourceOffsets("history", "c", "ohlc"), SourceOffsets("ticks", "c", "ticks")]
 

@@ -222,3 +222,16 @@ def test_what_was_replaced_and_refused_is_counted_and_logged_with_its_numbers(jo
     assert "tick_bars_contradicted replaced=1 refused=1" in text
     assert "event=replaced numbers=open:1.000000000000000000/1.010000000000000000,high:" in text
     assert "volume" not in text.split("numbers=")[1]
+
+
+def test_bars_that_a_rollback_loses_are_not_covered_until_they_are_stored_again(tmp_path):
+    job = Job(TableSettings(f"sqlite:///{tmp_path}/catalog.db", f"file://{tmp_path}/warehouse"))
+    for minute in range(3):
+        job.append(record(batch(range(minute, minute + 1))))
+        job.process()
+    max((tmp_path / "warehouse" / "market" / "ohlc" / "metadata").glob("*.json")).write_bytes(b"")
+    job.start()
+    assert job.lake().coverage(BTC, 60, within=Range(BASE_NS + 2 * MINUTE_NS, EVERYTHING.end_ns)) == []
+    job.process()
+    assert job.lake().coverage(BTC, 60, within=EVERYTHING) == [Range(BASE_NS, BASE_NS + 3 * MINUTE_NS)]
+    assert job.lake().count_bars(BTC, 60, within=EVERYTHING) == 3

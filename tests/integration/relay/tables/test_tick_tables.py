@@ -90,7 +90,7 @@ def test_a_trade_whose_time_came_in_another_unit_is_stored_once(writer: IcebergT
     assert numbers(reader) == [1, 2, 3, 4, 5]
 
 
-def test_a_filled_hole_is_stored_and_its_neighbours_are_not_doubled(writer: IcebergTables, reader: LakeTables) -> None:
+def test_a_filled_gap_is_stored_and_its_neighbours_are_not_doubled(writer: IcebergTables, reader: LakeTables) -> None:
     append(writer, rows([1, 2, 8, 9]))
     assert append(writer, rows(range(1, 10)), 2) == 5
     assert numbers(reader) == list(range(1, 10))

@@ -25,7 +25,7 @@ def trade(number: int, seconds: float, price: int = 100, amount: int = 1, *, tak
     return BarTrade(number, DAY + round(seconds * 1000) * 10**6, price, 2, amount, 2, None, 0, taker_buy, -1)
 
 
-def beat(seconds: float, *, attempt: int = 1, is_down: bool = False) -> BarHeartbeat:
+def heartbeat(seconds: float, *, attempt: int = 1, is_down: bool = False) -> BarHeartbeat:
     return BarHeartbeat(attempt, DAY + round(seconds * 1000) * 10**6, is_down)
 
 

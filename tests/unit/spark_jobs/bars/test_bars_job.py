@@ -68,7 +68,7 @@ class World:
         tick.price_decimals = decimals
         return self._say(tick)
 
-    def beat(self, seconds: float, *, state: str = "UP") -> World:
+    def heartbeat(self, seconds: float, *, state: str = "UP") -> World:
         return self._say(
             market_pb2.Heartbeat(
                 source=market_pb2.Heartbeat.INGESTOR,
@@ -161,27 +161,27 @@ def running(made: World) -> Iterator[World]:
 
 def first_bar(world: World) -> World:
     """A minute that was seen whole, closed at 51."""
-    return world.beat(-1).trade(1, 50).trade(2, 51).beat(60).turn()
+    return world.heartbeat(-1).trade(1, 50).trade(2, 51).heartbeat(60).turn()
 
 
 def test_a_late_trade_after_a_restart_makes_the_next_revision_not_another_first_one(world: World) -> None:
     first_bar(world)
     assert world.logged() == [(0, 0, 51)]
-    world.again().trade(3, 52).beat(61).turn()
+    world.again().trade(3, 52).heartbeat(61).turn()
     wait_until(lambda: len(world.logged()) == 2, what="the revision", deadline_s=60)
     assert world.logged() == [(0, 0, 51), (0, 1, 52)]
-    world.trade(4, 53).beat(62).turn()
+    world.trade(4, 53).heartbeat(62).turn()
     assert world.logged()[2:] == [(0, 2, 53)]
 
 
 def test_a_late_trade_in_the_batch_that_ends_its_bar_is_a_revision_at_once(world: World) -> None:
-    world.beat(-1).trade(1, 50).beat(60).trade(2, 51).beat(61).turn()
+    world.heartbeat(-1).trade(1, 50).heartbeat(60).trade(2, 51).heartbeat(61).turn()
     assert world.logged() == [(0, 0, 50), (0, 1, 51)]
 
 
 def test_a_bar_that_was_logged_and_perhaps_not_announced_is_announced_after_a_restart(world: World) -> None:
-    world.beat(-1).trade(1, 50).turn().again()
-    world.trade(2, 51).beat(60).trade(3, 52).beat(61).turn()
+    world.heartbeat(-1).trade(1, 50).turn().again()
+    world.trade(2, 51).heartbeat(60).trade(3, 52).heartbeat(61).turn()
     assert world.logged() == [(0, 0, 51), (0, 1, 52)]
     world.shown.clear()
     # Killed here: what was saved before these bars counts.
@@ -208,7 +208,7 @@ def test_bars_that_the_clock_ended_and_the_log_did_not_take_are_made_again(
     world.settings = world.settings.model_copy(update={"bars_periods": (1,)})
     world.again()
     now = 0
-    world.beat(now - 1).trade(now + 1, 70).beat(now + 1, state="DOWN").turn()
+    world.heartbeat(now - 1).trade(now + 1, 70).heartbeat(now + 1, state="DOWN").turn()
 
     def full(*_: object, **__: object) -> None:
         raise RetryableError("the buffer is full")
@@ -227,7 +227,7 @@ def test_bars_that_the_clock_ended_and_the_log_did_not_take_are_made_again(
 
 
 def test_nothing_of_a_job_that_was_closed_is_said_any_more(world: World) -> None:
-    world.beat(-1).trade(1, 50).beat(60)
+    world.heartbeat(-1).trade(1, 50).heartbeat(60)
     world.job.close()
     with pytest.raises(RetryableError):
         world.turn()
@@ -235,7 +235,7 @@ def test_nothing_of_a_job_that_was_closed_is_said_any_more(world: World) -> None
 
 
 def test_a_bar_that_fits_nowhere_holds_no_other_up(world: World) -> None:
-    world.trade(-70, 1, decimals=18).trade(-69, 100).trade(-5, 50).beat(60).turn()
+    world.trade(-70, 1, decimals=18).trade(-69, 100).trade(-5, 50).heartbeat(60).turn()
     wait_until(lambda: len(world.logged()) == 1, what="the bar of the second minute", deadline_s=60)
     assert world.logged() == [(-60, 0, 50)]
 
@@ -245,7 +245,7 @@ def test_a_long_bar_is_made_of_parts(world: World) -> None:
     world.again()
     for hour, price in ((2, 50), (3, 52), (9, 49), (15, 51), (15.1, 50)):
         world.trade(hour * 3600, price)
-    world.beat(40 * 3600).turn()
+    world.heartbeat(40 * 3600).turn()
     wait_until(lambda: len(world.logged()) == 1, what="the day's bar", deadline_s=60)
     [(bar, _)] = world._bars()
     assert (bar.open, bar.high, bar.low, bar.close) == (50, 52, 49, 50)
@@ -254,35 +254,35 @@ def test_a_long_bar_is_made_of_parts(world: World) -> None:
 
 
 def test_a_topic_that_has_grown_meanwhile_is_read_on_in_the_order_of_appending(growing: World) -> None:
-    growing.beat(-1).trade(1, 50).turn().job.close()
-    growing.trade(2, 51).grow(3).trade(3, 52).beat(60).begin()
+    growing.heartbeat(-1).trade(1, 50).turn().job.close()
+    growing.trade(2, 51).grow(3).trade(3, 52).heartbeat(60).begin()
     assert growing.logged() == [(0, 0, 52)]
     assert [bar.trades for bar, _ in growing._bars()] == [3]
     # Both starts go on from where this one has come to, which is all partitions.
-    growing.again().trade(61, 53).beat(120).turn()
+    growing.again().trade(61, 53).heartbeat(120).turn()
     assert growing.logged() == [(0, 0, 52), (60, 0, 53)]
 
 
 def test_a_ticker_that_moves_while_the_job_runs_keeps_its_order(growing: World) -> None:
-    growing.beat(-1).trade(1, 50).turn().trade(2, 51).grow(3).trade(3, 52).beat(60).turn()
+    growing.heartbeat(-1).trade(1, 50).turn().trade(2, 51).grow(3).trade(3, 52).heartbeat(60).turn()
     assert growing.logged() == [(0, 0, 52)]
     assert [bar.trades for bar, _ in growing._bars()] == [3]
 
 
 def test_a_revision_decided_in_the_new_partition_is_not_taken_for_an_old_one(growing: World) -> None:
-    growing.beat(-1).trade(1, 50)
+    growing.heartbeat(-1).trade(1, 50)
     for second in range(2, 61):
-        growing.beat(second)
-    growing.grow(3).trade(2, 55).beat(61).turn()
+        growing.heartbeat(second)
+    growing.grow(3).trade(2, 55).heartbeat(61).turn()
     assert growing.logged() == [(0, 0, 50), (0, 1, 55)]
-    growing.again().trade(3, 56).beat(62).turn()
+    growing.again().trade(3, 56).heartbeat(62).turn()
     wait_until(lambda: len(growing.logged()) == 3, what="the revision after a restart", deadline_s=60)
     assert growing.logged()[2:] == [(0, 2, 56)]
 
 
 def test_of_a_ticker_that_has_moved_nothing_is_made_before_the_archive_has_its_older_place(growing: World) -> None:
     growing.archived[1] = 0
-    growing.trade(5, 50).turn().grow(3).trade(6, 51).beat(60).turn()
+    growing.trade(5, 50).turn().grow(3).trade(6, 51).heartbeat(60).turn()
     store = growing.job.job._store
     assert [one.partition for one in store.waiting()] == [0]
     assert store._turn(growing) == 0
@@ -293,14 +293,14 @@ def test_of_a_ticker_that_has_moved_nothing_is_made_before_the_archive_has_its_o
 
 def test_offsets_of_the_place_before_are_not_waited_for_in_the_new_one(growing: World) -> None:
     growing.archived[0] = 0
-    growing.beat(-2).trade(-1, 50).turn().grow(3).beat(60).turn()
+    growing.heartbeat(-2).trade(-1, 50).turn().grow(3).heartbeat(60).turn()
     wait_until(lambda: growing.logged() == [(-60, 0, 50)], what="the bar", deadline_s=60)
 
 
 def test_a_place_that_is_not_the_keys_own_is_known_after_a_restart(growing: World) -> None:
-    growing.beat(-1).trade(1, 50).turn().grow(3).again()
+    growing.heartbeat(-1).trade(1, 50).turn().grow(3).again()
     assert growing.job.job.states[0].partitions == {TICKER: 1}
     growing.again()
     assert growing.job.job.states[0].partitions == {TICKER: 1}
-    growing.trade(2, 51).beat(60).turn().again()
+    growing.trade(2, 51).heartbeat(60).turn().again()
     assert (growing.job.job.states[0].partitions, growing.logged()) == ({TICKER: 0}, [(0, 0, 51)])

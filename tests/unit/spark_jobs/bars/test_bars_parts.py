@@ -154,7 +154,7 @@ def records(*messages: object, key: str = TICKER) -> pa.Table:
 def test_records_become_events_and_what_is_no_good_is_left_out() -> None:
     tick = market_pb2.Tick(ticker=TICKER, trade_id="5", timestamp=START, price=1, amount=2)
     bad = market_pb2.Tick(ticker=TICKER, trade_id="x", timestamp=START, price=1, amount=2)
-    beat = market_pb2.Heartbeat(
+    heartbeat = market_pb2.Heartbeat(
         source=market_pb2.Heartbeat.INGESTOR,
         ticker=TICKER,
         exchange_time_reached=START,
@@ -163,7 +163,7 @@ def test_records_become_events_and_what_is_no_good_is_left_out() -> None:
     )
     foreign = market_pb2.Heartbeat(source=market_pb2.Heartbeat.MANAGER, ticker=TICKER)
     gap = market_pb2.Gap(ticker=TICKER, from_trade_id="7", from_time=START, state=market_pb2.Gap.OPEN)
-    events = list(bar_events(records(tick, bad, b"\x02", beat, foreign, gap)))
+    events = list(bar_events(records(tick, bad, b"\x02", heartbeat, foreign, gap)))
     assert [event.offset for event in events] == [0, 3, 5]
     assert isinstance(events[0].payload, BarTrade)
     assert events[1].payload == BarHeartbeat(2, START, True)
@@ -292,8 +292,8 @@ def test_one_record_that_cannot_be_neither_stops_nor_spoils_the_others() -> None
     huge = {"quote_amount": 5, "quote_decimals": 4_000_000_000}
     tick = market_pb2.Tick(ticker=TICKER, trade_id="5", timestamp=START, price=3, amount=2, **huge)
     late = 2**63 - 1
-    beat = market_pb2.Heartbeat(source=market_pb2.Heartbeat.INGESTOR, ticker=TICKER, exchange_time_reached=late)
+    heartbeat = market_pb2.Heartbeat(source=market_pb2.Heartbeat.INGESTOR, ticker=TICKER, exchange_time_reached=late)
     gap = market_pb2.Gap(ticker=TICKER, from_time=START, to_time=late, state=market_pb2.Gap.UNFILLABLE)
-    [event] = bar_events(records(tick, beat, gap))
+    [event] = bar_events(records(tick, heartbeat, gap))
     assert isinstance(event.payload, BarTrade)
     assert (event.payload.quote, event.payload.quote_decimals) == (None, 0)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from spark_jobs.bars.engine.values import BarRules, BarTrade, GapNotice, GapStatus, MadeBar
-from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, Key, LogWorld, Record, beat, begins, trade
+from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, Key, LogWorld, Record, begins, heartbeat, trade
 
 PERIODS = (7, 60, 300)
 
@@ -53,14 +53,14 @@ def feeds(draw: st.DrawFn) -> Feed:
         kept.append(one)
         records.append(one)
         if draw(st.booleans()):
-            records.append(beat(one.time_ns / SECOND - DAY // SECOND))
+            records.append(heartbeat(one.time_ns / SECOND - DAY // SECOND))
         if draw(st.integers(0, 9)) == 0:
             records.append(draw(st.sampled_from(kept)))
         if waiting and draw(st.booleans()):
             _close(draw, waiting.pop(0), records, kept, lost)
     while waiting:
         _close(draw, waiting.pop(0), records, kept, lost)
-    records.append(beat(seconds + 1000))
+    records.append(heartbeat(seconds + 1000))
     return Feed(records, kept, lost)
 
 

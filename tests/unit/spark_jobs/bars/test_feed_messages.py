@@ -13,7 +13,7 @@ from ingestors.engine.feed_values import LiveTrade, LostCause
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import GapNotice, GapStatus
 from spark_jobs.bars.stored_bar import gap_timeline_of
-from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, TICKER, LogWorld, beat, told, trade
+from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, TICKER, LogWorld, heartbeat, told, trade
 
 MINUTES = range(10, 360, 10)
 """Seconds of a first attempt's trades, the first of which is number 1."""
@@ -51,10 +51,10 @@ def after_a_first_attempt(*, is_killed: bool) -> tuple[Log, int]:
     log, first = Log(), feed()
     first.on_connected(0)
     log.hear(first.on_trades([live(1, MINUTES[0])], 0))
-    log.read([beat(MINUTES[0])])
+    log.read([heartbeat(MINUTES[0])])
     for number, seconds in enumerate(MINUTES[1:], 2):
         log.hear(first.on_trades([live(number, seconds)], 0))
-    log.read([beat(351)])
+    log.read([heartbeat(351)])
     if not is_killed:
         log.hear(first.stop(0))
     return log, len(MINUTES)
@@ -74,10 +74,10 @@ def test_a_next_attempt_that_misses_nothing_changes_no_bar(knows_time: bool, is_
     second = resumed_at(last, knows_time=knows_time)
     log.hear(second.start())
     log.hear(second.on_trades([live(last + 1, 359)], 0))
-    log.read([beat(361, attempt=2)])
+    log.read([heartbeat(361, attempt=2)])
     for number in range(last + 2, last + 8):
         log.hear(second.on_trades([live(number, 350 + 10 * (number - last))], 0))
-    log.read([beat(421, attempt=2)])
+    log.read([heartbeat(421, attempt=2)])
     assert told(log.said) == [*before, (300, 0, False), (360, 0, False)]
     assert (log.gaps.open, log.gaps.known_from_ns) == ([], DAY)
 
@@ -95,7 +95,7 @@ def test_trades_between_attempts_that_never_come_cost_the_bars_between_them_only
     (fill,) = log.hear(second.on_tick(SECOND))
     log.hear(second.on_fill_done(fill))
     log.hear(second.on_trades([live(last + 4, 425)], 0))
-    log.read([beat(481, attempt=2)])
+    log.read([heartbeat(481, attempt=2)])
     assert told(log.said) == [*before, (300, 0, True), (360, 0, True), (420, 0, False)]
     assert log.gaps.lost[-1] == (DAY + 350 * SECOND, DAY + 375 * SECOND)
 
@@ -116,24 +116,24 @@ def test_the_store_says_the_same_of_a_next_attempt() -> None:
     assert book.is_incomplete(DAY - 60 * SECOND, DAY)
 
 
-def test_a_hole_that_is_filled_does_not_end_the_interruption_behind_it() -> None:
+def test_a_gap_that_is_filled_does_not_end_the_interruption_behind_it() -> None:
     log, first = Log(), feed()
     first.on_connected(0)
     log.hear(first.on_trades([live(1, 1)], 0))
-    log.read([beat(1)])
+    log.read([heartbeat(1)])
     log.hear(first.on_trades([live(2, 61), live(3, 62), live(6, 65)], 0))
     log.hear(first.on_tick(SECOND))
     log.hear(first.on_interrupted(LostCause.DISCONNECT, 2 * SECOND))
     log.hear(first.on_filled([live(4, 63), live(5, 64)]))
     log.hear(first.stop(3 * SECOND))
-    log.read([beat(65, is_down=True)])
+    log.read([heartbeat(65, is_down=True)])
     log.clock(130)
     assert told(log.said)[-1] == (60, 0, True)
     second = feed(6, DAY + 65 * SECOND)
     log.hear(second.start())
     second.on_connected(0)
     log.hear(second.on_trades([live(7, 131)], 0))
-    log.read([beat(132, attempt=2)])
+    log.read([heartbeat(132, attempt=2)])
     assert told(log.said)[-1] == (60, 1, False)
 
 
@@ -153,22 +153,22 @@ def test_an_interruption_is_replaced_by_the_next_and_ends_with_its_own_word() ->
 
 
 @pytest.mark.parametrize("resumed_after", [3, 4, 5])
-def test_a_hole_of_an_attempt_that_was_killed_holds_no_bar_back(resumed_after: int) -> None:
+def test_a_gap_of_an_attempt_that_was_killed_holds_no_bar_back(resumed_after: int) -> None:
     log, first = Log(), feed()
     first.on_connected(0)
     log.hear(first.on_trades([live(1, 1)], 0))
-    log.read([beat(1)])
+    log.read([heartbeat(1)])
     log.hear(first.on_trades([live(2, 61), live(3, 62), live(6, 65)], 0))
     log.hear(first.on_tick(SECOND))
     log.hear([Emit([live(number, number + 59) for number in range(4, resumed_after + 1)], is_backfill=True)])
-    log.read([beat(66)])
+    log.read([heartbeat(66)])
     second = feed(resumed_after, DAY + (59 + resumed_after) * SECOND)
     log.hear(second.start())
-    log.read([beat(66, attempt=2)])
+    log.read([heartbeat(66, attempt=2)])
     second.on_connected(0)
     log.hear(second.on_trades([live(number, number + 59) for number in range(resumed_after + 1, 7)], 0))
     log.hear(second.on_trades([live(7, 121)], 0))
-    log.read([beat(181, attempt=2)])
+    log.read([heartbeat(181, attempt=2)])
     assert log.book.tickers[TICKER].gaps.open == []
     assert [bar[:3] for bar in told(log.said)][-2:] == [(60, 0, False), (120, 0, False)]
     assert log.last[60, DAY + 60 * SECOND].trades == 5

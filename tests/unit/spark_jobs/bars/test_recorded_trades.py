@@ -68,7 +68,7 @@ def doubled(trades: list[BarTrade]) -> list[BarTrade]:
 
 
 def played(trades: list[BarTrade], *, restart_every: int = 0) -> Iterator[MadeBar | Recompute]:
-    """Final bars of trades between a beat before the first and one after the last."""
+    """Final bars of trades between a heartbeat before the first and one after the last."""
 
     def new_book() -> BarBuilder:
         return BarBuilder(BarRules(), lambda _: PERIODS)

@@ -99,7 +99,7 @@ class JobWorld:
             )
         )
 
-    def beat(self, seconds: float, *, ticker: str = BTC, attempt: int = 1, state: str = "UP") -> JobWorld:
+    def heartbeat(self, seconds: float, *, ticker: str = BTC, attempt: int = 1, state: str = "UP") -> JobWorld:
         return self._say(
             market_pb2.Heartbeat(
                 source=market_pb2.Heartbeat.INGESTOR,

@@ -204,7 +204,7 @@ def test_bars_of_another_period_are_not_looked_at():
     assert market.mark(END).fired() == [300]
 
 
-def test_a_silence_is_full_when_its_time_has_passed_by_the_tickers_own_mark():
+def test_a_silence_is_full_when_its_time_has_passed_by_the_tickers_own_watermark():
     market = Market(when(BTC).silent_for("10s")).tick(5, 1)
     assert market.mark(1000, ETH).mark(15, BTC).fired() == []
     assert market.mark("15.000000001", BTC).fired() == [15]

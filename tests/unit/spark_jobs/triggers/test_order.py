@@ -30,7 +30,7 @@ def trail(market: Market) -> int:
     return len(market.matcher._sources[(BTC, 0)].state.trail)
 
 
-def test_an_event_counts_when_the_mark_has_passed_it_by_the_lateness():
+def test_an_event_counts_when_the_watermark_has_passed_it_by_the_lateness():
     market = Market(A, rules=LATE).prices(49, 51)
     assert market.mark(3).fired() == []
     assert market.mark("3.000000001").fired() == [1]
@@ -43,13 +43,13 @@ def test_a_tick_at_the_frontier_is_not_late_and_one_before_it_is():
     assert market.matcher.counts == {"late": 1}
 
 
-def test_a_mark_never_goes_back():
+def test_a_watermark_never_goes_back():
     market = Market(A).tick(0, 49).mark(10).mark(5).tick(7, 51).mark(20)
     assert market.fired() == []
     assert market.matcher.counts["late"] == 1
 
 
-def test_what_a_mark_has_said_stays_known():
+def test_what_a_watermark_has_said_stays_known():
     market = Market(A.then_not(B, within="5s")).prices(49, 51).mark(100, ETH).mark(1, ETH)
     assert market.mark(100, BTC).fired() == [6]
 
@@ -74,7 +74,7 @@ def test_a_revision_counts_until_the_bar_is_evaluated_and_never_after():
     assert market.matcher.counts == {"repeats": 2}
 
 
-def test_bars_and_ticks_may_have_marks_of_their_own():
+def test_bars_and_ticks_may_have_watermarks_of_their_own():
     market = Market(A.then(when(BTC).bar("1m", CLOSE.above("1")))).prices(49, 51)
     market.mark(100, period=0).bar(0)
     assert market.fired() == []
@@ -119,14 +119,14 @@ def test_the_very_next_event_is_not_known_either_while_a_source_stands_still():
     assert market.fired("22222222-2222-4222-8222-222222222222") == [2]
 
 
-def test_a_silent_mark_makes_no_silence():
+def test_a_silent_watermark_makes_no_silence():
     market = Market(when(BTC).silent_for("5s")).tick(0, 1)
     for second in range(100):
         market.tick(second, 1, ticker=ETH).mark(second, ETH)
     assert market.fired() == []
 
 
-def test_what_waits_for_a_mark_is_bounded_and_the_oldest_is_evaluated_without():
+def test_what_waits_for_a_watermark_is_bounded_and_the_oldest_is_evaluated_without():
     market = Market(A, rules=RULES._replace(waiting_max=8)).prices(*([49, 51] * 10))
     assert market.fired()
     assert market.matcher.counts["forced"] > 0
@@ -134,7 +134,7 @@ def test_what_waits_for_a_mark_is_bounded_and_the_oldest_is_evaluated_without():
     assert market.mark(100).fired() == [float(second) for second in range(1, 20, 2)]
 
 
-def test_no_silence_is_told_of_time_that_no_mark_has_passed():
+def test_no_silence_is_told_of_time_that_no_watermark_has_passed():
     market = Market(when(BTC).silent_for("3s"), rules=RULES._replace(waiting_max=2))
     market.tick(0, 1).tick(10, 1).tick(20, 1).tick(30, 1)
     assert market.fired() == []
@@ -203,7 +203,7 @@ def test_what_all_triggers_hold_back_is_bounded_and_those_that_hold_most_go_on()
     assert market.matcher.counts["left_behind"] > 0
 
 
-def test_begun_matches_of_all_triggers_are_bounded_and_those_go_that_have_most():
+def test_partial_matches_of_all_triggers_are_bounded_and_those_go_that_have_most():
     pattern = A.then(when(BTC).crosses_above("1000"))
     market = Market(pattern, rules=RULES._replace(all_partials_max=200))
     for number in range(20):

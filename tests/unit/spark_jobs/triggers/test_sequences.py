@@ -69,7 +69,7 @@ def test_a_negation_at_the_end_is_complete_when_its_window_is_over(second, is_fi
     assert market.matched() == ([[1]] if is_fired else [])
 
 
-def test_a_negation_at_the_end_waits_for_the_mark():
+def test_a_negation_at_the_end_waits_for_the_watermark():
     market = Market(A.then_not(FALL).within("5s")).prices(49, 51)
     assert market.mark("5.999999999").fired() == []
     assert market.mark(6).fired() == [6]
@@ -145,7 +145,7 @@ def test_a_bar_comes_before_a_tick_of_the_time_of_its_end_and_after_those_before
     assert early.matched() == [[60, 60]]
 
 
-def test_the_oldest_begun_match_is_dropped_over_the_bound():
+def test_the_oldest_partial_match_is_dropped_over_the_bound():
     market = Market(A.then(B), rules=RULES._replace(partials_max=2))
     market.prices(49, 51, 49, 51, 49, 51, 61).mark(END)
     assert market.matched() == [[3, 6], [5, 6]]
