@@ -263,7 +263,7 @@ def offered(sink: PublisherSink) -> list[bytes]:
 
 
 @pytest.mark.parametrize("trouble", ["open to others", "a file", "no descriptors"])
-def test_a_relay_that_cannot_look_into_its_folder_goes_on(context: Context, tmp_path, last_error: str) -> None:
+def test_a_relay_that_cannot_look_into_its_folder_goes_on(context: Context, tmp_path, trouble: str) -> None:
     folder = tmp_path / "memory"
     folder.mkdir(mode=0o700)
     gateway = Gateway(tmp_path, shared_memory=str(folder))
@@ -272,9 +272,9 @@ def test_a_relay_that_cannot_look_into_its_folder_goes_on(context: Context, tmp_
     try:
         wait_until(ingestor.has_ring, what="the ring to be read")
         reader = subscriber(gateway)
-        if last_error == "open to others":
+        if trouble == "open to others":
             folder.chmod(0o755)
-        elif last_error == "a file":
+        elif trouble == "a file":
             folder.rename(tmp_path / "elsewhere")
             folder.write_text("no folder")
         else:
@@ -284,7 +284,7 @@ def test_a_relay_that_cannot_look_into_its_folder_goes_on(context: Context, tmp_
         wait_until(lambda: "tick_rings_not_seen" in gateway.log.read_text(), what="the trouble to be told")
         ingestor.send(50)
         assert numbers(reader, 50) == list(range(1, 51))
-        if last_error == "open to others":
+        if trouble == "open to others":
             folder.chmod(0o700)
             wait_until(lambda: "tick_rings_seen_again" in gateway.log.read_text(), what="its end to be told")
         assert gateway.process.returncode is None

@@ -140,7 +140,8 @@ def test_submit_prints_an_id_that_request_status_knows(world):
 
 
 def test_symbols_say_what_was_left_out_and_suggest_the_usual_name(world):
-    world.manager.symbols = lambda _: request_pb2.SymbolReply(status="NOT_FOUND", notices=["KRAKEN: 2 left out"])
+    notices = ["KRAKEN: 2 left out", "did you mean BTC/USD.KRAKEN?"]
+    world.manager.symbols = lambda _: request_pb2.SymbolReply(status="NOT_FOUND", notices=notices)
     done = relay(world, "symbols", "--ticker", "XBT/USD.KRAKEN", "--json")
     assert json.loads(done.stdout) == []
     assert "KRAKEN: 2 left out" in done.stderr

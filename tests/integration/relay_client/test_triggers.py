@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
-from relay.manager.engine.commands import Answer
+from relay.manager.engine.commands import SendReply
 from relay.manager.engine.replay import ReplayCollector, read_replay
 from relay.manager.engine.triggers import TriggerRegistry, TriggerRules
 from relay.protocol.envelope import encode_record
@@ -53,7 +53,7 @@ class Desk:
     def answer(self, message: trigger_pb2.CEPTriggerRequest) -> object | None:
         self.asked.append(message)
         commands = self.book.handle(message, (), now_ns=time.time_ns())
-        [reply] = [c.message for c in commands if isinstance(c, Answer)]
+        [reply] = [c.message for c in commands if isinstance(c, SendReply)]
         if self.fires_at_once and message.action == Request.REGISTER:
             self.fire(message.trigger_id, 0)
         if self.lose:
