@@ -52,7 +52,8 @@ def bar_of_ticks(
         len(ticks),
         numbers[0].as_py(),
         numbers[-1].as_py(),
-        incomplete=gaps.is_incomplete(start_ns, start_ns + period_seconds * NANOSECONDS),
+        # A live bar's volume is buy plus sell, so it lacks imported trades that have no side.
+        incomplete=bool(is_buy.null_count) or gaps.is_incomplete(start_ns, start_ns + period_seconds * NANOSECONDS),
         is_final=True,
         revision=0,
     )
@@ -71,6 +72,7 @@ def joined_bar(first: MadeBar | None, second: MadeBar | None) -> MadeBar | None:
         quote=first.quote + second.quote,
         trades=first.trades + second.trades,
         last_number=second.last_number,
+        incomplete=first.incomplete or second.incomplete,
     )
 
 

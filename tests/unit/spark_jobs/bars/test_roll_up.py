@@ -132,3 +132,14 @@ def test_stored_rows_become_the_bars_that_they_were_and_what_cannot_be_added_up_
         at, TICK_BARS_COLUMNS.field("start"), raw["start"].cast(TICK_BARS_COLUMNS.field("start").type)
     )
     assert children_of(stored) == bars[:-1]
+
+
+def test_a_trade_without_a_side_makes_a_live_bar_incomplete():
+    def bar(taker_buy):
+        number = pa.array([1], pa.decimal128(38, 18))
+        columns = dict.fromkeys(("price", "amount", "quote_amount"), number)
+        ticks = pa.table(columns | {"taker_buy": pa.array([taker_buy], pa.bool_()), "trade_number": [1]})
+        return bar_of_ticks(ticks, GapTimeline(), ticker=TICKER, period_seconds=60, start_ns=0)
+
+    assert not bar(True).incomplete
+    assert joined_bar(bar(True), bar(None)).incomplete
