@@ -34,7 +34,7 @@ def sbe_protocol(stream: BinanceStream) -> Callable[[], LiveProtocol]:
         from ingestors.exchanges.binance.sbe import BinanceSbeProtocol
     except ImportError as error:
         raise SettingsError(
-            f"{_WANTS} needs the accelerator, which is not installed ({error}); install relay-accel, or set "
+            f"{_WANTS} needs the accelerator, which is not installed ({error}); run `make accelerator`, or set "
             'binance_transport = "json"',
             code=ErrorCode.MISSING_EXTRA,
         ) from error
