@@ -60,6 +60,7 @@ soak: $(READY)   ## the whole kill matrix and other long runs
 
 fuzz:            ## ten million mutated SBE messages, market messages, records, numbers and wire frames, a fiftieth of that of schemas (needs cargo; SBE_FUZZ_SEED, SBE_FUZZ_INPUTS)
 	@cd accelerator && SBE_FUZZ_INPUTS=$${SBE_FUZZ_INPUTS:-10000000} CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 cargo test --release --locked -p relay-accel-codec --test fuzz --test fuzz_records --test fuzz_market --test wire_fuzz
+	@cd accelerator && SIM_SCALE=100 cargo test --locked -p relay-accel-net damaged_datagrams
 
 compose-test: $(READY) ## the same platform in containers: up, history, down, up again
 	@$(BIN)/python -m tests.compose $(ARGS)

@@ -30,6 +30,7 @@ NAMES = (
     "maintenance",
     "rings",
     "codecs",
+    "udp",
 )
 
 

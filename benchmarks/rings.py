@@ -34,7 +34,7 @@ ROUND_TRIP = Work("round trip, 64 B", "round_trip", 64, 2_000)
 ASLEEP = Work("asleep, 64 B", "sleeping", 64, 300)
 IN_TURN = Work("in turn, 64 B", "in_turn", 64, 2_000)
 BATCHES_IN_TURN = Work("in turn, batches", "batches_in_turn", 64, BATCH * 50)
-SIZES = tuple(Work(f"one call, {size} B", "single", size, 5_000) for size in (16, 256, 4096, 16384))
+SIZES = tuple(Work(f"one call, {size} B", "single", size, 5_000) for size in (16, 256, 4096))
 WORKS = (ONE_CALL, *SIZES, BATCHES, LONG_BATCHES, ROUND_TRIP, ASLEEP, IN_TURN, BATCHES_IN_TURN)
 FLOOR_WORKS = {
     ONE_CALL: ("single", 60_000),

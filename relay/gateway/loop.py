@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 
 import structlog
 
-from relay.gateway.engine.commands import Broadcast, Command, Publish, Recheck, SendToClient, SendToManager, Upstream
+from relay.gateway.engine.commands import (
+    Broadcast,
+    Command,
+    Publish,
+    Recheck,
+    SendToClient,
+    SendToManager,
+    ServeUnicast,
+    Upstream,
+)
 from relay.gateway.engine.router import GatewayEngine
 from relay.gateway.settings import GatewaySettings
 from relay.observability import Counters
@@ -38,6 +47,8 @@ from relay.transport import (
     unsubscribe,
 )
 from relay.transport.reconnect import ReconnectTimer
+from relay.transport.sockets import receive_with_peer
+from relay.transport.udp import UdpPublisher
 
 __all__ = ["GatewayLoop"]
 
@@ -57,6 +68,7 @@ class GatewayLoop:
 
     Args:
         broadcast: to clients on this host, where there is one; it stays the caller's.
+        udp: likewise, to clients on the network.
     """
 
     def __init__(
@@ -67,9 +79,10 @@ class GatewayLoop:
         counters: Counters,
         *,
         broadcast: ClientBroadcast | None = None,
+        udp: UdpPublisher | None = None,
     ) -> None:
         self._settings, self._engine, self._counters = settings, engine, counters
-        self._broadcast = broadcast
+        self._broadcast, self._udp, self._requester = broadcast, udp, ""
         heartbeat = settings.heartbeat_ms
         # libzmq cuts off a peer at twice the limit; up to the limit the engine answers with a reason.
         client = SocketLimits(
@@ -200,7 +213,11 @@ class GatewayLoop:
     def _drain(self, socket: Socket, handle: Callable[[list[bytes]], Iterable[Command]]) -> None:
         """Handle a bounded burst, so that no socket starves another."""
         for _ in range(_SUBSCRIPTIONS_BURST if socket is self.xpub else _BURST):
-            frames = receive(socket)
+            if socket is self.router and self._settings.udp_unicast_clients:
+                # A stream goes only to the address of the TCP connection, so a request cannot aim it at a third party.
+                frames, self._requester = receive_with_peer(socket)
+            else:
+                frames = receive(socket)
             if frames is None:
                 return
             self._execute(handle(frames))
@@ -226,6 +243,9 @@ class GatewayLoop:
             self._counters.set("broadcast.written", self._broadcast.records())
             self._counters.set("broadcast.unencodable", self._broadcast.unencodable)
             self._counters.set("broadcast.refused", self._broadcast.refused)
+        if self._udp is not None:
+            for name, value in self._udp.poll(time.monotonic_ns()).items():
+                self._counters.set(f"udp.{name}", value)
 
     def _poll_rings(self, rings: RingReceiver, poller: Poller) -> None:
         started, ended = rings.poll(time.monotonic_ns())
@@ -295,15 +315,10 @@ class GatewayLoop:
                     if send(self.router, frames) is not SendOutcome.SENT:
                         self._counters.add("replies.undeliverable")
                 case SendToManager(frames, otherwise):
-                    if send(self.manager, frames) is SendOutcome.SENT:
-                        self._requests.worked()
-                        continue
-                    self._counters.add("requests.unavailable")
-                    self._engine.in_flight -= 1
-                    self._execute([otherwise])
-                    if self._requests.failed(time.monotonic_ns()):
-                        self._counters.add("manager.reconnects")
-                        reconnect(self.manager, self._settings.manager_request_endpoint)
+                    self._send_to_manager(frames, otherwise)
+                case ServeUnicast(port, topics):
+                    if self._udp is None or not self._udp.serve(self._requester, port, topics):
+                        self._counters.add("udp.refused")
                 case Recheck(topic):
                     self._unsure.add(topic)
                     self._canary.ask()
@@ -312,3 +327,14 @@ class GatewayLoop:
                 case Upstream(topic, on):
                     for socket in (self.published, self.fast_path):
                         (subscribe if on else unsubscribe)(socket, topic)
+
+    def _send_to_manager(self, frames: Sequence[bytes], otherwise: Command) -> None:
+        if send(self.manager, frames) is SendOutcome.SENT:
+            self._requests.worked()
+            return
+        self._counters.add("requests.unavailable")
+        self._engine.in_flight -= 1
+        self._execute([otherwise])
+        if self._requests.failed(time.monotonic_ns()):
+            self._counters.add("manager.reconnects")
+            reconnect(self.manager, self._settings.manager_request_endpoint)

@@ -5,9 +5,12 @@ from __future__ import annotations
 import secrets
 import signal
 import threading
+from contextlib import ExitStack
+from functools import partial
 
 import structlog
 
+from relay.errors import SettingsError
 from relay.gateway.descriptors import OWN_DESCRIPTORS, allow_descriptors
 from relay.gateway.engine.router import GatewayEngine, GatewayFacts
 from relay.gateway.loop import GatewayLoop
@@ -16,6 +19,7 @@ from relay.observability import StatusServer, new_counters, watch_parent
 from relay.observability.shared_counters import SHARED_MEMORY_OFF
 from relay.protocol.envelope import EnvelopeLimits
 from relay.transport import ClientBroadcast, Waker, new_context
+from relay.transport.udp import UdpPublisher, host_of
 
 __all__ = ["run_gateway"]
 
@@ -28,11 +32,21 @@ def run_gateway(settings: GatewaySettings, *, parent_pid: int | None = None) -> 
     Raises:
         SettingsError: an address cannot be bound.
     """
+    with ExitStack() as opened:
+        return _run(settings, parent_pid, opened)
+
+
+def _run(settings: GatewaySettings, parent_pid: int | None, opened: ExitStack) -> int:
     waker, stopping = Waker(), threading.Event()
     counters, shared = new_counters("gateway", shared_memory=settings.shared_memory)
     relay_epoch = secrets.randbits(63)
     _allow_connections(settings.connections_max)
     broadcast = _open_broadcast(settings, relay_epoch)
+    if broadcast is not None:
+        opened.callback(broadcast.close)
+    udp = _open_udp(settings, relay_epoch, broadcast)
+    if udp is not None:
+        opened.callback(udp.close)
     facts = GatewayFacts(
         relay_epoch=relay_epoch,
         source_id=settings.source_id,
@@ -43,15 +57,13 @@ def run_gateway(settings: GatewaySettings, *, parent_pid: int | None = None) -> 
         address=settings.subscribe_endpoint,
         broadcast_name=broadcast.name if broadcast is not None else "",
         host_id=broadcast.host_id if broadcast is not None else "",
+        udp_group=settings.udp_group,
+        udp_source=udp.source if udp is not None else "",
+        has_udp_unicast=settings.udp_unicast_clients > 0,
     )
     engine = GatewayEngine(facts, EnvelopeLimits(settings.request_bytes_max, settings.request_frames_max), counters.add)
     context = new_context(sockets_max=settings.connections_max)
-    try:
-        loop = GatewayLoop(settings, engine, context, counters, broadcast=broadcast)
-    except BaseException:
-        if broadcast is not None:
-            broadcast.close()
-        raise
+    loop = GatewayLoop(settings, engine, context, counters, broadcast=broadcast, udp=udp)
 
     def stop() -> None:
         stopping.set()
@@ -79,8 +91,6 @@ def run_gateway(settings: GatewaySettings, *, parent_pid: int | None = None) -> 
     finally:
         status.close()
         loop.close()
-        if broadcast is not None:
-            broadcast.close()
         context.term()
         waker.close()
         if shared is not None:
@@ -98,16 +108,29 @@ def _allow_connections(connections_max: int) -> None:
 
 
 def _open_broadcast(settings: GatewaySettings, relay_epoch: int) -> ClientBroadcast | None:
-    """Return the broadcast to clients on this host, None where it is switched off or cannot be had."""
-    if not settings.client_broadcast or settings.shared_memory == SHARED_MEMORY_OFF:
-        return None
+    """Return the broadcast that local clients and UDP streams read; None if it is not needed or cannot be had."""
+    create = partial(
+        ClientBroadcast,
+        relay_epoch,
+        folder=settings.shared_memory,
+        length=settings.client_broadcast_bytes,
+        body_bytes_max=settings.published_bytes_max,
+    )
+    if settings.client_broadcast and settings.shared_memory != SHARED_MEMORY_OFF:
+        try:
+            return create()
+        except LookupError as error:
+            _LOG.info("no_client_broadcast", reason=str(error))
     try:
-        return ClientBroadcast(
-            relay_epoch,
-            folder=settings.shared_memory,
-            length=settings.client_broadcast_bytes,
-            body_bytes_max=settings.published_bytes_max,
-        )
+        return create(is_shared=False) if settings.uses_udp else None
     except LookupError as error:
-        _LOG.info("no_client_broadcast", reason=str(error))
+        raise SettingsError(f"UDP needs the accelerator; run `make accelerator` or turn UDP off ({error})") from error
+
+
+def _open_udp(settings: GatewaySettings, relay_epoch: int, broadcast: ClientBroadcast | None) -> UdpPublisher | None:
+    if broadcast is None or not settings.uses_udp:
         return None
+    interface = settings.udp_interface or host_of(settings.subscribe_endpoint)
+    return UdpPublisher(
+        broadcast, relay_epoch, group=settings.udp_group, interface=interface, clients_max=settings.udp_unicast_clients
+    )

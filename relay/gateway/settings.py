@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from ipaddress import IPv4Address
 from typing import Annotated, ClassVar, Literal
 
-from pydantic import Field
+from pydantic import Field, field_validator
 from pydantic_settings import SettingsConfigDict
 
 from relay.config import ApplicationSettings
@@ -57,6 +59,12 @@ class GatewaySettings(ApplicationSettings):
     )
     client_broadcast_bytes: int = Field(16 * 1024 * 1024, ge=4096, le=1024 * 1024 * 1024)
     """How far a shared-memory client may lag; rounded up to a power of two that holds 8 of the largest messages."""
+    udp_group: str = ""
+    """Multicast group for market data, such as 239.10.0.1:40123 (odd last byte); empty is off. Trusted LANs only."""
+    udp_interface: str = ""
+    """Local IPv4 address that UDP is sent from; empty: that of subscribe_endpoint, or else the default route's."""
+    udp_unicast_clients: int = Field(0, ge=0, le=256)
+    """How many clients may each get a UDP stream of their own, where multicast does not reach them."""
     drain_ms: int = Field(2_000, ge=0, le=60_000, description="how long SIGTERM waits for replies in flight")
     catalog_uri: str = Field("", description="Iceberg catalog as a client reaches it, without secrets")
     catalog_name: str = "lake"
@@ -71,3 +79,17 @@ class GatewaySettings(ApplicationSettings):
     """Address that the status endpoint binds."""
     status_port: int = Field(9101, ge=0, le=65_535)
     """Port of ``/health``, ``/status`` and ``/metrics``; 0 picks a free one."""
+
+    @field_validator("udp_group")
+    @classmethod
+    def _check_group(cls, group: str) -> str:
+        host, _, port = group.partition(":")
+        with suppress(ValueError):
+            if not group or (IPv4Address(host).is_multicast and int(IPv4Address(host)) % 2 and 0 < int(port) < 65_536):
+                return group
+        raise ValueError("expected a multicast address with an odd last byte, and a port, such as 239.10.0.1:40123")
+
+    @property
+    def uses_udp(self) -> bool:
+        """Whether market data is offered over UDP."""
+        return bool(self.udp_group or self.udp_unicast_clients)

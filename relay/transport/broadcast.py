@@ -8,10 +8,15 @@ shared. A record is the very message: topic, version and body as they go through
 from __future__ import annotations
 
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.topics import TOPIC_BYTES_MAX
 from relay.transport.segments import BROADCAST_PREFIX, RING_RECORD_BYTES_MAX, Places, memory_token, remove_stale
+from relay.transport.source import SourceState
+
+if TYPE_CHECKING:
+    import relay_accel
 
 __all__ = ["BroadcastReader", "ClientBroadcast", "record_of", "split_record"]
 
@@ -43,9 +48,10 @@ class ClientBroadcast:
         folder: of shared memory; empty for the usual one.
         length: bytes at least; more where one message would not fit otherwise, and always a power of two.
         body_bytes_max: longest body that comes by sockets.
+        is_shared: False keeps it inside this process, for UDP alone; it then has no name.
 
     Attributes:
-        name: of the segment.
+        name, length: of the segment.
         host_id: see :func:`~relay.transport.segments.memory_token`.
         transmitter: for the native way.
         refused: how many records it did not take; readers miss their stamps and ask for a replay.
@@ -54,7 +60,9 @@ class ClientBroadcast:
         LookupError: memory cannot be shared; the text says why.
     """
 
-    def __init__(self, relay_epoch: int, *, folder: str, length: int, body_bytes_max: int) -> None:
+    def __init__(
+        self, relay_epoch: int, *, folder: str, length: int, body_bytes_max: int, is_shared: bool = True
+    ) -> None:
         try:
             import relay_accel
             from relay.transport.sbe_records import SbeRecords
@@ -62,16 +70,18 @@ class ClientBroadcast:
             raise LookupError(f"the accelerator is not installed, or of another version: {error}") from error
         place: Places = {"directory": folder or None}
         needed = _RECORD_SHARE * (max(TOPIC_BYTES_MAX + body_bytes_max, RING_RECORD_BYTES_MAX) + _FRAME_BYTES_MAX)
-        self.name = f"{BROADCAST_PREFIX}{relay_epoch:x}"
+        self.name = f"{BROADCAST_PREFIX}{relay_epoch:x}" if is_shared else ""
+        self.length = 1 << (max(length, needed) - 1).bit_length()
         try:
-            remove_stale(place)
-            self._segment = relay_accel.Broadcast.create(
-                self.name, 1 << (max(length, needed) - 1).bit_length(), replace_stale=True, **place
-            )
-            self.transmitter = self._segment.transmitter()
+            if is_shared:
+                remove_stale(place)
+                self._segment = relay_accel.Broadcast.create(self.name, self.length, replace_stale=True, **place)
+                self.transmitter, self._receiver = self._segment.transmitter(), self._segment.receiver()
+            else:
+                self.transmitter, self._receiver = relay_accel.Broadcast.heap(self.length)
         except relay_accel.AccelError as error:
             raise LookupError(f"{error} ({error.code})") from error
-        self.host_id = memory_token(folder)
+        self.host_id = memory_token(folder) if is_shared else ""
         self.refused = 0
         self._topics: set[bytes] = set()
         self._sbe = SbeRecords(relay_epoch)
@@ -86,10 +96,9 @@ class ClientBroadcast:
         """How many messages were wanted in SBE and have no form in it."""
         return self._sbe.unencodable
 
-    @property
-    def length(self) -> int:
-        """Bytes of the ring."""
-        return self._segment.length
+    def receiver(self) -> relay_accel.Receiver:
+        """Return a reader for another thread of this process, starting after the last record."""
+        return self._receiver.another()
 
     def want(self, topic: bytes, *, on: bool, is_sbe: bool = False) -> None:
         """Note that clients want a topic here, or that no client does any more; in SBE, or as it comes."""
@@ -131,8 +140,9 @@ class ClientBroadcast:
         import relay_accel
 
         self.transmitter.close()
-        with suppress(relay_accel.AccelError):
-            self._segment.unlink()
+        if self.name:
+            with suppress(relay_accel.AccelError):
+                self._segment.unlink()
 
 
 class BroadcastReader:
@@ -188,9 +198,9 @@ class BroadcastReader:
         """Look without sleep for at most so long; return whether there is something. Lets other threads run."""
         return self._receiver.spin(seconds)
 
-    def is_writer_gone(self) -> bool:
-        """Return whether the relay has left, or is proven dead. Asks the system: not for each message."""
-        return self._receiver.transmitter_state()[0] in _GONE
+    def state(self) -> SourceState:
+        """Return GONE if the relay has left, or is proven dead. Asks the system: not for each message."""
+        return SourceState.GONE if self._receiver.transmitter_state()[0] in _GONE else SourceState.LIVE
 
     def close(self) -> None:
         """End it; its bell is taken down."""

@@ -31,6 +31,7 @@ __all__ = [
     "open_async_socket",
     "open_socket",
     "receive",
+    "receive_with_peer",
     "reconnect",
     "send",
     "subscribe",
@@ -199,6 +200,19 @@ def receive(socket: Socket) -> list[bytes] | None:
     except zmq.Again:
         return None
     return frames
+
+
+def receive_with_peer(socket: Socket) -> tuple[list[bytes] | None, str]:
+    """As :func:`receive`, with the IP address of the connection that the message came by; empty if there is none."""
+    try:
+        frames = socket.recv_multipart(zmq.DONTWAIT, copy=False)
+    except zmq.Again:
+        return None, ""
+    try:
+        peer = str(frames[-1]["Peer-Address"])
+    except zmq.ZMQError:
+        peer = ""
+    return [frame.bytes for frame in frames], peer
 
 
 def connect_socket(socket: zmq.Socket[bytes] | AsyncSocket, endpoint: str) -> None:

@@ -1,4 +1,4 @@
-"""Market data reach a client the same by TCP and by shared memory: what comes, in which order, and what is said."""
+"""Market data reach a client the same by TCP, shared memory and UDP: the same items and events in the same order."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ import pytest
 
 from relay.protocol.v1 import market_pb2
 from relay_client import AsyncClient, Bar, Client, Gap, HistoryJoined, Loss, Repaired, Tick
-from tests.support.accelerator import accelerator
+from relay_client.engine.route import Route
+from tests.support.accelerator import accelerator, has_accelerator
 from tests.support.client_world import BTC, GatewayWorld, ready_world
 from tests.support.live_world import BTC_TICK, FIRST_NS, LiveWorld, gap
-from tests.support.processes import wait_until
+from tests.support.processes import free_port, wait_until
 
 WITH_TICKS = (BTC_TICK, f"{BTC}|gap", f"{BTC}|heartbeat")
 BARS = f"{BTC}|ohlc:60"
@@ -23,7 +24,8 @@ BARS = f"{BTC}|ohlc:60"
 @pytest.fixture(scope="module")
 def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GatewayWorld]:
     """One gateway for all tests; each has clients and a publisher of its own."""
-    with ready_world(tmp_path_factory.mktemp("world")) as running:
+    udp = {"udp_group": f"239.255.77.1:{free_port()}", "udp_unicast_clients": 64} if has_accelerator() else {}
+    with ready_world(tmp_path_factory.mktemp("world"), **udp) as running:
         yield running
 
 
@@ -34,12 +36,15 @@ def live(world: GatewayWorld) -> Iterator[LiveWorld]:
     running.close()
 
 
-@pytest.fixture(params=["tcp", "shm", "shm, spinning", "shm, sbe"])
-def way(request: pytest.FixtureRequest) -> dict[str, str]:
+@pytest.fixture(params=["tcp", "shm", "shm, spinning", "shm, sbe", "udp", "udp, unicast"])
+def way(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     """Settings of a client."""
     transport, _, special = request.param.partition(", ")
-    if transport == "shm":
+    if transport != "tcp":
         accelerator()
+    if special == "unicast":  # the gateway's last offer; the client would take the group first
+        on_offer = Route.on_offer
+        monkeypatch.setattr(Route, "on_offer", lambda route, epoch, offers: on_offer(route, epoch, offers[-1:]))
     idle, encoding = ("spin" if special == "spinning" else "sleep"), ("sbe" if special == "sbe" else "protobuf")
     return {"transport": transport, "idle": idle, "encoding": encoding}
 
@@ -52,7 +57,7 @@ def client(world: GatewayWorld, way: dict[str, str]) -> Iterator[Client]:
 
 def until_by(subscription, way: dict[str, str]) -> None:
     wait_until(lambda: subscription.transport == way["transport"], what=f"data by {way['transport']}")
-    assert subscription.transport_reason == ("" if way["transport"] == "shm" else "asked for")
+    assert subscription.transport_reason == ("" if way["transport"] != "tcp" else "asked for")
 
 
 def ids(subscription, count: int) -> list[int]:

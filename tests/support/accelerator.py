@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import importlib
 import os
 from types import ModuleType
 
 import pytest
 
-__all__ = ["accelerator"]
+__all__ = ["accelerator", "has_accelerator"]
 
 
 def accelerator() -> ModuleType:
@@ -21,3 +22,12 @@ def accelerator() -> ModuleType:
             f"the accelerator is not built: {error}; `make clean`, then again with cargo", allow_module_level=True
         )
     return relay_accel
+
+
+def has_accelerator() -> bool:
+    """Return whether it can be imported."""
+    try:
+        importlib.import_module("relay_accel")
+    except ImportError:
+        return False
+    return True

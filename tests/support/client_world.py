@@ -277,7 +277,8 @@ class ScriptedManager:
 class GatewayWorld:
     """The gateway process and its manager; clients are made by :meth:`client`."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, **gateway_settings: object) -> None:
+        self._gateway_settings = gateway_settings
         self.tables = TableSettings(f"sqlite:///{folder}/catalog.db", f"file://{folder}/warehouse")
         names = ("request", "subscribe", "fast_path", "manager_publish", "manager_request")
         self.ports = {name: free_port() for name in names}
@@ -292,6 +293,7 @@ class GatewayWorld:
             "RELAY_GATEWAY_CATALOG_URI": self.tables.catalog_uri,
             "RELAY_GATEWAY_WAREHOUSE": self.tables.warehouse,
         }
+        environment |= {f"RELAY_GATEWAY_{n.upper()}": str(value) for n, value in self._gateway_settings.items()}
         return ForkedRelay(["gateway"], log=self._log, environment=environment)
 
     def settings(self, **changes: object) -> ClientSettings:
@@ -326,9 +328,9 @@ class GatewayWorld:
 
 
 @contextmanager
-def ready_world(folder: Path) -> Iterator[GatewayWorld]:
+def ready_world(folder: Path, **gateway_settings: object) -> Iterator[GatewayWorld]:
     """A gateway that hears its manager, for the length of a block."""
-    world = GatewayWorld(folder)
+    world = GatewayWorld(folder, **gateway_settings)
     try:
         world.until_ready()
         yield world

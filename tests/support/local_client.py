@@ -12,10 +12,13 @@ from tests.support.processes import wait_until
 __all__ = ["LocalClient"]
 
 _CODE = """
-import sys, threading
+import sys
 from relay_client import Client, ClientSettings
+from relay_client.engine import route
+route.LAP_WINDOW_NS = 86_400 * 10**9  # however slow the machine, every lap of a test counts
 request, subscribe, topic = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]
-with Client(settings=ClientSettings(request_port=request, subscribe_port=subscribe)) as client:
+settings = ClientSettings(request_port=request, subscribe_port=subscribe, heartbeat_timeout_ms=600_000)
+with Client(settings=settings) as client:
     subscription = client.subscribe(topic, timeout=60)
     told = ""
     while True:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import keyword
 from collections import namedtuple
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal, Protocol
 
 from relay_accel._sbe import DecodeError, EncodeError
 from relay_accel.record_types import At, Bytes, Characters, Field, Number
@@ -13,7 +13,6 @@ if TYPE_CHECKING:
     import numpy as np
     import numpy.typing as npt
 
-    from relay_accel.record_codec import RecordCodec
 
 __all__ = ["array_over", "bytes_of", "declared_by", "dtype_of"]
 
@@ -27,6 +26,21 @@ _REASONS = {
     "M": "a time needs its unit in its name; use i8 and a name such as at_ns",
     "m": "a duration needs its unit in its name; use i8 and a name such as wait_ns",
 }
+
+
+class _Layout(Protocol):
+    """What is needed here of a ``RecordCodec``."""
+
+    @property
+    def value(self) -> type[Any]: ...
+    @property
+    def fields(self) -> tuple[Field, ...]: ...
+    @property
+    def length(self) -> int: ...
+    @property
+    def padding(self) -> tuple[tuple[int, int], ...]: ...
+    @property
+    def dtype(self) -> np.dtype[Any]: ...
 
 
 def declared_by(dtype: npt.DTypeLike, name: str) -> tuple[type, int, Literal["little", "big"]]:
@@ -83,7 +97,7 @@ def dtype_of(fields: tuple[Field, ...], length: int, order: str) -> np.dtype[Any
     return found
 
 
-def array_over(codec: RecordCodec[Any], raw: memoryview, base: int) -> npt.NDArray[Any]:
+def array_over(codec: _Layout, raw: memoryview, base: int) -> npt.NDArray[Any]:
     """See :meth:`RecordCodec.to_numpy`; ``base`` is the offset of ``raw``, for errors."""
     np, dtype = _numpy(), codec.dtype
     found: npt.NDArray[Any] = np.frombuffer(raw, dtype) if raw.nbytes else np.empty(0, dtype)
@@ -95,7 +109,7 @@ def array_over(codec: RecordCodec[Any], raw: memoryview, base: int) -> npt.NDArr
     return found
 
 
-def bytes_of(codec: RecordCodec[Any], records: npt.NDArray[Any]) -> memoryview:
+def bytes_of(codec: _Layout, records: npt.NDArray[Any]) -> memoryview:
     """See :meth:`RecordCodec.from_numpy`."""
     np = _numpy()
     if not isinstance(records, np.ndarray) or records.dtype != codec.dtype or records.ndim != 1:
@@ -120,7 +134,7 @@ def _octets(records: npt.NDArray[Any], length: int) -> npt.NDArray[np.uint8]:
     return found
 
 
-def _unknown(codec: RecordCodec[Any], records: npt.NDArray[Any]) -> tuple[Field, int] | None:
+def _unknown(codec: _Layout, records: npt.NDArray[Any]) -> tuple[Field, int] | None:
     """The first record with an enum's value that is not allowed; one pass for each enum."""
     for field in codec.fields:
         if field.allowed is not None:
@@ -142,7 +156,7 @@ def _is_known(column: npt.NDArray[Any], allowed: list[Any]) -> npt.NDArray[np.bo
     return found
 
 
-def _says(codec: RecordCodec[Any], field: Field, records: npt.NDArray[Any], index: int) -> str:
+def _says(codec: _Layout, field: Field, records: npt.NDArray[Any], index: int) -> str:
     value = records[field.name][index].tolist()
     return f"{codec.value.__name__}.{field.name} is {value!r}, expected {field.expected}"
 

@@ -251,7 +251,8 @@ def generate(schema: Schema, source: str) -> str:
     """
     from relay_accel.sbe_module import module_text
 
-    return module_text(schema, source)
+    messages = [schema.messages[name] for name in schema.messages]
+    return module_text(messages, source, package=schema.package, schema_id=schema.id, version=schema.version)
 
 
 def generate_rust(schema: Schema) -> str:

@@ -6,12 +6,9 @@ import json
 import keyword
 from collections.abc import Iterable
 from enum import Enum
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from relay_accel.sbe_rows import described
-
-if TYPE_CHECKING:
-    from relay_accel.sbe import Schema
 
 __all__ = ["module_text"]
 
@@ -41,15 +38,15 @@ SCHEMA = sbe.load(Path(__file__).parent{path})
 '''
 
 
-def module_text(schema: Schema, source: str) -> str:
+def module_text(messages: list[Any], source: str, *, package: str, schema_id: int, version: int) -> str:
     """See :func:`relay_accel.sbe.generate`."""
-    layouts = [described(schema.messages[name]) for name in schema.messages]
+    layouts = [described(message) for message in messages]
     classes = _distinct([layout["name"] for layout in layouts])
     names = sorted({"SCHEMA", *classes})
     text = _HEAD.format(
-        package="".join(letter if letter.isalnum() or letter in "._- " else "?" for letter in schema.package),
-        id=schema.id,
-        version=schema.version,
+        package="".join(letter if letter.isalnum() or letter in "._- " else "?" for letter in package),
+        id=schema_id,
+        version=version,
         names="[" + ", ".join(f'"{name}"' for name in names) + "]",
         path="".join(f" / {json.dumps(part)}" for part in source.split("/")),
     )

@@ -53,8 +53,8 @@ class Client:
     Args:
         host: of the relay; else ``RELAY_CLIENT_HOST``, the file, 127.0.0.1.
         request_port, subscribe_port: of the relay; else as above, 5559 and 5558.
-        transport: of market data: ``auto`` takes the relay's shared memory where it is on this host, else ``tcp``;
-            ``shm`` ends subscriptions with an error where that cannot be had. ``Subscription.transport`` says which.
+        transport: for market data. ``auto`` tries shared memory, then UDP multicast, then ``tcp``. ``shm`` and ``udp``
+            end subscriptions with an error if unavailable. ``Subscription.transport`` says which is in use.
         idle: waiting for shared memory: ``sleep``, or ``spin``, which is quicker and keeps a processor busy.
         encoding: of what comes by shared memory: ``protobuf`` or ``sbe``; the same values either way.
         settings: everything else; read from environment and file when left out.

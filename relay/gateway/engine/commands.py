@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["Broadcast", "Command", "Publish", "Recheck", "SendToClient", "SendToManager", "Upstream"]
+__all__ = ["Broadcast", "Command", "Publish", "Recheck", "SendToClient", "SendToManager", "ServeUnicast", "Upstream"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,4 +59,12 @@ class Recheck:
     topic: bytes
 
 
-Command = SendToClient | SendToManager | Publish | Upstream | Broadcast | Recheck
+@dataclass(frozen=True, slots=True)
+class ServeUnicast:
+    """Stream these topics, or all if there are none, to a UDP port of the client whose request is being handled."""
+
+    port: int
+    topics: tuple[bytes, ...]
+
+
+Command = ServeUnicast | SendToClient | SendToManager | Publish | Upstream | Broadcast | Recheck

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from relay.errors import PeerError
-from relay.gateway.engine.commands import Command, Publish, SendToClient, SendToManager, Upstream
+from relay.gateway.engine.commands import Command, Publish, SendToClient, SendToManager, ServeUnicast, Upstream
 from relay.gateway.engine.replies import refusal, reply_routing, unavailable
 from relay.gateway.engine.subscriptions import UpstreamTopics
 from relay.protocol.codes import RejectReason
@@ -55,6 +55,8 @@ class GatewayFacts:
         catalog_uri, catalog_name, warehouse, object_store_endpoint: where clients find the tables; never secrets.
         address: of the TCP transport, as a client reaches it.
         broadcast_name, host_id: of the transport by shared memory; empty where there is none.
+        udp_group, udp_source: the multicast group and the address that sends to it; empty where there is none.
+        has_udp_unicast: whether clients may ask for a UDP stream of their own.
     """
 
     relay_epoch: int
@@ -66,6 +68,9 @@ class GatewayFacts:
     address: str = ""
     broadcast_name: str = ""
     host_id: str = ""
+    udp_group: str = ""
+    udp_source: str = ""
+    has_udp_unicast: bool = False
 
     def transports(self) -> list[common_pb2.Transport]:
         """Return the ways to market data, the one that is always there first."""
@@ -74,6 +79,11 @@ class GatewayFacts:
             shared = common_pb2.Transport(kind=common_pb2.Transport.SHM, host_id=self.host_id)
             shared.address, shared.record_versions[:] = self.broadcast_name, [VERSION, SBE_VERSION]
             transports.append(shared)
+        udp = common_pb2.Transport.UDP
+        if self.udp_group:
+            transports.append(common_pb2.Transport(kind=udp, address=self.udp_group, host_id=self.udp_source))
+        if self.has_udp_unicast:
+            transports.append(common_pb2.Transport(kind=udp))
         return transports
 
 
@@ -266,8 +276,10 @@ class GatewayEngine:
             transports=facts.transports(),
             server_time=now_ns,
         )
+        topics = tuple(topic[:TOPIC_BYTES_MAX] for topic in probe.udp_topics)
         return [
-            Publish((probe_topic(probe.nonce).encode(), *encode(probe))),
+            *([ServeUnicast(probe.udp_port, topics)] if probe.udp_port and facts.has_udp_unicast else []),
+            Publish((probe_topic(probe.nonce).encode(), *encode(request_pb2.Probe(nonce=probe.nonce)))),
             SendToClient((*routing, *encode(reply))),
         ]
 

@@ -28,7 +28,8 @@ needs_cargo = pytest.mark.skipif(not shutil.which("cargo"), reason="no cargo: th
         pytest.param("churn", 10, "proxy_rate_to_relay_subscribing_200_topics", marks=pytest.mark.soak),
         ("decode_merge", 2, "decode_to_parquet_write"),
         ("live_parse", 16, "time_Binance_to_plain"),
-        pytest.param("rings", 45, "in_turn_ours_to_ceiling", marks=needs_accelerator),
+        pytest.param("rings", 42, "in_turn_ours_to_ceiling", marks=needs_accelerator),
+        pytest.param("udp", 8, "pyzmq_to_python_rate", marks=[needs_accelerator, needs_cargo, pytest.mark.soak]),
         pytest.param("codecs", 23, "python_decode_to_struct", marks=[needs_accelerator, needs_cargo]),
     ],
 )

@@ -13,6 +13,7 @@ import zmq
 from relay.protocol.envelope import encode
 from relay.protocol.v1 import common_pb2, market_pb2, request_pb2
 from relay.transport import BroadcastReader, ClientBroadcast, split_record
+from relay.transport.source import SourceState
 from tests.support.accelerator import accelerator
 from tests.support.gateway import Gateway
 from tests.support.processes import wait_until
@@ -126,9 +127,9 @@ def test_a_reader_that_sleeps_in_a_poller_is_woken(gateway: Gateway) -> None:
 def test_the_memory_of_a_killed_relay_is_removed_by_the_next_start_and_readers_know(gateway: Gateway) -> None:
     reader = open_reader(gateway, is_spinning=False)
     (_, shared) = told(gateway)[1]
-    assert not reader.is_writer_gone()
+    assert reader.state() is SourceState.LIVE
     gateway.process.kill()
-    wait_until(reader.is_writer_gone, what="the relay's death to be seen")
+    wait_until(lambda: reader.state() is SourceState.GONE, what="the relay's death to be seen")
     # Another relay that starts on this machine meanwhile may have removed it.
     with pytest.raises(LookupError, match=r"gone|NOT_FOUND"):
         BroadcastReader(

@@ -109,7 +109,7 @@ def test_what_overtook_a_client_is_repaired_and_after_some_times_it_goes_back_to
             wait_until(lambda end=sent: len(client.ticks()) >= end, what="all ticks, by repair")
         assert client.ticks() == list(range(1, sent + 1))
         client.until_by("tcp")
-        assert client.way()[1:] == (LAPS_MAX, f"it was overtaken {LAPS_MAX} times within 10 s")
+        assert client.way()[1:] == (LAPS_MAX, f"it was overtaken {LAPS_MAX} times within 86400 s")
         live.trade(range(sent + 1, sent + 1_001))
         wait_until(lambda: len(client.ticks()) >= sent + 1_000, what="ticks by the socket")
         assert client.ticks()[-1_000:] == list(range(sent + 1, sent + 1_001))
@@ -303,7 +303,7 @@ def test_when_sixteen_readers_sleep_already_a_further_one_takes_tcp_and_a_spinni
         sleeper.close()
 
 
-@pytest.mark.parametrize("wrong", [{"transport": "udp"}, {"idle": "wait"}])
+@pytest.mark.parametrize("wrong", [{"transport": "quic"}, {"idle": "wait"}])
 def test_a_way_that_there_is_none_of_is_refused(wrong: dict[str, str]) -> None:
     from relay_client import Client
 

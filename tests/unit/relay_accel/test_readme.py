@@ -14,7 +14,7 @@ from tests.unit.relay_accel.sbe_codec.schemas import schema_of
 
 accelerator()
 FOLDER = Path(__file__).resolve().parents[3] / "accelerator"
-PAGES = [FOLDER / "README.md", *sorted(FOLDER.glob("docs/*.md"))]
+PAGES = [FOLDER / "README.md", FOLDER.parent / "docs" / "udp.md", *sorted(FOLDER.glob("docs/*.md"))]
 SAMPLES = {
     f"{page.stem}-{number}": code
     for page in PAGES

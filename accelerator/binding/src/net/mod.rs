@@ -1,6 +1,7 @@
 //! `relay_accel._net`: UDP endpoints. The public classes in `relay_accel/net/` add defaults, names and blocking calls.
 
 mod convert;
+mod filter;
 mod publication;
 mod sockets;
 mod subscription;
@@ -15,6 +16,7 @@ pub(crate) fn register(parent: &Bound<'_, PyModule>) -> PyResult<()> {
     let module = PyModule::new(parent.py(), "relay_accel._net")?;
     module.add_class::<publication::PublicationHandle>()?;
     module.add_class::<subscription::SubscriptionHandle>()?;
+    module.add_class::<filter::PrefixFilter>()?;
     module.add_class::<sockets::SocketHandle>()?;
     parent.py().import("sys")?.getattr("modules")?.set_item("relay_accel._net", &module)?;
     parent.add("_net", module)

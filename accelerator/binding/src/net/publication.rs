@@ -11,6 +11,7 @@ use relay_accel_net::publication::{FlowControl, Options, Publication};
 use relay_accel_net::{Engine, Refusal};
 
 use super::convert::{self, Arguments};
+use super::filter::PrefixFilter;
 use crate::buffers::{listed, with_bytes};
 use crate::rings::broadcast::Receiver;
 
@@ -89,7 +90,7 @@ impl PublicationHandle {
         Ok((count, convert::outcome(result)))
     }
 
-    fn forward(&self, py: Python<'_>, receiver: &mut Receiver) -> PyResult<()> {
+    fn forward(&self, py: Python<'_>, receiver: &mut Receiver, only: Option<&PrefixFilter>) -> PyResult<()> {
         let (receiver, mut batch) = (receiver.open()?, FrameBatch::new());
         let longest = self.with(|endpoint| endpoint.engine.message_length_max())?;
         py.detach(|| -> Option<()> {
@@ -100,7 +101,9 @@ impl PublicationHandle {
                 if received.corrupt {
                     return None;
                 }
-                let records = batch.iter().map(|(_, record)| if record.len() > longest { &[] } else { record });
+                let prefixes = only.map(PrefixFilter::current);
+                let wanted = batch.iter().filter(|(_, record)| prefixes.as_ref().is_none_or(|set| set.matches(record)));
+                let records = wanted.map(|(_, record)| if record.len() > longest { &[] } else { record });
                 let messages: Vec<&[u8]> = records.chain(received.lapped.then_some(&[][..])).collect();
                 let mut rest = &messages[..];
                 while let (count, Err(Refusal::BackPressured)) = self.0.with(|endpoint| publish(endpoint, rest))? {

@@ -85,6 +85,7 @@ impl WireError {
     }
 
     /// The field has a value that it cannot have.
+    #[inline]
     pub(crate) fn invalid(field: &'static str, offset: usize, expected: Expected, got: impl Into<i128>) -> Self {
         Self { fault: Fault::Invalid, field, offset, expected, got: Got::Number(got.into()) }
     }

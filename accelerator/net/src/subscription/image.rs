@@ -44,7 +44,7 @@ impl Image {
         window: u64,
     ) -> Self {
         // Sized by the window that was asked for: a sender that waits for nobody runs past the one that is offered.
-        let capacity = (window.min((stream.term_length / 2).max(1 << 19)) + 1).next_power_of_two();
+        let capacity = window.min((stream.term_length / 2).max(1 << 19)) * 3 / 2;
         Self {
             stream,
             source,
@@ -120,7 +120,7 @@ impl Image {
             counts.duplicates += 1;
             return Some(());
         }
-        self.ring[(start & (self.capacity - 1)) as usize..][..bytes.len()].copy_from_slice(bytes);
+        self.ring[(start % self.capacity) as usize..][..bytes.len()].copy_from_slice(bytes);
         Some(())
     }
 
@@ -199,7 +199,7 @@ impl Image {
         }
         let (start, end, mut count) = (self.consumed, self.gaps.first().unwrap_or(self.highest), 0);
         while self.consumed < end && count < limit {
-            let bytes = &self.ring[(self.consumed & (self.capacity - 1)) as usize..];
+            let bytes = &self.ring[(self.consumed % self.capacity) as usize..];
             let (frame, position) = (Stored::at(bytes), self.consumed);
             self.consumed += aligned(frame.length) as u64;
             if frame.is_padding {

@@ -5,6 +5,7 @@ Addresses are ``"host:port"``, times are seconds. Nothing is encrypted or authen
 
 from __future__ import annotations
 
+from relay_accel._net import PrefixFilter
 from relay_accel.net.endpoint import Event
 from relay_accel.net.publication import Publication, PublicationState
 from relay_accel.net.sockets import Dealer, Dish, Radio, SafeDealer, SocketOptions
@@ -16,6 +17,7 @@ __all__ = [
     "Event",
     "ImageState",
     "LossError",
+    "PrefixFilter",
     "Publication",
     "PublicationState",
     "Radio",

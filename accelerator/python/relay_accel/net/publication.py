@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Literal, NamedTuple, Self
 
 from relay_accel._native import Receiver
-from relay_accel._net import PublicationHandle
+from relay_accel._net import PrefixFilter, PublicationHandle
 from relay_accel.aio import ready
 from relay_accel.net.endpoint import UdpEndpoint, countdown, resolve
 from relay_accel.outcome import Outcome
@@ -126,12 +126,12 @@ class Publication(UdpEndpoint):
         """Wait until all receivers have read everything; return False on timeout, or if there is no receiver."""
         return self._handle.flush(timeout)
 
-    def forward(self, receiver: Receiver) -> None:
+    def forward(self, receiver: Receiver, only: PrefixFilter | None = None) -> None:
         """Publish what a broadcast carries until another thread calls :meth:`close`, without the interpreter lock.
 
         Records are dropped while nobody listens. An empty message stands for records that were overwritten or too long.
         """
-        self._handle.forward(receiver)
+        self._handle.forward(receiver, only)
 
     def add_destination(self, address: str) -> None:
         """Also send to this address. Adding a name again resolves it again, and replaces its old address."""

@@ -11,7 +11,7 @@ from relay.config import ApplicationSettings
 
 __all__ = ["ClientSettings", "Encoding", "Idle", "Transport"]
 
-Transport = Literal["auto", "tcp", "shm"]
+Transport = Literal["auto", "tcp", "shm", "udp"]
 Idle = Literal["sleep", "spin"]
 Encoding = Literal["protobuf", "sbe"]
 
@@ -35,9 +35,10 @@ class ClientSettings(ApplicationSettings):
     request_endpoint: str = Field("", description="tcp://HOST:PORT; empty: made of host and request_port")
     subscribe_endpoint: str = Field("", description="tcp://HOST:PORT; empty: made of host and subscribe_port")
 
-    transport: Transport = Field(
-        "auto", description="of market data: auto (shared memory where the relay is on this host, else tcp), tcp, shm"
-    )
+    transport: Transport = "auto"
+    """For market data: tcp, shm, udp, or auto, which tries shared memory, then the gateway's multicast, then TCP."""
+    udp_interface: str = ""
+    """Local IPv4 address that receives UDP; empty: the one that reaches the gateway."""
     encoding: Encoding = Field(
         "protobuf", description="of ticks, bars and gaps that come by shared memory: protobuf or sbe"
     )

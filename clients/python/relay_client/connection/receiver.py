@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 
 from relay.observability.shared_counters import SHARED_MEMORY_OFF
 from relay.transport import BroadcastReader, Poller
+from relay.transport.source import RecordSource, SourceState
+from relay.transport.udp import JOIN_SECONDS, UdpReader, host_of
 from relay_client.common.settings import ClientSettings
 from relay_client.connection.dispatcher import LiveFeeds
 from relay_client.engine.commands import OpenBroadcast
@@ -22,6 +24,7 @@ __all__ = ["Received", "Receiver"]
 _LOG = logging.getLogger(__name__)
 
 _MS = 1_000_000
+_OPENING_POLL_MS = 5
 _SOCKETS_NS = 1_000_000
 """While records come without a pause, or it spins, the thread looks at its sockets so often."""
 _POLL_NS = 1_000_000_000
@@ -33,6 +36,8 @@ class Received(Enum):
     """What became of the broadcast in one turn."""
 
     FINE = "fine"
+    OPENED = "opened"
+    SILENT = f"no UDP stream arrived within {JOIN_SECONDS} s (check the firewall, multicast routing and udp_interface)"
     LAPPED = "lapped"
     CORRUPT = "its memory holds what no relay writes"
     GONE = "the relay that wrote it is gone"
@@ -53,7 +58,8 @@ class Receiver:
     def __init__(self, settings: ClientSettings, live: LiveFeeds, count: Callable[[str], None]) -> None:
         self._settings, self._live, self._count = settings, live, count
         self.poller = Poller()
-        self._reader: BroadcastReader | None = None
+        self._reader: RecordSource | None = None
+        self._opening_until_ns: int | None = None
         self._is_reading = self._is_reported = False
         self._sockets_due_ns = self._poll_due_ns = 0
         self._received_count = 0
@@ -63,24 +69,47 @@ class Receiver:
         """Whether a broadcast is read."""
         return self._is_reading
 
-    def open(self, offered: OpenBroadcast) -> None:
-        """Open a broadcast, to read what is written from now on.
+    @property
+    def is_opening(self) -> bool:
+        """Whether a UDP stream is awaited; :meth:`receive` tells how that ends."""
+        return self._opening_until_ns is not None
+
+    def open(self, offered: OpenBroadcast) -> int:
+        """Open a broadcast, to read what is written from now on. Return the port of a unicast stream, else 0.
 
         Raises:
             LookupError: with the reason why it cannot be read.
         """
         self.close()
+        if offered.transport == "udp":
+            return self._open_udp(offered)
+        self._open_shared(offered)
+        return 0
+
+    def _open_udp(self, offered: OpenBroadcast) -> int:
+        settings = self._settings
+        self._reader = reader = UdpReader(
+            offered.name,
+            relay_epoch=offered.relay_epoch,
+            relay_host=offered.host_id or host_of(settings.requests_at),
+            interface=settings.udp_interface,
+        )
+        self._opening_until_ns = time.monotonic_ns() + JOIN_SECONDS * 1000 * _MS
+        self._live.use_sbe(None)
+        self._live.expect_doubles(on=True)
+        return reader.port
+
+    def _open_shared(self, offered: OpenBroadcast) -> None:
         settings = self._settings
         if settings.shared_memory == SHARED_MEMORY_OFF:
             raise LookupError("shared memory is switched off")
-        reader = BroadcastReader(
+        self._reader = BroadcastReader(
             offered.name,
             relay_epoch=offered.relay_epoch,
             host_id=offered.host_id,
             folder=settings.shared_memory,
             is_spinning=settings.idle == "spin",
         )
-        self._reader = reader
         self._live.use_sbe(self._sbe_reader() if offered.is_sbe else None)
         if settings.encoding == "sbe" and not offered.is_sbe and not self._is_reported:
             self._is_reported = True
@@ -117,7 +146,7 @@ class Receiver:
                     break
         self._live.expect_doubles(on=False)
         reader.close()
-        self._reader, self._is_reading = None, False
+        self._reader, self._is_reading, self._opening_until_ns = None, False, None
 
     def wait(self, wait_ns: int) -> bool:
         """Wait until there is something, at most so long; return whether it is time to look at the sockets."""
@@ -125,7 +154,7 @@ class Receiver:
         wait_ms = max(0, -(-wait_ns // _MS))
         reader = self._reader
         if reader is None or not self._is_reading:
-            self.poller.wait(wait_ms)
+            self.poller.wait(min(wait_ms, _OPENING_POLL_MS) if self.is_opening else wait_ms)
             return True
         if reader.descriptor is None:
             reader.spin(max(0, min(wait_ns, _SOCKETS_NS)) / 1e9)
@@ -140,6 +169,8 @@ class Receiver:
     def receive(self) -> Received:
         """Pass on what the broadcast holds, up to a bound."""
         reader, now_ns = self._reader, time.monotonic_ns()
+        if reader is not None and self._opening_until_ns is not None:
+            return self._await_stream(reader, is_overdue=now_ns >= self._opening_until_ns)
         if reader is None or not self._is_reading:
             return Received.FINE
         records = reader.take()
@@ -151,6 +182,16 @@ class Receiver:
             return Received.CORRUPT
         if now_ns >= self._poll_due_ns:
             self._poll_due_ns = now_ns + _POLL_NS
-            if not records and reader.is_writer_gone():
+            if not records and reader.state() is SourceState.GONE:
                 return Received.GONE
         return Received.LAPPED if reader.is_lapped else Received.FINE
+
+    def _await_stream(self, reader: RecordSource, *, is_overdue: bool) -> Received:
+        if reader.state() is SourceState.LIVE:
+            reader.take()  # TCP has delivered these
+            self._opening_until_ns = None
+            return Received.OPENED
+        if is_overdue:
+            self.close()
+            return Received.SILENT
+        return Received.FINE

@@ -32,9 +32,11 @@ from relay.transport import (
     pin_loop,
     receive,
     send,
+    split_record,
     subscribe,
     unsubscribe,
 )
+from relay.transport.source import SocketReader
 from relay_client.common.settings import ClientSettings
 from relay_client.connection.dispatcher import LiveFeed, LiveFeeds, Topic
 from relay_client.connection.receiver import Received, Receiver
@@ -123,7 +125,7 @@ class Session:
 
     @property
     def transport(self) -> tuple[str, str]:
-        """By which way market data come now, ``tcp`` or ``shm``, and why not by ``shm``."""
+        """The transport of market data, and the reason if it is ``tcp``."""
         route = self._engine.route
         return route.transport, route.reason
 
@@ -242,7 +244,7 @@ class Session:
         finally:
             with self._lock:
                 self._closed = True
-            for socket in (self._dealer, self._sub):
+            for socket in (self._dealer, self._sub.descriptor):
                 socket.close(0)
             self._receiver.close(is_draining=False)
             self._context.term()
@@ -256,13 +258,13 @@ class Session:
         if pin_loop(self._settings.processors):
             self.counters.add("thread.not_pinned")
         poller = self._receiver.poller
-        for source in (self._dealer, self._sub, self._waker.fileno()):
+        for source in (self._dealer, self._sub.descriptor, self._waker.fileno()):
             poller.add(source)
         self._execute(self._engine.start(time.monotonic_ns()))
         while not self._closed:
             due_ns = min(self._engine.due_ns(), self._live.due_ns())
             is_due = self._receiver.wait(min(due_ns - time.monotonic_ns(), _IDLE_NS))
-            if self._receiver.is_reading:
+            if self._receiver.is_reading or self._receiver.is_opening:
                 self._receive_broadcast()
             if not is_due:
                 continue
@@ -283,7 +285,11 @@ class Session:
         if received is Received.FINE:
             return
         now_ns = time.monotonic_ns()
-        if received is Received.LAPPED:
+        if received is Received.OPENED:
+            self._execute(self._engine.on_broadcast_opened(now_ns))
+        elif received is Received.SILENT:
+            self._execute(self._engine.on_broadcast_refused(received.value))
+        elif received is Received.LAPPED:
             self._live.on_lapped()
             self._execute(self._engine.on_broadcast_lapped(now_ns))
         else:
@@ -291,12 +297,9 @@ class Session:
 
     def _receive_all(self) -> None:
         """Take a burst of published messages; those of live feeds, which may be many, by the shortest way."""
-        live, sub, now_ns, is_muted = self._live, self._sub, time.monotonic_ns(), self._engine.route.is_muted
+        live, now_ns, is_muted = self._live, time.monotonic_ns(), self._engine.route.is_muted
         is_live = False
-        for _ in range(_BURST):
-            frames = receive(sub)
-            if frames is None:
-                break
+        for frames in map(split_record, self._sub.take()):
             if is_muted(frames[0]) or live.take(frames, now_ns):
                 is_live = True
             else:
@@ -313,9 +316,9 @@ class Session:
                     if send(self._dealer, frames) is not SendOutcome.SENT:
                         self._engine.on_unsent(correlation, time.monotonic_ns())
                 case Subscribe(topic):
-                    subscribe(self._sub, topic)
+                    subscribe(self._sub.descriptor, topic)
                 case Unsubscribe(topic):
-                    unsubscribe(self._sub, topic)
+                    unsubscribe(self._sub.descriptor, topic)
                 case Resolve(key, message):
                     self._settle(key, message)
                 case Fail(key, error):
@@ -342,9 +345,12 @@ class Session:
 
     def _open_broadcast(self, offered: OpenBroadcast) -> None:
         try:
-            self._receiver.open(offered)
+            udp_port = self._receiver.open(offered)
         except LookupError as error:
             self._execute(self._engine.on_broadcast_refused(str(error)))
+            return
+        if self._receiver.is_opening:
+            self._execute(self._engine.on_broadcast_opening(udp_port, time.monotonic_ns()))
         else:
             self._execute(self._engine.on_broadcast_opened(time.monotonic_ns()))
 
@@ -359,14 +365,14 @@ class Session:
                 future.set_result(result)
 
     def _reopen(self) -> None:
-        for socket in (self._dealer, self._sub):
+        for socket in (self._dealer, self._sub.descriptor):
             self._receiver.poller.remove(socket)
             socket.close(0)
         self._dealer, self._sub = self._open()
-        for socket in (self._dealer, self._sub):
+        for socket in (self._dealer, self._sub.descriptor):
             self._receiver.poller.add(socket)
 
-    def _open(self) -> tuple[Socket, Socket]:
+    def _open(self) -> tuple[Socket, SocketReader]:
         settings = self._settings
         # IMMEDIATE: nothing is queued for a relay that is away, to arrive when nobody waits for it any more.
         asking = SocketLimits(frame_bytes_max=settings.published_bytes_max, heartbeat_ms=_HEARTBEAT_MS, immediate=True)
@@ -381,4 +387,4 @@ class Session:
         except BaseException:
             dealer.close(0)
             raise
-        return dealer, sub
+        return dealer, SocketReader(sub)

@@ -91,12 +91,14 @@ class OpenBroadcast:
         name, host_id: as the relay told them.
         relay_epoch: of the relay that told them.
         is_sbe: whether topics that have a form in SBE are demanded in it: the client wants it, and the relay writes it.
+        transport: ``shm``, or ``udp`` with the group as ``name`` (empty for unicast) and its source as ``host_id``.
     """
 
     name: str
     host_id: str
     relay_epoch: int
     is_sbe: bool = False
+    transport: str = "shm"
 
 
 @dataclass(frozen=True, slots=True)

@@ -136,7 +136,7 @@ class Connection:
             return []
         self._probe_due_ns = now_ns + self._probe_wait_ns
         self._probe_wait_ns = min(2 * self._probe_wait_ns, _PROBE_MAX_NS)
-        return [Send(PROBE_CORRELATION, request_pb2.Probe(nonce=self._nonce))]
+        return [Send(PROBE_CORRELATION, self._route.probe(self._nonce))]
 
     def _begin_barrier(self, now_ns: int) -> list[Command]:
         commands: list[Command] = [Unsubscribe(_topic(self._nonce))] if self._nonce else []

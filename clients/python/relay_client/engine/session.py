@@ -31,7 +31,7 @@ class SessionEngine:
         times: durations.
         new_nonce: makes UUID texts for probes.
         count: called with a counter's name for each event.
-        transport: ``auto``, ``tcp`` or ``shm``, see :class:`~relay_client.engine.route.Route`.
+        transport: ``auto``, ``tcp``, ``shm`` or ``udp``, see :class:`~relay_client.engine.route.Route`.
         is_sbe: have what comes by shared memory in SBE, where the relay announces it.
     """
 
@@ -89,24 +89,29 @@ class SessionEngine:
         """Take topics of live feeds back."""
         return self._connection.release(topics)
 
+    def on_broadcast_opening(self, udp_port: int, now_ns: int) -> list[Command]:
+        """A UDP socket waits for the relay's stream; a unicast one is requested for ``udp_port``."""
+        self.route.on_opening(udp_port)
+        return self.hold([], now_ns) if udp_port else []
+
     def on_broadcast_opened(self, now_ns: int) -> list[Command]:
         """The relay's broadcast is open."""
-        self._count("shm.joined")
+        self._count(f"{self.route.candidate}.joined")
         return [*self._connection.pass_again(self.route.on_opened(), now_ns), *self.on_tick(now_ns)]
 
     def on_broadcast_refused(self, reason: str) -> list[Command]:
         """The relay's broadcast cannot be read."""
-        self._count("shm.refused")
+        self._count(f"{self.route.candidate}.refused")
         return self.route.on_refused(reason)
 
     def on_broadcast_lapped(self, now_ns: int) -> list[Command]:
         """The relay has overwritten what was not read yet; the feeds look for what they miss."""
-        self._count("shm.lapped")
+        self._count(f"{self.route.candidate}.lapped")
         return self._connection.pass_again(self.route.on_lapped(now_ns), now_ns, was_cut=True)
 
     def on_broadcast_lost(self, reason: str, now_ns: int, *, is_gone: bool) -> list[Command]:
         """The relay's broadcast is of no use any more, for its relay has ended, or for another reason."""
-        self._count("shm.left")
+        self._count(f"{self.route.candidate}.left")
         return self._connection.pass_again(self.route.on_lost(reason, is_gone=is_gone), now_ns, was_cut=True)
 
     def on_received(self, now_ns: int) -> None:

@@ -58,7 +58,7 @@ class AsyncSubscription:
 
     @property
     def transport_reason(self) -> str:
-        """Why data come by ``tcp``; empty for ``shm``."""
+        """Why data come by ``tcp``; empty otherwise."""
         return self._core.transport_reason
 
     @property

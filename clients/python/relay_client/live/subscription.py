@@ -128,12 +128,12 @@ class SubscriptionCore:
 
     @property
     def transport(self) -> str:
-        """``tcp`` or ``shm``."""
+        """``tcp``, ``shm`` or ``udp``."""
         return self._session.transport[0]
 
     @property
     def transport_reason(self) -> str:
-        """Why not ``shm``."""
+        """Why ``tcp`` is in use."""
         return self._session.transport[1]
 
     @property
@@ -185,7 +185,7 @@ class Subscription:
 
     @property
     def transport(self) -> str:
-        """By which way data come now: ``shm`` (the relay's shared memory, on its host) or ``tcp``.
+        """By which way data come now: ``shm`` (the relay's shared memory, on its host), ``udp`` or ``tcp``.
 
         It begins as ``tcp``; shared memory takes over, and back, while it runs, and nothing is lost by that.
         """
@@ -193,7 +193,7 @@ class Subscription:
 
     @property
     def transport_reason(self) -> str:
-        """Why data come by ``tcp``; empty for ``shm``."""
+        """Why data come by ``tcp``; empty otherwise."""
         return self._core.transport_reason
 
     @property

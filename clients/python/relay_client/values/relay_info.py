@@ -22,7 +22,7 @@ class RelayInfo:
         manager_available: whether requests can be served now.
         catalog_uri, catalog_name, warehouse, object_store_endpoint: where the tables are.
         server_time_ns: the relay's clock.
-        transports: ways to market data that the relay offers: ``tcp``, ``shm``.
+        transports: ways to market data that the relay offers: ``tcp``, ``shm``, ``udp``.
         encodings: forms in which it writes market data into shared memory: ``protobuf``, ``sbe``.
     """
 
@@ -49,7 +49,7 @@ class RelayInfo:
             warehouse=reply.warehouse,
             object_store_endpoint=reply.object_store_endpoint,
             server_time_ns=reply.server_time,
-            transports=tuple(_NAMES[transport.kind] for transport in reply.transports if transport.kind in _NAMES),
+            transports=tuple(dict.fromkeys(_NAMES[one.kind] for one in reply.transports if one.kind in _NAMES)),
             encodings=_encodings(reply),
         )
 

@@ -261,3 +261,23 @@ def test_whatever_happens_each_topic_is_subscribed_by_a_way_that_is_heard(moves:
         else:
             ways.hold(move[0], on=move[1])
         ways.check()
+
+
+@pytest.mark.parametrize("choice", ["shm", "udp"])
+def test_a_required_transport_is_not_refused_before_the_offers_are_known(choice):
+    route = Route(choice)
+    route.hold([b"X.Y|tick"])
+    assert route.join() == []
+
+
+@pytest.mark.parametrize(("choice", "tried"), [("auto", ["memory", "group"]), ("udp", ["group", ""]), ("tcp", [])])
+def test_offers_are_tried_in_order(choice, tried):
+    route, names = Route(choice), []
+    route.hold([b"X.Y|tick"])
+    offers = [("TCP", "socket"), ("SHM", "memory"), ("UDP", "group"), ("UDP", "")]
+    route.on_offer(7, [common_pb2.Transport(kind=kind, address=address) for kind, address in offers])
+    commands = route.join()
+    while commands and isinstance(commands[0], OpenBroadcast):
+        names.append(commands[0].name)
+        commands = route.on_refused("unreachable")
+    assert (names, route.transport, bool(commands)) == (tried, "tcp", choice == "udp")

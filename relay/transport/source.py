@@ -1,0 +1,91 @@
+"""The port through which a client receives published records, and its TCP adapter.
+
+The others are :class:`~relay.transport.broadcast.BroadcastReader` and :class:`~relay.transport.udp.UdpReader`.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import Protocol
+
+from relay.transport.sockets import Socket, receive
+
+__all__ = ["RecordSource", "SocketReader", "SourceState"]
+
+_RECEIVE_MAX = 256
+_TOPIC_BYTES_MAX = 0xFFFF
+
+
+class SourceState(Enum):
+    """Whether a source delivers."""
+
+    JOINING = "joining"
+    LIVE = "live"
+    GONE = "gone"
+
+
+class RecordSource(Protocol):
+    """Records (topic length, topic, version, body) in the order of publication, each at most once. One thread.
+
+    Attributes:
+        is_lapped: the last :meth:`take` found that records were lost.
+        is_corrupt: it found the source unusable.
+    """
+
+    is_lapped: bool
+    is_corrupt: bool
+
+    @property
+    def descriptor(self) -> Socket | int | None:
+        """What a poller watches; None when the reader spins."""
+
+    def take(self) -> list[bytes]:
+        """Return a bounded number of records without waiting."""
+
+    def arm(self, sleep_ms: int) -> int:
+        """Prepare to sleep in a poller; return for how many milliseconds at most."""
+
+    def spin(self, seconds: float) -> bool:
+        """Wait at most this long, outside a poller; return whether there is something to take."""
+
+    def state(self) -> SourceState:
+        """Return whether it delivers. May make system calls, so not for every message."""
+
+    def close(self) -> None:
+        """Release it."""
+
+
+class SocketReader:
+    """A SUB socket as a :class:`RecordSource`. ZeroMQ hides loss and reconnects; stamps and heartbeats reveal them."""
+
+    def __init__(self, socket: Socket) -> None:
+        self.descriptor = socket
+        self.is_lapped = self.is_corrupt = False
+
+    def take(self) -> list[bytes]:
+        """Return a burst of records. A malformed message keeps only its topic, so that its reader rejects it."""
+        records, socket = [], self.descriptor
+        for _ in range(_RECEIVE_MAX):
+            frames = receive(socket)
+            if frames is None:
+                break
+            if len(frames) != 3 or len(frames[1]) != 1 or len(frames[0]) > _TOPIC_BYTES_MAX:
+                frames = [frames[0][:_TOPIC_BYTES_MAX]]
+            records.append(len(frames[0]).to_bytes(2, "little") + b"".join(frames))
+        return records
+
+    def arm(self, sleep_ms: int) -> int:
+        """Return ``sleep_ms``: a poller sees the socket's queue by itself."""
+        return sleep_ms
+
+    def spin(self, seconds: float) -> bool:
+        """Return whether a message arrives within this time."""
+        return bool(self.descriptor.poll(int(seconds * 1000)))
+
+    def state(self) -> SourceState:
+        """Return LIVE."""
+        return SourceState.LIVE
+
+    def close(self) -> None:
+        """Close the socket."""
+        self.descriptor.close(0)
