@@ -17,7 +17,7 @@ from relay_client.common.flow import run_async
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
-from relay_client.engine.completeness import Completeness
+from relay_client.engine.completeness import Completeness, KnownGap
 from relay_client.history.flows import (
     OnProgress,
     histories,
@@ -29,7 +29,7 @@ from relay_client.history.flows import (
 from relay_client.history.outcome import Outcome, Request, id_of
 from relay_client.history.result import Histories, History
 from relay_client.history.stored_ticks import StoredTicks
-from relay_client.history.tick_flows import read_completeness, read_ticks
+from relay_client.history.tick_flows import read_completeness, read_filled_gaps, read_ticks
 from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
@@ -99,19 +99,11 @@ class AsyncClient:
         timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, told to the engine
         on_progress: OnProgress | None = None,
         refresh: bool = False,
+        fetch: bool = True,
     ) -> History | Histories:
         """Return bars; see :meth:`relay_client.Client.history`. ``on_progress`` is called in the loop."""
-        query_of = partial(
-            history_query,
-            self._context,
-            start=start,
-            end=end,
-            last=last,
-            period=period,
-            limit=limit,
-            unit=unit,
-            refresh=refresh,
-        )
+        span = partial(history_query, self._context, start=start, end=end, last=last, unit=unit)
+        query_of = partial(span, period=period, limit=limit, refresh=refresh, fetch=fetch)
         return await run_async(histories(self._context, ticker, query_of, timeout_s=timeout, on_progress=on_progress))
 
     async def submit(
@@ -236,6 +228,10 @@ class AsyncClient:
         return await run_async(
             read_completeness(self._context, ticker, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
         )
+
+    async def filled_gaps(self, ticker: str, *, timeout: float | None = None) -> list[KnownGap]:  # noqa: ASYNC109
+        """Return the gaps that were filled; see :meth:`relay_client.Client.filled_gaps`."""
+        return await run_async(read_filled_gaps(self._context, ticker, timeout_s=timeout))
 
     def subscribe(
         self,

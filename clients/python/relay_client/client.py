@@ -15,7 +15,7 @@ from relay_client.common.flow import run
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
-from relay_client.engine.completeness import Completeness
+from relay_client.engine.completeness import Completeness, KnownGap
 from relay_client.history.checks import BarChecks
 from relay_client.history.flows import (
     OnProgress,
@@ -28,7 +28,7 @@ from relay_client.history.flows import (
 from relay_client.history.outcome import Outcome, Request, id_of
 from relay_client.history.result import Histories, History
 from relay_client.history.stored_ticks import StoredTicks
-from relay_client.history.tick_flows import read_completeness, read_ticks
+from relay_client.history.tick_flows import read_completeness, read_filled_gaps, read_ticks
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
 from relay_client.live.subscription import Subscription
 from relay_client.live.tick_player import TickPlayer, open_player
@@ -121,6 +121,7 @@ class Client:
         timeout: float | None = None,
         on_progress: OnProgress | None = None,
         refresh: bool = False,
+        fetch: bool = True,
     ) -> History | Histories:
         """Return bars: what the tables hold, and what is missing there fetched first.
 
@@ -132,27 +133,19 @@ class Client:
             period: ``1m``, ``4h``, ``1d``, ``1w`` or whole seconds.
             limit: only the first N bars from start.
             unit: of integer times: ``s``, ``ms``, ``us``, ``ns``.
-            timeout: seconds for the whole call; else ``history_timeout_seconds``. That no relay answers is told after
+            timeout: seconds for the whole call; else ``history_timeout_seconds``. An absent relay is reported after
                 ``request_timeout_seconds``.
             on_progress: called in this thread about once a second while requests run.
             refresh: ask the exchange again for stored ranges too; see ``History.rows_changed``.
+            fetch: False returns what is stored, and asks no exchange.
 
         Raises:
             SettingsError: an argument is wrong.
-            PeerError: the request was refused, or ended with an error that trying again does not mend.
+            PeerError: the request was refused, or ended with an error that a retry would not fix.
             RetryableError: a service is unavailable, or the deadline has passed; what was fetched is not fetched twice.
         """
-        query_of = partial(
-            history_query,
-            self._context,
-            start=start,
-            end=end,
-            last=last,
-            period=period,
-            limit=limit,
-            unit=unit,
-            refresh=refresh,
-        )
+        span = partial(history_query, self._context, start=start, end=end, last=last, unit=unit)
+        query_of = partial(span, period=period, limit=limit, refresh=refresh, fetch=fetch)
         return run(histories(self._context, ticker, query_of, timeout_s=timeout, on_progress=on_progress))
 
     def submit(
@@ -351,6 +344,10 @@ class Client:
         return run(
             read_completeness(self._context, ticker, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
         )
+
+    def filled_gaps(self, ticker: str, *, timeout: float | None = None) -> list[KnownGap]:
+        """Return the gaps in a ticker's live feed whose trades were fetched afterwards."""
+        return run(read_filled_gaps(self._context, ticker, timeout_s=timeout))
 
     def replay(
         self,

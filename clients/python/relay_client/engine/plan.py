@@ -24,6 +24,7 @@ class HistoryQuery:
         start_ns, end_ns: bars that start in [start, end).
         limit: the first N bars from start; None for all.
         refresh: stored ranges are fetched again.
+        fetch: missing ranges are fetched.
     """
 
     ticker: str
@@ -32,6 +33,7 @@ class HistoryQuery:
     end_ns: int
     limit: int | None = None
     refresh: bool = False
+    fetch: bool = True
 
     @property
     def wanted(self) -> Range:

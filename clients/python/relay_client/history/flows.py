@@ -28,7 +28,7 @@ from relay_client.connection.context import ClientContext, Deadline, answer_of, 
 from relay_client.connection.session import Pending
 from relay_client.engine.answers import error_for
 from relay_client.engine.plan import HistoryQuery, plan_requests
-from relay_client.history.outcome import Outcome, Progress, Request
+from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
 from relay_client.history.result import Histories, History
 from relay_client.history.table_reads import StoredCoverage, count_changes, read_history, stored_state
 
@@ -54,6 +54,7 @@ def history_query(
     limit: int | None,
     unit: TimeUnit | None,
     refresh: bool = False,
+    fetch: bool = True,
 ) -> HistoryQuery:
     """Return the checked query.
 
@@ -69,7 +70,10 @@ def history_query(
         # "The last two hours" are those of closed bars: the running one is not asked for.
         now_ns = align_down_ns(now_ns, period_seconds)
     start_ns, end_ns = parse_range(start=start, end=end, last=last, unit=unit, now_ns=now_ns)
-    query = HistoryQuery(parsed_ticker, period_seconds, start_ns, end_ns, limit, flag("refresh", refresh))
+    refresh, fetch = flag("refresh", refresh), flag("fetch", fetch)
+    if refresh and not fetch:
+        raise SettingsError("expected either refresh=True or fetch=False, got both; leave one out")
+    query = HistoryQuery(parsed_ticker, period_seconds, start_ns, end_ns, limit, refresh, fetch)
     query.check(rows_max=context.settings.rows_per_request_max)
     return query
 
@@ -96,6 +100,10 @@ def history(
     def plan(known: Sequence[Range]) -> list[Range]:
         return _plan(context, query, known, reply.server_time + time.monotonic_ns() - located_ns)
 
+    if not query.fetch:
+        found = yield from call(read)
+        is_partial = len(found) and any(span.start_ns < _closed_ns(reply, query) for span in found.missing)
+        return replace(found, status=RequestStatus.PARTIAL) if is_partial else found
     if query.refresh:
         before = yield from call(read)
         outcomes = yield from _Fetch(context, reply, query, deadline, on_progress).run(plan(()), limit=query.limit)
@@ -140,7 +148,7 @@ def histories(
     reply = yield from context.located(timeout_s=min(wait_s, settings.request_timeout_seconds))
     deadline, found = Deadline(wait_s), Histories()
     # The exchanges work side by side on requests that are submitted ahead; each later call joins its running job.
-    for query in queries[1:] if first.limit is None and not first.refresh else ():
+    for query in queries[1:] if first.limit is None and first.fetch and not first.refresh else ():
         stored = yield from call(partial(_stored_state, context, reply, query))
         for span in _plan(context, query, stored.covered, reply.server_time)[:1]:
             if _plan(context, query, stored.reusable, reply.server_time):
@@ -151,6 +159,10 @@ def histories(
         deadline.check(f"{len(found)} of {len(queries)} tickers are done")
         found[query.ticker] = yield from history(context, query, timeout_s=deadline.left_s(), on_progress=on_progress)
     return found
+
+
+def _closed_ns(reply: request_pb2.ProbeReply, query: HistoryQuery) -> int:
+    return align_down_ns(reply.server_time, query.period_seconds)
 
 
 def _plan(context: ClientContext, query: HistoryQuery, known: Sequence[Range], now_ns: int) -> list[Range]:
@@ -226,8 +238,7 @@ class _Fetch:
     ) -> None:
         self._context, self._reply, self._query, self._deadline = context, reply, query, deadline
         self._on_progress, self._quiet_s = on_progress, 0
-        closed_ns = align_down_ns(reply.server_time, query.period_seconds)
-        self._wanted = Range(query.wanted.start_ns, min(query.end_ns, closed_ns))
+        self._wanted = Range(query.wanted.start_ns, min(query.end_ns, _closed_ns(reply, query)))
 
     def run(self, ranges: Sequence[Range], *, limit: int | None) -> Flow[list[Outcome]]:
         """Submit the ranges, a few at a time, and return their ends in the same order."""

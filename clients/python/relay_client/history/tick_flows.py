@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from relay.tables.reader import LakeTables
     from relay_client.connection.context import ClientContext
 
-__all__ = ["read_completeness", "read_ticks", "runs_of"]
+__all__ = ["read_completeness", "read_filled_gaps", "read_ticks", "runs_of"]
 
 _LIMIT_MAX = 2**40
 
@@ -96,6 +96,20 @@ def read_completeness(
     if not is_known:
         yield from check_tickers(context, [parsed], timeout_s=timeout_s)
     return report
+
+
+def read_filled_gaps(context: ClientContext, ticker: str, *, timeout_s: float | None) -> Flow[list[KnownGap]]:
+    """Read the filled gaps of a ticker, without the interruptions in which nothing was traded."""
+    context.session.check_usable()
+    parsed = checked_ticker(ticker)
+    reply = yield from context.located(timeout_s=timeout_s)
+
+    def read() -> list[KnownGap]:
+        with context.lake.reader(reply) as tables:
+            gaps = dict.fromkeys(_gap_rows(tables.read_gaps(parsed)))
+        return [gap for gap in gaps if gap.state == "FILLED" and (gap.first or 0) <= (gap.last or -1)]
+
+    return (yield from call(read))
 
 
 def _span(*, start: TimeLike | None, end: TimeLike | None, last: str | None, unit: TimeUnit | None) -> Range:
