@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import structlog
@@ -68,6 +69,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
             port=settings.status_port,
             counters=counters,
             status=lambda: state,
+            disk=Path(settings.checkpoint_folder),
         )
         opened.callback(status.close)
         started = time.monotonic()

@@ -68,6 +68,11 @@ class FeedEngine:
         return self._next - 1 if self._has_started else None
 
     @property
+    def open_gaps(self) -> int:
+        """Gaps that are being filled, including an interruption whose end is not known yet."""
+        return len(self._gaps) + (self._interrupted is not None)
+
+    @property
     def exchange_time_reached_ns(self) -> int:
         """Exchange time up to which everything is emitted or declared missing."""
         return max(self._newest_ns, self._reached_ns)

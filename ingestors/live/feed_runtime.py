@@ -155,7 +155,12 @@ class FeedRuntime:
 
     def status(self) -> dict[str, Any]:
         """Return the ticker's entry of the status page."""
-        return {"state": self._engine.state.value, "data_age_ms": self.age_ms, "lagging": self._is_lagging}
+        return {
+            "state": self._engine.state.value,
+            "data_age_ms": self.age_ms,
+            "lagging": self._is_lagging,
+            "open_gaps": self._engine.open_gaps,
+        }
 
     def on_tick(self, now_ns: int) -> None:
         """Do what is due."""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from ipaddress import ip_address
-from urllib.parse import urlsplit
+from pathlib import Path
 
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import GaugeMetricFamily, Metric
@@ -16,6 +16,7 @@ from prometheus_client.registry import Collector
 
 from relay.errors import SettingsError
 from relay.observability.counters import Counters, shown_name
+from relay.observability.hosts import host_name, is_loopback
 
 __all__ = ["StatusServer"]
 
@@ -52,6 +53,17 @@ class _TickerCollector(Collector):
             yield family
 
 
+class _DiskCollector(Collector):
+    def __init__(self, path: Path) -> None:
+        self._path = path.absolute()
+
+    def collect(self) -> Iterable[Metric]:
+        # The folder may be created only when it is first needed.
+        usage = shutil.disk_usage(next(path for path in (self._path, *self._path.parents) if path.exists()))
+        yield GaugeMetricFamily("market_disk_free_bytes", "free space where the process writes", value=usage.free)
+        yield GaugeMetricFamily("market_disk_total_bytes", "size of that file system", value=usage.total)
+
+
 class StatusServer:
     """Serves counters and status of one process.
 
@@ -63,6 +75,7 @@ class StatusServer:
         hosts: further names that a server bound to loopback answers to. It refuses every other ``Host``, so that a
             web page cannot read it through DNS rebinding.
         ticker_gauges: by metric name, a function that returns values by ticker; served with a ``ticker`` label.
+        disk: a path whose file system's size and free space are served as metrics.
 
     Raises:
         SettingsError: the port is taken.
@@ -77,16 +90,19 @@ class StatusServer:
         status: StatusSource,
         hosts: Iterable[str] = (),
         ticker_gauges: TickerGauges | None = None,
+        disk: Path | None = None,
     ) -> None:
-        allowed = {_host_name(host) for host in (address, "localhost", *hosts)} - {""}
+        allowed = {host_name(host) for host in (address, "localhost", *hosts)} - {""}
         registry = CollectorRegistry()
         registry.register(_CounterCollector(counters))
         registry.register(_TickerCollector(ticker_gauges or {}))
+        if disk is not None:
+            registry.register(_DiskCollector(disk))
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
-                host = _host_name(self.headers.get("Host", "localhost"))
-                if is_local and host not in allowed and not _is_loopback(host):
+                host = host_name(self.headers.get("Host", "localhost"))
+                if is_local and host not in allowed and not is_loopback(host):
                     self._answer(403, _WRONG_HOST, "application/json")
                     return
                 if self.path == "/metrics":
@@ -116,7 +132,7 @@ class StatusServer:
             self._server = ThreadingHTTPServer((address, port), Handler)
         except OSError as error:
             raise SettingsError(f"cannot bind the status endpoint {address}:{port}: {error}") from error
-        is_local = _is_loopback(str(self._server.server_address[0]))
+        is_local = is_loopback(str(self._server.server_address[0]))
         self._server.daemon_threads = True
         self._thread = threading.Thread(target=self._server.serve_forever, name="status-server", daemon=True)
         self._thread.start()
@@ -131,19 +147,3 @@ class StatusServer:
         self._server.shutdown()
         self._server.server_close()
         self._thread.join()
-
-
-def _host_name(authority: str) -> str:
-    """Return the lower-case host of ``host[:port]``; empty if it is malformed."""
-    try:
-        parts = urlsplit(f"//{authority}")
-    except ValueError:
-        return ""
-    return (parts.hostname or "").removesuffix(".") if parts.netloc == authority and "@" not in authority else ""
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return False

@@ -1,0 +1,49 @@
+groups:
+  - name: market-relay
+    rules:
+      - record: relay:consumer_lag
+        expr: >-
+          sum by (consumer) (label_replace(
+          {__name__=~"market_(history|ticks|bars|triggers)_lag_.+"}, "consumer", "$1", "__name__", "market_([a-z]+)_.*"))
+      - alert: RelayProcessDown
+        expr: up{job="market-relay"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer. Read its log."
+      - alert: RelayNoLeader
+        expr: absent(market_manager_leader == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No manager leads, so requests fail. Start a majority of the managers."
+      - alert: RelayStaleData
+        expr: market_live_data_age_ms > 30000
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Data of {{ $labels.ticker }} are stale. Check the ingestor's connection, load and clock."
+      - alert: RelayUnservedTicker
+        expr: market_manager_realtime_unserved > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A subscribed ticker has no feed. Start an ingestor, or raise realtime_slots."
+      - alert: RelayOpenGap
+        expr: market_live_open_gaps > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A gap of {{ $labels.ticker }} stays open. Run `relay report` for it."
+      - alert: RelayConsumerLag
+        expr: relay:consumer_lag > 100000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.consumer }} job is behind the event log. Add Spark workers."
+      - alert: RelayDiskLow
+        expr: market_disk_free_bytes / market_disk_total_bytes < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Less than 10% of the disk of {{ $labels.instance }} is free."

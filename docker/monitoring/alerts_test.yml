@@ -1,0 +1,36 @@
+# promtool test rules alerts_test.yml
+rule_files: [alerts.yml]
+tests:
+  # Every signal is bad for one sample at minute 5, and from minute 11 to 20.
+  - interval: 1m
+    input_series:
+      - {series: market_disk_total_bytes, values: 100+0x30}
+      - {series: market_bars_lag_market_control, values: 0+0x30}
+      - {series: 'market_manager_leader{instance="follower"}', values: 0+0x30}
+      - series: up{job="market-relay"}
+        values: 1+0x4 0 1+0x4 0+0x9 1+0x9
+      - series: market_manager_leader
+        values: 1+0x4 0 1+0x4 0+0x9 1+0x9
+      - series: market_live_data_age_ms{ticker="A/B.X"}
+        values: 500+0x4 60000 500+0x4 60000+0x9 500+0x9
+      - series: market_manager_realtime_unserved
+        values: 0+0x4 1 0+0x4 1+0x9 0+0x9
+      - series: market_live_open_gaps{ticker="A/B.X"}
+        values: 0+0x4 1 0+0x4 1+0x9 0+0x9
+      - series: market_bars_lag_market_tick
+        values: 20+0x4 500000 20+0x4 500000+0x9 20+0x9
+      - series: market_disk_free_bytes
+        values: 50+0x4 5 50+0x4 5+0x9 50+0x9
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[10m])', eval_time: 10m, exp_samples: []}
+      - {expr: ALERTS, eval_time: 25m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 19m
+        exp_samples:
+          - {labels: '{alertname="RelayProcessDown"}', value: 1}
+          - {labels: '{alertname="RelayNoLeader"}', value: 1}
+          - {labels: '{alertname="RelayStaleData"}', value: 1}
+          - {labels: '{alertname="RelayUnservedTicker"}', value: 1}
+          - {labels: '{alertname="RelayOpenGap"}', value: 1}
+          - {labels: '{alertname="RelayConsumerLag"}', value: 1}
+          - {labels: '{alertname="RelayDiskLow"}', value: 1}
