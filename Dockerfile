@@ -38,7 +38,7 @@ RUN cd accelerator && MATURIN_NO_INSTALL_RUST=1 PATH=/build/tools/bin:$PATH \
     maturin build -q --release --locked --compatibility linux --out /build/wheels
 
 FROM tools AS platform-environment
-RUN python3 -m venv --without-pip /opt/relay && sh docker/install.sh /opt/relay ingestors simulation manager client
+RUN python3 -m venv --without-pip /opt/relay && sh docker/install.sh /opt/relay ingestors simulation manager client web
 COPY --from=wheels /build/wheels /build/wheels
 COPY --from=accelerator /build/wheels /build/wheels
 RUN /build/tools/bin/uv pip install -q --python /opt/relay/bin/python --no-deps --compile-bytecode /build/wheels/*.whl

@@ -306,6 +306,36 @@ services:
       resources:
         limits: {cpus: "1", memory: 256M}
 
+  web:
+    <<: *platform
+    command: [web]
+    environment:
+      RELAY_WEB_ADDRESS: 0.0.0.0
+      # Safe only while the port is published on 127.0.0.1; see docs/web.md for a server.
+      RELAY_WEB_TRUSTED_NETWORK: "true"
+      RELAY_WEB_LABEL: ${WEB_LABEL:-Simulated data}
+      RELAY_WEB_STATUS_URLS: >-
+        {"kafka": "tcp://kafka:9092", "catalog": "tcp://catalog:5432", "objects": "tcp://objects:7070",
+        "history": "http://history:9105/status", "manager": "http://manager:9560/status",
+        "gateway": "http://gateway:9101/status", "ingestor": "http://ingestor:9567/status"}
+      RELAY_CLIENT_HOST: gateway
+      RELAY_CLIENT_CATALOG_URI: postgresql+psycopg2://catalog:5432/lake
+      RELAY_CLIENT_CATALOG_USER: reader
+      RELAY_CLIENT_CATALOG_PASSWORD: ${CATALOG_READER_PASSWORD:-local-only-reader}
+      RELAY_CLIENT_CATALOG_PROPERTIES: *reader-properties
+      RELAY_CLIENT_SHARED_MEMORY: /run/market-relay
+    volumes: [*memory]
+    networks: [inside, edge]
+    ports: ["127.0.0.1:${WEB_PORT:-5500}:5500"]
+    depends_on:
+      gateway: {condition: service_healthy}
+    healthcheck:
+      <<: *healthy
+      test: [CMD, healthy, "http://127.0.0.1:5500/health"]
+    deploy:
+      resources:
+        limits: {cpus: "1", memory: 2G}
+
   ingestor:
     <<: *ingestor
     profiles: [simulated]
@@ -334,7 +364,7 @@ services:
       <<: *ingestor-environment
       RELAY_INGESTOR_INGESTOR_ID: live
       RELAY_INGESTOR_SPILL_PATH: /var/lib/relay/ingestor/live-spill
-    networks: [inside, edge]
+    networks: {inside: {aliases: [ingestor]}, edge: {}}
     depends_on:
       kafka: {condition: service_healthy}
       manager: {condition: service_healthy}

@@ -17,6 +17,7 @@ NAMES = (
     "decode_merge",
     "read_bars",
     "import_files",
+    "web",
     "history_latency",
     "memory",
     "live_parse",

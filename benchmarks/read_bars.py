@@ -21,7 +21,7 @@ from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import NAMESPACE, OHLC_TABLE
 from relay.tables.writer import open_writable_tables
 
-__all__ = ["run"]
+__all__ = ["run", "store_bars"]
 
 _CHUNKS = 20
 _OFFSETS = SourceOffsets("history", "bench", "bench")
@@ -38,12 +38,12 @@ def run(*, quick: bool) -> Report:
     )
     with tempfile.TemporaryDirectory() as folder:
         where = TableSettings(f"sqlite:///{folder}/catalog.db", f"file://{folder}/warehouse")
-        _fill(where, count)
+        store_bars(where, count)
         _measure(report, where, count, rounds=1 if quick else 7)
     return report
 
 
-def _fill(where: TableSettings, count: int) -> None:
+def store_bars(where: TableSettings, count: int) -> None:
     tables = open_writable_tables(where)
     rows_each = count // _CHUNKS
     for index in range(_CHUNKS):

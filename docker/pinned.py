@@ -23,7 +23,7 @@ def pinned(extras: Iterable[str], *, root: Path = _ROOT) -> list[str]:
     """Return ``name[extras]==version ; marker`` of every direct requirement of the library and its extras.
 
     Args:
-        extras: of ``market-relay``; ``client`` adds what the SDK needs, ``build`` what makes wheels, and
+        extras: of ``market-relay``; ``client`` and ``web`` add what the SDK needs, ``build`` what makes wheels, and
             ``accelerator`` what makes that of the accelerator, where it is there.
         root: folder with ``pyproject.toml`` and ``requirements.lock``.
 
@@ -38,6 +38,7 @@ def pinned(extras: Iterable[str], *, root: Path = _ROOT) -> list[str]:
     groups: dict[str, list[str]] = {
         **project["optional-dependencies"],
         "client": client["dependencies"],
+        "web": client["optional-dependencies"]["web"],
         "build": library["build-system"]["requires"],
         "accelerator": accelerator["build-system"]["requires"] if accelerator else [],
     }

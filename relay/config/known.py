@@ -21,6 +21,7 @@ APPLICATIONS = {
     "ingestor": "ingestors.settings:IngestorSettings",
     "job": "spark_jobs.runtime.settings:JobSettings",
     "client": "relay_client.common.settings:ClientSettings",
+    "web": "relay_client.web.settings:WebSettings",
 }
 """By name, so that an install without an application still knows the others (and no layer is crossed)."""
 _PREFIX = "RELAY_"

@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlencode
 
 import click
 import psutil
@@ -82,6 +83,8 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
             code = _first_request(settings, supervisor, report)
         if not (once or supervisor.stopping):
             _print_next_steps(settings, console)
+            if supervisor.web_url:
+                console.print(f"\n[bold]Charts:[/bold] {supervisor.web_url}{_first_view(settings)}", soft_wrap=True)
             supervisor.archive_classes()
             supervisor.stay()
     finally:
@@ -194,6 +197,13 @@ def _first_range(settings: UpSettings) -> list[str]:
     url = f"http://{settings.host}:{settings.ports.simulation}/control/health"
     recording = get_json(url)["recordings"][0]
     return ["--start", recording["start"], "--end", recording["end"], "--period", f"{recording['period_seconds']}s"]
+
+
+def _first_view(settings: UpSettings) -> str:
+    if settings.replay_file is None:
+        return ""
+    _, _, _, end, _, period = _first_range(settings)
+    return "markets?" + urlencode({"ticker": settings.replay_ticker, "end": end, "period": period})
 
 
 def _print_next_steps(settings: UpSettings, console: Console) -> None:

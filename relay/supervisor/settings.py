@@ -41,6 +41,7 @@ class Ports(BaseModel):
     ingestor_status: int = Field(default=5592, ge=1, le=65_535)
     history_status: int = Field(default=5593, ge=1, le=65_535)
     spark_master: int = Field(default=7077, ge=1, le=65_535)
+    web: int = Field(default=5500, ge=1, le=65_535)
 
 
 class UpSettings(ApplicationSettings):
@@ -72,6 +73,7 @@ class UpSettings(ApplicationSettings):
     spark_workers: int = Field(0, ge=0, le=100, description="start a Spark cluster with this many one-core workers")
     spark_worker_mebibytes: int = Field(640, ge=512, le=262_144, description="Java heap of each worker's executor")
     maintenance: bool = Field(default=True, description="maintain the tables: compaction, snapshots, orphans")
+    web: bool = Field(default=True, description="serve the web page on 127.0.0.1")
     log_level: str = Field("INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$")
 
     def tables(self) -> TableSettings:

@@ -24,6 +24,7 @@ from relay.supervisor.plan import archive_part, class_archive, part_settings, pl
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.spark_cluster import LocalSparkCluster
 from relay.supervisor.status_page import query_errors
+from relay.supervisor.web_part import web_part
 from relay.transport.ports import port_holder
 
 __all__ = ["Supervisor"]
@@ -56,14 +57,14 @@ class Supervisor:
         self._archiving: Child | None = None
         self._archive, self._can_archive = Path(), False
         self.config_file = self._folder / "run" / "relay.toml"
+        self.web_url = ""
 
     def prepare(self) -> None:
         """Check ports, find Java, fetch jars, write settings, format Kafka's storage."""
         settings, ports = self._settings, self._settings.ports
         deadline_s = time.monotonic() + (0.0 if self._data.was_stopped_cleanly else _LEFTOVERS_S)
         for name, port in ports.model_dump(exclude=None if settings.spark_workers else {"spark_master"}).items():
-            holder = self._port_holder(port, until_s=deadline_s)
-            if holder:
+            if name != "web" and (holder := self._port_holder(port, until_s=deadline_s)):
                 raise SettingsError(
                     f"port {port} ({name}) is taken{holder}; stop it, or set RELAY_UP_PORTS__{name.upper()}"
                 )
@@ -86,6 +87,9 @@ class Supervisor:
             )
             cluster.prepare()
         parts = platform_parts(settings, java=java, kafka=kafka, cluster=cluster, config_file=self.config_file)
+        if web := web_part(settings, parts, self.config_file, self._report):
+            parts.append(web)
+            self.web_url = web.ready_url.removesuffix("health")
         self._children = [Child(part, self._folder / "logs" / f"{part.name}.log") for part in parts]
 
     def start(self) -> None:

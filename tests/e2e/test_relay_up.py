@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import signal
+import socket
 from pathlib import Path
 
 import psutil
@@ -32,7 +33,7 @@ def test_status_shows_every_part_and_a_second_supervisor_is_refused_with_the_hol
     status = platform.command("status", "--json")
     assert status.returncode == 0, status.stderr
     parts = {part["name"]: part for part in json.loads(status.stdout)["parts"]}
-    assert set(parts) == {"kafka", "history", "gateway", "manager", "ingestor", "simulation"}
+    assert set(parts) == {"kafka", "history", "gateway", "manager", "ingestor", "simulation", "web"}
     assert all(part["health"] == "ready" and part["memory_bytes"] > 0 for part in parts.values())
     assert all(Path(part["log"]).is_file() for part in parts.values())
     queries = parts["history"]["queries"]
@@ -65,9 +66,11 @@ def test_a_killed_supervisor_leaves_no_orphan_and_the_next_start_shows_bars_and_
     os.kill(platform.process.pid, signal.SIGKILL)
     wait_until(lambda: not alive(pids[1:]), what="orphans to end", deadline_s=60)
 
-    # A start refuses ports that are taken.
-    once = platform.start("--once")
-    wait_until(lambda: once.returncode is not None, what="--once to end", deadline_s=240)
+    # A start refuses ports that are taken, except that of the web page.
+    with socket.create_server(("127.0.0.1", platform.ports["web"])):
+        once = platform.start("--once")
+        wait_until(lambda: once.returncode is not None, what="--once to end", deadline_s=240)
+    assert "so the web page uses" in once.log.read_text()
     assert once.returncode == 0, once.tail()
     assert "BTC/USDT.BINANCE" in once.log.read_text()
     assert platform.lake().read_bars("BTC/USDT.BINANCE", 60, within=within).num_rows == 120
@@ -78,7 +81,7 @@ def test_a_killed_supervisor_leaves_no_orphan_and_the_next_start_shows_bars_and_
     ("arguments", "words"),
     [
         (["--replay", "/nowhere.csv", "--ticker", "A/B.BINANCE"], "no such file"),
-        (["--ticker", "A/B.BINANCE"], "go together"),
+        (["--ticker", "A/B.BINANCE"], "given together"),
     ],
 )
 def test_wrong_arguments_are_told_before_anything_starts(tmp_path: Path, arguments, words):

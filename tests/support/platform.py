@@ -114,6 +114,15 @@ class Platform:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(group, signal.SIGCONT)
 
+    @contextlib.contextmanager
+    def unsupervised(self) -> Iterator[None]:
+        """Pause the supervisor, so that a killed part stays down for the length of a block."""
+        os.kill(self.process.pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            os.kill(self.process.pid, signal.SIGCONT)
+
     def counters(self, name: str) -> Mapping[str, int]:
         """Counters of a part; empty while it does not answer."""
         url = self.parts()[name]["ready_url"].rpartition("/")[0] + "/status"

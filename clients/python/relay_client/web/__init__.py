@@ -1,0 +1,1 @@
+"""``relay web``: the web page and its HTTP and WebSocket API, built on the SDK."""

@@ -1,0 +1,110 @@
+"""SDK values as JSON, and tables as JSON, CSV, Arrow or Parquet responses. No number is rounded."""
+
+from __future__ import annotations
+
+import csv
+import io
+import json
+import re
+from collections.abc import AsyncIterator, Iterator, Mapping
+from dataclasses import fields, is_dataclass
+from datetime import datetime
+from decimal import Decimal
+from typing import Any, Literal
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+from fastapi.responses import StreamingResponse
+
+from relay.protocol.ranges import Range
+from relay.protocol.scaled import plain_text
+from relay.protocol.times import format_ns
+from relay_client.engine.items import Tick
+
+__all__ = ["MEDIA_TYPES", "Format", "plain", "table_response"]
+
+Format = Literal["json", "csv", "arrow", "parquet"]
+MEDIA_TYPES = {
+    "json": "application/json",
+    "csv": "text/csv",
+    "arrow": "application/vnd.apache.arrow.stream",
+    "parquet": "application/vnd.apache.parquet",
+}
+_TICK_FIELDS = ("ticker", "trade_id", "time_ns", "price", "amount", "taker_buy", "backfill")
+_TEXT_BATCH_ROWS = 500
+_ARROW_BATCH_ROWS = 8_192
+_FORMULA = re.compile(r"(?!-[0-9]+\Z)\s*[=+\-@\t\r]")
+
+
+def plain(value: Any) -> Any:
+    """Return a value made of JSON types.
+
+    Decimals become strings. A field ``x_ns`` becomes ``x`` in ISO 8601, because JavaScript would round the integer.
+    """
+    if isinstance(value, Decimal):
+        return plain_text(value)
+    if isinstance(value, datetime):
+        return value.isoformat().replace("+00:00", "Z")
+    if isinstance(value, Range):
+        value = {"start_ns": value.start_ns, "end_ns": value.end_ns}
+    elif isinstance(value, Tick):
+        value = {name: getattr(value, name) for name in _TICK_FIELDS}
+    elif is_dataclass(value):
+        value = {field.name: getattr(value, field.name) for field in fields(value)}
+    if isinstance(value, Mapping):
+        return {
+            name.removesuffix("_ns"): (format_ns(item) if item else None) if name.endswith("_ns") else plain(item)
+            for name, item in value.items()
+        }
+    return [plain(item) for item in value] if isinstance(value, list | tuple) else value
+
+
+def table_response(rows: pa.Table, form: Format, *, name: str, summary: Mapping[str, Any]) -> StreamingResponse:
+    """Stream a table. JSON has the summary beside ``rows``; Arrow and Parquet have it in the schema's metadata."""
+    head = json.dumps(plain(summary))
+    rows = rows.replace_schema_metadata({"market_relay": head})
+    headers = {"Relay-Status": str(summary["status"])}
+    if form == "json":
+        return StreamingResponse(_json(rows, head), media_type=MEDIA_TYPES[form], headers=headers)
+    headers["Content-Disposition"] = f'attachment; filename="{re.sub("[^A-Za-z0-9]+", "-", name).strip("-")}.{form}"'
+    body = _arrow(rows) if form == "arrow" else _csv(rows) if form == "csv" else _parquet(rows)
+    return StreamingResponse(body, media_type=MEDIA_TYPES[form], headers=headers)
+
+
+def _batches(rows: pa.Table) -> Iterator[list[dict[str, Any]]]:
+    return (batch.to_pylist() for batch in rows.to_batches(_TEXT_BATCH_ROWS) if len(batch))
+
+
+def _json(rows: pa.Table, head: str) -> Iterator[str]:
+    yield head[:-1] + ', "rows": ['
+    for index, batch in enumerate(_batches(rows)):
+        yield ("," if index else "") + json.dumps(plain(batch))[1:-1]
+    yield "]}"
+
+
+def _csv(rows: pa.Table) -> Iterator[str]:
+    yield ",".join(name.removesuffix("_ns") for name in rows.column_names) + "\r\n"
+    for batch in _batches(rows):
+        text = io.StringIO()
+        csv.writer(text).writerows(plain({name: _inert(cell) for name, cell in row.items()}).values() for row in batch)
+        yield text.getvalue()
+
+
+def _inert(cell: object) -> object:
+    """Keep a spreadsheet from reading text as a formula."""
+    return f"'{cell}" if isinstance(cell, str) and _FORMULA.match(cell) else cell
+
+
+async def _arrow(rows: pa.Table) -> AsyncIterator[memoryview]:
+    """A batch is only copied, which is quicker than handing it to a thread."""
+    yield memoryview(rows.schema.serialize())
+    for batch in rows.to_batches(_ARROW_BATCH_ROWS):
+        yield memoryview(batch.serialize())
+    yield memoryview(b"\xff\xff\xff\xff\x00\x00\x00\x00")  # the format's end-of-stream marker
+
+
+def _parquet(rows: pa.Table) -> Iterator[memoryview]:
+    sink = pa.BufferOutputStream()
+    pq.write_table(rows, sink, compression="zstd")
+    file, step = memoryview(sink.getvalue()), 2**20
+    yield from (file[start : start + step] for start in range(0, len(file), step))

@@ -1,0 +1,53 @@
+"""Collects the recent firings of the registered triggers."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Iterable
+from datetime import UTC, datetime, timedelta
+
+from relay_client.async_client import AsyncClient
+from relay_client.engine.trigger_feed import TriggerEvent
+
+__all__ = ["RecentFirings"]
+
+_TRIGGERS_MAX = 500
+_FIRINGS_MAX = 1_000
+_LINGER_S = 60.0
+"""A one-shot trigger can leave the manager's list before its firing arrives."""
+
+
+class RecentFirings:
+    """Follows triggers, starting with their last day in the event log."""
+
+    def __init__(self, client: AsyncClient) -> None:
+        self._client = client
+        self._followers: dict[str, asyncio.Task[None]] = {}
+        self._listed_at: dict[str, float] = {}
+        self._firings: dict[tuple[str, str], TriggerEvent] = {}
+
+    def follow(self, trigger_id: str) -> None:
+        if trigger_id not in self._followers:
+            if len(self._followers) >= _TRIGGERS_MAX:
+                return
+            self._followers[trigger_id] = asyncio.create_task(self._collect(trigger_id))
+        self._listed_at[trigger_id] = time.monotonic()
+
+    def follow_only(self, trigger_ids: Iterable[str]) -> None:
+        """Follow these triggers, and stop following those that ended a while ago."""
+        for trigger_id in trigger_ids:
+            self.follow(trigger_id)
+        for ended in [one for one, listed in self._listed_at.items() if time.monotonic() - listed > _LINGER_S]:
+            self._followers.pop(ended).cancel()
+            del self._listed_at[ended]
+
+    def newest(self) -> list[TriggerEvent]:
+        return sorted(self._firings.values(), key=lambda event: -event.fired_at_ns)[:_FIRINGS_MAX]
+
+    async def _collect(self, trigger_id: str) -> None:
+        async with self._client.triggers.events(trigger_id, start=datetime.now(UTC) - timedelta(days=1)) as events:
+            async for event in events:
+                self._firings[trigger_id, event.match_id] = event
+                if len(self._firings) > 2 * _FIRINGS_MAX:
+                    self._firings = {(one.trigger_id, one.match_id): one for one in self.newest()}

@@ -1,0 +1,104 @@
+"""Checks every request before it is routed: peer, ``Host``, ``Origin``, login, size and concurrency."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from ipaddress import ip_address
+
+from starlette.requests import HTTPConnection
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from relay.observability.hosts import host_name, is_loopback
+from relay_client.web.logins import Logins
+from relay_client.web.problems import ApiError
+from relay_client.web.settings import WebSettings
+
+__all__ = ["BODY_BYTES_MAX", "REQUEST_SECONDS", "Guard"]
+
+BODY_BYTES_MAX = 4_096
+REQUEST_SECONDS = 10
+_STALLED_SECONDS = 60
+# The chart library injects a style element for its attribution logo.
+_POLICY = b"default-src 'self'; style-src 'self' 'unsafe-inline'; frame-ancestors 'none'; base-uri 'none'"
+_HEADERS = [
+    (b"content-security-policy", _POLICY),
+    (b"x-content-type-options", b"nosniff"),
+    (b"referrer-policy", b"same-origin"),
+    (b"cache-control", b"private, no-cache"),
+]
+
+
+class Guard:
+    """ASGI middleware for HTTP and WebSocket requests."""
+
+    def __init__(self, app: ASGIApp, settings: WebSettings, logins: Logins) -> None:
+        self._app, self._settings, self._logins = app, settings, logins
+        self._hosts = {host_name(host) for host in ("localhost", settings.address, *settings.hosts)} - {""}
+        self._running: Counter[str] = Counter()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] == "lifespan":
+            return await self._app(scope, receive, send)
+        is_socket = scope["type"] == "websocket"
+        key = "sockets" if is_socket else scope["path"]
+        try:
+            self._check(HTTPConnection(scope))
+            if not is_socket:
+                receive = await _with_bounded_body(receive)
+            limit = "sockets_max" if is_socket else "requests_max"
+            if scope["path"].startswith("/api/") and self._running[key] >= getattr(self._settings, limit):
+                raise ApiError(429, "OVERLOADED", f"{self._running[key]} are in progress; retry, or raise {limit}")
+        except ApiError as error:
+            return await error.response()(scope, receive, send)
+
+        async def send_guarded(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                message["headers"] = [*message["headers"], *_HEADERS]
+            # A client that stops reading would hold its slot and its rows for ever.
+            async with asyncio.timeout(_STALLED_SECONDS):
+                await send(message)
+
+        self._running[key] += 1
+        try:
+            return await self._app(scope, receive, send if is_socket else send_guarded)
+        finally:
+            self._running -= Counter([key])
+
+    def _check(self, request: HTTPConnection) -> None:
+        path, headers, proxies = request.scope["path"], request.headers, self._settings.behind_proxy
+        if path == "/health":
+            return
+        if proxies and (request.client is None or ip_address(request.client.host) not in proxies):
+            raise ApiError(403, "DENIED", "expected a request through a proxy of the setting behind_proxy")
+        authority = headers.get("host", "").lower()
+        if (host := host_name(authority)) not in self._hosts and not is_loopback(host):
+            raise ApiError(403, "DENIED", f"unknown host {host!r}; add it to the setting hosts", "Host")
+        if not path.startswith("/api/"):
+            return
+        own = f"{'https' if self._settings.is_https else 'http'}://{authority}"
+        # Browsers send no Origin with an image or a link, and even a GET can start a fetch from an exchange.
+        if headers.get("origin", own) != own or headers.get("sec-fetch-site", "none") not in ("none", "same-origin"):
+            raise ApiError(403, "DENIED", f"expected a request from {own}, got one from another site", "Origin")
+        if path != "/api/session" and not self._logins.admits(request):
+            raise ApiError(401, "DENIED", "log in, or send the header Authorization: Bearer TOKEN", "Authorization")
+
+
+async def _with_bounded_body(receive: Receive) -> Receive:
+    """Read the whole body, and return a ``receive`` that yields it again."""
+    body, has_more = b"", True
+    try:
+        async with asyncio.timeout(REQUEST_SECONDS):
+            while has_more:
+                message = await receive()
+                body, has_more = body + message.get("body", b""), message.get("more_body", False)
+                if len(body) > BODY_BYTES_MAX:
+                    raise ApiError(413, "INVALID_REQUEST", f"expected at most {BODY_BYTES_MAX} bytes", "body")
+    except TimeoutError:
+        raise ApiError(408, "TIMEOUT", f"expected the body within {REQUEST_SECONDS} s", "body") from None
+    first: list[Message] = [{"type": "http.request", "body": body}]
+
+    async def replay() -> Message:
+        return first.pop() if first else await receive()
+
+    return replay

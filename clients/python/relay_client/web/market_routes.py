@@ -1,0 +1,115 @@
+"""Endpoints for history, ticks, markets and statistics."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from typing import Annotated, Any
+
+import pyarrow as pa
+from fastapi import APIRouter, Query
+from fastapi.responses import JSONResponse, Response, StreamingResponse
+
+from relay.errors import RelayError
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, intersect, union
+from relay_client.async_client import AsyncClient
+from relay_client.history.outcome import Progress
+from relay_client.history.result import History
+from relay_client.web.encoding import Format, plain, table_response
+from relay_client.web.problems import api_error, parameter
+from relay_client.web.queries import BarSpan, BarsQuery, SpanQuery, TicksQuery
+from relay_client.web.schemas import BARS, RANGES, STATISTICS, SYMBOLS, TICKS
+from relay_client.web.settings import WebSettings
+
+__all__ = ["market_routes"]
+
+_WAIT_SECONDS = 120
+_TICK_SECONDS_MAX = 86_400
+_Text = Annotated[str, Query(max_length=64)]
+
+
+def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
+    router = APIRouter(tags=["markets"])
+
+    def rows_max(form: Format) -> int:
+        return settings.text_rows_max if form in ("json", "csv") else settings.rows_max
+
+    @router.get("/history", responses=BARS)
+    async def history(query: Annotated[BarsQuery, Query()]) -> Response:
+        """Bars that start in the range. After two minutes the answer is 503, and the fetch continues."""
+        with parameter("ticker"):
+            bars = await client.history(**query.bars(rows_max(query.format)), fetch=query.fetch, timeout=_WAIT_SECONDS)
+        name = f"{query.ticker} {query.period}"
+        return table_response(bars.to_arrow(), query.format, name=name, summary=_summary(bars))
+
+    @router.post("/fetch", response_class=StreamingResponse, responses={200: {"content": {"application/x-ndjson": {}}}})
+    async def fetch(query: BarSpan) -> Response:
+        """Fetch missing bars. Streams JSON lines: `{"progress": 0.4}`, then `{"done": {…}}` or `{"error": {…}}`."""
+        return StreamingResponse(_fetch(client, query.bars(settings.rows_max)), media_type="application/x-ndjson")
+
+    @router.get("/ticks", responses=TICKS)
+    async def ticks(query: Annotated[TicksQuery, Query()]) -> Response:
+        """Stored trades of up to one day. A ticker is recorded while it has a subscriber."""
+        span = query.span()
+        query.check_size((span["end"] - span["start"]) // NANOSECONDS, _TICK_SECONDS_MAX, "seconds")
+        with parameter("ticker"):
+            query.check_size((await client.completeness(**span)).stored, rows_max(query.format), "ticks")
+            found = await client.ticks(**span)
+        # Imported trades without ids are not in the first count.
+        query.check_size(len(found), rows_max(query.format), "ticks")
+        stored, report = found.to_arrow(), found.completeness
+        rows = stored.select(["ticker", "time_ns", "price", "amount", "taker_buy", "backfill"])
+        rows = rows.add_column(1, "trade_id", stored["trade_number"].cast(pa.string()))
+        status = "OK" if report.is_complete else "PARTIAL" if len(found) else "NOT_FOUND"
+        gaps = intersect(found.span, union(Range(gap.from_ns, gap.to_ns or span["end"]) for gap in report.gaps))
+        summary = {"status": status, "missing_count": report.missing_count, "missing": list(gaps)}
+        return table_response(rows, query.format, name=f"{query.ticker} ticks", summary=summary)
+
+    @router.get("/repaired", responses=RANGES)
+    async def repaired(query: Annotated[SpanQuery, Query()]) -> Response:
+        """Ranges in which the live feed missed trades that were fetched afterwards."""
+        span = query.span()
+        gaps = union(
+            Range(gap.from_ns, gap.to_ns + 1) for gap in await client.filled_gaps(span["ticker"]) if gap.from_ns
+        )
+        return JSONResponse(plain(list(intersect(Range(span["start"], span["end"]), gaps))))
+
+    @router.get("/symbols", responses=SYMBOLS)
+    async def symbols(
+        text: _Text = "", exchange: _Text = "", limit: Annotated[int, Query(ge=1, le=10_000)] = 1_000
+    ) -> Response:
+        """Markets that match `text`, which may be a name such as BTCUSDT."""
+        with parameter("exchange"):
+            found = await client.symbols(text, exchange=exchange.upper(), limit=limit)
+        return JSONResponse(await asyncio.to_thread(plain, {"rows": found, "notices": found.notices}))
+
+    @router.get("/statistics", responses=STATISTICS)
+    async def statistics(exchange: _Text) -> Response:
+        """The last 24 hours of every market of an exchange."""
+        with parameter("exchange"):
+            return JSONResponse(await asyncio.to_thread(plain, await client.statistics(exchange)))
+
+    return router
+
+
+def _summary(bars: History) -> dict[str, Any]:
+    return {name: getattr(bars, name) for name in ("status", "warning", "coverage", "provisional", "missing")}
+
+
+async def _fetch(client: AsyncClient, arguments: dict[str, Any]) -> AsyncIterator[str]:
+    share = 0.0
+
+    def on_progress(progress: Progress) -> None:
+        nonlocal share
+        share = progress.covered_ns / max(progress.wanted_ns, 1)
+
+    task = asyncio.create_task(client.history(**arguments, on_progress=on_progress))
+    try:
+        while not task.done():
+            yield json.dumps({"progress": round(share, 3)}) + "\n"
+            await asyncio.wait([task], timeout=1)
+        yield json.dumps({"done": plain(_summary(task.result()))}) + "\n"
+    except RelayError as error:
+        yield json.dumps({"error": api_error(error, "ticker").problem.model_dump()}) + "\n"
+    finally:
+        task.cancel()

@@ -1,0 +1,80 @@
+"""Parameters of the history and tick endpoints, and their limits."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+from pydantic import BaseModel, ConfigDict, Field
+
+from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
+from relay_client.common.arguments import checked_period, checked_ticker
+from relay_client.common.times import parse_range, parse_time_ns
+from relay_client.web.encoding import Format
+from relay_client.web.problems import ApiError, parameter
+
+__all__ = ["BarSpan", "BarsQuery", "SpanQuery", "TicksQuery"]
+
+
+class SpanQuery(BaseModel):
+    """A ticker and a time range."""
+
+    model_config = ConfigDict(extra="forbid")
+
+    ticker: str = Field(max_length=200, examples=["BTC/USDT.BINANCE"])
+    start: str | None = Field(None, max_length=64, description="Inclusive; ISO 8601 with a zone, or a UTC date")
+    end: str | None = Field(None, max_length=64, description="Exclusive; now by default")
+    last: str | None = Field(None, max_length=64, description="Instead of start: 15m, 6h or 7d before the end")
+
+    def span(self, now_ns: int | None = None) -> dict[str, Any]:
+        """Return the checked ticker and range as arguments for the SDK."""
+        with parameter("ticker"):
+            ticker = checked_ticker(self.ticker)
+        if self.end is not None:
+            with parameter("end"):
+                parse_time_ns(self.end, what="end")
+        with parameter(self._range_field):
+            start, end = parse_range(
+                start=self.start, end=self.end, last=self.last, unit=None, now_ns=now_ns or time.time_ns()
+            )
+        return {"ticker": ticker, "start": start, "end": end, "unit": "ns"}
+
+    def check_size(self, found: int, limit: int, what: str) -> None:
+        """Refuse a range that holds too much."""
+        if found > limit:
+            message = f"expected at most {limit:,} {what}, but the range has {found:,}; request it in parts"
+            raise ApiError(400, "INVALID_RANGE", message, self._range_field)
+
+    @property
+    def _range_field(self) -> str:
+        return "start" if self.last is None else "last"
+
+
+class TicksQuery(SpanQuery):
+    """Stored ticks."""
+
+    format: Format = "json"
+
+
+class BarSpan(SpanQuery):
+    """A range of bars."""
+
+    period: str = Field("1m", max_length=16, description="1m, 4h, 1d, 1w or whole seconds")
+
+    def bars(self, rows_max: int) -> dict[str, Any]:
+        """Return the checked arguments of ``history``."""
+        with parameter("period"):
+            period = checked_period(self.period)
+        span = self.span(None if self.last is None else align_down_ns(time.time_ns(), period))
+        count = (align_up_ns(span["end"], period) - align_up_ns(span["start"], period)) // (period * NANOSECONDS)
+        if not count:
+            raise ApiError(400, "INVALID_RANGE", "no bar starts in the range; widen it", self._range_field)
+        self.check_size(count, rows_max, "bars")
+        return span | {"period": period}
+
+
+class BarsQuery(BarSpan):
+    """Bars to return."""
+
+    format: Format = "json"
+    fetch: bool = Field(True, description="Fetch missing ranges from the exchange first")

@@ -1,0 +1,70 @@
+"""Response schemas for the OpenAPI document, derived from the SDK's values by the rules of ``encoding.plain``."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import is_dataclass
+from datetime import datetime
+from decimal import Decimal
+from types import UnionType
+from typing import Any, get_args, get_origin, get_type_hints
+
+from relay.protocol.ranges import Range
+from relay_client.engine.trigger_feed import TriggerEvent
+from relay_client.values.bar import Bar
+from relay_client.values.statistics import ExchangeStatistics
+from relay_client.values.symbols import Symbol
+from relay_client.web.encoding import MEDIA_TYPES
+
+__all__ = ["BARS", "FIRINGS", "RANGES", "STATISTICS", "SYMBOLS", "TICKS"]
+
+_SCALARS: dict[object, dict[str, str]] = {
+    str: {"type": "string"},
+    int: {"type": "integer"},
+    bool: {"type": "boolean"},
+    type(None): {"type": "null"},
+    Decimal: {"type": "string", "format": "decimal"},
+    datetime: {"type": "string", "format": "date-time"},
+}
+
+
+def _schema(kind: Any) -> dict[str, Any]:
+    """Describe a type; a dict of types stands for an object, and a list of one type for an array."""
+    if kind is Range or is_dataclass(kind):
+        kind = get_type_hints(kind)
+    if isinstance(kind, dict):
+        members = {
+            name.removesuffix("_ns"): _schema(datetime | None if name.endswith("_ns") else member)
+            for name, member in kind.items()
+        }
+        return {"type": "object", "properties": members, "required": list(members)}
+    if isinstance(kind, list) or get_origin(kind) is tuple:
+        return {"type": "array", "items": _schema((get_args(kind) or kind)[0])}
+    if get_origin(kind) is Mapping:
+        return {"type": "object", "additionalProperties": _schema(get_args(kind)[1])}
+    return {"anyOf": [_schema(one) for one in get_args(kind)]} if isinstance(kind, UnionType) else _SCALARS[kind]
+
+
+def _responses(kind: Any, *, is_table: bool = False) -> dict[int | str, dict[str, Any]]:
+    files: dict[str, Any] = {media: {} for media in MEDIA_TYPES.values() if is_table}
+    return {200: {"content": files | {MEDIA_TYPES["json"]: {"schema": _schema(kind)}}}}
+
+
+_TICK = {
+    "ticker": str,
+    "trade_id": str,
+    "time": datetime,
+    "price": Decimal,
+    "amount": Decimal,
+    "taker_buy": bool | None,
+    "backfill": bool,
+}
+BARS = _responses(
+    {"status": str, "warning": str, "coverage": [Range], "provisional": [Range], "missing": [Range], "rows": [Bar]},
+    is_table=True,
+)
+TICKS = _responses({"status": str, "missing_count": int, "missing": [Range], "rows": [_TICK]}, is_table=True)
+RANGES = _responses([Range])
+SYMBOLS = _responses({"rows": [Symbol], "notices": [str]})
+STATISTICS = _responses(ExchangeStatistics)
+FIRINGS = _responses([TriggerEvent])

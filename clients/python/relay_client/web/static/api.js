@@ -1,0 +1,67 @@
+// The HTTP and WebSocket API.
+
+export const OFFLINE = "The web server is not answering. Retrying…";
+const SILENCE_MS = 10_000;
+
+/** @param {string} method @param {string} path @param {object} [body] */
+export async function send(method, path, body) {
+  const options = { method, body: JSON.stringify(body), headers: { "Content-Type": "application/json" } };
+  const response = await fetch(`/api/${path}`, options).catch(() => Promise.reject(new Error(OFFLINE)));
+  // The session has ended; the reloaded page asks for a login.
+  if (response.status === 401) location.reload();
+  if (!response.ok) throw new Error((await response.json().catch(() => ({ message: OFFLINE }))).message);
+  return response;
+}
+
+/**
+ * @typedef {{history: Bars, repaired: TimeRange[], symbols: {rows: Market[]}, triggers: Trigger[], firings: Firing[],
+ *   statistics: {generated_at: string, rows: Statistics[]}, system: SystemReport, session: Session,
+ *   ticks: {rows: Tick[]}}} Answers
+ */
+
+/** @template {keyof Answers} P @param {P} path @param {Record<string, string>} query @returns {Promise<Answers[P]>} */
+export const get = async (path, query = {}) => (await send("GET", `${path}?${new URLSearchParams(query)}`)).json();
+
+/**
+ * Fetches bars from the exchange; returns why some are still missing, or empty text.
+ * @param {object} query @param {(share: number) => void} onProgress @returns {Promise<string>}
+ */
+export async function fetchBars(query, onProgress) {
+  const body = /** @type {ReadableStream} */ ((await send("POST", "fetch", query)).body);
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  for (let rest = ""; ; ) {
+    const { value, done } = await reader.read();
+    if (done) throw new Error(OFFLINE);
+    const lines = (rest + value).split("\n");
+    rest = lines.pop() ?? "";
+    for (const message of lines.map((line) => JSON.parse(line))) {
+      if (message.error) throw new Error(message.error.message);
+      if (message.done) return message.done.warning;
+      onProgress(message.progress);
+    }
+  }
+}
+
+/**
+ * Subscribes, and reconnects after a close or missed heartbeats.
+ * @param {string[]} topics @param {(updates: Update[]) => void} onUpdates @param {() => void} onDisconnect
+ */
+export function subscribe(topics, onUpdates, onDisconnect) {
+  const query = new URLSearchParams(topics.map((topic) => ["topic", topic]));
+  const socket = new WebSocket(`${location.origin.replace("http", "ws")}/api/stream?${query}`);
+  let silence = setTimeout(reconnect, SILENCE_MS);
+  socket.onclose = reconnect;
+  socket.onmessage = (event) => {
+    clearTimeout(silence);
+    silence = setTimeout(reconnect, SILENCE_MS);
+    onUpdates(JSON.parse(event.data));
+  };
+
+  function reconnect() {
+    clearTimeout(silence);
+    socket.onclose = socket.onmessage = null;
+    socket.close();
+    onDisconnect();
+    setTimeout(() => subscribe(topics, onUpdates, onDisconnect), 1000 + Math.random() * 2000);
+  }
+}

@@ -1,0 +1,116 @@
+// Draws a series as candles and volume. Floats position the candles; the line of values shows the exact strings.
+import { byId } from "./dom.js";
+import { withPreferences } from "./location.js";
+import { iso, local, now, seconds } from "./time.js";
+import * as charts from "./vendor/lightweight-charts.js";
+
+const DAY = 86_400;
+/** @param {number} time */
+const stamp = (time) => /** @type {charts.UTCTimestamp} */ (time);
+/** @param {string} name */
+const color = (name) => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
+
+export class Chart {
+  /** Start of the bar under the crosshair. @type {number | undefined} */
+  #selected;
+  /** @type {Firing[]} */
+  firings = [];
+
+  /** @param {import("./series.js").Series} series */
+  constructor(series) {
+    this.series = series;
+    this.api = charts.createChart(byId("chart"), { autoSize: true, timeScale: { timeVisible: true, rightOffset: 4 } });
+    this.scale = this.api.timeScale();
+    this.candles = this.api.addSeries(charts.CandlestickSeries, { borderVisible: false });
+    this.candles.priceScale().applyOptions({ scaleMargins: { top: 0.06, bottom: 0.22 } });
+    const unlabelled = { priceScaleId: "", lastValueVisible: false, priceLineVisible: false };
+    this.volume = this.api.addSeries(charts.HistogramSeries, unlabelled);
+    this.volume.priceScale().applyOptions({ scaleMargins: { top: 0.84, bottom: 0 } });
+    this.markers = charts.createSeriesMarkers(this.candles);
+    this.api.subscribeCrosshairMove(({ time }) => this.#select(/** @type {number | undefined} */ (time)));
+    byId("chart").addEventListener("keydown", (event) => this.#onKey(event));
+    withPreferences(() => this.#style());
+  }
+
+  /** Days and weeks begin at midnight UTC, so they keep their UTC date. @param {number} time */
+  label(time) {
+    return this.series.period < DAY ? local(time).slice(0, 16) : iso(time).slice(0, 10);
+  }
+
+  draw() {
+    const [up, down, muted, accent] = ["up", "down", "muted", "accent"].map(color);
+    let precision = 0;
+    const points = this.series.buckets.map(({ time: start, bar }) => {
+      const time = stamp(start);
+      // A volume of zero keeps the time axis in place where there is no candle.
+      if (!bar) return { candle: { time }, volume: { time, value: 0, color: "transparent" } };
+      const [open, high, low, close] = [bar.open, bar.high, bar.low, bar.close].map(Number);
+      const tone = bar.incomplete ? muted : close < open ? down : up;
+      precision = Math.min(12, Math.max(precision, bar.close.split(".")[1]?.length ?? 0));
+      const candle = { time, open, high, low, close, color: tone, wickColor: tone };
+      return { candle, volume: { time, value: Number(bar.volume), color: `${tone}66` } };
+    });
+    this.candles.applyOptions({ priceFormat: { type: "price", precision, minMove: Number(`1e-${precision}`) } });
+    this.volume.setData(points.map((point) => point.volume));
+    this.candles.setData(points.map((point) => point.candle));
+    const fired = new Set(this.firings.map((firing) => this.series.align(seconds(firing.fired_at))));
+    const marked = this.series.buckets.filter(({ time, bar }) => bar && fired.has(time));
+    this.markers.setMarkers(
+      marked.map(({ time }) => ({ time: stamp(time), position: "aboveBar", shape: "arrowDown", color: accent })),
+    );
+    this.#select(this.#selected);
+  }
+
+  #style() {
+    const line = color("line");
+    /** @param {number} time @param {charts.TickMarkType} kind */
+    const tickMarkFormatter = (time, kind) =>
+      this.label(time)
+        .slice(this.series.period >= DAY ? 0 : kind < charts.TickMarkType.Time ? 5 : 11)
+        .replace(" 00:00", "");
+    this.api.applyOptions({
+      layout: { background: { color: color("panel") }, textColor: color("muted") },
+      grid: { vertLines: { visible: false }, horzLines: { color: line } },
+      rightPriceScale: { borderColor: line, minimumWidth: 70 },
+      timeScale: { borderColor: line, tickMarkFormatter, tickMarkMaxCharacterLength: 11, allowBoldLabels: false },
+      localization: { locale: "en-US", timeFormatter: (/** @type {number} */ time) => this.label(time) },
+    });
+    this.draw();
+  }
+
+  /** @param {number | undefined} time */
+  #select(time) {
+    this.#selected = time;
+    const bucket = this.series.buckets.findLast((one) => (time ? one.time === time : one.bar));
+    if (!bucket) return;
+    const { bar } = bucket;
+    const values = bar ? [`O ${bar.open}`, `H ${bar.high}`, `L ${bar.low}`, `C ${bar.close}`, `V ${bar.volume}`] : [];
+    const note = bar?.incomplete ? ", some trades not recorded" : !bar && bucket.fetched ? ", no trades" : "";
+    const parts = [this.label(bucket.time), ...values, this.series.state(bucket, now()) + note];
+    byId("values").textContent = parts.map((part) => part.replace(" ", "\u00a0")).join(" · ");
+  }
+
+  /** @param {KeyboardEvent} event */
+  #onKey(event) {
+    const { buckets } = this.series;
+    const view = this.scale.getVisibleLogicalRange();
+    if (!view || event.ctrlKey || event.metaKey || event.altKey) return;
+    const zoom = { "+": 0.8, "=": 0.8, "-": 1.25 }[event.key];
+    if (zoom) this.scale.setVisibleLogicalRange({ from: view.to - (view.to - view.from) * zoom, to: view.to });
+    const step = { ArrowLeft: -1, ArrowRight: 1, PageUp: -50, PageDown: 50, Home: -Infinity, End: Infinity }[event.key];
+    if (!step) return;
+    event.preventDefault();
+    const current = this.#selected ? this.series.index(this.#selected) : buckets.length - 1;
+    const index = Math.max(0, Math.min(buckets.length - 1, current + step));
+    const shift = Math.min(0, index - 2 - view.from) + Math.max(0, index + 2 - view.to);
+    this.scale.setVisibleLogicalRange({ from: view.from + shift, to: view.to + shift });
+    const { time, bar } = buckets[index];
+    // The library scrolls in its next frame, and the crosshair must be placed after that.
+    requestAnimationFrame(() => {
+      if (bar) this.api.setCrosshairPosition(Number(bar.close), stamp(time), this.candles);
+      else this.api.clearCrosshairPosition();
+      this.#select(time);
+    });
+    this.#select(time);
+  }
+}

@@ -1,0 +1,67 @@
+// The searchable list of markets, and the 24 h statistics.
+import { get } from "./api.js";
+import { attempt, byId, element, field, fillFigures, fillTable, link, poll, toned } from "./dom.js";
+import { parameter, remember, urlWith, withPreferences } from "./location.js";
+import { local, seconds } from "./time.js";
+
+const ROWS_MAX = 100;
+
+/** @param {Statistics | undefined} row */
+function change(row) {
+  const percent = Number(row?.change_percent ?? NaN);
+  return Number.isNaN(percent) ? "–" : toned(`${percent > 0 ? "+" : ""}${percent.toFixed(2)}%`, percent >= 0);
+}
+
+/** @param {string} ticker @param {string[]} exchanges */
+export function showFinder(ticker, exchanges) {
+  const [search, exchange, own] = [field("search"), field("exchange"), ticker.replace(/.*\./, "")];
+  /** @type {Map<string, Statistics & {at: number}>} */
+  const statistics = new Map();
+  /** @type {Market[] | undefined} */
+  let markets;
+  let typing = 0;
+  exchange.append(...exchanges.map((name) => element("option", {}, name)));
+  exchange.value = exchanges.includes(own) ? own : exchanges[0];
+  search.value = parameter("q");
+
+  function draw() {
+    const row = statistics.get(ticker);
+    const range = { "24 h change": change(row), "24 h high": row?.high, "24 h low": row?.low };
+    fillFigures("statistics", { ...range, "24 h volume": row?.volume, "As of": row && local(row.at).slice(0, 16) });
+    if (!markets) return;
+    /** @param {Market} market */
+    const turnover = (market) => Number(statistics.get(market.ticker)?.usd_volume ?? 0);
+    const rows = markets.toSorted((a, b) => turnover(b) - turnover(a)).slice(0, ROWS_MAX).map((market) => [
+      link(market.ticker.replace(/\.[^.]*$/, ""), urlWith({ ticker: market.ticker }), market.ticker === ticker),
+      market.status === "ACTIVE" ? (statistics.get(market.ticker)?.last ?? "–") : market.status.toLowerCase(),
+      change(statistics.get(market.ticker)),
+    ]);
+    if (markets.length > ROWS_MAX) rows.push([`Search to see ${markets.length - ROWS_MAX} more`]);
+    fillTable("market-list", rows, `No market on ${exchange.value} matches “${search.value}”.`);
+  }
+
+  async function find() {
+    const query = { text: search.value.trim(), exchange: exchange.value, limit: "10000" };
+    const { rows } = await get("symbols", query);
+    if (query.text === search.value.trim() && query.exchange === exchange.value) markets = rows;
+    draw();
+  }
+
+  async function loadStatistics() {
+    const { rows, generated_at } = await get("statistics", { exchange: exchange.value });
+    for (const row of rows) statistics.set(row.ticker, { ...row, at: seconds(generated_at) });
+    draw();
+  }
+
+  byId("finder").addEventListener("input", (event) => {
+    clearTimeout(typing);
+    typing = setTimeout(() => {
+      remember({ q: search.value });
+      attempt("symbols", find);
+      if (event.target === exchange) attempt("statistics", loadStatistics);
+    }, 200);
+  });
+  withPreferences(draw);
+  poll("symbols", 600, find);
+  poll("statistics", 60, loadStatistics);
+}

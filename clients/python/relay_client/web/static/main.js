@@ -1,0 +1,44 @@
+// Sets up the header, asks for a login where one is needed, and starts the view that the URL names.
+import { get, send } from "./api.js";
+import { attempt, byId, element, field, onSubmit } from "./dom.js";
+import { remember, urlWith, withPreferences } from "./location.js";
+import { zone } from "./time.js";
+
+const view = location.pathname.slice(1) || "markets";
+const prefersDark = matchMedia("(prefers-color-scheme: dark)");
+const isDark = () => (localStorage.getItem("theme") ?? (prefersDark.matches ? "dark" : "light")) === "dark";
+
+withPreferences(() => {
+  document.documentElement.dataset.theme = isDark() ? "dark" : "light";
+  byId("theme").textContent = isDark() ? "Light theme" : "Dark theme";
+  for (const anchor of byId("views").querySelectorAll("a")) {
+    anchor.href = urlWith({}, anchor.pathname);
+    anchor.ariaCurrent = anchor.pathname === `/${view}` ? "page" : null;
+  }
+});
+prefersDark.onchange = () => remember({});
+byId("theme").onclick = () => {
+  localStorage.setItem("theme", isDark() ? "light" : "dark");
+  remember({});
+};
+
+const zones = new Set([zone(), "UTC", Intl.DateTimeFormat().resolvedOptions().timeZone, ...Intl.supportedValuesOf("timeZone")]);
+field("zone").append(...[...zones].map((name) => element("option", {}, name)));
+field("zone").onchange = () => {
+  localStorage.setItem("tz", field("zone").value);
+  remember({ tz: field("zone").value });
+};
+
+onSubmit("login-form", () => send("POST", "session", { token: field("token").value }).then(() => location.reload()));
+byId("logout").onclick = () => attempt("session", () => send("DELETE", "session").then(() => location.reload()));
+
+async function start() {
+  const session = await get("session");
+  document.title = `${view[0].toUpperCase()}${view.slice(1)} · Market Relay`;
+  byId("label").textContent = session.label;
+  byId("logout").hidden = !(session.has_login && session.admitted);
+  byId(session.admitted ? view : "login").hidden = false;
+  if (session.admitted) (await import(`./${view}.js`)).show(session);
+}
+
+if (!(await attempt("session", start))) setTimeout(() => location.reload(), 5000);

@@ -1,0 +1,120 @@
+"""Condenses the status pages of the platform's processes into one report."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, Literal
+from urllib.parse import urlsplit
+
+import httpx
+from pydantic import BaseModel
+
+__all__ = ["SystemReport", "read_system", "summarize"]
+
+_TIMEOUT_S = 3.0
+
+
+class ProcessHealth(BaseModel):
+    name: str
+    health: Literal["ready", "not ready", "no answer"]
+    role: str
+    error: str
+
+
+class ExchangeHealth(BaseModel):
+    """The live feeds of one exchange; `data_age_ms` is that of the oldest."""
+
+    name: str
+    tickers: int
+    down: int
+    lagging: int
+    open_gaps: int
+    data_age_ms: int | None
+
+
+class ConsumerLag(BaseModel):
+    topic: str
+    job: str
+    records: int
+    is_running: bool
+
+
+class SystemReport(BaseModel):
+    """Totals are null while no process reports them."""
+
+    processes: list[ProcessHealth]
+    exchanges: list[ExchangeHealth]
+    lag: list[ConsumerLag]
+    free_slots: int | None
+    busy_slots: int | None
+    unfinished_requests: int | None
+    queued_jobs: int | None
+
+
+async def read_system(http: httpx.AsyncClient, urls: Mapping[str, str]) -> SystemReport:
+    pages = await asyncio.gather(*(_status(http, url) for url in urls.values()))
+    return summarize(dict(zip(urls, pages, strict=True)))
+
+
+def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
+    """Return the report of status pages by process name; None stands for a process that did not answer."""
+    answers = [page for page in pages.values() if page]
+    feeds: dict[str, list[Mapping[str, Any]]] = {name: [] for page in answers for name in page.get("feeds", ())}
+    for page in answers:
+        for ticker, feed in page.get("tickers", {}).items():
+            feeds.setdefault(ticker.rpartition(".")[2], []).append(feed)
+    lag = [
+        ConsumerLag(topic=topic, job=job, records=records, is_running=query["running"])
+        for page in answers
+        for job, query in page.get("queries", {}).items()
+        for topic, records in query.get("lag", {}).items()
+    ]
+
+    def total(name: str) -> int | None:
+        counters = (page.get("counters", {}) for page in answers if page.get("role", "leader") == "leader")
+        values = [found[name] for found in counters if name in found]
+        return sum(values) if values else None
+
+    return SystemReport(
+        processes=[_process(name, page) for name, page in pages.items()],
+        exchanges=[_exchange(name, found) for name, found in sorted(feeds.items())],
+        lag=sorted(lag, key=lambda one: (one.topic, one.job)),
+        free_slots=total("slots.free"),
+        busy_slots=total("jobs.running"),
+        unfinished_requests=total("manager.jobs.unfinished"),
+        queued_jobs=total("manager.jobs.queued"),
+    )
+
+
+def _process(name: str, page: Mapping[str, Any] | None) -> ProcessHealth:
+    if page is None:
+        return ProcessHealth(name=name, health="no answer", role="", error="")
+    error = "; ".join(
+        f"{job}: {query['error']}" for job, query in page.get("queries", {}).items() if query.get("error")
+    )
+    is_ready = page.get("ready", True) and not error
+    return ProcessHealth(name=name, health="ready" if is_ready else "not ready", role=page.get("role", ""), error=error)
+
+
+def _exchange(name: str, feeds: list[Mapping[str, Any]]) -> ExchangeHealth:
+    return ExchangeHealth(
+        name=name,
+        tickers=len(feeds),
+        down=sum(feed["state"] != "UP" for feed in feeds),
+        lagging=sum(feed["lagging"] for feed in feeds),
+        open_gaps=sum(feed["open_gaps"] for feed in feeds),
+        data_age_ms=max((feed["data_age_ms"] for feed in feeds), default=None),
+    )
+
+
+async def _status(http: httpx.AsyncClient, url: str) -> dict[str, Any] | None:
+    try:
+        async with asyncio.timeout(_TIMEOUT_S):
+            if (parts := urlsplit(url)).scheme != "tcp":
+                return dict((await http.get(url)).raise_for_status().json())
+            _, writer = await asyncio.open_connection(parts.hostname, parts.port)
+            writer.close()
+            return {}
+    except (OSError, ValueError, TypeError, httpx.HTTPError):
+        return None

@@ -1,0 +1,88 @@
+"""Endpoints for triggers and their firings."""
+
+from datetime import datetime, timedelta
+from typing import Literal
+from uuid import UUID
+
+from fastapi import APIRouter
+from fastapi.responses import JSONResponse, Response
+from pydantic import BaseModel, ConfigDict, Field
+
+from relay_client.async_client import AsyncClient
+from relay_client.cli.pattern_text import pattern_text
+from relay_client.common.arguments import checked_ticker
+from relay_client.pattern_builder import when
+from relay_client.triggers.flows import Trigger
+from relay_client.web.encoding import plain
+from relay_client.web.firings import RecentFirings
+from relay_client.web.problems import ApiError, parameter
+from relay_client.web.schemas import FIRINGS
+
+__all__ = ["trigger_routes"]
+
+
+class PriceAlert(BaseModel):
+    """A trigger that fires when the price crosses a level."""
+
+    model_config = ConfigDict(extra="forbid")
+
+    ticker: str = Field(max_length=200)
+    price: str = Field(max_length=64, description="A decimal string", examples=["50000.5"])
+    direction: Literal["above", "below", "either"] = "either"
+    one_shot: bool = False
+    cooldown_seconds: int = Field(60, ge=0, le=86_400)
+
+
+class TriggerSummary(BaseModel):
+    """A registered trigger; `pattern` describes it in words."""
+
+    trigger_id: str
+    pattern: str
+    tickers: tuple[str, ...]
+    one_shot: bool
+    cooldown_ms: int
+    expires_at: datetime | None
+
+
+def trigger_routes(client: AsyncClient) -> APIRouter:
+    router, recent = APIRouter(tags=["triggers"]), RecentFirings(client)
+
+    @router.get("/triggers")
+    async def list_triggers() -> list[TriggerSummary]:
+        """The active triggers."""
+        return [_summary(trigger) for trigger in await client.triggers.list()]
+
+    @router.post("/triggers", status_code=201)
+    async def create_price_alert(alert: PriceAlert) -> TriggerSummary:
+        """Register a price alert. It runs until it is cancelled."""
+        with parameter("ticker"):
+            market = when(checked_ticker(alert.ticker))
+        crosses = {"above": market.crosses_above, "below": market.crosses_below, "either": market.crosses}
+        with parameter("price"):
+            pattern = crosses[alert.direction](alert.price).build()
+        cooldown = timedelta(seconds=alert.cooldown_seconds) or None
+        with parameter("ticker"):
+            trigger = await client.triggers.register(pattern, cooldown=cooldown, one_shot=alert.one_shot, listen=False)
+        recent.follow(trigger.trigger_id)
+        return _summary(trigger)
+
+    @router.delete("/triggers/{trigger_id}", status_code=204)
+    async def cancel_trigger(trigger_id: UUID) -> None:
+        """Cancel a trigger."""
+        if not await client.triggers.cancel(str(trigger_id)):
+            raise ApiError(404, "UNKNOWN_REQUEST", f"no trigger {trigger_id} is registered", "trigger_id")
+
+    @router.get("/firings", responses=FIRINGS)
+    async def firings(ticker: str = "") -> Response:
+        """Up to 1,000 recent firings, newest first. The first call starts reading them from the log, so poll."""
+        with parameter("ticker"):
+            wanted = ticker and checked_ticker(ticker)
+        recent.follow_only(trigger.trigger_id for trigger in await client.triggers.list())
+        return JSONResponse(plain([event for event in recent.newest() if wanted in ("", event.ticker)]))
+
+    return router
+
+
+def _summary(trigger: Trigger) -> TriggerSummary:
+    values = {name: getattr(trigger, name) for name in TriggerSummary.model_fields}
+    return TriggerSummary(**values | {"pattern": pattern_text(trigger.pattern())})

@@ -1,0 +1,149 @@
+"""The web page in headless Chromium, against the running platform."""
+
+import csv
+import time
+from decimal import Decimal
+
+import pytest
+from playwright.sync_api import expect
+
+from relay_client import when
+from tests.e2e.conftest import BUSY_TICKERS
+from tests.support.processes import wait_until
+from tests.support.web import chromium, web_server
+
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
+
+LIVE, PAST = BUSY_TICKERS[0], "ETH/USDT.BINANCE"
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with chromium() as started:
+        yield started
+
+
+@pytest.fixture
+def page(browser, platform):
+    """A page whose console must stay free of errors, except those that start with ``page.tolerated``."""
+    platform.wait_ready()
+    opened, errors = browser.new_page(base_url=f"http://127.0.0.1:{platform.ports['web']}"), []
+    opened.tolerated = ()
+    opened.set_default_timeout(150_000)
+    opened.on("console", lambda message: message.type == "error" and errors.append(message.text))
+    opened.on("pageerror", lambda error: errors.append(error.stack))
+    yield opened
+    opened.close()
+    assert [error for error in errors if not error.startswith(opened.tolerated)] == []
+
+
+def of_chart(page, expression):
+    return page.evaluate(f"import('/static/markets.js').then(({{chart}}) => chart ? chart.{expression} : [])")
+
+
+def candles(page):
+    return of_chart(page, "candles.data().map(c => [c.time, c.open, c.high, c.low, c.close])")
+
+
+def drawn(bars):
+    return [[bar.start.timestamp(), *map(float, (bar.open, bar.high, bar.low, bar.close))] for bar in bars]
+
+
+def until(page, condition, what):
+    return wait_until(lambda: condition() or page.wait_for_timeout(250), what=what, deadline_s=240)
+
+
+def test_a_missing_range_is_fetched_by_a_click_and_the_chart_equals_the_sdk(page, platform):
+    page.goto(f"/markets?ticker={PAST}&period=15m&end=2023-05-10&fetch=false&tz=Asia/Kolkata")
+    expect(page.locator("#placeholder")).to_contain_text("No bars are stored")
+    page.get_by_role("button", name="Fetch missing bars").click()
+    expect(page.locator("#strip > *")).to_have_class(["stored"])
+    page.get_by_label("Fetch automatically").check()
+    page.locator("#chart").press("Home")
+    until(page, lambda: len(candles(page)) == 600, "the second page")
+    with platform.client() as client:
+        bars = list(client.history(PAST, end="2023-05-10", last="150h", period="15m", fetch=False))
+    assert candles(page) == drawn(bars)
+    assert of_chart(page, "volume.data().map(v => v.value)") == [float(bar.volume) for bar in bars]
+    page.locator("#chart").press("End")
+    expect(page.locator("#values")).to_contain_text(f"2023-05-10 05:15 · O {bars[-1].open} · H {bars[-1].high}")
+    with page.expect_download() as download:
+        page.get_by_role("link", name="Download CSV").click()
+    rows = csv.DictReader(download.value.path().read_text().splitlines())
+    assert [Decimal(row["close"]) for row in rows] == [bar.close for bar in bars]
+    page.get_by_label("Search markets").fill("btcusdt")
+    expect(page.locator("#market-list a")).to_have_text(["BTC/USDT"])
+
+
+def test_a_live_bar_moves_firings_are_marked_and_ticks_are_served(page, platform):
+    page.goto(f"/markets?ticker={LIVE}")
+    expect(page.locator("#feed")).to_have_text("Live")
+    expect(page.locator("#values")).to_contain_text("live")
+    expect(page.locator("#values")).not_to_have_text(page.locator("#values").text_content())
+    expect(page.locator("#tape tr")).to_have_count(40)
+    with platform.client() as client:
+        trigger = client.triggers.register(when(LIVE).moves("0.0001", in_last="10m"), cooldown="1h")
+        until(page, lambda: of_chart(page, "markers.markers()"), "a marker")
+        client.triggers.cancel(trigger)
+        rows = until(page, lambda: page.request.get(f"/api/ticks?ticker={LIVE}&last=5m").json()["rows"], "stored ticks")
+        stored = {tick.trade_id: tick.price for tick in client.ticks(LIVE, last="1h")}
+    assert {row["trade_id"]: Decimal(row["price"]) for row in rows}.items() <= stored.items()
+    page.get_by_role("link", name="Triggers").click()
+    expect(page.locator("#firing-list")).to_contain_text(trigger.trigger_id[:8])
+    page.get_by_label("Price").fill("123456.5")
+    page.keyboard.press("Enter")
+    page.get_by_role("button", name="123456.5").click()
+    expect(page.locator("#trigger-list")).not_to_contain_text("123456.5")
+
+
+def test_a_killed_gateway_and_web_server_are_shown_and_leave_no_gap(page, platform):
+    page.tolerated = ("Failed to load resource", "WebSocket connection to")
+    page.goto(f"/markets?ticker={LIVE}")
+    expect(page.locator("#feed")).to_have_text("Live")
+    with platform.unsupervised():
+        platform.kill("gateway")
+        platform.kill("ingestor")
+        expect(page.locator("#notice")).to_contain_text("The gateway is not answering")
+        health = {one["name"]: one["health"] for one in page.request.get("/api/system").json()["processes"]}
+        assert health["gateway"] == "no answer"
+    expect(page.locator("#feed")).to_have_text("Live")
+    with platform.unsupervised():
+        platform.kill("web")
+        expect(page.locator("#notice")).to_contain_text("The web server is not answering")
+    end = (int(time.time()) // 60 + 1) * 60
+    expect(page.locator("#strip .repaired").first).to_be_visible()
+
+    def has_caught_up():
+        shown = [candle for candle in candles(page) if end - 3_600 <= candle[0] < end]
+        is_closed = time.time() > end and shown and shown[-1][0] == end - 60
+        return is_closed and shown == drawn(client.history(LIVE, end=end, unit="s", last="1h"))
+
+    with platform.client() as client:
+        until(page, has_caught_up, "the bars of the outage")
+    expect(page.locator("#strip .missing")).to_have_count(0)
+    expect(page.locator("#notice")).to_be_hidden()
+
+
+def test_every_view_fits_a_phone_and_keeps_the_theme(page):
+    page.set_viewport_size({"width": 360, "height": 700})
+    page.goto("/system")
+    page.get_by_role("button", name="Dark theme").click()
+    expect(page.locator("#verdict")).to_have_text("All processes are ready")
+    for view, text in (("system", "market-tick"), ("triggers", "Create alert"), (f"markets?ticker={LIVE}", "ETH/USDT")):
+        page.goto(f"/{view}")
+        expect(page.locator("main:visible")).to_contain_text(text)
+        assert page.evaluate("document.documentElement.scrollWidth") == 360
+        expect(page.locator("html")).to_have_attribute("data-theme", "dark")
+
+
+def test_markup_stays_text_after_a_login(page, platform, tmp_path):
+    page.tolerated = ("Failed to load resource: the server responded with a status of 400",)
+    markup = "<IMG SRC=X>"
+    (tmp_path / "tokens").write_text("t" * 32)
+    with web_server(platform.ports, tmp_path, tokens_file=tmp_path / "tokens") as http:
+        page.goto(f"{http.base_url}/markets?ticker={markup}&q={markup}&tz={markup}")
+        page.get_by_label("Access token").fill("t" * 32)
+        page.keyboard.press("Enter")
+        for place in ("#ticker", "#notice", "#market-list"):
+            expect(page.locator(place)).to_contain_text(markup)
+        page.goto("about:blank")

@@ -1,0 +1,109 @@
+"""The HTTP and WebSocket API over a real gateway and real tables."""
+
+import csv
+import json
+import socket
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from relay.protocol.times import format_ns
+from tests.support.client_world import BTC, minutes
+from tests.support.live_world import BTC_TICK
+from tests.support.processes import wait_until
+from tests.support.web import messages, stream
+
+
+def span(first, end):
+    return {"start": format_ns(minutes(first, end).start_ns), "end": format_ns(minutes(first, end).end_ns)}
+
+
+def test_every_format_holds_what_the_sdk_returns(world, http):
+    def get(form):
+        return http.get("/api/history", params={"ticker": BTC, **span(0, 1_200), "format": form}).raise_for_status()
+
+    answer = get("json").json()
+    with world.client() as client:
+        bars = client.history(BTC, **span(0, 1_200)).to_arrow()
+    for table in (
+        pa.ipc.open_stream(get("arrow").content).read_all(),
+        pq.read_table(pa.BufferReader(get("parquet").content)),
+    ):
+        assert table.equals(bars)
+        assert json.loads(table.schema.metadata[b"market_relay"])["coverage"] == answer["coverage"] == [span(0, 1_200)]
+    for rows in (answer["rows"], csv.DictReader(get("csv").text.splitlines())):
+        assert [(int(row["trades"]), row["volume"]) for row in rows] == [(n, "0.0000001") for n in range(1_200)]
+    documented = http.get("/api/openapi.json").json()["paths"]["/api/history"]["get"]["responses"]["200"]
+    schema = documented["content"]["application/json"]["schema"]
+    assert (schema["required"], schema["properties"]["rows"]["items"]["required"]) == ([*answer], [*answer["rows"][0]])
+
+
+def test_a_read_without_fetch_names_what_is_missing_and_a_fetch_reports_progress(world, http):
+    world.manager.store(minutes(2_000, 2_005))
+    query = {"ticker": BTC, **span(2_000, 2_010)}
+    stored = http.get("/api/history", params=query | {"fetch": False}).json()
+    assert (stored["status"], len(stored["rows"]), stored["missing"]) == ("PARTIAL", 5, [span(2_005, 2_010)])
+    world.manager.hold.set()
+    with http.stream("POST", "/api/fetch", json=query) as response:
+        lines = map(json.loads, response.iter_lines())
+        assert {"progress": 0.5} in lines
+        world.manager.hold.clear()
+        assert [*lines][-1]["done"]["missing"] == []
+
+
+@pytest.mark.parametrize(
+    ("path", "field"),
+    [
+        ("history?last=1h", "ticker"),
+        ("history?ticker=%00<b>&last=1h", "ticker"),
+        (f"history?ticker={BTC}", "start"),
+        (f"history?ticker={BTC}&last=soon", "last"),
+        (f"history?ticker={BTC}&last=1h&end=never", "end"),
+        (f"history?ticker={BTC}&last=1h&period=0", "period"),
+        (f"history?ticker={BTC}&last=1h&format=xls", "format"),
+        (f"history?ticker={BTC}&last=1h&peroid=5m", "peroid"),
+        (f"history?ticker={BTC}&start=2020-01-01", "start"),
+        (f"ticks?ticker={BTC}&last=2d", "last"),
+        ("ticks?ticker=NO/SUCH.BINANCE&last=1h", "ticker"),
+        ("symbols?limit=0", "limit"),
+        ("statistics?exchange=a+b", "exchange"),
+        ("stream?topic=RESPONSE:1", "topic"),
+    ],
+)
+def test_a_bad_parameter_is_named(http, path, field):
+    response = http.get(f"/api/{path}")
+    assert (response.status_code // 100, response.json()["field"]) == (4, field), response.text
+
+
+@pytest.mark.parametrize("price", [1.5, "abc", "NaN", "1e999999", "\ud800"])
+def test_a_bad_price_is_named(http, price):
+    body = json.dumps({"ticker": BTC, "price": price})
+    response = http.post("/api/triggers", content=body, headers={"Content-Type": "application/json"})
+    assert (response.status_code, response.json()["field"]) == (400, "price")
+
+
+def test_a_client_that_does_not_read_is_conflated_while_another_gets_every_tick(live, http):
+    narrow = socket.socket()
+    narrow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
+    narrow.connect(("127.0.0.1", http.base_url.port))
+    total, step = 50_000, 500
+    with stream(http, BTC, sock=narrow, max_queue=1) as slow, stream(http, BTC) as quick:
+        live.until_subscribed(BTC_TICK)
+        ticks = (message for message in messages(quick) if message["type"] == "tick")
+        for first in range(1, total, step):
+            live.trade(numbers := range(first, first + step))
+            assert [int(next(ticks)["trade_id"]) for _ in numbers] == [*numbers]
+        kinds = []
+        for message in messages(slow):
+            kinds.append(message["type"])
+            if message.get("trade_id") == str(total):
+                break
+    assert (message["price"], message["amount"]) == ("542.13", "1.005")
+    assert "conflated" in kinds
+    wait_until(lambda: BTC_TICK.encode() not in live.subscribed(), what="the last client's unsubscription")
+
+
+def test_an_unknown_market_is_reported_on_the_stream(http):
+    with stream(http, "NO/SUCH.BINANCE") as unknown:
+        assert next(messages(unknown))["code"] == "UNKNOWN_SYMBOL"
