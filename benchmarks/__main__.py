@@ -28,6 +28,7 @@ NAMES = (
     "live_bars",
     "bar_states",
     "job_costs",
+    "spark_scaling",
     "maintenance",
     "rings",
     "codecs",

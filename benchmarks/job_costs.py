@@ -28,7 +28,7 @@ from spark_jobs.ticks.decode import decode_ticks
 from spark_jobs.triggers.evaluator import TriggerEvaluator
 from tests.support.kafka import RunningKafka
 
-__all__ = ["run"]
+__all__ = ["run", "threshold_triggers"]
 
 _SECOND_NS = 10**9
 _START_NS = 1_700_000_000 * _SECOND_NS
@@ -77,7 +77,7 @@ def _engines(report: Report, rate: int, seconds: int, *, quick: bool) -> float:
     for periods in ((60,), _FOUR, _EIGHT):
         _add_bars(report, events, _TICKERS, periods, ticks, made)
     for count in (0, 100) if quick else (0, 1_000, 10_000):
-        definitions = list(_triggers(count))
+        definitions = list(threshold_triggers(count))
         matched = _least_ms(lambda found=definitions: _matched(events, found), ticks)  # type: ignore[misc]
         report.add(f"triggers, {count:,} over {_TICKERS} symbols", ms_per_1000=matched)
     return decoded + made
@@ -142,7 +142,7 @@ def _bars(events: Sequence[Sequence[FeedRecord]], periods: Iterable[int]) -> Non
                 message_of_bar(bar).SerializeToString()
 
 
-def _triggers(count: int) -> Iterable[trigger_pb2.CEPTriggerRequest]:
+def threshold_triggers(count: int) -> Iterable[trigger_pb2.CEPTriggerRequest]:
     """Yield thresholds around the feed's prices (42130.00 to 42139.99), each ticker's at levels of its own."""
     for number in range(count):
         ticker = f"T{number % _TICKERS:03}/USDT.BINANCE"

@@ -9,7 +9,7 @@ import threading
 import urllib.request
 import uuid
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -55,11 +55,11 @@ class JobWorld:
         self.log.ensure_topics(platform_topics(prefix=self.prefix, partitions=6, retention_hours=1))
 
     @contextlib.contextmanager
-    def driver(self, *names: str) -> Iterator[psutil.Process]:
+    def driver(self, *names: str, program: Sequence[str] = RELAY) -> Iterator[psutil.Process]:
         """Run the jobs until the block ends."""
         given = self.settings.model_dump(mode="json", exclude_unset=True)
         environment = {f"RELAY_JOB_{n.upper()}": v if isinstance(v, str) else json.dumps(v) for n, v in given.items()}
-        with running([*RELAY, "job", *names], log=self.folder / "job.log", environment=environment) as process:
+        with running([*program, "job", *names], log=self.folder / "job.log", environment=environment) as process:
             wait_for(lambda: (self.status() or {}).get("ready"), what="the driver", within_s=180)
             yield process
 
@@ -136,7 +136,7 @@ def driver_pss_mib(process: psutil.Process) -> dict[str, int]:
 
 @contextlib.contextmanager
 def pulling(port: int) -> Iterator[zmq.Socket[bytes]]:
-    """Take hints in the manager's place for the length of a block."""
+    """Receive notifications in the manager's place for the length of a block."""
     context = zmq.Context()
     socket = context.socket(zmq.PULL)
     socket.setsockopt(zmq.RCVHWM, 1_000_000)

@@ -26,7 +26,7 @@ from spark_jobs.bars.engine.builder import BarBuilder
 from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade
 from tests.support.kafka import RunningKafka
 
-__all__ = ["run"]
+__all__ = ["pulled_bar", "run"]
 
 _JOBS = ("history", "ticks", "bars", "triggers", "maintenance")
 _PERIODS = (1, 60)
@@ -78,7 +78,7 @@ def _live(report: Report, world: JobWorld, *, tickers: int, rate: int, seconds: 
         _pull_until(pull, warm_ns)
         before, before_s, samples = driver_cpu_s(process), time.monotonic(), QuerySamples(world)
         while time.time_ns() < warm_ns + seconds * _SECOND_NS:
-            bar, now_ns = _pulled(pull), time.time_ns()
+            bar, now_ns = pulled_bar(pull), time.time_ns()
             if bar is None or bar.period_seconds != 1:
                 continue
             if bar.is_final:
@@ -131,10 +131,10 @@ def _stages(world: JobWorld, arrived: Mapping[_Bar, int]) -> tuple[Latency, Late
 
 def _pull_until(pull: zmq.Socket[bytes], end_ns: int) -> None:
     while time.time_ns() < end_ns:
-        _pulled(pull)
+        pulled_bar(pull)
 
 
-def _pulled(pull: zmq.Socket[bytes]) -> market_pb2.OHLC | None:
+def pulled_bar(pull: zmq.Socket[bytes]) -> market_pb2.OHLC | None:
     if not pull.poll(100):
         return None
     _, message = decode_body(pull.recv_multipart()[-1], Channel.NOTIFICATION)

@@ -70,9 +70,11 @@ class Report:
         """Add a measured case."""
         self.rows.append({"case": case, **values})
 
-    def ratio(self, name: str, value: float, *, goal_max: float | None = None) -> None:
-        """Add a ratio, at two decimals; met when it is at most the goal."""
+    def ratio(self, name: str, value: float, *, goal_max: float | None = None, goal_min: float | None = None) -> None:
+        """Add a ratio, at two decimals, with an upper or a lower goal."""
         goal = {} if goal_max is None else {"goal_max": goal_max, "is_met": value <= goal_max}
+        if goal_min is not None:
+            goal = {"goal_min": goal_min, "is_met": value >= goal_min}
         self.ratios[name] = {"value": round(value, 2), **goal}
 
     def save(self, *, quick: bool, folder: Path = RESULTS) -> Path:
@@ -100,9 +102,8 @@ class Report:
         for row in self.rows:
             yield f"  {row['case']:<44}" + "  ".join(f"{k}={_shown(v)}" for k, v in row.items() if k != "case")
         for name, ratio in self.ratios.items():
-            goal = (
-                f" (goal {ratio['goal_max']}: {'met' if ratio['is_met'] else 'missed'})" if "goal_max" in ratio else ""
-            )
+            bound = ratio["goal_max"] if "goal_max" in ratio else f"at least {ratio.get('goal_min')}"
+            goal = f" (goal {bound}: {'met' if ratio['is_met'] else 'missed'})" if "is_met" in ratio else ""
             yield f"  ratio {name:<38} {ratio['value']}{goal}"
         for name, note in self.notes.items():
             yield f"  {name}: {note}"

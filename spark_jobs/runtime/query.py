@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import threading
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from functools import partial
 from itertools import count
@@ -13,15 +14,16 @@ import structlog
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.streaming.query import StreamingQuery
 
-from relay.errors import RetryableError
+from relay.errors import RelayError, RetryableError
+from relay.eventlog.cursor import LogCursor
 from spark_jobs.runtime.checkpoints import new_checkpoint
 from spark_jobs.runtime.executors import SparkBatch
 from spark_jobs.runtime.runner import StreamRunner
 from spark_jobs.runtime.session import projections
-from spark_jobs.runtime.stream_job import StreamJob
+from spark_jobs.runtime.stream_job import JobContext, StreamJob, StreamSpec
 from spark_jobs.runtime.topic_reader import LogChangedError
 
-__all__ = ["JobQuery"]
+__all__ = ["JobQuery", "start_query"]
 
 _LOG = structlog.get_logger(__name__)
 _TIMER_S = 0.5
@@ -53,7 +55,7 @@ class JobQuery:
             opened.callback(self._runner.close)
             self._runner.restore()
             checkpoint = opened.enter_context(new_checkpoint(job.context.settings.checkpoint_folder, job=self._name))
-            self.query = self._start(session, job, checkpoint)
+            self.query = start_query(session, job.context, job.spec, self._runner.cursors, checkpoint, self._process)
             opened.callback(self.query.stop)
             self._opened = opened.pop_all()
         threading.Thread(target=self._run_timer, name=f"{self._name}-timer", daemon=True).start()
@@ -63,36 +65,15 @@ class JobQuery:
         self._closing.set()
         self._opened.close()
 
-    def _start(self, session: SparkSession, job: StreamJob[Any, Any], checkpoint: str) -> StreamingQuery:
-        starts = {topic: cursor.offsets for topic, cursor in self._runner.cursors.items()}
-        records = (
-            session.readStream.format("kafka")
-            .options(**_KAFKA_OPTIONS)
-            .option("kafka.bootstrap.servers", job.context.settings.log_bootstrap_servers)
-            .option("subscribe", ",".join(starts))
-            .option("startingOffsets", json.dumps(starts))
-            .option("maxOffsetsPerTrigger", job.spec.batch_records_max)
-            .load()
-        )
-        if not job.context.is_cluster:
-            # A task for each partition of the log costs more than a hundred records do.
-            records = records.coalesce(session.sparkContext.defaultParallelism)
-        writer = (
-            records.writeStream.foreachBatch(self._process)
-            .queryName(self._name)
-            .trigger(processingTime=f"{job.spec.trigger_ms} milliseconds")
-            .option("checkpointLocation", f"file://{checkpoint}")
-        )
-        # A query runs in a copy of the session as it is at this moment.
-        with projections(session, are_compiled=False):
-            return writer.start()
-
     def _process(self, frame: DataFrame, batch_id: int) -> None:
         try:
             self._runner.process(batch_id, partial(SparkBatch, frame))
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001 - whatever it is, the query ends
             self.error = self.error or error
-            raise
+            if not (isinstance(error, RelayError) or self._closing.is_set()):
+                _LOG.exception("micro_batch_failed", job=self._name)
+            # Kept short: Spark matches the text against a pattern that overflows its stack on a long traceback.
+            raise RetryableError(str(error)[:200]) from None
 
     def _run_timer(self) -> None:
         try:
@@ -117,3 +98,36 @@ class JobQuery:
             raise
         except RetryableError as error:
             _LOG.debug("log_not_verified", job=self._name, error=str(error))
+
+
+def start_query(
+    session: SparkSession,
+    context: JobContext,
+    spec: StreamSpec,
+    cursors: Mapping[str, LogCursor],
+    checkpoint: str,
+    process: Callable[[DataFrame, int], None],
+) -> StreamingQuery:
+    """Start a query that reads topics from their cursors on and hands each micro-batch to ``process``."""
+    starts = {topic: cursor.offsets for topic, cursor in cursors.items()}
+    records = (
+        session.readStream.format("kafka")
+        .options(**_KAFKA_OPTIONS)
+        .option("kafka.bootstrap.servers", context.settings.log_bootstrap_servers)
+        .option("subscribe", ",".join(starts))
+        .option("startingOffsets", json.dumps(starts))
+        .option("maxOffsetsPerTrigger", spec.batch_records_max)
+        .load()
+    )
+    if not context.is_cluster:
+        # A task for each partition of the log costs more than a hundred records do.
+        records = records.coalesce(session.sparkContext.defaultParallelism)
+    writer = (
+        records.writeStream.foreachBatch(process)
+        .queryName(spec.name)
+        .trigger(processingTime=f"{spec.trigger_ms} milliseconds")
+        .option("checkpointLocation", f"file://{checkpoint}")
+    )
+    # A query runs in a copy of the session as it is at this moment.
+    with projections(session, are_compiled=False):
+        return writer.start()
