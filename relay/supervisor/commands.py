@@ -66,7 +66,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     _check_replay(settings)
     if settings.replay_file is not None:
         _read_recording(settings.replay_file, settings)
-    console = Console(stderr=True, highlight=False)
+    console = Console(stderr=True, highlight=False, soft_wrap=True)
     started_s = time.monotonic()
 
     def report(text: str) -> None:

@@ -48,7 +48,7 @@ def test_live_ticks_are_processed_by_the_workers_also_after_a_restart_of_the_mas
         started = psutil.Process(platform.process.pid).children(recursive=True)
     finally:
         assert platform.close() == 0
-    wait_until(lambda: not any(map(is_alive, started)), what="every process to end")
+    wait_until(lambda: not any(is_alive(process.pid) for process in started), what="every process to end")
     rebuilt = platform.command("job", "rebuild-bars", "--period", "1s", "--json", deadline_s=400)
     assert json.loads(rebuilt.stdout)["bars"][0]["new"] > 0, rebuilt.stderr
     example = Path(__file__).resolve().parents[2] / "examples" / "spark_tables.py"

@@ -41,10 +41,6 @@ class SparkCluster:
         """Return how many tasks a worker's executors have started."""
         return self._logged(worker, "Running task")
 
-    def has_executors(self) -> bool:
-        """Return whether a driver has an executor on every worker."""
-        return all(self._logged(worker, "Starting executor with user classpath") for worker in (0, 1))
-
     def executors(self, worker: int) -> list[psutil.Process]:
         """Return a worker's living executors."""
         found = []

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from relay.eventlog import CONTROL_TOPIC, TICK_TOPIC, TRIGGER_TOPIC
@@ -74,14 +76,13 @@ def fired(job: HistoryProcess) -> list[int]:
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("victim", ["executor", "worker", "driver"])
 def test_a_kill_during_each_job_loses_and_doubles_no_bar_tick_or_trigger_event_case_145(
-    kafka: RunningKafka, tmp_path: Path, cluster: SparkCluster, monkeypatch: pytest.MonkeyPatch, victim: str
+    kafka: RunningKafka, tmp_path: Path, cluster: SparkCluster, monkeypatch: pytest.MonkeyPatch
 ):
     # A trigger sees nothing from before its registration.
     monkeypatch.setattr(matrix, "T0_NS", (time.time_ns() // matrix.SECOND_NS + 60) * matrix.SECOND_NS)
     jobs = matrix.Jobs(kafka, tmp_path)
-    job, jobs.deadline_s = jobs.job, 600.0
+    job, jobs.deadline_s, jobs.every_s = jobs.job, 600.0, 1.0
     register(job, matrix.TICKER)
 
     def start() -> None:
@@ -90,6 +91,7 @@ def test_a_kill_during_each_job_loses_and_doubles_no_bar_tick_or_trigger_event_c
             command=[*matrix.COMMAND, "triggers"],
             environment=environment,
             MASTER=cluster.url,
+            MAINTENANCE_EXPIRY_SECONDS="15",
             TRIGGERS_STATE_SECONDS="1",
         )
 
@@ -99,28 +101,27 @@ def test_a_kill_during_each_job_loses_and_doubles_no_bar_tick_or_trigger_event_c
 
     try:
         start()
-        jobs.wait(cluster.has_executors, what="executors")
-        jobs.put(*matrix.said(range(7)))
-        jobs.wait(lambda: job.counters().get("history.batch.running"), what="the first bars")
-        # Frozen executors hold every job inside its micro-batch until the kill.
-        frozen = [cluster.executors(worker)[0] for worker in (0, 1)]
-        for executor in frozen:
-            executor.suspend()
-        jobs.put(*matrix.said(range(7, 14)))
-        jobs.wait(all_jobs_are_in_a_micro_batch, what="every job to wait for its tasks")
-        if victim == "executor":
-            frozen[0].kill()
-        elif victim == "worker":
-            cluster.restart_worker(0)
-        else:
-            jobs.kill()
-            frozen[0].resume()
-            start()
-        frozen[1].resume()
-        jobs.put(*matrix.said(range(14, matrix.ALL)))
+        for turn, victim in enumerate(("executor", "worker", "driver")):
+            jobs.put(*matrix.said(range(6 * turn, 6 * turn + 3)))
+            jobs.wait(lambda bars=6 * turn + 3: job.counters().get("bars.final", 0) >= bars, what="bars")
+            jobs.wait(lambda: cluster.executors(0) and cluster.executors(1), what="executors")
+            # Frozen executors hold every job inside a micro-batch until the kill.
+            frozen = [cluster.executors(worker)[0] for worker in (0, 1)]
+            for executor in frozen:
+                executor.suspend()
+            job.log.append(job.symbol_topic, key=b"k", value=b"\x02bad")
+            jobs.put(*matrix.said(range(6 * turn + 3, 6 * turn + 6)))
+            jobs.wait(all_jobs_are_in_a_micro_batch, what="every job to wait for its tasks")
+            {"executor": frozen[0].kill, "worker": lambda: cluster.restart_worker(1), "driver": jobs.kill}[victim]()
+            for executor in frozen:
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    executor.resume()
+        start()
+        jobs.put(*matrix.said(range(18, matrix.ALL)))
         prices = [matrix.trade(number).price for number in range(5 * matrix.ALL)]
         crossed = [n for n in range(1, len(prices)) if prices[n - 1] <= LEVEL < prices[n]]
         jobs.wait(lambda: len(fired(job)) >= len(crossed) > 3, what="the trigger events")
+        jobs.wait(lambda: len(contents(job.settings.tables(), "quarantine", key=("offset",))) == 3, what="quarantine")
         jobs.is_whole()
         assert fired(job) == crossed
     finally:

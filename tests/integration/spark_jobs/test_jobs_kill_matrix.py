@@ -114,7 +114,7 @@ def logged(job: HistoryProcess) -> list[market_pb2.OHLC]:
 class Jobs:
     """A driver with three jobs, and what is put before them."""
 
-    deadline_s = 180.0
+    deadline_s, every_s = 180.0, 0.1
 
     def __init__(self, broker: RunningKafka, folder: Path) -> None:
         self.broker, self.job = broker, HistoryProcess(broker, folder)
@@ -152,7 +152,7 @@ class Jobs:
             assert self.job.process.returncode is None, self.job.process.tail()
             return condition()
 
-        wait_until(checked, what=what, deadline_s=self.deadline_s, every_s=0.1)
+        wait_until(checked, what=what, deadline_s=self.deadline_s, every_s=self.every_s)
 
     def has_state(self) -> bool:
         return bool(list((self.job.folder / "checkpoints" / "bars-state").glob("*.state")))
