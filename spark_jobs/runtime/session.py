@@ -57,7 +57,8 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
         "spark.ui.enabled": "false",
         "spark.sql.session.timeZone": "UTC",
         "spark.ui.showConsoleProgress": str(is_batch and sys.stderr.isatty()).lower(),
-        **({} if is_batch else {"spark.sql.shuffle.partitions": "4"}),
+        # A batch job on a cluster keeps Spark's 200; on one machine that many tasks take minutes even without data.
+        **({} if is_batch and not settings.master.startswith("local") else {"spark.sql.shuffle.partitions": "4"}),
         "spark.sql.execution.arrow.pyspark.enabled": "true",
         "spark.sql.streaming.metricsEnabled": "false",
         # How long a query without a trigger waits before it asks an idle log again; Spark's own is 10 ms.
