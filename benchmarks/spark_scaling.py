@@ -82,6 +82,8 @@ def _backlog(report: Report, world: JobWorld, *, ticks: int, cores: int) -> None
         opened.enter_context(pulling(world.pull_port))
         session = open_session(world.settings, name="benchmark")
         opened.callback(session.stop)
+        # Spark logs a stack trace for each query that is stopped in a micro-batch.
+        session.sparkContext.setLogLevel("OFF")
         notifier = ManagerNotifier(new_context(), world.settings.manager_notification_endpoint, Counters())
         opened.callback(notifier.close)
         start = partial(TimedJob, world, session, notifier)
