@@ -13,24 +13,30 @@ public final class AeronUdp {
     static final FragmentHandler IGNORE = (buffer, offset, length, header) -> { };
     static final long WARM_UP_NS = 4_000_000_000L;
     static AgentInvoker driver;
+    static AgentInvoker client;
+    static int turns;
     static Publication output;
     static Subscription input;
 
     public static void main(String[] words) {
-        new Thread(() -> System.exit(new java.util.Scanner(System.in).hasNext() ? 1 : 0)).start();
+        var watcher = new Thread(() -> System.exit(new java.util.Scanner(System.in).hasNext() ? 1 : 0));
+        watcher.setDaemon(true);
+        watcher.start();
         int window = Integer.parseInt(words[3]);
         long time = (long) (Double.parseDouble(words[4]) * 1e9);
         var folder = words[5] + "/" + words[0];
         driver = MediaDriver.launch(new MediaDriver.Context().aeronDirectoryName(folder)
             .threadingMode(ThreadingMode.INVOKER).mtuLength(1472).initialWindowLength(window)
             .socketRcvbufLength(window).socketSndbufLength(window).termBufferSparseFile(false)).sharedAgentInvoker();
-        var aeron = Aeron.connect(new Aeron.Context().aeronDirectoryName(folder).driverAgentInvoker(driver));
+        var aeron = Aeron.connect(new Aeron.Context().aeronDirectoryName(folder).driverAgentInvoker(driver)
+            .useConductorAgentInvoker(true));
+        client = aeron.conductorAgentInvoker();
         input = aeron.addSubscription("aeron:udp?endpoint=" + words[1], 1001);
         output = aeron.addExclusivePublication("aeron:udp?endpoint=" + words[2], 1001);
-        while (!output.isConnected()) driver.invoke();
+        while (!output.isConnected()) turn();
         while (words[0].equals("send")) {
             for (int n = 0; n < 1320 && output.offer(MESSAGE) > 0; n++) { }
-            driver.invoke();
+            turn();
         }
         while (words[0].equals("echo")) {
             receive();
@@ -43,13 +49,18 @@ public final class AeronUdp {
         System.exit(0);
     }
 
+    static void turn() {
+        driver.invoke();
+        if (++turns % 1024 == 0) client.invoke();
+    }
+
     static void send() {
-        while (output.offer(MESSAGE) < 0) driver.invoke();
+        while (output.offer(MESSAGE) < 0) turn();
     }
 
     static int receive() {
         int count;
-        while ((count = input.poll(IGNORE, 4096)) == 0) driver.invoke();
+        while ((count = input.poll(IGNORE, 4096)) == 0) turn();
         return count;
     }
 
