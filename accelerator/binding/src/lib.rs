@@ -15,6 +15,7 @@ mod errors;
 mod fast;
 mod forwarder;
 mod net;
+mod raft;
 mod released;
 mod rings;
 mod sbe;
@@ -30,6 +31,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     rings::register(module)?;
     sbe::register(module)?;
     net::register(module)?;
+    raft::register(module)?;
     wire::register(module)?;
     module.add_class::<batch::Batch>()?;
     module.add_class::<counters::Counters>()?;

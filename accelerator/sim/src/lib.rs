@@ -1,9 +1,11 @@
 //! A network in virtual time, for tests. It moves bytes between numbered nodes and knows no protocol. One seed decides
 //! everything, so a failure can be replayed. Times are nanoseconds.
 
+mod disk;
 mod network;
 mod random;
 
+pub use disk::FaultyDisk;
 pub use network::{Link, Network, Packet};
 pub use random::Random;
 

@@ -1,0 +1,81 @@
+//! Membership changes, one node at a time.
+
+use super::Engine;
+use super::leader::Leader;
+use crate::mutants::Mutant;
+use crate::{Body, Entry, Member, Message, NodeId, Position, Refusal};
+
+const VOTERS_MAX: usize = 7;
+const LEARNERS_MAX: usize = 4;
+/// A learner this close to the commit index has caught up; under load it is never level.
+const CAUGHT_UP_ENTRIES: u64 = 1024;
+
+impl Engine {
+    /// What a node that is no voter and hears no leader should send to any member now and then.
+    pub fn join_request(&self, address: &str) -> Option<Message> {
+        (self.role() == "learner" && self.leader().is_none()).then(|| Message {
+            from: self.id,
+            to: 0,
+            term: 0,
+            body: Body::Join { id: self.id, address: address.into() },
+        })
+    }
+
+    /// Removes another member for good.
+    pub fn remove(&mut self, id: NodeId) -> Result<Position, Refusal> {
+        self.ready_for_change()?;
+        if self.log.members().get(id).is_none() || (id == self.id && !Mutant::LeaderRemovesItself.is_on()) {
+            return Err(Refusal::WrongMember);
+        }
+        Ok(self.append(Entry::MEMBERS, &self.log.members().without(id).encode()))
+    }
+
+    /// Majorities of successive configurations overlap only if no other change, of any term, can still commit.
+    fn ready_for_change(&self) -> Result<&Leader, Refusal> {
+        let leader = self.accepting()?;
+        if self.commit < leader.first_index || self.log.has_change_after(self.commit) {
+            return Err(Refusal::ChangePending);
+        }
+        Ok(leader)
+    }
+
+    pub(super) fn on_join(&mut self, from: NodeId, id: NodeId, address: String) {
+        if self.log.members_at(self.commit).retired.contains(&id) {
+            return self.send(id, Body::Retired);
+        }
+        if let Some(leader) = self.leader().filter(|leader| *leader != self.id && from == id) {
+            return self.send(leader, Body::Join { id, address });
+        }
+        let mut members = self.log.members().clone();
+        if self.ready_for_change().is_err() || members.get(id).is_some() {
+            return;
+        }
+        members.nodes.retain(|member| member.is_voter || member.address != address);
+        if members.nodes.len() - members.voters().count() < LEARNERS_MAX {
+            members.nodes.push(Member { id, address, is_voter: false });
+            self.append(Entry::MEMBERS, &members.encode());
+        }
+    }
+
+    /// A learner that has caught up becomes a voter, in place of the one that had its address.
+    pub(super) fn promote_learner(&mut self) {
+        let (Ok(leader), members) = (self.ready_for_change(), self.log.members()) else { return };
+        let change =
+            members.nodes.iter().enumerate().filter(|(_, member)| !member.is_voter).find_map(|(at, learner)| {
+                leader.peers.get(&learner.id).filter(|peer| {
+                    !self.log.has_change_after(peer.matched)
+                        && peer.matched + CAUGHT_UP_ENTRIES >= self.commit
+                        && self.now < peer.heard_at + self.options.election
+                })?;
+                if let Some(old) = members.nodes[..at].iter().find(|old| old.address == learner.address) {
+                    return (old.id != self.id).then(|| members.without(old.id));
+                }
+                let mut promoted = members.clone();
+                promoted.nodes[at].is_voter = true;
+                (members.voters().count() < VOTERS_MAX).then_some(promoted)
+            });
+        if let Some(members) = change {
+            self.append(Entry::MEMBERS, &members.encode());
+        }
+    }
+}

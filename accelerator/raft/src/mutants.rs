@@ -1,0 +1,51 @@
+//! Bugs that other Raft implementations have shipped. Tests switch each one on and must notice it. Without the
+//! `mutants` feature they are compiled out.
+
+/// A bug, with where it was reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mutant {
+    /// logcabin 44
+    CommitOlderTerm,
+    /// openraft 1802
+    CommitWithoutMajority,
+    /// etcd 14370
+    LeaderCountsUnsynced,
+    /// yugabyte-db 32875
+    FollowerAcksUnsynced,
+    /// canonical/raft 320
+    ReuseIndexAfterFailedWrite,
+    /// etcd's "ABA" scenario
+    CountReplacedWrite,
+    /// etcd 15247
+    LeadWithHungDisk,
+    /// etcd 8243
+    IgnoreTermOfRefusal,
+    /// fluree/db 1845
+    EqualTimeouts,
+    /// yugabyte-db 32876
+    NeverProbeLower,
+    /// tikv 6340
+    ReadBeforeOwnCommit,
+    /// openraft 2091
+    LeaderRemovesItself,
+    /// etcd 12483
+    ReuseNodeId,
+}
+
+#[cfg(feature = "mutants")]
+thread_local! {
+    /// The bug that is switched on in this thread.
+    pub static ACTIVE: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
+}
+
+impl Mutant {
+    /// Whether this bug is switched on.
+    #[inline]
+    pub fn is_on(self) -> bool {
+        #[cfg(feature = "mutants")]
+        if ACTIVE.get() == Some(self) {
+            return true;
+        }
+        false
+    }
+}
