@@ -182,7 +182,7 @@ impl Engine {
             Body::Vote { transfer: false, .. } if self.has_live_leader() => {}
             // Tells a deposed leader the term.
             Body::Append { .. } | Body::Chunk { .. } if term < self.term() => {
-                self.send(from, Body::Ack { matched: 0, round: 0 })
+                self.send(from, Body::Ack { matched: 0, round: 0 });
             }
             _ if term < self.term() => {}
             body => {
@@ -193,7 +193,7 @@ impl Engine {
                 match body {
                     Body::Vote { last, .. } => self.on_vote(from, last),
                     Body::Append { previous, commit, round, entries } => {
-                        self.on_append(from, previous, commit, round, entries)
+                        self.on_append(from, previous, commit, round, entries);
                     }
                     Body::Chunk { index, offset, total, bytes } => self.on_chunk(from, index, offset, total, &bytes),
                     Body::TimeoutNow if self.may_campaign() => self.start_election(true),

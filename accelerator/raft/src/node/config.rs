@@ -76,10 +76,10 @@ impl Config {
                 (Ok(cluster), None) => return self.create(disk, cluster, None),
                 (Ok(cluster), Some(own)) if cluster == own.cluster => return Ok(own),
                 (Ok(cluster), Some(own)) => {
-                    refusal = Some(Error::WrongCluster(disk.path("node"), own.cluster, address.clone(), cluster))
+                    refusal = Some(Error::WrongCluster(disk.path("node"), own.cluster, address.clone(), cluster));
                 }
                 (Err(error), _) if error.kind() == ErrorKind::PermissionDenied => {
-                    refusal = Some(Error::Secret(format!("{address} has another secret")))
+                    refusal = Some(Error::Secret(format!("{address} has another secret")));
                 }
                 (Err(_), _) => {}
             }

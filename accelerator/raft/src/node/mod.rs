@@ -106,7 +106,7 @@ impl Shared {
                     .filter(|address| **address != self.hello.address);
                 match engine.join_request(&self.hello.address) {
                     Some(request) => {
-                        members.chain(seeds).for_each(|address| peers.send(self, address, request.clone()))
+                        members.chain(seeds).for_each(|address| peers.send(self, address, request.clone()));
                     }
                     None => members.for_each(|address| peers.connect(self, address)),
                 }
