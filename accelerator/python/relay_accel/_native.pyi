@@ -17,6 +17,7 @@ from typing import Literal, final
 from typing_extensions import Buffer, Self  # noqa: UP035
 
 from relay_accel import _net as _net
+from relay_accel import _raft as _raft
 from relay_accel import _sbe as _sbe
 from relay_accel import _wire as _wire
 
@@ -45,6 +46,7 @@ __all__ = [
     "Transmitter",
     "__version__",
     "_net",
+    "_raft",
     "_sbe",
     "_wire",
     "decimal_mantissa",

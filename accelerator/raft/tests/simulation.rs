@@ -17,7 +17,11 @@ fn random_faults(seed: u64) {
 fn with_logs(seed: u64, logs: &[(u64, &[u64])]) -> World {
     let mut world = World::new(seed, logs.len(), None);
     for (host, (term, log)) in world.hosts.iter_mut().zip(logs) {
-        let entries = log.iter().zip(2..).map(|(&term, index)| Entry { at: Position { term, index }, payload: [0].into() }).collect();
+        let entries = log
+            .iter()
+            .zip(2..)
+            .map(|(&term, index)| Entry { at: Position { term, index }, payload: [0].into() })
+            .collect();
         let write = Write { vote: Some(Vote { term: *term, candidate: None }), snapshot: None, entries };
         host.process.take().unwrap().store.write(&write).unwrap();
     }
@@ -91,7 +95,15 @@ fn clusters_survive_random_faults() {
 
 #[test]
 fn scenarios_pass() {
-    for scenario in [old_entries_reach_a_majority, longer_log_against_higher_term, conflicting_tail, simultaneous_start, hung_leader_disk, entries_replaced_during_their_write, leader_is_asked_to_remove_itself] {
+    for scenario in [
+        old_entries_reach_a_majority,
+        longer_log_against_higher_term,
+        conflicting_tail,
+        simultaneous_start,
+        hung_leader_disk,
+        entries_replaced_during_their_write,
+        leader_is_asked_to_remove_itself,
+    ] {
         for_each_seed(20, scenario);
     }
 }
@@ -116,7 +128,14 @@ fn every_known_bug_is_caught() {
     ] {
         ACTIVE.set(Some(mutant));
         let mut failures = (0..200).filter_map(|seed| std::panic::catch_unwind(|| scenario(seed)).err());
-        if !failures.any(|panic| panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied()).unwrap().contains(symptom)) {
+        if !failures.any(|panic| {
+            panic
+                .downcast_ref::<String>()
+                .map(String::as_str)
+                .or(panic.downcast_ref::<&str>().copied())
+                .unwrap()
+                .contains(symptom)
+        }) {
             missed.push(mutant);
         }
         ACTIVE.set(None);
@@ -140,7 +159,9 @@ fn a_seed_repeats_exactly_and_does_real_work() {
     let [a, b] = [7, 7].map(|seed| {
         let mut world = World::new(seed, 3, None);
         world.survive_faults();
-        assert!(world.invariants.leaders.len() > 3 && world.calls.iter().filter(|call| call.answer.is_some()).count() > 100);
+        assert!(
+            world.invariants.leaders.len() > 3 && world.calls.iter().filter(|call| call.answer.is_some()).count() > 100
+        );
         world.network.trace()
     });
     assert_eq!(a, b);
@@ -149,7 +170,8 @@ fn a_seed_repeats_exactly_and_does_real_work() {
 #[test]
 fn the_checker_rejects_a_stale_read() {
     let write = Call { key: 0, operation: Operation::Write(1), started: 0, answer: Some((5, 0)) };
-    let read = |started, value| Call { key: 0, operation: Operation::Read, started, answer: Some((started + 1, value)) };
+    let read =
+        |started, value| Call { key: 0, operation: Operation::Read, started, answer: Some((started + 1, value)) };
     assert!(is_linearizable(vec![write, read(4, 0)]) && !is_linearizable(vec![write, read(6, 0)]));
     let unanswered = Call { answer: None, ..write };
     assert!(is_linearizable(vec![unanswered, read(6, 0), read(8, 1)]));
@@ -162,7 +184,8 @@ fn decoders_and_engines_survive_damaged_input() {
     for_each_seed(200, |seed| {
         let (mut world, _) = serving(seed, 3);
         let mut random = relay_accel_sim::Random(seed);
-        let snapshot = Snapshot::new(Position::default(), world.engine(0).unwrap().log().members().clone(), b"state").unwrap();
+        let snapshot =
+            Snapshot::new(Position::default(), world.engine(0).unwrap().log().members().clone(), b"state").unwrap();
         let mut engines: Vec<_> = world.hosts.iter_mut().map(|host| host.process.take().unwrap().engine).collect();
         for step in 0..300 {
             let (engine, now) = (&mut engines[step % 3], world.network.now() + 10 * MS * step as u64);
@@ -181,7 +204,10 @@ fn decoders_and_engines_survive_damaged_input() {
             }
             let mut file = snapshot.file()[..snapshot.file().len() - 4].to_vec();
             random.damage(&mut file);
-            assert!(Snapshot::decode(relay_accel_disk::with_crc(file)).is_none_or(|one| one.state().len() < one.file().len()));
+            assert!(
+                Snapshot::decode(relay_accel_disk::with_crc(file))
+                    .is_none_or(|one| one.state().len() < one.file().len())
+            );
         }
     });
 }

@@ -14,6 +14,7 @@ pub(crate) fn register(parent: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<node::NodeHandle>()?;
     module.add_class::<sequencer::SequencerHandle>()?;
     module.add_class::<wal::WalHandle>()?;
+    module.add_function(wrap_pyfunction!(node::read_folder, &module)?)?;
     parent.py().import("sys")?.getattr("modules")?.set_item("relay_accel._raft", &module)?;
     parent.add("_raft", module)
 }

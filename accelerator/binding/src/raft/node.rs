@@ -8,9 +8,11 @@ use std::time::Duration;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
+use relay_accel_disk::Folder;
 use relay_accel_raft::Refusal;
 use relay_accel_raft::engine::{Committed, Engine, Options, ReadTicket};
 use relay_accel_raft::node::{Config, Node};
+use relay_accel_raft::store::{SEGMENT_BYTES, Store};
 
 use super::{raised, with_code};
 use crate::errors::{ArgumentError, BusyError};
@@ -18,11 +20,20 @@ use crate::errors::{ArgumentError, BusyError};
 pyo3::import_exception!(relay_accel.raft.errors, NotLeaderError);
 
 type Step<'py> = (u64, u64, bool, Option<Bound<'py, PyBytes>>);
+type Contents = (Option<Vec<u8>>, Vec<Vec<u8>>);
 type MemberRow = (u32, String, bool, Option<(u64, u64)>);
 type StatusRow = (u64, u32, &'static str, u64, Option<String>, u64, u64, (u64, String), Vec<MemberRow>);
 
 fn leader_address(engine: &Engine) -> Option<String> {
     Some(engine.log().members().get(engine.leader()?)?.address.clone())
+}
+
+/// The newest snapshot of a stopped node, and the commands after it.
+#[pyfunction]
+pub(crate) fn read_folder(py: Python<'_>, folder: PathBuf) -> PyResult<Contents> {
+    let (_, stored) = py.detach(|| Store::open(Arc::new(Folder::lock(&folder)?), SEGMENT_BYTES)).map_err(raised)?;
+    let commands = stored.entries.iter().filter_map(|entry| entry.command().map(Vec::from));
+    Ok((stored.snapshot.map(|snapshot| snapshot.state().into()), commands.collect()))
 }
 
 #[pyclass(frozen, module = "relay_accel._raft")]

@@ -32,15 +32,20 @@ pub struct Call {
 /// The calls are of one register that starts at 0, in the order in which they started.
 pub fn is_linearizable(mut calls: Vec<Call>) -> bool {
     // An unanswered call whose value nobody saw or expected can be taken not to have happened.
-    let seen: HashSet<u64> = calls.iter().filter_map(|call| match (call.answer, call.operation) {
-        (Some((_, value)), _) | (None, Operation::Swap { expected: value, .. }) => Some(value),
-        _ => None,
-    }).collect();
+    let seen: HashSet<u64> = calls
+        .iter()
+        .filter_map(|call| match (call.answer, call.operation) {
+            (Some((_, value)), _) | (None, Operation::Swap { expected: value, .. }) => Some(value),
+            _ => None,
+        })
+        .collect();
     calls.retain(|call| call.answer.is_some() || matches!(call.operation, Operation::Write(value) | Operation::Swap { value, .. } if seen.contains(&value)));
     let (mut visited, mut stack) = (HashSet::new(), vec![((0..calls.len()).collect::<Vec<_>>(), 0)]);
     while let Some((left, value)) = stack.pop() {
         let Some(deadline) = left.iter().filter_map(|at| Some(calls[*at].answer?.0)).min() else { return true };
-        for (place, call) in left.iter().map(|at| calls[*at]).enumerate().take_while(|(_, call)| call.started <= deadline) {
+        for (place, call) in
+            left.iter().map(|at| calls[*at]).enumerate().take_while(|(_, call)| call.started <= deadline)
+        {
             if call.answer.is_none_or(|(_, found)| found == value) {
                 let next = ([&left[..place], &left[place + 1..]].concat(), call.operation.after(value));
                 if visited.insert(next.clone()) {

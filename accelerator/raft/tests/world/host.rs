@@ -39,7 +39,14 @@ impl Host {
         let (store, stored) = Store::open(Arc::new(self.disk.clone()), 1024)?;
         invariants.recovered(self.id, &stored);
         let engine = Engine::new(self.id, options, stored, self.clock);
-        self.process = Some(Process { engine, store, write: None, registers: Registers::default(), proposals: Vec::new(), reads: Vec::new() });
+        self.process = Some(Process {
+            engine,
+            store,
+            write: None,
+            registers: Registers::default(),
+            proposals: Vec::new(),
+            reads: Vec::new(),
+        });
         Ok(())
     }
 }
@@ -62,7 +69,9 @@ impl Process {
         let number = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().unwrap());
         while let Some(committed) = self.engine.take_committed() {
             match committed {
-                Committed::Restore(snapshot) => self.registers = std::array::from_fn(|key| number(&snapshot.state()[8 * key..][..8])),
+                Committed::Restore(snapshot) => {
+                    self.registers = std::array::from_fn(|key| number(&snapshot.state()[8 * key..][..8]))
+                }
                 Committed::Entry(entry) => {
                     if let Some(call) = entry.command().map(|command| &mut calls[number(command) as usize]) {
                         if self.proposals.binary_search(&entry.at).is_ok() {
@@ -81,7 +90,10 @@ impl Process {
             }
             other => other.is_ok(),
         });
-        if self.engine.is_snapshot_due() && self.engine.failure().is_none() && let Some((at, members)) = self.engine.snapshot_header(self.engine.applied()) {
+        if self.engine.is_snapshot_due()
+            && self.engine.failure().is_none()
+            && let Some((at, members)) = self.engine.snapshot_header(self.engine.applied())
+        {
             let snapshot = Snapshot::new(at, members, self.registers.map(u64::to_le_bytes).as_flattened()).unwrap();
             match save_snapshot(disk, &snapshot).and_then(|()| self.store.maintain()) {
                 Ok(()) => self.engine.compact(snapshot),

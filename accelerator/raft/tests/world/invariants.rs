@@ -46,7 +46,10 @@ impl Invariants {
         let synced = self.synced.entry(id).or_default();
         if let Some(vote) = write.vote {
             let before = std::mem::replace(&mut synced.vote, vote);
-            assert!(vote.term > before.term || vote == before || (vote.term == before.term && before.candidate.is_none()), "vote went back");
+            assert!(
+                vote.term > before.term || vote == before || (vote.term == before.term && before.candidate.is_none()),
+                "vote went back"
+            );
         }
         if let Some(snapshot) = &write.snapshot {
             (synced.base, synced.entries) = (snapshot.at, Vec::new());
@@ -68,9 +71,13 @@ impl Invariants {
 
     pub fn sent(&self, engine: &Engine, message: &Message) {
         let synced = &self.synced[&message.from];
-        let has_voted = |id| synced.vote.term > message.term || synced.vote == Vote { term: message.term, candidate: Some(id) };
+        let has_voted =
+            |id| synced.vote.term > message.term || synced.vote == Vote { term: message.term, candidate: Some(id) };
         let is_kept = match message.body {
-            Body::Ack { matched, .. } if message.term == engine.term() => synced.vote.term == message.term && engine.log().get(matched).map_or(synced.last().index >= matched, |entry| synced.holds(entry.at)),
+            Body::Ack { matched, .. } if message.term == engine.term() => {
+                synced.vote.term == message.term
+                    && engine.log().get(matched).map_or(synced.last().index >= matched, |entry| synced.holds(entry.at))
+            }
             Body::VoteReply { granted: true, pre: false } => has_voted(message.to),
             Body::Vote { pre: false, .. } => has_voted(message.from),
             _ => true,
@@ -96,19 +103,33 @@ impl Invariants {
         assert!(before[0] <= now[0] && before[1] <= now[1] && before[2] <= now[2], "progress went back");
         assert!(engine.applied().max(log.snapshot_index()) <= engine.commit() && engine.commit() <= log.last().index);
         (before[1] + 1..=now[1]).filter_map(|index| log.get(index)).for_each(|entry| self.agree(entry));
-        assert!(log.get(engine.applied()).is_none_or(|entry| self.synced[&engine.id()].holds(entry.at)), "applied before it was synced");
+        assert!(
+            log.get(engine.applied()).is_none_or(|entry| self.synced[&engine.id()].holds(entry.at)),
+            "applied before it was synced"
+        );
         if engine.leader() != Some(engine.id()) {
             return;
         }
         self.leads(engine.id(), engine.term());
         let (high, term) = self.high;
-        assert!(engine.term() < term || high.index <= log.snapshot_index() || log.get(high.index).is_some_and(|entry| entry.at == high), "a leader lacks a committed entry");
+        assert!(
+            engine.term() < term
+                || high.index <= log.snapshot_index()
+                || log.get(high.index).is_some_and(|entry| entry.at == high),
+            "a leader lacks a committed entry"
+        );
         if let Some(entry) = log.get(engine.commit()).filter(|entry| entry.at.index > high.index.max(before[1])) {
             self.high = (entry.at, engine.term());
             let disks: Vec<_> = log.members().voters().map(|id| &self.synced[&id]).collect();
-            assert!(2 * disks.iter().filter(|disk| disk.holds(entry.at)).count() > disks.len(), "committed without a majority of disks");
+            assert!(
+                2 * disks.iter().filter(|disk| disk.holds(entry.at)).count() > disks.len(),
+                "committed without a majority of disks"
+            );
             for lacking in disks.iter().filter(|disk| !disk.holds(entry.at)) {
-                assert!(2 * disks.iter().filter(|disk| disk.last() <= lacking.last()).count() <= disks.len(), "a committed entry can be overwritten");
+                assert!(
+                    2 * disks.iter().filter(|disk| disk.last() <= lacking.last()).count() <= disks.len(),
+                    "a committed entry can be overwritten"
+                );
             }
         }
     }

@@ -52,17 +52,36 @@ impl World {
             entries_kept: random.pick(&[0, 20]),
             ..Options::default()
         };
-        let nodes = (0..size).map(|place| Member { id: (PLACES + place) as u32, address: place.to_string(), is_voter: true }).collect();
-        let first = Snapshot::new(Position { term: 1, index: 1 }, Members { nodes, retired: Vec::new() }, &[0; 8 * KEYS]).unwrap();
+        let nodes = (0..size)
+            .map(|place| Member { id: (PLACES + place) as u32, address: place.to_string(), is_voter: true })
+            .collect();
+        let first =
+            Snapshot::new(Position { term: 1, index: 1 }, Members { nodes, retired: Vec::new() }, &[0; 8 * KEYS])
+                .unwrap();
         let mut invariants = Invariants::default();
-        let hosts = first.members.voters().take(size - usize::from(foreign.is_some())).map(|id| {
-            let mut host = Host { id, clock_percent: 100, ..Host::default() };
-            Store::create(&host.disk, Identity { cluster: 1, id }, Some(&first)).unwrap();
-            host.start(options, &mut invariants).unwrap();
-            host
-        }).collect();
+        let hosts = first
+            .members
+            .voters()
+            .take(size - usize::from(foreign.is_some()))
+            .map(|id| {
+                let mut host = Host { id, clock_percent: 100, ..Host::default() };
+                Store::create(&host.disk, Identity { cluster: 1, id }, Some(&first)).unwrap();
+                host.start(options, &mut invariants).unwrap();
+                host
+            })
+            .collect();
         let disk_delay = random.pick(&[2, 10, 60]) * MS;
-        let mut world = Self { network: Network::new(seed), hosts, invariants, calls: Vec::new(), disk_delay, random, options, size, foreign };
+        let mut world = Self {
+            network: Network::new(seed),
+            hosts,
+            invariants,
+            calls: Vec::new(),
+            disk_delay,
+            random,
+            options,
+            size,
+            foreign,
+        };
         world.set_links(Link { delay: MS, ..Link::default() });
         world
     }
@@ -77,7 +96,9 @@ impl World {
 
     /// Whether every node runs and knows all the others, and only them, as voters.
     fn is_complete(&self) -> bool {
-        let is_whole = |members: &Members| members.nodes.len() == self.size && self.hosts.iter().all(|host| members.is_voter(host.id));
+        let is_whole = |members: &Members| {
+            members.nodes.len() == self.size && self.hosts.iter().all(|host| members.is_voter(host.id))
+        };
         (0..self.hosts.len()).all(|place| self.engine(place).is_some_and(|engine| is_whole(engine.log().members())))
     }
 
@@ -115,10 +136,14 @@ impl World {
         self.expect_commits();
         let index = *self.invariants.committed.last_key_value().unwrap().0;
         self.expect("all nodes catch up", |world| {
-            (0..world.hosts.len()).all(|place| world.engine(place).is_some_and(|engine| engine.applied() >= index)) && world.foreign.as_ref().is_none_or(|foreign| foreign.applied() >= index)
+            (0..world.hosts.len()).all(|place| world.engine(place).is_some_and(|engine| engine.applied() >= index))
+                && world.foreign.as_ref().is_none_or(|foreign| foreign.applied() >= index)
         });
         for key in 0..KEYS {
-            assert!(history::is_linearizable(self.calls.iter().filter(|call| call.key == key).copied().collect()), "not linearizable");
+            assert!(
+                history::is_linearizable(self.calls.iter().filter(|call| call.key == key).copied().collect()),
+                "not linearizable"
+            );
         }
     }
 
@@ -150,12 +175,17 @@ impl World {
         let host = &mut self.hosts[place];
         host.clock += TICK * host.clock_percent / 100;
         let clock = host.clock;
-        if host.process.is_none() && self.network.now() >= host.down_until && let Err(error) = host.start(self.options, &mut self.invariants) {
+        if host.process.is_none()
+            && self.network.now() >= host.down_until
+            && let Err(error) = host.start(self.options, &mut self.invariants)
+        {
             assert!(matches!(error, Error::Io(_)), "a crash looks like damage: {error}");
             self.crash(place);
         }
         self.on(place, |engine| engine.tick(clock));
-        if self.random.chance(0.1) && let Some(request) = self.engine(place).and_then(|engine| engine.join_request(&place.to_string())) {
+        if self.random.chance(0.1)
+            && let Some(request) = self.engine(place).and_then(|engine| engine.join_request(&place.to_string()))
+        {
             send(&mut self.network, self.random.below(self.size as u64) as usize, &request);
         }
     }
@@ -176,9 +206,15 @@ impl World {
             None => self.foreign.as_mut().unwrap().propose(&number.to_le_bytes()),
             Some(None) => false,
             Some(Some(process)) => {
-                operation = self.random.pick(&[operation, Operation::Read, Operation::Swap { expected: process.registers[key], value }]);
+                operation = self.random.pick(&[
+                    operation,
+                    Operation::Read,
+                    Operation::Swap { expected: process.registers[key], value },
+                ]);
                 match operation {
-                    Operation::Read => process.engine.start_read().map(|ticket| process.reads.push((ticket, number))).is_ok(),
+                    Operation::Read => {
+                        process.engine.start_read().map(|ticket| process.reads.push((ticket, number))).is_ok()
+                    }
                     _ => process.engine.propose(&number.to_le_bytes()).map(|at| process.proposals.push(at)).is_ok(),
                 }
             }

@@ -1,0 +1,263 @@
+"""A Python object as a replicated state machine."""
+
+from __future__ import annotations
+
+import logging
+import select
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future
+from contextlib import contextmanager, suppress
+from os import PathLike
+from typing import Any, Generic, Protocol, Self, TypeVar
+
+from relay_accel._native import AccelError, ArgumentError
+from relay_accel._raft import NodeHandle, read_folder
+from relay_accel.raft.errors import LeadershipLostError, NotLeaderError, WedgedError, invalid
+from relay_accel.raft.status import Member, Status
+
+__all__ = ["Node", "StateMachine", "recover"]
+
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+_POLL_S = 0.05
+_SNAPSHOT_RETRY_S = 5.0
+_UNKNOWN = "this node stopped leading before the command was committed; it may still take effect"
+
+
+class StateMachine(Protocol[T_co]):
+    """What is replicated. Its methods are never called concurrently; an exception from one wedges the node."""
+
+    def apply(self, command: bytes, /) -> T_co:
+        """Carry out a command, deterministically: no clock, no random numbers. Return a refusal, do not raise it."""
+
+    def snapshot(self) -> bytes:
+        """Return the whole state."""
+
+    def restore(self, snapshot: bytes, /) -> None:
+        """Replace the whole state."""
+
+
+class Node(Generic[T]):
+    """One member of a Raft cluster. Thread-safe.
+
+    Args:
+        machine: restored from the folder at each start.
+        folder: this node's log, vote and snapshots.
+        address: ``HOST:PORT`` at which the other members reach it.
+        join: addresses of other members. A new node catches up and then votes, replacing any member at its address.
+        bootstrap: if the folder is new and nobody answers at ``join``, found a cluster with the machine's state.
+        secret: at least 16 bytes, the same on all members; optional on loopback. Traffic is not encrypted.
+        bind: where to listen, if not at ``address``.
+        election_timeout: the shortest, in seconds; the longest is twice that.
+        snapshot_every: entries between snapshots.
+        background: apply on a thread of the node's own. Otherwise one thread uses the node and calls :meth:`tick`
+            whenever :meth:`fileno` is readable.
+
+    Raises:
+        StorageError: code ``DAMAGED`` names the file; move the folder aside and join again.
+        AccessError: code ``WRONG_CLUSTER`` or ``WRONG_SECRET``.
+        BusyError: the folder is new and nobody answers at ``join``.
+    """
+
+    def __init__(self, machine: StateMachine[T], folder: str | PathLike[str], address: str, *, join: Sequence[str] = (), bootstrap: bool = False, secret: bytes = b"", bind: str | None = None, election_timeout: float = 0.15, snapshot_every: int = 10_000, background: bool = True) -> None:
+        self._machine, self._election_s = machine, election_timeout
+        state, seeds = machine.snapshot() if bootstrap else None, [join] if isinstance(join, str) else list(join)
+        self._handle = NodeHandle(folder, address, bind, seeds, state, secret, max(0, int(election_timeout * 1e9)), max(0, snapshot_every))
+        self._poller = select.poll()
+        self._poller.register(self.fileno(), select.POLLIN)
+        self._changed, self._closed = threading.Condition(), threading.Event()
+        self._pending: dict[tuple[int, int], Future[Any]] = {}
+        self._applied = 0
+        self._failure: str | None = None
+        self._saver: threading.Thread | None = None
+        self._applier = threading.Thread(target=self._run, name="raft-apply", daemon=True) if background else None
+        if self._applier is not None:
+            self._applier.start()
+
+    @property
+    def leader_term(self) -> int | None:
+        """The current term if this node leads, else None."""
+        return self._handle.state()[0]
+
+    def status(self) -> Status:
+        """Return this node's view of the cluster."""
+        applied = self._applied
+        cluster, own, role, term, leader, commit, snapshot, refused, rows = self._handle.status()
+        members = tuple(Member(*row[:3], *(row[3] or (None, None))) for row in rows)
+        return Status(f"{cluster:016x}", own, role, term, leader, commit, applied, snapshot, *refused, members)
+
+    def propose(self, command: bytes, *, term: int | None = None, timeout: float | None = None) -> T:
+        """Replicate a command of up to 1 MiB; return what ``apply`` returned once a majority has it on disk.
+
+        Args:
+            term: refuse unless the node leads in this term, for commands decided on what it knew then.
+
+        Raises:
+            NotLeaderError, BusyError: the command had no effect.
+            LeadershipLostError, TimeoutError: it may still take effect.
+        """
+        future = self.submit(command, term=term)
+        self._wait(future.done, timeout)
+        return future.result()
+
+    def submit(self, command: bytes, *, term: int | None = None) -> Future[T]:
+        """Like :meth:`propose`, without waiting. ``asyncio.wrap_future`` makes the result awaitable."""
+        with self._changed:
+            self._check()
+            return self._track(self._handle.propose(command, term))
+
+    @contextmanager
+    def read(self, *, timeout: float | None = None) -> Iterator[int]:
+        """Hold the machine still, with every command applied that was acknowledged anywhere before. Yields the term.
+
+        Raises:
+            NotLeaderError: this node does not lead, or no majority confirms that it does.
+        """
+        with self._changed:
+            self._check()
+            ticket = self._handle.start_read()
+            self._wait(lambda: self._handle.read_index(ticket) is not None, timeout)
+            index = self._handle.read_index(ticket) or self.status().commit
+            self._wait(lambda: self._applied >= index, timeout)
+            yield ticket[0]
+
+    def wait_ready(self, timeout: float | None = 30) -> None:
+        """Wait until this node votes, knows a leader, and has applied what it knows to be committed."""
+
+        def is_ready() -> bool:
+            status = self.status()
+            return status.role in ("leader", "follower") and bool(status.leader) and status.applied >= status.commit
+
+        self._wait(is_ready, timeout)
+
+    def transfer(self, to: int | None = None) -> bool:
+        """Hand leadership to a member's id, by default the most up-to-date one; return whether another node leads."""
+        self._handle.transfer(to)
+        with suppress(TimeoutError):
+            self._wait(lambda: self.leader_term is None and bool(self.status().leader), 4 * self._election_s)
+            return True
+        return False
+
+    def remove(self, member: int, *, timeout: float | None = None) -> None:
+        """On the leader: remove another member, by id, for good."""
+        with self._changed:
+            future = self._track(self._handle.remove(member))
+        self._wait(future.done, timeout)
+        future.result()
+
+    def fileno(self) -> int:
+        """Return a descriptor that is readable when :meth:`tick` has work."""
+        return self._handle.fileno()
+
+    def tick(self) -> None:
+        """Apply what is committed, and take a snapshot if one is due.
+
+        Raises:
+            WedgedError: the node has stopped.
+        """
+        with self._changed:
+            self._check()
+            try:
+                self._apply()
+            except BaseException as error:
+                # Entries were taken and not applied, so the state cannot be trusted after an interrupt either.
+                self._failure = f"the state machine failed after entry {self._applied}: {error!r}"
+                self._handle.wedge(self._failure)
+                self._abandon(None)
+                if isinstance(error, Exception):
+                    raise WedgedError(self._failure) from error
+                raise
+            finally:
+                self._changed.notify_all()
+            self._check()
+
+    def close(self) -> None:
+        """Hand over if this node leads, and stop. It remains a member."""
+        if self._closed.is_set():
+            return
+        with suppress(NotLeaderError, ArgumentError, WedgedError):
+            self.transfer()
+        self._closed.set()
+        if self._applier is not None:
+            self._applier.join()
+        if self._saver is not None:
+            self._saver.join()
+        with self._changed:
+            self._abandon(None)
+            self._handle.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _apply(self) -> None:
+        for term, index, is_snapshot, data in self._handle.poll():
+            result = None
+            if data is not None:
+                result = (self._machine.restore if is_snapshot else self._machine.apply)(data)
+            self._applied = index
+            if not is_snapshot and (future := self._pending.pop((term, index), None)):
+                future.set_result(result)
+        leader_term, is_snapshot_due, self._failure = self._handle.state()
+        self._abandon(leader_term)
+        if is_snapshot_due and not (self._saver and self._saver.is_alive()):
+            self._saver = threading.Thread(target=self._save, args=(self._applied, self._machine.snapshot()), name="raft-snapshot", daemon=True)
+            self._saver.start()
+
+    def _save(self, index: int, state: bytes) -> None:
+        try:
+            self._handle.save_snapshot(index, state)
+        except AccelError as error:
+            logging.getLogger(__name__).warning("the snapshot was not saved, so the log keeps growing: %s", error)
+            self._closed.wait(_SNAPSHOT_RETRY_S)
+
+    def _track(self, position: tuple[int, int]) -> Future[T]:
+        future = self._pending[position] = Future()
+        future.set_running_or_notify_cancel()
+        return future
+
+    def _abandon(self, leader_term: int | None) -> None:
+        while self._pending and (oldest := next(iter(self._pending)))[0] != leader_term:
+            self._pending.pop(oldest).set_exception(LeadershipLostError(_UNKNOWN))
+
+    def _check(self) -> None:
+        if self._failure is not None:
+            raise WedgedError(self._failure)
+
+    def _wait(self, is_met: Callable[[], bool], timeout: float | None) -> None:
+        deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
+        with self._changed:
+            while not is_met():
+                self._check()
+                if (left := min(_POLL_S, deadline - time.monotonic())) <= 0:
+                    raise TimeoutError(f"no result within {timeout} s; is a majority of the cluster running?")
+                if self._applier is None:
+                    self._poller.poll(left * 1000)
+                    self.tick()
+                else:
+                    self._changed.wait(left)
+
+    def _run(self) -> None:
+        try:
+            while not self._closed.is_set():
+                self._poller.poll(_POLL_S * 1000)
+                self.tick()
+        except WedgedError:
+            logging.getLogger(__name__).exception("the Raft node has stopped")
+
+
+def recover(machine: StateMachine[object], folder: str | PathLike[str]) -> None:
+    """Load a stopped node's state without its cluster: the way out when a majority is lost for good.
+
+    The whole log is applied, committed or not. Only the last leader is sure to hold every acknowledged command.
+    """
+    snapshot, commands = read_folder(folder)
+    if snapshot is None:
+        raise invalid(f"{folder} never received its cluster's state; use another member's folder")
+    machine.restore(snapshot)
+    for command in commands:
+        machine.apply(command)
