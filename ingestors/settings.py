@@ -10,7 +10,7 @@ from pydantic import Field, SecretStr, field_validator
 from pydantic_settings import SettingsConfigDict
 
 from relay.config import ApplicationSettings
-from relay.config.forms import BootstrapServers, Endpoint, TopicPrefix
+from relay.config.forms import BootstrapServers, Endpoints, TopicPrefix
 from relay.protocol.envelope import LOG_RECORD_BYTES_MAX, LOG_RECORD_ROWS_MAX
 from relay.protocol.settling import SettlingTimes, default_settling
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
@@ -112,8 +112,8 @@ class IngestorSettings(ApplicationSettings):
     request_timeout_seconds: int = Field(default=15, ge=1, le=300)
     """Timeout of one REST request."""
 
-    broker_endpoint: Endpoint = "tcp://127.0.0.1:5567"
-    """Address of the manager's job broker."""
+    broker_endpoint: Endpoints = "tcp://127.0.0.1:5567"
+    """Address of the manager's job broker; comma-separated for a cluster."""
     message_bytes_max: int = Field(default=4 * 1024 * 1024, ge=64 * 1024)
     """Largest message accepted from the manager."""
     log_bootstrap_servers: BootstrapServers = Field("127.0.0.1:9092", min_length=1)

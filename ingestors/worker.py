@@ -26,14 +26,16 @@ from ingestors.engine.slots import SlotEngine
 from ingestors.exchanges.exchange import Exchange
 from ingestors.job_runner import BannedError, JobRunner
 from ingestors.live.service import LiveService
+from relay.config.forms import split_endpoints
 from relay.errors import RelayError
 from relay.observability import Counters, is_orphaned
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import EnvelopeError, decode, encode
+from relay.protocol.leader import LeaderTracker
 from relay.protocol.ranges import Range
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import work_pb2
-from relay.transport import AsyncSocket, Context, SocketKind, SocketLimits, open_async_socket, reconnect
+from relay.transport import AsyncSocket, Context, SocketKind, SocketLimits, open_async_socket, reconnect, try_send
 from relay.transport.reconnect import ReconnectTimer
 
 __all__ = ["Worker"]
@@ -84,6 +86,7 @@ class Worker:
         self._jobs: dict[JobKey, asyncio.Task[JobResult]] = {}
         self._is_over = False
         self._reconnect = ReconnectTimer(_SILENCE_NS)
+        self._leader = LeaderTracker(_SILENCE_NS)
 
     def stop(self, *, within_ns: int) -> None:
         """Take no more jobs, end within this time, then return from :meth:`run`; call from the loop's thread."""
@@ -92,19 +95,20 @@ class Worker:
         self._changed.set()
 
     async def run(self, context: Context, endpoint: str, *, message_bytes_max: int) -> None:
-        """Serve until stopped, told to shut down, or orphaned."""
+        """Serve until stopped, told to shut down, or orphaned. ``endpoint`` may list the managers of a cluster."""
+        endpoints = split_endpoints(endpoint)
+        limits = SocketLimits(frame_bytes_max=message_bytes_max)
         # No identity: a new connection is a new routing id, and the broker goes by what is in the messages.
-        socket = open_async_socket(
-            context, SocketKind.DEALER, connect=[endpoint], limits=SocketLimits(frame_bytes_max=message_bytes_max)
-        )
-        pumps = [asyncio.create_task(self._receive(socket)), asyncio.create_task(self._send(socket))]
+        sockets = [open_async_socket(context, SocketKind.DEALER, connect=[one], limits=limits) for one in endpoints]
+        pumps = [asyncio.create_task(self._receive(sockets, manager)) for manager in range(len(sockets))]
+        pumps.append(asyncio.create_task(self._send(sockets)))
         try:
             while not self._is_over and not self._is_orphan():
                 for pump in pumps:
                     if pump.done():
                         pump.result()
                 await self._turn()
-                self._watch_broker(socket, endpoint)
+                self._watch_broker(sockets, endpoints)
             await self._cancel_jobs()
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._outbox.join(), _FAREWELL_MS / 1_000)
@@ -112,7 +116,8 @@ class Worker:
             for pump in pumps:
                 pump.cancel()
             await asyncio.gather(*pumps, return_exceptions=True)
-            socket.close(_FAREWELL_MS)
+            for socket in sockets:
+                socket.close(_FAREWELL_MS)
 
     def status(self) -> Mapping[str, object]:
         """Return what ``/status`` shows; called from another thread."""
@@ -212,28 +217,38 @@ class Worker:
             return
         self._outbox.put_nowait(message)
 
-    def _watch_broker(self, socket: AsyncSocket, endpoint: str) -> None:
+    def _watch_broker(self, sockets: list[AsyncSocket], endpoints: list[str]) -> None:
         """Offers and heartbeats are always answered: after a long silence the connection is made again."""
         if self._reconnect.failed(self._clock.monotonic_ns()):
             self._counters.add("broker.reconnects")
-            reconnect(socket, endpoint)
+            for socket, endpoint in zip(sockets, endpoints, strict=True):
+                reconnect(socket, endpoint)
 
-    async def _receive(self, socket: AsyncSocket) -> None:
+    async def _receive(self, sockets: list[AsyncSocket], manager: int) -> None:
         while True:
-            frames = await socket.recv_multipart()
+            frames = await sockets[manager].recv_multipart()
             self._reconnect.worked()
             try:
                 envelope = decode(frames, Channel.WORK_TO_INGESTOR)
             except EnvelopeError as error:
                 self._counters.add(f"rejected.{error.reason}")
-            else:
-                self._execute(self._engine.on_message(envelope.message, self._clock.monotonic_ns()))
+                continue
+            now_ns = self._clock.monotonic_ns()
+            if isinstance(envelope.message, work_pb2.BrokerPing):
+                self._leader.claim(manager, envelope.message.term, now_ns)
+            if self._leader.leader(now_ns) in (manager, None):
+                self._execute(self._engine.on_message(envelope.message, now_ns))
                 self._changed.set()
 
-    async def _send(self, socket: AsyncSocket) -> None:
+    async def _send(self, sockets: list[AsyncSocket]) -> None:
         while True:
-            message = await self._outbox.get()
-            await socket.send_multipart(encode(message))
+            frames = encode(await self._outbox.get())
+            # Every manager hears everything, and one that is down holds up nobody.
+            if len(sockets) == 1:
+                await sockets[0].send_multipart(frames)
+            else:
+                while not any([await try_send(socket, frames) for socket in sockets]):  # noqa: ASYNC110
+                    await asyncio.sleep(_TICK_SECONDS)
             self._outbox.task_done()
 
     def _is_orphan(self) -> bool:

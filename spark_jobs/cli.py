@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +29,7 @@ _ONLY_FOR = {
 @click.option("--data", type=click.Path(path_type=Path), help="Use the settings that `relay up` wrote to this folder.")
 @click.option("--master", help="Spark master, such as local[2] or spark://HOST:7077.")
 @click.option("--log-level", default="INFO", type=click.Choice(["DEBUG", "INFO", "WARNING", "ERROR"]))
+@click.option("--standby", is_flag=True, help="Run only while holding the manager's lease; give it to every driver.")
 @click.option("--once", is_flag=True, help="maintenance: run once and exit.")
 @click.option("--dry-run", is_flag=True, help="maintenance: print what would be done and exit.")
 @click.option("--ticker", "tickers", multiple=True, help="Batch jobs: only this ticker; may be repeated.")
@@ -47,6 +49,7 @@ def command(
     data: Path | None,
     master: str | None,
     log_level: str,
+    standby: bool,
     once: bool,
     dry_run: bool,
     parent_pid: int | None,
@@ -72,9 +75,12 @@ def command(
     from relay.observability import configure_logging, end_group, is_orphaned, watch_parent
     from spark_jobs.runtime.data_folder import written_config
     from spark_jobs.runtime.settings import JobSettings
+    from spark_jobs.runtime.standby import run_with_lease
 
     names = tuple(dict.fromkeys(names))
     _check_usage(names)
+    if standby and (names[0] in _ALONE or once or dry_run):
+        raise click.UsageError("--standby is for jobs that keep running")
     configure_logging(process=f"job-{'-'.join(names)}", level=log_level)
     config = config or written_config(data, is_batch=names[0] in _BATCH)
     settings = load_settings(JobSettings, overrides={"master": master}, config_file=config)
@@ -88,15 +94,19 @@ def command(
         raise SystemExit(write_archive(settings))
     stopping = threading.Event()
     watch_parent(parent_pid, stopping.set)
+
+    def run(work: Callable[[], int]) -> int:
+        return run_with_lease(settings, names, work, stopping=stopping) if standby else work()
+
     if names == ("maintenance",):
         from spark_jobs.maintenance.service import keep_maintaining, maintain_once, print_plan
 
         if dry_run:
             raise SystemExit(print_plan(settings, report=click.echo))
-        raise SystemExit((maintain_once if once else keep_maintaining)(settings, stopping=stopping))
+        raise SystemExit(run(lambda: (maintain_once if once else keep_maintaining)(settings, stopping=stopping)))
     from spark_jobs.run import run_jobs
 
-    code = run_jobs(settings, names, stopping=stopping)
+    code = run(lambda: run_jobs(settings, names, stopping=stopping))
     if is_orphaned(parent_pid):
         # The JVM may be waiting for a Kafka that died with the parent.
         end_group()

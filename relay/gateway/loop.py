@@ -6,9 +6,11 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 
 import structlog
 
+from relay.config.forms import split_endpoints
 from relay.gateway.engine.commands import (
     Broadcast,
     Command,
@@ -20,6 +22,7 @@ from relay.gateway.engine.commands import (
     Upstream,
 )
 from relay.gateway.engine.router import GatewayEngine
+from relay.gateway.managers import ManagerLinks
 from relay.gateway.settings import GatewaySettings
 from relay.observability import Counters
 from relay.observability.shared_counters import SHARED_MEMORY_OFF
@@ -108,11 +111,15 @@ class GatewayLoop:
             )
             self.fast_path = keep(open_socket(context, kind.XSUB, bind=[settings.fast_path_endpoint], limits=inner))
             self.published = keep(
-                open_socket(context, kind.XSUB, connect=[settings.manager_publish_endpoint], limits=inner)
+                open_socket(
+                    context, kind.XSUB, connect=split_endpoints(settings.manager_publish_endpoint), limits=inner
+                )
             )
-            self.manager = keep(
-                open_socket(context, kind.DEALER, connect=[settings.manager_request_endpoint], limits=manager)
-            )
+            dealers = {
+                endpoint: keep(open_socket(context, kind.DEALER, connect=[endpoint], limits=manager))
+                for endpoint in split_endpoints(settings.manager_request_endpoint)
+            }
+            self._managers = ManagerLinks(dealers, engine, counters)
             self._canary = SubscriptionCanary(context, self.xpub)
             opened.callback(self._canary.close)
             self._opened = opened.pop_all()
@@ -136,7 +143,7 @@ class GatewayLoop:
         )
         self._unsure: set[bytes] = set()
         self._poll_due_ns = 0
-        self._requests, self._heartbeats = ReconnectTimer(_RECONNECT_NS), ReconnectTimer(_RECONNECT_NS)
+        self._heartbeats = ReconnectTimer(_RECONNECT_NS)
 
         self._rings, self._ring_error = self._open_rings(), ""
 
@@ -169,7 +176,7 @@ class GatewayLoop:
             _LOG.warning("loop_not_pinned", processors=self._settings.processors, reason=reason)
         handlers: list[tuple[Socket, Callable[[list[bytes]], Iterable[Command]]]] = [
             (self.xpub, self._on_subscription),
-            (self.manager, self._engine.on_reply),
+            *((socket, partial(self._managers.on_message, n)) for n, socket in enumerate(self._managers.sockets)),
             (self.router, lambda frames: self._engine.on_request(frames, now_ns())),
         ]
         self._execute(self._engine.start(is_socket_asked=self._canary.is_supported))
@@ -237,6 +244,7 @@ class GatewayLoop:
         self._poll_due_ns = time.monotonic_ns() + _POLL_NS
         self._execute(self._engine.on_tick(now_ns))
         self._watch_heartbeats(now_ns)
+        self._managers.poll()
         self._counters.set("topics.upstream", self._engine.topics_upstream)
         if self._broadcast is not None:
             self._counters.set("broadcast.topics", self._broadcast.topics)
@@ -270,7 +278,8 @@ class GatewayLoop:
             self._heartbeats.worked()
         elif self._heartbeats.failed(time.monotonic_ns()):
             self._counters.add("publisher.reconnects")
-            reconnect(self.published, self._settings.manager_publish_endpoint)
+            for endpoint in split_endpoints(self._settings.manager_publish_endpoint):
+                reconnect(self.published, endpoint)
 
     def _on_subscription(self, frames: list[bytes]) -> Iterable[Command]:
         if self._canary.is_mark(frames):
@@ -335,6 +344,3 @@ class GatewayLoop:
         self._counters.add("requests.unavailable")
         self._engine.in_flight -= 1
         self._execute([otherwise])
-        if self._requests.failed(time.monotonic_ns()):
-            self._counters.add("manager.reconnects")
-            reconnect(self.manager, self._settings.manager_request_endpoint)

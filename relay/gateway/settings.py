@@ -10,7 +10,7 @@ from pydantic import Field, field_validator
 from pydantic_settings import SettingsConfigDict
 
 from relay.config import ApplicationSettings
-from relay.config.forms import Endpoint
+from relay.config.forms import Endpoint, Endpoints
 
 __all__ = ["GatewaySettings"]
 
@@ -27,8 +27,12 @@ class GatewaySettings(ApplicationSettings):
     request_endpoint: Endpoint = Field("tcp://127.0.0.1:5559", description="ROUTER that clients know")
     subscribe_endpoint: Endpoint = Field("tcp://127.0.0.1:5558", description="XPUB that clients know")
     fast_path_endpoint: Endpoint = Field("tcp://127.0.0.1:5556", description="XSUB for ingestors' publishers")
-    manager_publish_endpoint: Endpoint = Field("tcp://127.0.0.1:5557", description="the manager's XPUB")
-    manager_request_endpoint: Endpoint = Field("tcp://127.0.0.1:5560", description="the manager's ROUTER")
+    manager_publish_endpoint: Endpoints = Field(
+        "tcp://127.0.0.1:5557", description="the manager's XPUB; comma-separated for a cluster"
+    )
+    manager_request_endpoint: Endpoints = Field(
+        "tcp://127.0.0.1:5560", description="the manager's ROUTER; comma-separated for a cluster"
+    )
     request_bytes_max: int = Field(64 * 1024, ge=1024, le=16 * 1024 * 1024)
     """Largest request that is accepted."""
     request_frames_max: int = Field(8, ge=2, le=64)

@@ -9,7 +9,7 @@ import click
 from relay.config import load_settings
 from relay.errors import RelayError, SettingsError
 from relay.eventlog import EventLog
-from relay.manager.process import run_manager
+from relay.manager.process import require_accelerator, run_manager
 from relay.manager.settings import ManagerSettings
 from relay.observability import configure_logging, watch_parent
 from relay.protocol.codes import ErrorCode
@@ -24,23 +24,50 @@ __all__ = ["command"]
 @click.option("--store", "store_path", type=click.Path(path_type=Path), help="File of the job table.")
 @click.option("--catalog-uri", help="Iceberg catalog: sqlite:///PATH, postgresql+psycopg2://… or http(s)://…")
 @click.option("--warehouse", help="Where the tables' files are: file://PATH or s3://BUCKET/PREFIX.")
+@click.option("--cluster", is_flag=True, default=None, help="Found a cluster from this job table, or resume it.")
+@click.option("--join", multiple=True, metavar="HOST:PORT", help="Join the cluster of this manager; may be repeated.")
+@click.option("--address", "cluster_address", metavar="HOST:PORT", help="Where the other managers reach this one.")
+@click.option("--secret-file", "cluster_secret_file", type=click.Path(path_type=Path), help="The cluster's secret.")
+@click.option("--rejoin", is_flag=True, help="Set this member's files aside and join as a new node.")
+@click.option("--leave-cluster", is_flag=True, help="Turn a stopped member's files into a single job table, and exit.")
+@click.option("--remove", metavar="HOST:PORT", help="Beside the running leader: remove that member, and exit.")
 @click.option("--parent-pid", type=int, help="Exit when this process is no longer the parent.")
 def command(
     config: Path | None,
-    store_path: Path | None,
-    catalog_uri: str | None,
-    warehouse: str | None,
+    join: tuple[str, ...],
+    rejoin: bool,
+    leave_cluster: bool,
+    remove: str | None,
     parent_pid: int | None,
+    **overrides: object,
 ) -> None:
     """Run the manager: accepts requests, assigns jobs to ingestors, notifies clients when history is ready.
 
     Settings come from options, then RELAY_MANAGER_… variables, then [manager] in the settings file.
     Stops on SIGTERM with exit code 0; exit code 2 means that settings or arguments must be fixed.
     """
+    if rejoin + leave_cluster + (remove is not None) > 1:
+        raise click.UsageError("expected only one of --rejoin, --leave-cluster and --remove")
+    overrides["cluster_join"] = join or None
+    if rejoin:
+        overrides["cluster"] = False
     try:
-        overrides = {"store_path": store_path, "catalog_uri": catalog_uri, "warehouse": warehouse}
         settings = load_settings(ManagerSettings, overrides=overrides, config_file=config)
         configure_logging(process="manager", level=settings.log_level)
+        if rejoin or leave_cluster or remove is not None:
+            require_accelerator()
+            from relay.manager.cluster import folder, removal
+
+            if remove is not None:
+                with folder.explained(settings):
+                    removal.request_removal(settings.raft_folder, remove)
+                click.echo(f"removed {remove}")
+                return
+            if leave_cluster:
+                folder.leave_cluster(settings)
+                click.echo(f"wrote {settings.store_path}; start this manager alone, and the other members never again")
+                return
+            folder.set_aside_for_rejoin(settings)
         watch_parent(parent_pid, lambda: None)
         run_manager(
             settings,

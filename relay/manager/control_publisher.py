@@ -37,7 +37,8 @@ _Changes = tuple[bytes | None, ...]
 class ControlPublisher:
     """Appends records keyed by ticker or trigger id on the worker pool. Does nothing without an event log."""
 
-    def __init__(self, pool: WorkerPool, *, topic_prefix: str) -> None:
+    def __init__(self, pool: WorkerPool, *, topic_prefix: str, term: int = 0) -> None:
+        self._term_field = trigger_pb2.CEPTriggerRequest(manager_term=term).SerializeToString()
         self._pool, self._lane, self._topic = pool, pool.lane("control_teller_failed"), topic_prefix + CONTROL_TOPIC
         self._demand: Mapping[str, frozenset[int]] = {}
         self._leased: set[str] = set()
@@ -77,7 +78,10 @@ class ControlPublisher:
             self._lane.submit(partial(self._append, periods), partial(self._on_periods, set(self._demand)))
         if self._pending and _is_due(self._triggers_due_ns, now_ns):
             self._in_flight = {key: self._pending.pop(key) for key in list(islice(self._pending, _BATCH))}
-            records = {key: [_trigger_record(key, one) for one in changes] for key, changes in self._in_flight.items()}
+            records = {
+                key: [_trigger_record(key, one) + self._term_field for one in changes]
+                for key, changes in self._in_flight.items()
+            }
             self._lane.submit(partial(self._append, records), self._on_triggers)
 
     def _append(self, records: Mapping[str, Sequence[bytes]]) -> dict[str, StorageError | None]:

@@ -20,7 +20,7 @@ from relay.manager.publisher import Publisher
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import encode
-from relay.protocol.v1 import request_pb2, trigger_pb2
+from relay.protocol.v1 import request_pb2, trigger_pb2, work_pb2
 from relay.transport import SendOutcome, Socket, send
 
 __all__ = ["CommandExecutor"]
@@ -39,6 +39,7 @@ class CommandExecutor:
         publisher: of outcomes.
         publish_trigger: passes what the triggers job must know to the event log; never waits.
         counters: of the process.
+        confirm: in a cluster, raises unless this manager still leads. A commit proves the same.
     """
 
     def __init__(
@@ -50,7 +51,9 @@ class CommandExecutor:
         publisher: Publisher,
         publish_trigger: Callable[[str, bytes | None], None],
         counters: Counters,
+        confirm: Callable[[], None] | None = None,
     ) -> None:
+        self._confirm = confirm
         self._store = store
         self._requests = requests
         self._work = work
@@ -72,6 +75,8 @@ class CommandExecutor:
         ]
         if changes:
             self._store.commit(changes)
+        elif self._confirm is not None:
+            self._confirm()
         failed: list[SendWork] = []
         for command in commands:
             if isinstance(command, SendReply):
@@ -95,7 +100,8 @@ class CommandExecutor:
     def answer(self, answer: SendReply) -> None:
         """Send a reply; a relay that is gone is counted, its client asks again."""
         outcome = send(self._requests, [*answer.routing, *encode(answer.message)])
-        self._counters.add("manager.replies.sent" if outcome is SendOutcome.SENT else "manager.replies.dropped")
+        if not isinstance(answer.message, work_pb2.LeaderReply):
+            self._counters.add("manager.replies.sent" if outcome is SendOutcome.SENT else "manager.replies.dropped")
 
     def publish(self, command: PublishOutcome, *, now_ns: int) -> None:
         """Publish an outcome when somebody listens; else it waits in the outbox for a subscription."""

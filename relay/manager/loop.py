@@ -4,9 +4,15 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 
-from relay.manager.service import ManagerService, ManagerSockets
+from relay.eventlog import EventLog
+from relay.manager.ports import JobStore
+from relay.manager.service import Leadership, ManagerService, ManagerSockets
 from relay.manager.settings import ManagerSettings
+from relay.manager.workers import WorkerPool
+from relay.observability import Counters
+from relay.tables.port import TableReader
 from relay.transport import (
     VERBOSE_SUBSCRIPTIONS,
     Context,
@@ -19,11 +25,40 @@ from relay.transport import (
     receive,
 )
 
-__all__ = ["close_sockets", "open_sockets", "run_loop"]
+__all__ = ["TICK_MS", "Resources", "close_sockets", "open_sockets", "receive_some", "run_loop", "turn"]
 
 _TURN_MESSAGES_MAX = 256
-_TICK_MS = 100
+TICK_MS = 100
 _GOODBYE_MS = 500
+
+
+@dataclass(frozen=True, slots=True)
+class Resources:
+    """What lives as long as the process."""
+
+    settings: ManagerSettings
+    sockets: ManagerSockets
+    waker: Waker
+    counters: Counters
+    open_tables: Callable[[], TableReader]
+    open_log: Callable[[], EventLog] | None
+
+    def new_pool(self) -> WorkerPool:
+        """Start worker threads, which the caller closes."""
+        return WorkerPool(self.open_log, self.waker.wake)
+
+    def new_service(self, store: JobStore, pool: WorkerPool, leadership: Leadership | None = None) -> ManagerService:
+        """Start the engines from a job table."""
+        return ManagerService(
+            self.settings,
+            store=store,
+            pool=pool,
+            open_tables=self.open_tables,
+            sockets=self.sockets,
+            counters=self.counters,
+            now_ns=time.time_ns(),
+            leadership=leadership,
+        )
 
 
 def open_sockets(context: Context, settings: ManagerSettings) -> ManagerSockets:
@@ -61,7 +96,7 @@ def run_loop(service: ManagerService, sockets: ManagerSockets, waker: Waker, is_
     """Serve until told to stop; what has arrived by then is still handled."""
     poller = Poller([sockets.requests, sockets.work, sockets.notifications, sockets.publish, waker.fileno()])
     while not is_stopping():
-        poller.wait(_TICK_MS)
+        poller.wait(TICK_MS)
         waker.drain()
         turn(service, sockets)
     turn(service, sockets)
@@ -71,17 +106,18 @@ def turn(service: ManagerService, sockets: ManagerSockets) -> None:
     """Handle what is there, a bounded number of messages from each socket, then what is due."""
     now_ns = time.time_ns()
     service.on_subscriptions(now_ns=now_ns)
-    if requests := _receive_some(sockets.requests):
+    if requests := receive_some(sockets.requests):
         service.on_requests(requests, now_ns=now_ns)
-    if work := _receive_some(sockets.work):
+    if work := receive_some(sockets.work):
         service.on_work(work, now_ns=now_ns)
-    if notifications := _receive_some(sockets.notifications):
+    if notifications := receive_some(sockets.notifications):
         service.on_notifications(notifications, now_ns=now_ns)
     service.on_lookups(now_ns=now_ns)
     service.tick(now_ns=now_ns)
 
 
-def _receive_some(socket: Socket) -> list[list[bytes]]:
+def receive_some(socket: Socket) -> list[list[bytes]]:
+    """Return the messages that are waiting, up to the bound of a turn."""
     messages: list[list[bytes]] = []
     while len(messages) < _TURN_MESSAGES_MAX and (frames := receive(socket)) is not None:
         messages.append(frames)

@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 import signal
-import time
 from collections.abc import Callable
+from contextlib import ExitStack, closing
+from importlib import import_module
 from types import FrameType
 
 import structlog
 
+from relay.errors import SettingsError
 from relay.eventlog import EventLog
-from relay.manager.loop import close_sockets, open_sockets, run_loop
-from relay.manager.service import ManagerService
+from relay.manager.loop import Resources, close_sockets, open_sockets, run_loop
 from relay.manager.settings import ManagerSettings
 from relay.manager.store_sqlite import SqliteJobStore
-from relay.manager.workers import WorkerPool
 from relay.observability import StatusServer, is_orphaned, new_counters
 from relay.tables.port import TableReader
 from relay.transport import Waker, new_context
 
-__all__ = ["StopFlag", "run_manager"]
+__all__ = ["StopFlag", "require_accelerator", "run_manager"]
 
 _log = structlog.get_logger(__name__)
 
@@ -73,35 +73,57 @@ def run_manager(
     counters, shared = new_counters("manager", shared_memory=settings.shared_memory)
     stop = StopFlag(waker, parent_pid=parent_pid)
     stop.install()
-    store = SqliteJobStore(settings.store_path)
-    sockets = open_sockets(context, settings)
-    pool = WorkerPool(open_log, waker.wake)
-    service = ManagerService(
-        settings,
-        store=store,
-        pool=pool,
-        open_tables=open_tables,
-        sockets=sockets,
-        counters=counters,
-        now_ns=time.time_ns(),
-    )
-    status = StatusServer(
+    with ExitStack() as opened:
+        opened.callback(waker.close)
+        opened.callback(context.term)
+        if shared is not None:
+            opened.callback(shared.close)
+        store = (
+            None if settings.cluster or settings.cluster_join else opened.enter_context(closing(_open_store(settings)))
+        )
+        sockets = open_sockets(context, settings)
+        opened.callback(close_sockets, sockets)
+        resources = Resources(settings, sockets, waker, counters, open_tables, open_log)
+        if store is not None:
+            service = resources.new_service(store, opened.enter_context(closing(resources.new_pool())))
+            with closing(_serve_status(resources, service.status)):
+                run_loop(service, sockets, waker, stop)
+        else:
+            require_accelerator()
+            from relay.manager.cluster.member import open_member
+
+            if member := opened.enter_context(open_member(resources, stop)):
+                with closing(_serve_status(resources, member.status)):
+                    member.run(stop)
+    _log.info("manager_stopped")
+
+
+def require_accelerator() -> None:
+    """Refuse to go on without the Raft implementation."""
+    try:
+        import_module("relay_accel.raft")
+    except ImportError as error:
+        raise SettingsError(
+            "a cluster of managers needs the accelerator; install Rust and run `make accelerator`"
+        ) from error
+
+
+def _open_store(settings: ManagerSettings) -> SqliteJobStore:
+    if settings.is_member:
+        raise SettingsError(
+            f"{settings.raft_folder} belongs to a cluster; start with --cluster or --join, or turn it into a single manager's table with --leave-cluster"
+        )
+    return SqliteJobStore(settings.store_path)
+
+
+def _serve_status(resources: Resources, status: Callable[[], dict[str, object]]) -> StatusServer:
+    settings = resources.settings
+    server = StatusServer(
         address=settings.status_address,
         hosts=settings.status_hosts,
         port=settings.status_port,
-        counters=counters,
-        status=service.status,
+        counters=resources.counters,
+        status=status,
     )
-    _log.info("manager_started", status_port=status.port, requests=settings.request_endpoint)
-    try:
-        run_loop(service, sockets, waker, stop)
-    finally:
-        status.close()
-        if shared is not None:
-            shared.close()
-        close_sockets(sockets)
-        pool.close()
-        store.close()
-        context.term()
-        waker.close()
-        _log.info("manager_stopped")
+    _log.info("manager_started", status_port=server.port, requests=settings.request_endpoint)
+    return server

@@ -34,6 +34,12 @@ class Publisher:
         self._subscriptions: set[bytes] = set()
         self._demand = DemandTracker()
         self._has_demand_changed = False
+        self._resubscribed: list[bytes] = []
+
+    def restart(self, epoch: int) -> None:
+        """Begin a new epoch, in which every subscription counts as new."""
+        self._epoch, self._stamper = epoch, Stamper(epoch)
+        self._resubscribed, self._has_demand_changed = list(self._subscriptions), True
 
     @property
     def demand(self) -> frozenset[str]:
@@ -61,7 +67,7 @@ class Publisher:
 
     def read_subscriptions(self) -> list[bytes]:
         """Take over subscriptions that arrived; return the topics that were subscribed, also repeatedly."""
-        subscribed: list[bytes] = []
+        subscribed, self._resubscribed = self._resubscribed, []
         while (frames := receive(self._socket)) is not None:
             first, topic = frames[0][:1], frames[0][1:]
             if len(frames) > 1 or first not in (b"\x00", b"\x01") or len(topic) > TOPIC_BYTES_MAX:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 from relay.errors import PeerError, StorageError
 from relay.manager.engine.commands import Command, PublishOutcome, SendReply
+from relay.manager.engine.driver_leases import DriverLeases
 from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import HistoryRequest, Route, StoredRequest
 from relay.manager.engine.outcomes import pending, unknown_request
@@ -26,7 +27,7 @@ from relay.observability import Counters
 from relay.protocol.codes import ErrorCode, RejectReason
 from relay.protocol.envelope import Envelope, EnvelopeError, EnvelopeLimits, decode
 from relay.protocol.registry import Channel
-from relay.protocol.v1 import request_pb2, trigger_pb2
+from relay.protocol.v1 import request_pb2, trigger_pb2, work_pb2
 
 __all__ = ["RequestHandler"]
 
@@ -57,6 +58,7 @@ class RequestHandler:
         self,
         *,
         store: JobStore,
+        leases: DriverLeases,
         table: JobTable,
         symbols: SymbolService,
         statistics: StatisticsService,
@@ -71,6 +73,7 @@ class RequestHandler:
         counters: Counters,
     ) -> None:
         self._store = store
+        self._leases = leases
         self._table = table
         self._symbols = symbols
         self._statistics = statistics
@@ -87,7 +90,7 @@ class RequestHandler:
     def handle(self, frames: Sequence[bytes], *, now_ns: int) -> list[Command]:
         """Return the commands for one message; whatever it was, there is an answer."""
         try:
-            envelope = decode(frames, Channel.CLIENT_REQUEST, limits=self._limits)
+            envelope = decode(frames, Channel.MANAGER_REQUEST, limits=self._limits)
         except EnvelopeError as error:
             return self._malformed(error, frames)
         try:
@@ -125,6 +128,8 @@ class RequestHandler:
             case trigger_pb2.CEPTriggerRequest():
                 self._counters.add("manager.triggers.asked")
                 commands = self._triggers.handle(message, routing, now_ns=now_ns)
+            case work_pb2.LeaderQuery():
+                commands = [SendReply(routing, self._leases.answer(message, now_ns=now_ns))]
             case _:
                 commands = [_submit_response(routing, "", _Status.UNSUPPORTED, ErrorCode.NOT_IMPLEMENTED, _LATER)]
         return commands

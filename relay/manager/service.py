@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -14,10 +14,11 @@ from relay.errors import StorageError
 from relay.eventlog import TRIGGER_TOPIC
 from relay.manager.control_publisher import ControlPublisher
 from relay.manager.engine.broker import Broker
-from relay.manager.engine.commands import Command, EndJob, PublishOutcome
+from relay.manager.engine.commands import Command, EndJob, PublishOutcome, SendReply
+from relay.manager.engine.driver_leases import DriverLeases
 from relay.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
 from relay.manager.engine.jobs import JobTable
-from relay.manager.engine.model import Job
+from relay.manager.engine.model import Job, Route
 from relay.manager.engine.realtime import RealtimeTable
 from relay.manager.engine.refetch import repair_jobs
 from relay.manager.engine.triggers import TriggerRegistry
@@ -41,10 +42,11 @@ from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError, EnvelopeLimits, decode
 from relay.protocol.periods import NANOSECONDS, WANTED_PERIODS_MAX
 from relay.protocol.registry import Channel
+from relay.protocol.v1 import work_pb2
 from relay.tables.port import PrematureRange, TableReader
 from relay.transport import Socket
 
-__all__ = ["ManagerService", "ManagerSockets"]
+__all__ = ["Leadership", "ManagerService", "ManagerSockets"]
 
 _log = structlog.get_logger(__name__)
 _SLOW_COVERAGE_NS = 5 * NANOSECONDS
@@ -59,6 +61,15 @@ class ManagerSockets:
     work: Socket
     notifications: Socket
     publish: Socket
+
+
+@dataclass(frozen=True, slots=True)
+class Leadership:
+    """One term as the leader of a cluster. The publisher outlives it, because it knows the subscriptions."""
+
+    term: int
+    confirm: Callable[[], None]
+    publisher: Publisher
 
 
 class ManagerService:
@@ -84,14 +95,18 @@ class ManagerService:
         sockets: ManagerSockets,
         counters: Counters,
         now_ns: int,
+        leadership: Leadership | None = None,
     ) -> None:
+        self._term = leadership.term if leadership else 0
+        self._leases = DriverLeases(term=self._term, lease_ns=settings.lease_seconds * NANOSECONDS, now_ns=now_ns)
+        counters.set("manager.leader", 1)
         self._settings = settings
         self._store = store
         self._pool = pool
         self._lookups = TableLookups(pool, open_tables, self._on_lookup)
         prefix = settings.topic_prefix
         self._log_watch = LogWatch(pool, topic_prefix=prefix)
-        self._control = ControlPublisher(pool, topic_prefix=prefix)
+        self._control = ControlPublisher(pool, topic_prefix=prefix, term=self._term)
         self._replays = ReplayService(pool, topic_prefix=prefix)
         statistics = StatisticsReader(
             pool, topic_prefix=prefix, found=lambda found, now_ns: self._statistics.found(found, now_ns=now_ns)
@@ -107,13 +122,15 @@ class ManagerService:
             )
         self._counters = counters
         self._limits = EnvelopeLimits(settings.message_bytes_max, settings.frames_max)
-        self._publisher = Publisher(sockets.publish, epoch=_new_epoch(), counters=counters)
+        self._publisher = leadership.publisher if leadership else Publisher(sockets.publish, epoch=1, counters=counters)
+        self._publisher.restart(_new_epoch())
         self._executor = CommandExecutor(
             store,
             requests=sockets.requests,
             work=sockets.work,
             publisher=self._publisher,
             publish_trigger=self._control.publish_trigger,
+            confirm=leadership.confirm if leadership else None,
             counters=counters,
         )
         self._is_reading_tables = False
@@ -155,6 +172,7 @@ class ManagerService:
             self._table,
             self._realtime,
             epoch=_new_epoch(),
+            term=self._term,
             lease_ms=self._settings.lease_seconds * 1000,
             exchanges=self._exchanges,
         )
@@ -162,6 +180,7 @@ class ManagerService:
         self._symbols = SymbolService(self._table, self._exchanges, _new_job_id, self._symbol_schedule)
         self._handler = RequestHandler(
             store=self._store,
+            leases=self._leases,
             table=self._table,
             symbols=self._symbols,
             statistics=self._statistics,
@@ -183,6 +202,11 @@ class ManagerService:
             counters=self._counters,
         )
         _log.info("engines_started", unfinished_jobs=len(state.jobs), requests=len(state.requests))
+
+    def announce(self, gateways: Iterable[Route], ingestors: Iterable[Route], *, now_ns: int) -> None:
+        """Tell peers that this manager leads."""
+        claims = [SendReply(route, work_pb2.LeaderReply(is_leader=True, term=self._term)) for route in gateways]
+        self._execute([*claims, *(self._work.ping(route, now_ns=now_ns) for route in ingestors)], now_ns=now_ns)
 
     def on_requests(self, messages: Sequence[Sequence[bytes]], *, now_ns: int) -> None:
         """Handle messages of relays; all of them are stored by one commit."""
@@ -276,7 +300,12 @@ class ManagerService:
 
     def status(self) -> dict[str, object]:
         """Return what ``/status`` shows; called from another thread."""
-        return {"ready": True, "part": "manager", "unfinished_jobs": len(self._table.jobs) - self._table.refetch_count}
+        return {
+            "ready": True,
+            "part": "manager",
+            "role": "leader",
+            "unfinished_jobs": len(self._table.jobs) - self._table.refetch_count,
+        }
 
     def _run_periodic(self, *, now_ns: int) -> None:
         if now_ns >= self._next_heartbeat_ns:

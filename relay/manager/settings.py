@@ -60,6 +60,21 @@ class ManagerSettings(ApplicationSettings):
     catalog_properties: dict[str, str] = Field(default_factory=dict, repr=False)
     """Further PyIceberg properties, such as object-store credentials."""
 
+    cluster: bool = False
+    """Found a cluster from this manager's job table, unless it is a member already or one answers at cluster_join."""
+    cluster_join: tuple[str, ...] = ()
+    """``HOST:PORT`` of other managers of the cluster."""
+    cluster_address: str = "127.0.0.1:5563"
+    """``HOST:PORT`` at which the other managers reach this one."""
+    cluster_bind: str = ""
+    """Where to listen for the other managers, if not at cluster_address."""
+    cluster_secret_file: Path | None = None
+    """File with the secret that all managers share; required except on loopback."""
+    election_timeout_ms: int = Field(default=150, ge=30, le=60_000)
+    """An election starts after the leader has been silent for one to two times this long."""
+    snapshot_entries: int = Field(default=10_000, ge=1, le=10_000_000)
+    """Commits between snapshots of a cluster's job table."""
+
     log_bootstrap_servers: BootstrapServers = ""
     """Event log that replays are read from; empty for a manager that serves none."""
     topic_prefix: TopicPrefix = ""
@@ -145,6 +160,16 @@ class ManagerSettings(ApplicationSettings):
                 f"got {self.message_bytes_max}"
             )
         return self
+
+    @property
+    def raft_folder(self) -> Path:
+        """Where a member of a cluster keeps its log."""
+        return self.store_path.parent / f"{self.store_path.stem}.raft"
+
+    @property
+    def is_member(self) -> bool:
+        """Whether the files are those of a member of a cluster."""
+        return any(self.raft_folder.glob("wal_*.log"))
 
     def broker_limits(self) -> BrokerLimits:
         """Return the broker's times; three repeats of an offer may be missed."""

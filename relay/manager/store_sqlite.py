@@ -35,7 +35,7 @@ from relay.manager.job_codec import (
     encode_request,
 )
 
-__all__ = ["SCHEMA_VERSION", "SqliteJobStore"]
+__all__ = ["SCHEMA_VERSION", "ConflictError", "SqliteJobStore"]
 
 SCHEMA_VERSION = 4
 _SCHEMA = """
@@ -71,19 +71,24 @@ _TABLE = re.compile(r"CREATE TABLE (\w+)")
 T = TypeVar("T")
 
 
+class ConflictError(StorageError):
+    """A change does not fit the table; the disk is fine."""
+
+
 class SqliteJobStore:
     """A :class:`~relay.manager.ports.JobStore` in one file, opened by one process.
 
     Args:
         path: database file; its folder is created.
+        is_durable: False for a copy that is rebuilt at each start.
 
     Raises:
         SettingsError: the file was written by a newer version, or another process holds it.
         StorageError: the file cannot be opened or is damaged.
     """
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
+    def __init__(self, path: Path, *, is_durable: bool = True) -> None:
+        self._path, self._is_durable = path, is_durable
         _check_place(path)
         with self._storage_errors("opening"):
             self._connection = sqlite3.connect(path, isolation_level=None, timeout=1.0)
@@ -97,7 +102,7 @@ class SqliteJobStore:
         run = self._connection.execute
         run("PRAGMA locking_mode=EXCLUSIVE")
         run("PRAGMA journal_mode=WAL")
-        run("PRAGMA synchronous=FULL")
+        run("PRAGMA synchronous=FULL" if self._is_durable else "PRAGMA synchronous=OFF")
         run("PRAGMA foreign_keys=ON")
         run("BEGIN IMMEDIATE")
         version = run("PRAGMA user_version").fetchone()[0]
@@ -221,6 +226,11 @@ class SqliteJobStore:
                 raise
         return len(job_ids)
 
+    def dump(self) -> bytes:
+        """Return the content of a complete database file."""
+        with self._storage_errors("reading"):
+            return self._connection.serialize()
+
     def close(self) -> None:
         self._connection.close()
 
@@ -281,7 +291,7 @@ class SqliteJobStore:
     @staticmethod
     def _expect_unfinished(changed: sqlite3.Cursor, job_id: str) -> None:
         if changed.rowcount != 1:
-            raise StorageError(f"expected an unfinished job, but {job_id} has ended or does not exist")
+            raise ConflictError(f"expected an unfinished job, but {job_id} has ended or does not exist")
 
     @contextmanager
     def _storage_errors(self, what: str) -> Iterator[None]:
@@ -293,6 +303,8 @@ class SqliteJobStore:
                     f"{what} {self._path}: another process holds it; stop that manager or use another file"
                 ) from error
             raise StorageError(f"{what} {self._path} failed: {error}; {_advice(str(error))}") from error
+        except sqlite3.IntegrityError as error:
+            raise ConflictError(f"{what} {self._path} failed: {error}") from error
         except sqlite3.Error as error:
             raise StorageError(f"{what} {self._path} failed: {error}") from error
 

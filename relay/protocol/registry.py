@@ -55,6 +55,8 @@ class MessageType(IntEnum):
     WORK_REJECT = 0x23
     BROKER_PING = 0x24
     WORK_STOP = 0x25
+    LEADER_QUERY = 0x26
+    LEADER_REPLY = 0x27
 
 
 class UserEventId(IntEnum):
@@ -84,6 +86,8 @@ class Channel(StrEnum):
     WORK_TO_INGESTOR = "work_to_ingestor"
     WORK_TO_BROKER = "work_to_broker"
     EVENT_LOG = "event_log"
+    MANAGER_REQUEST = "manager_request"
+    MANAGER_REPLY = "manager_reply"
     USER_EVENT = "user_event"
 
 
@@ -120,22 +124,27 @@ _CLASSES: Mapping[int, type[Message]] = MappingProxyType(
         _T.WORK_REJECT: work_pb2.WorkReject,
         _T.BROKER_PING: work_pb2.BrokerPing,
         _T.WORK_STOP: work_pb2.WorkStop,
+        _T.LEADER_QUERY: work_pb2.LeaderQuery,
+        _T.LEADER_REPLY: work_pb2.LeaderReply,
     }
 )
 
 _LOG_AND_MARKET = (_T.TICK, _T.OHLC, _T.MARKET, _T.CEP_TRIGGER_EVENT, _T.GAP, _T.TICKER_24H, _T.HEARTBEAT)
 _PUBLISHED = (*_LOG_AND_MARKET, _T.HISTORY_READY, _T.SYMBOL_METADATA_UPDATED, _T.PROBE)
+_REQUESTS = (
+    _T.CEP_TRIGGER_REQUEST,
+    _T.SUBMIT_HISTORICAL_REQUEST,
+    _T.PROBE,
+    _T.REQUEST_STATUS_QUERY,
+    _T.REPLAY_REQUEST,
+    _T.SYMBOL_QUERY,
+    _T.STATS_QUERY,
+)
 _IDS: Mapping[Channel, tuple[int, ...]] = MappingProxyType(
     {
-        Channel.CLIENT_REQUEST: (
-            _T.CEP_TRIGGER_REQUEST,
-            _T.SUBMIT_HISTORICAL_REQUEST,
-            _T.PROBE,
-            _T.REQUEST_STATUS_QUERY,
-            _T.REPLAY_REQUEST,
-            _T.SYMBOL_QUERY,
-            _T.STATS_QUERY,
-        ),
+        Channel.CLIENT_REQUEST: _REQUESTS,
+        Channel.MANAGER_REQUEST: (*_REQUESTS, _T.LEADER_QUERY),
+        Channel.MANAGER_REPLY: (_T.LEADER_REPLY,),
         Channel.CLIENT_REPLY: (
             _T.CEP_TRIGGER_ACK,
             _T.TICKER_24H,

@@ -29,7 +29,7 @@ from relay.supervisor.data_folder import read_state
 from relay.supervisor.own_command import own_command
 from relay.supervisor.plan import RELAY
 from relay.supervisor.settings import UpSettings
-from relay.supervisor.status_page import describe_part, parts_table, queries_table, tickers_table
+from relay.supervisor.status_page import describe_part, managers_table, parts_table, queries_table, tickers_table
 from relay.supervisor.supervise import Supervisor
 
 __all__ = ["down", "status", "up"]
@@ -47,6 +47,7 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 @click.option("--ticker", "replay_ticker", help="Ticker of the recording, e.g. XRP/ETH.BINANCE.")
 @click.option("--seed", type=int, help="Seed of the simulated market.")
 @click.option("--spark-workers", type=int, metavar="N", help="Run the jobs on a Spark cluster of N one-core workers.")
+@click.option("--managers", type=int, metavar="N", help="Run a cluster of N managers; 3 survive the loss of one.")
 @click.option("--once", is_flag=True, help="Exit after the first result.")
 @click.option("--no-first-request", is_flag=True, help="Only start the parts.")
 @read_options
@@ -136,6 +137,8 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
         )
     else:
         table_console().print(parts_table(parts))
+        if (managers := managers_table(parts)) is not None:
+            table_console().print(managers)
         if (queries := queries_table(parts)) is not None:
             table_console().print(queries)
         if (tickers := tickers_table(parts)) is not None:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import hashlib
 import os
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from relay.supervisor.java import Java, cache_folder
 from relay.supervisor.kafka_server import JAVA_ENVIRONMENT, KafkaServer
+from relay.supervisor.managers import cluster_environment, local_managers
 from relay.supervisor.part import Part, guarded
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.spark_cluster import LocalSparkCluster
@@ -52,7 +54,13 @@ def platform_parts(
         *(cluster.parts() if cluster else ()),
         process("history", "job", *jobs, *master, status_port=ports.history_status),
         process("gateway", "gateway", status_port=ports.gateway_status, stop_rank=1),
-        process("manager", "manager", status_port=ports.manager_status, stop_rank=1),
+        *(
+            replace(
+                process(one.name, "manager", status_port=one.status, stop_rank=1),
+                environment=shared | cluster_environment(settings, one),
+            )
+            for one in local_managers(settings)
+        ),
         process("ingestor", "ingestor", status_port=ports.ingestor_status),
     ]
     if not settings.live:
@@ -88,13 +96,16 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
     def at(port: int) -> str:
         return f"tcp://{host}:{port}"
 
+    def managers(socket: str) -> str:
+        return ",".join(at(getattr(manager, socket)) for manager in local_managers(settings))
+
     tables: dict[str, dict[str, Any]] = {
         "gateway": {
             "request_endpoint": at(ports.request),
             "subscribe_endpoint": at(ports.subscribe),
             "fast_path_endpoint": at(ports.fast_path),
-            "manager_publish_endpoint": at(ports.manager_publish),
-            "manager_request_endpoint": at(ports.manager_request),
+            "manager_publish_endpoint": managers("publish"),
+            "manager_request_endpoint": managers("request"),
             "catalog_uri": catalog_uri,
             "warehouse": warehouse,
             "status_address": host,
@@ -115,7 +126,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
         "ingestor": {
             "ingestor_id": "embedded",
             "exchanges": list(settings.exchanges),
-            "broker_endpoint": at(ports.work),
+            "broker_endpoint": managers("work"),
             "relay_endpoints": [at(ports.fast_path)],
             "spill_path": str(data / "ingestor" / "spill"),
             "log_bootstrap_servers": bootstrap,
@@ -126,7 +137,8 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "log_bootstrap_servers": bootstrap,
             "catalog_uri": catalog_uri,
             "warehouse": warehouse,
-            "manager_notification_endpoint": at(ports.notification),
+            "manager_notification_endpoint": managers("notification"),
+            "manager_request_endpoint": managers("request"),
             "checkpoint_folder": str(data / "checkpoints"),
             "master": settings.spark_master,
             "jars_folder": str(jars),

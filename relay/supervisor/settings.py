@@ -40,6 +40,7 @@ class Ports(BaseModel):
     manager_status: int = Field(default=5591, ge=1, le=65_535)
     ingestor_status: int = Field(default=5592, ge=1, le=65_535)
     history_status: int = Field(default=5593, ge=1, le=65_535)
+    manager_cluster: int = Field(default=5600, ge=1, le=65_535)
     spark_master: int = Field(default=7077, ge=1, le=65_535)
     web: int = Field(default=5500, ge=1, le=65_535)
 
@@ -68,6 +69,9 @@ class UpSettings(ApplicationSettings):
         ("history", "ticks", "bars", "triggers"),
         min_length=1,
         description="stream jobs to run; start the others with `relay job`",
+    )
+    managers: int = Field(
+        1, ge=1, le=7, description="run a cluster of managers, on ports from ports.manager_cluster up"
     )
     spark_master: str = Field("local[2]", description="Spark master of the jobs, unless spark_workers is set")
     spark_workers: int = Field(0, ge=0, le=100, description="start a Spark cluster with this many one-core workers")

@@ -12,7 +12,7 @@ from rich.table import Table
 
 from relay.supervisor.children import get_json
 
-__all__ = ["describe_part", "parts_table", "queries_table", "query_errors", "tickers_table"]
+__all__ = ["describe_part", "managers_table", "parts_table", "queries_table", "query_errors", "tickers_table"]
 
 
 def describe_part(part: Mapping[str, Any]) -> dict[str, Any]:
@@ -25,7 +25,7 @@ def describe_part(part: Mapping[str, Any]) -> dict[str, Any]:
     described["health"] = _health(part)
     described["memory_bytes"] = _memory_bytes(part["pid"])
     status = _status(part["ready_url"]) if described["health"] in ("ready", "not ready") else {}
-    described |= {name: status[name] for name in ("queries", "tickers") if status.get(name)}
+    described |= {name: status[name] for name in ("queries", "tickers", "cluster") if status.get(name)}
     if any(query.get("error") for query in status.get("queries", {}).values()):
         described["health"] = "not ready"
     return described
@@ -50,6 +50,16 @@ def parts_table(parts: Iterable[Mapping[str, Any]]) -> Table:
         )
     table.add_row("total", "", "", f"{sum(p['memory_bytes'] for p in parts) / 2**20:.0f} MiB", "", "")
     return table
+
+
+def managers_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
+    """Return one row for each manager of a cluster that answers, or None without a cluster."""
+    views = {part["name"]: part["cluster"] for part in parts if "cluster" in part}
+    table = Table("manager", "role", "term", "applied", "lag (entries)")
+    for name, view in views.items():
+        lag = max(other["commit"] for other in views.values()) - view["applied"]
+        table.add_row(name, view["role"], str(view["term"]), f"{view['applied']:,}", f"{lag:,}")
+    return table if views else None
 
 
 def queries_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:

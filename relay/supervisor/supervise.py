@@ -19,6 +19,7 @@ from relay.supervisor.data_folder import DataFolder
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
 from relay.supervisor.kafka_server import KafkaServer
+from relay.supervisor.managers import check_manager_count, cluster_ports
 from relay.supervisor.moved_tables import adopt_moved_tables
 from relay.supervisor.plan import archive_part, class_archive, part_settings, platform_parts
 from relay.supervisor.settings import UpSettings
@@ -63,8 +64,12 @@ class Supervisor:
         """Check ports, find Java, fetch jars, write settings, format Kafka's storage."""
         settings, ports = self._settings, self._settings.ports
         deadline_s = time.monotonic() + (0.0 if self._data.was_stopped_cleanly else _LEFTOVERS_S)
-        for name, port in ports.model_dump(exclude=None if settings.spark_workers else {"spark_master"}).items():
-            if name != "web" and (holder := self._port_holder(port, until_s=deadline_s)):
+        check_manager_count(settings)
+        needed = ports.model_dump(exclude=None if settings.spark_workers else {"spark_master"})
+        del needed["manager_cluster"], needed["web"]
+        for name, port in [*needed.items(), *(("manager_cluster", port) for port in cluster_ports(settings))]:
+            holder = self._port_holder(port, until_s=deadline_s)
+            if holder:
                 raise SettingsError(
                     f"port {port} ({name}) is taken{holder}; stop it, or set RELAY_UP_PORTS__{name.upper()}"
                 )

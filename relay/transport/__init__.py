@@ -23,6 +23,7 @@ from relay.transport.sockets import (
     reconnect,
     send,
     subscribe,
+    try_send,
     unsubscribe,
 )
 from relay.transport.tick_ring import RingReader, RingReceiver, RingWriter
@@ -57,5 +58,6 @@ __all__ = [
     "send",
     "split_record",
     "subscribe",
+    "try_send",
     "unsubscribe",
 ]

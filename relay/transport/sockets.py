@@ -35,6 +35,7 @@ __all__ = [
     "reconnect",
     "send",
     "subscribe",
+    "try_send",
     "unsubscribe",
 ]
 
@@ -189,6 +190,15 @@ def send(socket: Socket, frames: Sequence[bytes]) -> SendOutcome:
             return SendOutcome.UNREACHABLE
         raise RetryableError(f"send failed: {error}") from error
     return SendOutcome.SENT
+
+
+async def try_send(socket: AsyncSocket, frames: Sequence[bytes]) -> bool:
+    """Send without waiting; return whether there was room."""
+    try:
+        await socket.send_multipart(frames, zmq.NOBLOCK)
+    except zmq.Again:
+        return False
+    return True
 
 
 def receive(socket: Socket) -> list[bytes] | None:

@@ -6,6 +6,7 @@ import threading
 
 from google.protobuf.message import Message
 
+from relay.config.forms import split_endpoints
 from relay.observability import Counters
 from relay.protocol.envelope import encode
 from relay.transport import Context, SendOutcome, SocketKind, SocketLimits, open_socket, send
@@ -18,14 +19,15 @@ class ManagerNotifier:
 
     Args:
         context: ZeroMQ context of the process.
-        endpoint: the manager's PULL socket.
+        endpoint: the manager's PULL socket, or those of a cluster: all get every message, and followers drop it.
         counters: ``notifications.sent`` and ``notifications.dropped``.
     """
 
     def __init__(self, context: Context, endpoint: str, counters: Counters) -> None:
-        self._socket = open_socket(
-            context, SocketKind.PUSH, connect=[endpoint], limits=SocketLimits(send_queue_max=10_000)
-        )
+        endpoints = split_endpoints(endpoint)
+        # Nothing is queued for a member that is down: the leader has published it by the time that one returns.
+        limits = SocketLimits(send_queue_max=10_000, immediate=len(endpoints) > 1)
+        self._sockets = [open_socket(context, SocketKind.PUSH, connect=[one], limits=limits) for one in endpoints]
         self._counters = counters
         self._lock = threading.Lock()
 
@@ -34,9 +36,10 @@ class ManagerNotifier:
         frames = [topic, *encode(message)]
         # A restarted job shares the socket with threads of its predecessor that may still run.
         with self._lock:
-            outcome = send(self._socket, frames)
-        self._counters.add("notifications.sent" if outcome is SendOutcome.SENT else "notifications.dropped")
+            outcomes = [send(socket, frames) for socket in self._sockets]
+        self._counters.add("notifications.sent" if SendOutcome.SENT in outcomes else "notifications.dropped")
 
     def close(self) -> None:
         """Close; what is still queued is dropped."""
-        self._socket.close(0)
+        for socket in self._sockets:
+            socket.close(0)

@@ -10,7 +10,7 @@ from pydantic import Field, field_validator
 from pydantic_settings import SettingsConfigDict
 
 from relay.config import ApplicationSettings
-from relay.config.forms import BootstrapServers, Endpoint, TopicPrefix
+from relay.config.forms import BootstrapServers, Endpoints, TopicPrefix
 from relay.errors import PeerError
 from relay.eventlog import TopicSpec, platform_topics
 from relay.protocol.periods import check_period
@@ -44,7 +44,12 @@ class JobSettings(ApplicationSettings):
         description="PyIceberg properties such as credentials and timeout-seconds; passed to Spark as well",
     )
     warehouse: str = Field("file://.data/lake/warehouse", description="location of the data files: file://… or s3://…")
-    manager_notification_endpoint: Endpoint = Field("tcp://127.0.0.1:5561", description="PULL socket of the manager")
+    manager_request_endpoint: Endpoints = Field(
+        "tcp://127.0.0.1:5560", description="where --standby asks for its lease; comma-separated for a cluster"
+    )
+    manager_notification_endpoint: Endpoints = Field(
+        "tcp://127.0.0.1:5561", description="PULL socket of the manager; comma-separated for a cluster"
+    )
     checkpoint_folder: str = Field(
         ".data/checkpoints",
         min_length=1,

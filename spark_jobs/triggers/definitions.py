@@ -8,9 +8,26 @@ from relay.protocol.envelope import decode_record
 from relay.protocol.topics import is_uuid_text
 from relay.protocol.v1 import trigger_pb2
 
-__all__ = ["definition_of"]
+__all__ = ["TermFence", "definition_of"]
 
 _ACTIONS = (trigger_pb2.CEPTriggerRequest.REGISTER, trigger_pb2.CEPTriggerRequest.CANCEL)
+_CANCELLATIONS_MAX = 100_000
+
+
+class TermFence:
+    """Keeps a deposed manager's late record from reviving a trigger that its successor has cancelled."""
+
+    def __init__(self) -> None:
+        self._cancelled: dict[str, int] = {}
+
+    def admit(self, request: trigger_pb2.CEPTriggerRequest) -> bool:
+        """Return whether a record counts, and remove its term, which is no part of the definition."""
+        term, request.manager_term = request.manager_term, 0
+        if term and request.action == trigger_pb2.CEPTriggerRequest.CANCEL:
+            self._cancelled[request.trigger_id] = term
+            if len(self._cancelled) > _CANCELLATIONS_MAX:
+                del self._cancelled[next(iter(self._cancelled))]
+        return not 0 < term < self._cancelled.get(request.trigger_id, 0)
 
 
 def definition_of(key: bytes, value: bytes) -> trigger_pb2.CEPTriggerRequest | None:

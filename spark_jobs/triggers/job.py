@@ -24,7 +24,7 @@ from relay.protocol.v1 import trigger_pb2
 from spark_jobs.runtime.job_snapshots import JobSnapshots
 from spark_jobs.runtime.records import NO_RECORDS, in_log_order, with_keys
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
-from spark_jobs.triggers.definitions import definition_of
+from spark_jobs.triggers.definitions import TermFence, definition_of
 from spark_jobs.triggers.evaluator import TriggerEvaluator
 from spark_jobs.triggers.publisher import TriggerEventPublisher
 from spark_jobs.triggers.routing import TriggerRoutes
@@ -59,6 +59,7 @@ class TriggersJob(StreamJob[TriggerOrders, TriggerResult]):
         self._counters, self._lateness_ns = context.counters, settings.triggers_lateness_ms * 1_000_000
         self._ended: set[str] = set()
         self._definitions: dict[bytes, bytes] = {}
+        self._fence = TermFence()
         self._losses: Counter[str] = Counter()
         self._is_expiry_due = False
 
@@ -160,7 +161,7 @@ class TriggersJob(StreamJob[TriggerOrders, TriggerResult]):
             return
         try:
             request = definition_of(key, value)
-            if request is None:
+            if request is None or not self._fence.admit(request):
                 return
             if len(self._definitions) >= _DEFINITIONS_MAX:
                 self._definitions.clear()

@@ -10,9 +10,20 @@ _Event: TypeAlias = tuple[int, int, int, int]
 _Member: TypeAlias = tuple[int, str, bool, tuple[int, int] | None]
 
 def read_folder(folder: str | PathLike[str]) -> tuple[bytes | None, list[bytes]]: ...
+
 @final
 class NodeHandle:
-    def __new__(cls, folder: str | PathLike[str], address: str, bind: str | None, join: Sequence[str], initial_state: bytes | None, secret: bytes, election: int, snapshot_entries: int) -> Self: ...
+    def __new__(
+        cls,
+        folder: str | PathLike[str],
+        address: str,
+        bind: str | None,
+        join: Sequence[str],
+        initial_state: bytes | None,
+        secret: bytes,
+        election: int,
+        snapshot_entries: int,
+    ) -> Self: ...
     def propose(self, command: bytes, term: int | None) -> tuple[int, int]: ...
     def remove(self, member: int) -> tuple[int, int]: ...
     def transfer(self, member: int | None) -> None: ...

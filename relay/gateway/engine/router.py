@@ -100,7 +100,7 @@ class GatewayEngine:
         self._facts, self._limits, self._count = facts, limits, count
         self._stamper = Stamper(facts.relay_epoch)
         self._manager_seen_ns: int | None = None
-        self._heartbeat_due_ns = 0
+        self._heartbeat_due_ns = self._manager_term = 0
         self._upstream = UpstreamTopics()
         self._passed: dict[bytes, int] = {}
         self._fast_passed: dict[bytes, int] = {}
@@ -124,6 +124,15 @@ class GatewayEngine:
         """Return whether the manager has beaten within three intervals."""
         last_seen_ns = self._manager_seen_ns
         return last_seen_ns is not None and now_ns - last_seen_ns <= MANAGER_HEARTBEATS_MISSED_MAX * HEARTBEAT_NS
+
+    def on_manager_term(self, term: int, now_ns: int) -> list[Command]:
+        """Tell clients of a new leader at once, so that they repeat what the old one left unanswered."""
+        if term == self._manager_term:
+            return []
+        self._count("manager.leader_changes")
+        self._manager_term, self._manager_seen_ns = term, now_ns
+        self._heartbeat_due_ns = self.in_flight = 0
+        return self.on_tick(now_ns)
 
     def on_request(self, frames: list[bytes], now_ns: int) -> list[Command]:
         """Handle one message of a client: routing frames, version, body."""
@@ -258,6 +267,7 @@ class GatewayEngine:
             epoch=self._facts.relay_epoch,
             sent_at=now_ns,
             state=market_pb2.Heartbeat.UP,
+            manager_term=self._manager_term,
         )
         version, body = encode(heartbeat)
         return [Publish((HEARTBEAT, version, self._stamper.stamp(HEARTBEAT, body, now_ns=now_ns)))]

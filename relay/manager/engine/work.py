@@ -53,7 +53,9 @@ class WorkEngine:
         epoch: int,
         lease_ms: int,
         exchanges: set[str],
+        term: int = 0,
     ) -> None:
+        self._term = term
         self._broker = broker
         self._table = table
         self._realtime = realtime
@@ -64,9 +66,9 @@ class WorkEngine:
     def handle(self, message: Message, route: Route, *, now_ns: int) -> list[Command]:
         """Handle one message of an ingestor; offers and heartbeats are always answered with BrokerPing."""
         if isinstance(message, work_pb2.WorkerReady):
-            return [*self._offered(message, route, now_ns=now_ns), self._ping(route, now_ns=now_ns)]
+            return [*self._offered(message, route, now_ns=now_ns), self.ping(route, now_ns=now_ns)]
         if isinstance(message, work_pb2.WorkHeartbeat):
-            return [*self._on_heartbeat(message, route, now_ns=now_ns), self._ping(route, now_ns=now_ns)]
+            return [*self._on_heartbeat(message, route, now_ns=now_ns), self.ping(route, now_ns=now_ns)]
         if isinstance(message, work_pb2.WorkComplete):
             return self._completed(message, now_ns=now_ns)
         if isinstance(message, work_pb2.WorkReject):
@@ -222,8 +224,9 @@ class WorkEngine:
             _describe(job, message)
         return SendWork(lease.route, message, job.job_id, lease.attempt)
 
-    def _ping(self, route: Route, *, now_ns: int) -> SendWork:
-        return SendWork(route, work_pb2.BrokerPing(broker_epoch=self._epoch, sent_at=now_ns))
+    def ping(self, route: Route, *, now_ns: int) -> SendWork:
+        """Tell an ingestor the epoch; a new one makes it repeat its offers and heartbeats."""
+        return SendWork(route, work_pb2.BrokerPing(broker_epoch=self._epoch, sent_at=now_ns, term=self._term))
 
 
 def is_sound(message: Message) -> bool:

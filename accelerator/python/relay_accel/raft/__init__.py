@@ -6,4 +6,18 @@ from relay_accel.raft.sequencer import Sequenced, Sequencer, StreamStatistics
 from relay_accel.raft.status import Member, Status
 from relay_accel.raft.wal import Record, WriteAheadLog
 
-__all__ = ["LeadershipLostError", "Member", "Node", "NotLeaderError", "Record", "Sequenced", "Sequencer", "StateMachine", "Status", "StreamStatistics", "WedgedError", "WriteAheadLog", "recover"]
+__all__ = [
+    "LeadershipLostError",
+    "Member",
+    "Node",
+    "NotLeaderError",
+    "Record",
+    "Sequenced",
+    "Sequencer",
+    "StateMachine",
+    "Status",
+    "StreamStatistics",
+    "WedgedError",
+    "WriteAheadLog",
+    "recover",
+]

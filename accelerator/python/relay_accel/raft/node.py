@@ -61,10 +61,25 @@ class Node(Generic[T]):
         BusyError: the folder is new and nobody answers at ``join``.
     """
 
-    def __init__(self, machine: StateMachine[T], folder: str | PathLike[str], address: str, *, join: Sequence[str] = (), bootstrap: bool = False, secret: bytes = b"", bind: str | None = None, election_timeout: float = 0.15, snapshot_every: int = 10_000, background: bool = True) -> None:
+    def __init__(
+        self,
+        machine: StateMachine[T],
+        folder: str | PathLike[str],
+        address: str,
+        *,
+        join: Sequence[str] = (),
+        bootstrap: bool = False,
+        secret: bytes = b"",
+        bind: str | None = None,
+        election_timeout: float = 0.15,
+        snapshot_every: int = 10_000,
+        background: bool = True,
+    ) -> None:
         self._machine, self._election_s = machine, election_timeout
         state, seeds = machine.snapshot() if bootstrap else None, [join] if isinstance(join, str) else list(join)
-        self._handle = NodeHandle(folder, address, bind, seeds, state, secret, max(0, int(election_timeout * 1e9)), max(0, snapshot_every))
+        self._handle = NodeHandle(
+            folder, address, bind, seeds, state, secret, max(0, int(election_timeout * 1e9)), max(0, snapshot_every)
+        )
         self._poller = select.poll()
         self._poller.register(self.fileno(), select.POLLIN)
         self._changed, self._closed = threading.Condition(), threading.Event()
@@ -205,7 +220,9 @@ class Node(Generic[T]):
         leader_term, is_snapshot_due, self._failure = self._handle.state()
         self._abandon(leader_term)
         if is_snapshot_due and not (self._saver and self._saver.is_alive()):
-            self._saver = threading.Thread(target=self._save, args=(self._applied, self._machine.snapshot()), name="raft-snapshot", daemon=True)
+            self._saver = threading.Thread(
+                target=self._save, args=(self._applied, self._machine.snapshot()), name="raft-snapshot", daemon=True
+            )
             self._saver.start()
 
     def _save(self, index: int, state: bytes) -> None:

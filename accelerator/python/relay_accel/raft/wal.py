@@ -30,7 +30,13 @@ class WriteAheadLog:
         StorageError: code ``DAMAGED`` if a synced record is corrupt; nothing is changed then.
     """
 
-    def __init__(self, folder: str | PathLike[str], *, sync: Literal["every_entry", "every_n", "explicit"] = "every_entry", n: int = 100) -> None:
+    def __init__(
+        self,
+        folder: str | PathLike[str],
+        *,
+        sync: Literal["every_entry", "every_n", "explicit"] = "every_entry",
+        n: int = 100,
+    ) -> None:
         policies = {"every_entry": 1, "every_n": n, "explicit": None}
         if sync not in policies or n < 1:
             raise invalid(f"expected one of {', '.join(policies)} and n of at least 1, found {sync!r} and {n}")

@@ -69,6 +69,7 @@ class RequestTracker:
 
     def __init__(self, times: SessionTimes) -> None:
         self._times = times
+        self._manager_term = 0
         self._asks: dict[int, _Ask] = {}
         self._watches: dict[int, _Watch] = {}
         self._correlation = 0
@@ -108,6 +109,14 @@ class RequestTracker:
             watch.query_due_ns = now_ns
         for ask in self._asks.values():
             ask.due_ns = now_ns if ask.sent else ask.due_ns
+
+    def on_manager_term(self, term: int, now_ns: int) -> None:
+        """When another manager leads, ask everything again without waiting for a timeout or a backoff."""
+        if term != self._manager_term:
+            self._manager_term = term
+            self.on_connected_anew(now_ns)
+            for ask in self._asks.values():
+                ask.due_ns = now_ns
 
     def on_unsent(self, correlation: int, now_ns: int) -> None:
         """A message could not go out; it counts as not sent."""

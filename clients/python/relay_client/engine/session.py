@@ -177,6 +177,7 @@ class SessionEngine:
             return []
         match message:
             case market_pb2.Heartbeat() if frames[0] == HEARTBEAT:
+                self._requests.on_manager_term(message.manager_term, now_ns)
                 return self._connection.on_epoch(message.epoch, now_ns)
             case request_pb2.Probe():
                 return self._on_echo(frames[0], now_ns)

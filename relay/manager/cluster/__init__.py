@@ -1,0 +1,1 @@
+"""Several managers that share one job table through Raft. Needs the accelerator."""

@@ -1,0 +1,59 @@
+"""Batches of changes as Raft commands. Class and field names are part of the stored format."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, get_args
+
+from pydantic import ConfigDict, TypeAdapter
+
+from relay.manager.engine.commands import Change
+
+__all__ = ["FIRST", "LAST", "VERSION", "Prune", "check_version", "decode_batch", "encode_batch"]
+
+VERSION = 1
+FIRST, LAST = 1, 2
+"""Flags of a command: a batch that is too long for one is split."""
+_PART_BYTES = 512 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class Prune:
+    """Forget the jobs that ended before a time."""
+
+    ended_before_ns: int
+
+
+_CONFIG = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64", extra="forbid")
+# Each change is wrapped in a list, because pydantic takes no configuration for a bare dataclass.
+_ADAPTERS: dict[bytes, TypeAdapter[Any]] = {
+    kind.__name__.encode(): TypeAdapter(list.__class_getitem__(kind), config=_CONFIG)
+    for kind in (*get_args(Change), Prune)
+}
+
+
+def encode_batch(changes: Sequence[Change | Prune]) -> list[bytes]:
+    """Return the commands of a batch: version, flags, and a part of its lines."""
+    named = ((type(change).__name__.encode(), change) for change in changes)
+    text = b"\n".join(name + b" " + _ADAPTERS[name].dump_json([change]) for name, change in named)
+    starts = range(0, max(1, len(text)), _PART_BYTES)
+    return [
+        bytes((VERSION, FIRST * (at == 0) | LAST * (at == starts[-1]))) + text[at : at + _PART_BYTES] for at in starts
+    ]
+
+
+def decode_batch(text: bytes) -> list[Change | Prune]:
+    """Return the changes of the joined parts, or raise ``ValueError``."""
+    changes: list[Change | Prune] = []
+    for name, _, body in (line.partition(b" ") for line in text.splitlines()):
+        if name not in _ADAPTERS:
+            raise ValueError(f"unknown change {name[:40]!r}; upgrade this manager")
+        changes += _ADAPTERS[name].validate_json(body)
+    return changes
+
+
+def check_version(version: int) -> None:
+    """Refuse a command or snapshot of a newer manager."""
+    if version != VERSION:
+        raise ValueError(f"expected cluster format {VERSION}, found {version}; upgrade this manager")

@@ -1,0 +1,148 @@
+"""A member's files: founding, joining, rejoining and leaving a cluster. Nothing is deleted, only set aside."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import structlog
+
+from relay.errors import SettingsError, StorageError
+from relay.manager.cluster.replica import Applied, Replica
+from relay.manager.settings import ManagerSettings
+from relay.manager.store_sqlite import SqliteJobStore
+from relay_accel import AccelError, BusyError
+from relay_accel.raft import Node, recover
+
+__all__ = ["explained", "leave_cluster", "open_replica", "set_aside_for_rejoin", "start_node"]
+
+_log = structlog.get_logger(__name__)
+_JOIN_RETRY_S = 0.25
+_REJOIN = (
+    "start once with `relay manager --rejoin --join HOST:PORT` to set the folder aside and copy the cluster's state"
+)
+_MAKE_SECRET = "give all managers the same cluster_secret_file, made with `openssl rand -hex 32`"
+
+
+@contextmanager
+def explained(settings: ManagerSettings) -> Iterator[None]:
+    """Turn the node's errors into the manager's, with the way back."""
+    try:
+        yield
+    except OSError as error:
+        raise StorageError(f"{error}; check the disk and the permissions of {settings.store_path.parent}") from error
+    except AccelError as error:
+        if error.code in ("WEDGED", "SYSTEM", "NO_SPACE"):
+            raise StorageError(f"{settings.raft_folder}: {error}; fix the cause and restart, or {_REJOIN}") from error
+        advice = {
+            "DAMAGED": f"; {_REJOIN}",
+            "WRONG_CLUSTER": f"; correct --join, or {_REJOIN}",
+            "WRONG_SECRET": f"; {_MAKE_SECRET} (here: {settings.cluster_secret_file or 'not set'})",
+        }
+        raise SettingsError(f"{error}{advice.get(error.code, '')}") from error
+
+
+@contextmanager
+def open_replica(settings: ManagerSettings) -> Iterator[Replica]:
+    """Lock the manager's files. The replica starts as a copy of a single manager's table, if there is one."""
+    path, content = settings.store_path, b""
+    with _locked(settings):
+        if path.exists() and not settings.is_member:
+            if not settings.cluster:
+                raise SettingsError(
+                    f"{path} is a job table of its own, and tables are never merged; move it aside to join, or found the cluster from it with --cluster"
+                )
+            with closing(SqliteJobStore(path)) as table:
+                content = table.dump()
+        with closing(Replica(path.with_suffix(".replica"), content)) as replica:
+            yield replica
+
+
+def start_node(settings: ManagerSettings, replica: Replica, is_stopping: Callable[[], bool]) -> Node[Applied] | None:
+    """Start the node, waiting for a member to answer if it is new; None if the process is stopped first."""
+    secret, is_reported = _read_secret(settings.cluster_secret_file), False
+    while not is_stopping():
+        try:
+            node = Node(
+                replica,
+                settings.raft_folder,
+                settings.cluster_address,
+                join=settings.cluster_join,
+                bootstrap=settings.cluster,
+                secret=secret,
+                bind=settings.cluster_bind or None,
+                election_timeout=settings.election_timeout_ms / 1000,
+                snapshot_every=settings.snapshot_entries,
+                background=False,
+            )
+        except BusyError as error:
+            if not is_reported:
+                _log.warning("waiting_for_cluster", reason=str(error))
+            is_reported = True
+            time.sleep(_JOIN_RETRY_S)
+        else:
+            _set_aside(settings.store_path)
+            return node
+    return None
+
+
+def set_aside_for_rejoin(settings: ManagerSettings) -> None:
+    """Make the next start that of a new node."""
+    if not set(settings.cluster_join) - {settings.cluster_address}:
+        raise SettingsError("--rejoin needs another manager to copy from; add --join HOST:PORT")
+    with explained(settings), _locked(settings):
+        _set_aside(settings.raft_folder)
+
+
+def leave_cluster(settings: ManagerSettings) -> None:
+    """Turn a stopped member's log into the job table of a single manager."""
+    if not settings.is_member:
+        raise SettingsError(f"expected a cluster member's files in {settings.raft_folder}, found none; check --store")
+    with explained(settings), open_replica(settings) as replica:
+        recover(replica, settings.raft_folder)
+        _set_aside(settings.store_path)
+        # The table counts only once the Raft folder is gone, so an interrupted run can be repeated.
+        settings.store_path.write_bytes(replica.table.dump())
+        _sync(settings.store_path)
+        _sync(settings.store_path.parent)
+        _set_aside(settings.raft_folder)
+
+
+def _read_secret(path: Path | None) -> bytes:
+    try:
+        secret = b"" if path is None else path.read_bytes().strip()
+    except OSError as error:
+        raise SettingsError(f"cannot read the cluster's secret {path}: {error.strerror}; {_MAKE_SECRET}") from error
+    if path is not None and not secret:
+        raise SettingsError(f"the cluster's secret {path} is empty; {_MAKE_SECRET}")
+    return secret
+
+
+@contextmanager
+def _locked(settings: ManagerSettings) -> Iterator[None]:
+    settings.store_path.parent.mkdir(parents=True, exist_ok=True)
+    with settings.store_path.with_suffix(".lock").open("w") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            raise SettingsError(f"another manager runs on {settings.raft_folder}; stop it first") from error
+        yield
+
+
+def _set_aside(path: Path) -> None:
+    if path.exists():
+        target = path.rename(f"{path}.old-{time.time_ns() // 10**6}")
+        _sync(path.parent)
+        _log.warning("set_aside", path=str(path), to=str(target))
+
+
+def _sync(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

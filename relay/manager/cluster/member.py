@@ -1,0 +1,120 @@
+"""The loop of a manager in a cluster: follow, lead, follow again."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import asdict
+
+import structlog
+
+from relay.manager.cluster.folder import explained, open_replica, start_node
+from relay.manager.cluster.follower import Follower
+from relay.manager.cluster.removal import serve_removal
+from relay.manager.cluster.replica import Applied, Replica, ReplicatedJobStore
+from relay.manager.loop import TICK_MS, Resources, turn
+from relay.manager.publisher import Publisher
+from relay.manager.service import Leadership
+from relay.transport import Poller
+from relay_accel.raft import LeadershipLostError, Node, NotLeaderError
+
+__all__ = ["ClusterMember", "open_member"]
+
+_log = structlog.get_logger(__name__)
+_REPORT_NS = 250_000_000
+
+
+@contextmanager
+def open_member(resources: Resources, is_stopping: Callable[[], bool]) -> Iterator[ClusterMember | None]:
+    """Found, join or resume a cluster; None if the process is stopped first. A leader hands over at the end."""
+    with explained(resources.settings), open_replica(resources.settings) as replica:
+        node = start_node(resources.settings, replica, is_stopping)
+        if node is None:
+            yield None
+            return
+        with node:
+            yield ClusterMember(resources, node, replica)
+
+
+class ClusterMember:
+    """Each term of leadership gets a new service, which starts from the job table as a restarted manager does."""
+
+    def __init__(self, resources: Resources, node: Node[Applied], replica: Replica) -> None:
+        self._resources, self._node, self._replica = resources, node, replica
+        sockets = resources.sockets
+        self._publisher = Publisher(sockets.publish, epoch=1, counters=resources.counters)
+        self._follower = Follower(sockets, self._publisher)
+        self._poller = Poller(
+            [
+                sockets.requests,
+                sockets.work,
+                sockets.notifications,
+                sockets.publish,
+                resources.waker.fileno(),
+                node.fileno(),
+            ]
+        )
+        self._service_status: Callable[[], dict[str, object]] = dict
+        self._report_due_ns, self._refusal = 0, ""
+
+    def run(self, is_stopping: Callable[[], bool]) -> None:
+        """Serve until told to stop."""
+        while not is_stopping():
+            self._wait()
+            self._follower.turn()
+            if self._node.leader_term is not None:
+                with suppress(NotLeaderError, LeadershipLostError):
+                    self._lead(is_stopping)
+
+    def status(self) -> dict[str, object]:
+        """Return what ``/status`` shows; called from another thread."""
+        status = self._node.status()
+        is_ready = status.role in ("leader", "follower") and status.leader is not None
+        return self._service_status() | {
+            "ready": is_ready,
+            "part": "manager",
+            "role": status.role,
+            "cluster": asdict(status),
+        }
+
+    def _lead(self, is_stopping: Callable[[], bool]) -> None:
+        resources, store = self._resources, ReplicatedJobStore(self._node, self._replica)
+        pool = resources.new_pool()
+        _log.info("leadership_won", term=store.term)
+        try:
+            service = resources.new_service(store, pool, Leadership(store.term, store.confirm, self._publisher))
+            self._service_status = service.status
+            self._follower.promote(service, now_ns=time.time_ns())
+            while not is_stopping() and self._node.leader_term == store.term:
+                # A process that was paused must not publish its backlog before it learns of its successor.
+                if time.monotonic_ns() - store.confirmed_ns > resources.settings.election_timeout_ms * 10**6:
+                    store.confirm()
+                turn(service, resources.sockets)
+                self._wait()
+        finally:
+            self._service_status = dict
+            resources.counters.set("manager.leader", 0)
+            _log.info("leadership_ended", term=store.term)
+            # Closing waits for reads in progress, which must not keep this node from following.
+            threading.Thread(target=pool.close, name="pool-close", daemon=not is_stopping()).start()
+
+    def _wait(self) -> None:
+        self._poller.wait(TICK_MS)
+        self._resources.waker.drain()
+        self._node.tick()
+        if time.monotonic_ns() >= self._report_due_ns:
+            self._report_due_ns = time.monotonic_ns() + _REPORT_NS
+            serve_removal(self._resources.settings.raft_folder, self._node)
+            self._report()
+
+    def _report(self) -> None:
+        status, counters = self._node.status(), self._resources.counters
+        counters.set("manager.leader", int(status.role == "leader"))
+        counters.set("manager.cluster.term", status.term)
+        counters.set("manager.cluster.lag", max((member.lag or 0 for member in status.members), default=0))
+        counters.set("manager.cluster.refused", status.refused)
+        if (reason := status.last_refusal.partition(": ")[2]) != self._refusal:
+            self._refusal = reason
+            _log.warning("cluster_peer_refused", reason=status.last_refusal)

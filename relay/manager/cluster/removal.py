@@ -1,0 +1,70 @@
+"""``relay manager --remove``. The request is a file in the leader's folder, so only its owner can make one."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from relay.errors import RetryableError, SettingsError
+from relay_accel import AccelError
+from relay_accel.raft import Node
+
+__all__ = ["request_removal", "serve_removal"]
+
+_REQUEST, _REPLY = "remove.request", "remove.reply"
+_WAIT_S = 15
+
+
+def request_removal(folder: Path, address: str) -> None:
+    """Ask the manager that runs on a folder to remove a member, and wait until that is committed."""
+    if not folder.is_dir():
+        raise SettingsError(f"expected the leader's files in {folder}, found none; check --store")
+    (folder / _REPLY).unlink(missing_ok=True)
+    _write(folder / _REQUEST, address)
+    deadline = time.monotonic() + _WAIT_S
+    try:
+        while (refusal := _take(folder / _REPLY)) is None:
+            if time.monotonic() > deadline:
+                raise RetryableError(f"no manager answered on {folder}; run this beside the running leader")
+            time.sleep(0.05)
+    finally:
+        (folder / _REQUEST).unlink(missing_ok=True)
+    if refusal:
+        raise SettingsError(refusal)
+
+
+def serve_removal(folder: Path, node: Node[Any]) -> None:
+    """Carry out a waiting request."""
+    if (address := _take(folder / _REQUEST)) is not None:
+        _write(folder / _REPLY, _remove(node, address))
+
+
+def _remove(node: Node[Any], address: str) -> str:
+    members = node.status().members
+    target = next((member for member in members if member.address == address), None)
+    if target is None:
+        return f"expected one of {', '.join(member.address for member in members)}, found {address!r}"
+    silent = [(member.silent_ns or 0) > 10**9 for member in members if member.is_voter and member != target]
+    if silent and 2 * sum(silent) >= len(silent):
+        return f"without {address} no majority would be running; remove or restart the dead members first"
+    try:
+        node.remove(target.id)
+    except AccelError as error:
+        return str(error)
+    return ""
+
+
+def _write(path: Path, text: str) -> None:
+    temporary = Path(f"{path}.tmp")
+    temporary.write_text(text)
+    temporary.rename(path)
+
+
+def _take(path: Path) -> str | None:
+    with suppress(FileNotFoundError):
+        text = path.read_text()
+        path.unlink()
+        return text
+    return None

@@ -1,0 +1,31 @@
+"""Which of several managers leads."""
+
+from __future__ import annotations
+
+__all__ = ["LeaderTracker"]
+
+
+class LeaderTracker:
+    """Follows the claim with the highest term. Times are monotonic.
+
+    A leader that is silent for ``silence_ns`` is forgotten with its term, because a new cluster counts from the start.
+    """
+
+    def __init__(self, silence_ns: int) -> None:
+        self._silence_ns, self._until_ns = silence_ns, 0
+        self._leader: int | None = None
+        self.term = 0
+
+    def leader(self, now_ns: int) -> int | None:
+        """Return the number of the manager that leads."""
+        return self._leader if now_ns < self._until_ns else None
+
+    def claim(self, manager: int, term: int, now_ns: int) -> None:
+        """A manager says that it leads."""
+        if term > self.term or self.leader(now_ns) in (None, manager):
+            self._leader, self.term, self._until_ns = manager, term, now_ns + self._silence_ns
+
+    def resign(self, manager: int) -> None:
+        """A manager says that it does not lead."""
+        if manager == self._leader:
+            self._leader = None

@@ -1,0 +1,87 @@
+"""Ports and folders of the managers of ``relay up``."""
+
+from __future__ import annotations
+
+import json
+from typing import NamedTuple
+
+from relay.errors import SettingsError
+from relay.supervisor.settings import UpSettings
+
+__all__ = ["LocalManager", "check_manager_count", "cluster_environment", "cluster_ports", "local_managers"]
+
+_PORTS_EACH = 6
+
+
+class LocalManager(NamedTuple):
+    """The name of a part and of its folder, and its ports."""
+
+    name: str
+    request: int
+    work: int
+    notification: int
+    publish: int
+    status: int
+    raft: int
+
+
+def cluster_ports(settings: UpSettings) -> range:
+    """Return the ports that a cluster needs beyond those of a single manager."""
+    first, others = settings.ports.manager_cluster, settings.managers - 1
+    return range(first, first + 1 + _PORTS_EACH * others if others else first)
+
+
+def local_managers(settings: UpSettings) -> list[LocalManager]:
+    """Return the managers; the first has the ports and the folder of a single one."""
+    ports, more = settings.ports, cluster_ports(settings)[1:]
+    first = LocalManager(
+        "manager",
+        ports.manager_request,
+        ports.work,
+        ports.notification,
+        ports.manager_publish,
+        ports.manager_status,
+        ports.manager_cluster,
+    )
+    return [
+        first,
+        *(
+            LocalManager(f"manager-{n + 2}", *more[n * _PORTS_EACH :][:_PORTS_EACH])
+            for n in range(settings.managers - 1)
+        ),
+    ]
+
+
+def cluster_environment(settings: UpSettings, manager: LocalManager) -> dict[str, str]:
+    """Return what a member's settings add to those of a single manager."""
+    if settings.managers == 1:
+        return {}
+    values = {
+        "store_path": settings.data_folder.resolve() / manager.name / "jobs.sqlite",
+        "status_port": manager.status,
+        # Once the others have files, a first manager that lost its own must join them, not found a second cluster.
+        "cluster": manager.name == "manager" and set(_members(settings)) <= {"manager"},
+        "cluster_address": f"127.0.0.1:{manager.raft}",
+        "cluster_join": json.dumps([f"127.0.0.1:{other.raft}" for other in local_managers(settings)]),
+    } | {
+        f"{name}_endpoint": f"tcp://{settings.host}:{getattr(manager, name)}"
+        for name in ("request", "work", "notification", "publish")
+    }
+    return {f"RELAY_MANAGER_{name.upper()}": str(value) for name, value in values.items()}
+
+
+def check_manager_count(settings: UpSettings) -> None:
+    """Refuse to start fewer managers than the data folder's cluster has, or to revive a cluster that was left."""
+    members, table = _members(settings), settings.data_folder / "manager" / "jobs.sqlite"
+    if "manager" in members and len(members) > settings.managers:
+        raise SettingsError(
+            f"{settings.data_folder} holds a cluster of {len(members)} managers; start with --managers {len(members)}, or go back to one with `relay manager --config {settings.data_folder}/run/relay.toml --leave-cluster`"
+        )
+    if members and "manager" not in members and settings.managers > 1 and table.exists():
+        raise SettingsError(
+            f"{', '.join(members)} in {settings.data_folder} belong to a cluster that was left; delete these folders"
+        )
+
+
+def _members(settings: UpSettings) -> list[str]:
+    return sorted(path.parents[1].name for path in settings.data_folder.glob("manager*/jobs.raft/node"))
