@@ -33,6 +33,7 @@ NAMES = (
     "rings",
     "codecs",
     "udp",
+    "raft",
 )
 
 

@@ -85,7 +85,7 @@ def gateway(
 
 
 @contextlib.contextmanager
-def manager(addresses: Mapping[str, str], *, folder: Path) -> Iterator[psutil.Process]:
+def manager(addresses: Mapping[str, str], *, folder: Path, **settings: object) -> Iterator[psutil.Process]:
     """Run a manager process on tables of its own."""
     from relay.tables import TableSettings
     from relay.tables.writer import open_writable_tables
@@ -100,6 +100,7 @@ def manager(addresses: Mapping[str, str], *, folder: Path) -> Iterator[psutil.Pr
         "RELAY_MANAGER_CATALOG_URI": lake.catalog_uri,
         "RELAY_MANAGER_WAREHOUSE": lake.warehouse,
     }
+    environment |= {f"RELAY_MANAGER_{name.upper()}": str(value) for name, value in settings.items()}
     with running([*RELAY, "manager"], log=folder / "manager.log", environment=environment) as process:
         wait_for(lambda: _healthy(status_port), what="the manager")
         yield process

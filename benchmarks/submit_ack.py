@@ -16,7 +16,7 @@ from relay.protocol.envelope import decode, encode
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import request_pb2
 
-__all__ = ["run"]
+__all__ = ["run", "submit_many", "until_available"]
 
 _MINUTE_NS = 60 * 10**9
 _BEGIN_NS = 1_600_000_020 * 10**9
@@ -53,14 +53,14 @@ def _platform(report: Report, folder: Path, count: int, *, bare: str, durable: s
     }
     with manager(inner, folder=folder) as managing, gateway(addresses, folder=folder) as relaying:
         ours = addresses["request"]
-        _until_available(ours)
+        until_available(ours)
         for in_flight in (1, 16):
             measured: dict[str, Latency] = {}
             before = cpu_seconds(relaying), cpu_seconds(managing)
             for what, where in (("echo", bare), ("echo, one durable write", durable), ("relay and manager", ours)):
-                _exchange(where, count // 5, in_flight=in_flight)
+                submit_many(where, count // 5, in_flight=in_flight)
                 started = time.perf_counter()
-                measured[what] = _exchange(where, count, in_flight=in_flight)
+                measured[what] = submit_many(where, count, in_flight=in_flight)
                 rate = count / (time.perf_counter() - started)
                 report.add(f"{what}, {in_flight} in flight", **measured[what].row(), per_second=int(rate))
             per_request = 1e6 / (count + count // 5)
@@ -76,7 +76,7 @@ def _platform(report: Report, folder: Path, count: int, *, bare: str, durable: s
                 )
 
 
-def _until_available(where: str) -> None:
+def until_available(where: str) -> None:
     """The relay says UNAVAILABLE until it has heard the manager's beat."""
     with _dealer(where) as dealer:
         end = time.monotonic() + 30
@@ -89,7 +89,7 @@ def _until_available(where: str) -> None:
     raise TimeoutError("the manager did not accept a request within 30 s")
 
 
-def _exchange(where: str, count: int, *, in_flight: int) -> Latency:
+def submit_many(where: str, count: int, *, in_flight: int) -> Latency:
     """Send ``count`` requests, ``in_flight`` at a time; the answers come in order."""
     latency = Latency()
     messages = [_request(number)() for number in range(count)]

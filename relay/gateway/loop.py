@@ -338,8 +338,7 @@ class GatewayLoop:
                         (subscribe if on else unsubscribe)(socket, topic)
 
     def _send_to_manager(self, frames: Sequence[bytes], otherwise: Command) -> None:
-        if send(self.manager, frames) is SendOutcome.SENT:
-            self._requests.worked()
+        if self._managers.send(frames):
             return
         self._counters.add("requests.unavailable")
         self._engine.in_flight -= 1

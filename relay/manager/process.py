@@ -111,7 +111,8 @@ def require_accelerator() -> None:
 def _open_store(settings: ManagerSettings) -> SqliteJobStore:
     if settings.is_member:
         raise SettingsError(
-            f"{settings.raft_folder} belongs to a cluster; start with --cluster or --join, or turn it into a single manager's table with --leave-cluster"
+            f"{settings.raft_folder} belongs to a cluster; start with --cluster or --join, "
+            "or turn it into a single manager's table with --leave-cluster"
         )
     return SqliteJobStore(settings.store_path)
 

@@ -75,7 +75,8 @@ def check_manager_count(settings: UpSettings) -> None:
     members, table = _members(settings), settings.data_folder / "manager" / "jobs.sqlite"
     if "manager" in members and len(members) > settings.managers:
         raise SettingsError(
-            f"{settings.data_folder} holds a cluster of {len(members)} managers; start with --managers {len(members)}, or go back to one with `relay manager --config {settings.data_folder}/run/relay.toml --leave-cluster`"
+            f"{settings.data_folder} holds a cluster of {len(members)} managers; start with --managers {len(members)}, "
+            f"or go back to one with `relay manager --config {settings.data_folder}/run/relay.toml --leave-cluster`"
         )
     if members and "manager" not in members and settings.managers > 1 and table.exists():
         raise SettingsError(

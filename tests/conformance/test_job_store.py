@@ -1,9 +1,10 @@
-"""One behaviour over both job tables."""
+"""One behaviour over all job tables."""
 
 from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -35,6 +36,8 @@ from relay.manager.store_memory import MemoryJobStore
 from relay.manager.store_sqlite import SCHEMA_VERSION, SqliteJobStore
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import trigger_pb2
+from tests.support.accelerator import accelerator
+from tests.support.processes import free_port
 
 BIG = 2**62 + 1
 JOB = Job(
@@ -67,8 +70,21 @@ def end(job: Job = JOB, *outcomes: StoredOutcome, ended_ns: int = 10) -> EndJob:
     return EndJob(replace(job, state=JobState.ENDED), outcomes, ended_ns)
 
 
-@pytest.fixture(params=["memory", "sqlite"])
+@pytest.fixture(params=["memory", "sqlite", "replicated"])
 def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[JobStore]:
+    if request.param == "replicated":
+        accelerator()
+        from relay.manager.cluster.replica import Replica, ReplicatedJobStore
+        from relay_accel.raft import Node
+
+        address = f"127.0.0.1:{free_port()}"
+        with (
+            closing(Replica(tmp_path / "replica")) as replica,
+            Node(replica, tmp_path / "raft", address, bootstrap=True, election_timeout=30, background=False) as node,
+        ):
+            node.wait_ready()
+            yield ReplicatedJobStore(node, replica)
+        return
     opened: JobStore = MemoryJobStore() if request.param == "memory" else SqliteJobStore(tmp_path / "jobs.sqlite")
     yield opened
     opened.close()
@@ -280,3 +296,23 @@ def fill_disk() -> Callable[[SqliteJobStore], None]:
         connection.execute(f"PRAGMA max_page_count={pages}")
 
     return limit
+
+
+def test_a_replica_applies_a_long_batch_whole_or_not_at_all(tmp_path: Path) -> None:
+    accelerator()
+    from relay.manager.cluster.codec import encode_batch
+    from relay.manager.cluster.replica import Replica
+
+    first, *rest = encode_batch([AddJob(replace(JOB, job_id=f"ü\n{n}")) for n in range(3000)])
+    with closing(Replica(tmp_path / "replica")) as replica:
+        replica.apply(first)
+        halfway = replica.snapshot()
+        replica.apply(*encode_batch([AddJob(JOB)]))
+        assert replica.table.load().jobs == (JOB,)
+        replica.restore(halfway)
+        for command in rest:
+            replica.apply(command)
+        assert len(replica.table.load().jobs) == 3000
+        for newer in (b"\2\3", b"\1\3Unknown []"):
+            with pytest.raises(ValueError, match="upgrade this manager"):
+                replica.apply(newer)

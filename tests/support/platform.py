@@ -55,6 +55,11 @@ class Platform:
                 port = free_port()
             taken.add(port)
             self.ports[name] = port
+        while "--managers" in arguments:
+            block = [free_port() for _ in range(13)]
+            self.ports["manager_cluster"] = block[0]
+            if block[-1] - block[0] == 12:
+                break
         self.context = zmq.Context()
         self.process = self.start()
 

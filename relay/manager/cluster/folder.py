@@ -25,7 +25,7 @@ _JOIN_RETRY_S = 0.25
 _REJOIN = (
     "start once with `relay manager --rejoin --join HOST:PORT` to set the folder aside and copy the cluster's state"
 )
-_MAKE_SECRET = "give all managers the same cluster_secret_file, made with `openssl rand -hex 32`"
+_SHARE_FILE = "give all managers the same cluster_secret_file, made with `openssl rand -hex 32`"
 
 
 @contextmanager
@@ -41,7 +41,7 @@ def explained(settings: ManagerSettings) -> Iterator[None]:
         advice = {
             "DAMAGED": f"; {_REJOIN}",
             "WRONG_CLUSTER": f"; correct --join, or {_REJOIN}",
-            "WRONG_SECRET": f"; {_MAKE_SECRET} (here: {settings.cluster_secret_file or 'not set'})",
+            "WRONG_SECRET": f"; {_SHARE_FILE} (here: {settings.cluster_secret_file or 'not set'})",
         }
         raise SettingsError(f"{error}{advice.get(error.code, '')}") from error
 
@@ -54,7 +54,8 @@ def open_replica(settings: ManagerSettings) -> Iterator[Replica]:
         if path.exists() and not settings.is_member:
             if not settings.cluster:
                 raise SettingsError(
-                    f"{path} is a job table of its own, and tables are never merged; move it aside to join, or found the cluster from it with --cluster"
+                    f"{path} is a job table of its own, and tables are never merged; move it aside to join, "
+                    "or found the cluster from it with --cluster"
                 )
             with closing(SqliteJobStore(path)) as table:
                 content = table.dump()
@@ -116,9 +117,9 @@ def _read_secret(path: Path | None) -> bytes:
     try:
         secret = b"" if path is None else path.read_bytes().strip()
     except OSError as error:
-        raise SettingsError(f"cannot read the cluster's secret {path}: {error.strerror}; {_MAKE_SECRET}") from error
+        raise SettingsError(f"cannot read the cluster's secret {path}: {error.strerror}; {_SHARE_FILE}") from error
     if path is not None and not secret:
-        raise SettingsError(f"the cluster's secret {path} is empty; {_MAKE_SECRET}")
+        raise SettingsError(f"the cluster's secret {path} is empty; {_SHARE_FILE}")
     return secret
 
 

@@ -151,7 +151,7 @@ class Node(Generic[T]):
         """Hand leadership to a member's id, by default the most up-to-date one; return whether another node leads."""
         self._handle.transfer(to)
         with suppress(TimeoutError):
-            self._wait(lambda: self.leader_term is None and bool(self.status().leader), 4 * self._election_s)
+            self._wait(lambda: self.leader_term is None and bool(self.status().leader), 2 * self._election_s)
             return True
         return False
 
@@ -188,12 +188,13 @@ class Node(Generic[T]):
                 self._changed.notify_all()
             self._check()
 
-    def close(self) -> None:
-        """Hand over if this node leads, and stop. It remains a member."""
+    def close(self, *, hand_over: bool = True) -> None:
+        """Stop; the node remains a member. A leader first hands over, which spares the others an election timeout."""
         if self._closed.is_set():
             return
         with suppress(NotLeaderError, ArgumentError, WedgedError):
-            self.transfer()
+            if hand_over:
+                self.transfer()
         self._closed.set()
         if self._applier is not None:
             self._applier.join()
