@@ -4,7 +4,7 @@ mod world;
 
 use relay_accel_raft::engine::Write;
 use relay_accel_raft::mutants::{ACTIVE, Mutant};
-use relay_accel_raft::{Entry, Position, Vote};
+use relay_accel_raft::{Body, Entry, Message, Position, Snapshot, Vote};
 use relay_accel_sim::{Link, for_each_seed};
 use world::history::{Call, Operation, is_linearizable};
 use world::{MS, World};
@@ -69,7 +69,14 @@ fn entries_replaced_during_their_write(seed: u64) {
     world.hosts[leader].disk_hung_until = u64::MAX;
     world.expect_commits();
     world.set_links(Link { delay: MS, ..Link::default() });
-    world.run(200);
+    // Our leaders probe first and wait for the answer. Others send entries at once, as is done here.
+    let committed = &world.invariants.committed;
+    let entries: Vec<_> =
+        committed.range(world.engine(leader).unwrap().commit()..).map(|(_, entry)| entry.clone()).collect();
+    let last = entries.last().unwrap().at;
+    let body = Body::Append { previous: entries[0].at, commit: last.index, round: 0, entries: entries[1..].into() };
+    let from = world.invariants.leaders[&last.term];
+    world.on(leader, |engine| engine.receive(Message { from, to: engine.id(), term: last.term, body }, 0));
     let host = &mut world.hosts[leader];
     let process = host.process.as_mut().unwrap();
     process.complete_write(u64::MAX, &mut world.invariants);
@@ -180,7 +187,6 @@ fn the_checker_rejects_a_stale_read() {
 
 #[test]
 fn decoders_and_engines_survive_damaged_input() {
-    use relay_accel_raft::{Message, Snapshot};
     for_each_seed(200, |seed| {
         let (mut world, _) = serving(seed, 3);
         let mut random = relay_accel_sim::Random(seed);

@@ -28,7 +28,7 @@ class Prune:
 _CONFIG = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64", extra="forbid")
 # Each change is wrapped in a list, because pydantic takes no configuration for a bare dataclass.
 _ADAPTERS: dict[bytes, TypeAdapter[Any]] = {
-    kind.__name__.encode(): TypeAdapter(list.__class_getitem__(kind), config=_CONFIG)
+    kind.__name__.encode(): TypeAdapter(list[kind], config=_CONFIG)  # type: ignore[valid-type]
     for kind in (*get_args(Change), Prune)
 }
 
