@@ -64,6 +64,7 @@ class ManagerCluster:
                 "catalog_uri": "sqlite:///unused",
                 "warehouse": "file:///unused",
                 "reconcile_seconds": 1,
+                "closing_grace_seconds": 1,
                 "statistics_every_seconds": 0,
                 "symbols_every_seconds": 0,
                 "cluster": n == 0,
