@@ -7,7 +7,7 @@
 //! | [`node`] | an engine with a real disk, TCP and threads |
 //! | [`sequencer`] | a total order over several streams |
 //!
-//! Formats: `proto/spec/0045-raft.md`. Times are nanoseconds.
+//! Formats: `proto/spec/0021-raft.md`. Times are nanoseconds.
 
 #![allow(clippy::missing_errors_doc, reason = "the variants of `Error` and `Refusal` describe the cases")]
 

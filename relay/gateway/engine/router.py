@@ -11,11 +11,11 @@ from dataclasses import dataclass
 
 from relay.errors import PeerError
 from relay.gateway.engine.commands import Command, Publish, SendToClient, SendToManager, ServeUnicast, Upstream
-from relay.gateway.engine.replies import refusal, reply_routing, unavailable
 from relay.gateway.engine.subscriptions import UpstreamTopics
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import SBE_VERSION, VERSION, VERSION_FRAME, EnvelopeError, EnvelopeLimits, decode, encode
 from relay.protocol.registry import Channel, MessageType, channel_types
+from relay.protocol.replies import refusal, reply_routing, unavailable
 from relay.protocol.stamps import Stamper
 from relay.protocol.topics import (
     DEMAND_PREFIX,

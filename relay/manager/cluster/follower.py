@@ -6,13 +6,13 @@ from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
 
-from relay.gateway.engine.replies import unavailable
 from relay.manager.engine.model import Route
 from relay.manager.loop import receive_some
 from relay.manager.publisher import Publisher
 from relay.manager.service import ManagerService, ManagerSockets
 from relay.protocol.envelope import EnvelopeError, decode, encode
 from relay.protocol.registry import Channel
+from relay.protocol.replies import unavailable
 from relay.protocol.v1 import work_pb2
 from relay.transport import send
 

@@ -101,9 +101,9 @@ class Load:
             socket.close()
 
     def note(self, outcome):
-        assert outcome.job_id, f"lost: {outcome}"
+        assert outcome.error_code != "UNKNOWN_REQUEST", f"lost: {outcome}"
         if outcome.status != Outcome.PENDING:
-            self.ends[outcome.request_id].add((outcome.job_id, outcome.completed_at, outcome.error_code))
+            self.ends[outcome.request_id].add((outcome.completed_at, outcome.error_code))
         return outcome.status != Outcome.PENDING
 
     def expect_progress(self):

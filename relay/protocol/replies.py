@@ -1,4 +1,4 @@
-"""Answers that the relay gives by itself, each of the type that the request expects."""
+"""Refusals of requests, each in the reply type that the request expects."""
 
 from __future__ import annotations
 
