@@ -70,7 +70,7 @@ impl Process {
         while let Some(committed) = self.engine.take_committed() {
             match committed {
                 Committed::Restore(snapshot) => {
-                    self.registers = std::array::from_fn(|key| number(&snapshot.state()[8 * key..][..8]))
+                    self.registers = std::array::from_fn(|key| number(&snapshot.state()[8 * key..][..8]));
                 }
                 Committed::Entry(entry) => {
                     if let Some(call) = entry.command().map(|command| &mut calls[number(command) as usize]) {
