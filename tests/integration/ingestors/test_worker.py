@@ -32,7 +32,7 @@ from relay.protocol.v1 import market_pb2, work_pb2
 from relay.transport import SocketKind, new_context, open_async_socket
 from tests.support.ingestors import Bench, batches, bench, covered, rows
 from tests.support.manual_clock import ManualClock
-from tests.support.processes import eventually
+from tests.support.processes import eventually, free_port
 
 SPAN = Range(parse_iso_ns("2024-03-05T02:00:00Z"), parse_iso_ns("2024-03-05T08:00:00Z"))
 DEADLINE_SECONDS = 30
@@ -114,7 +114,7 @@ class Stage:
 
 @contextlib.asynccontextmanager
 async def stage(
-    *, faults: tuple[HttpFault, ...] = (), log: MemoryEventLog | None = None, slots: int = 2
+    *, faults: tuple[HttpFault, ...] = (), log: MemoryEventLog | None = None, slots: int = 2, others: str = ""
 ) -> AsyncIterator[Stage]:
     context = new_context()
     async with SimulatedExchange(faults=faults, limits=Limits(binance_weight_per_minute=10**6)) as server:
@@ -126,7 +126,9 @@ async def stage(
         worker = Worker(engine, used.runner, exchanges={"BINANCE": used.exchange}, clock=clock, counters=used.counters)
         scene = Stage(broker, used, worker, server, context)
         scene.clock = manual
-        scene.running = asyncio.create_task(worker.run(context, broker.endpoint, message_bytes_max=4 * 1024 * 1024))
+        scene.running = asyncio.create_task(
+            worker.run(context, broker.endpoint + others, message_bytes_max=4 * 1024 * 1024)
+        )
         try:
             yield scene
         finally:
@@ -423,5 +425,26 @@ def test_hundreds_of_jobs_all_send_their_heartbeats() -> None:
             on.clock.advance(5)
             await until(lambda: len(on.broker.of(work_pb2.WorkHeartbeat)) == 300)
             assert on.used.counters.get("broker.unsent") == 0
+
+    asyncio.run(scene())
+
+
+def test_all_managers_hear_the_offers_and_only_the_highest_term_is_obeyed() -> None:
+    async def scene() -> None:
+        endpoint, dead = (f"tcp://127.0.0.1:{free_port()}" for _ in range(2))
+        async with stage(others=f",{dead},{endpoint}") as on:
+            offer = await on.offer()
+            async with contextlib.AsyncExitStack() as stack:
+                successor = ScriptedBroker(on.context, endpoint=endpoint)
+                successor.pings = False
+                stack.push_async_callback(successor.close)
+                await until(lambda: successor.seen)
+                await successor.say(work_pb2.BrokerPing(broker_epoch=2, term=5))
+                await until(lambda: on.worker.status()["broker_epoch"] == 2)
+                await on.broker.say(request(offer, job_id="stale"))
+                await on.sync()
+                await successor.say(request(offer, job_id="current"))
+                (complete,) = await until(lambda: successor.of(work_pb2.WorkComplete))
+                assert (complete.job_id, on.worker.status()["broker_epoch"]) == ("current", 2)
 
     asyncio.run(scene())

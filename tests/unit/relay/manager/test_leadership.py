@@ -8,9 +8,11 @@ from relay.config.forms import split_endpoints
 from relay.errors import SettingsError
 from relay.manager.engine.driver_leases import DriverLeases
 from relay.protocol.leader import LeaderTracker
-from relay.protocol.v1 import trigger_pb2, work_pb2
+from relay.protocol.v1 import request_pb2, trigger_pb2, work_pb2
 from relay.supervisor.managers import check_manager_count, cluster_environment, cluster_ports, local_managers
 from relay.supervisor.settings import UpSettings
+from relay_client.engine.commands import SessionTimes
+from relay_client.engine.requests import RequestTracker
 from spark_jobs.triggers.definitions import TermFence
 
 
@@ -64,3 +66,11 @@ def test_relay_up_keeps_a_cluster_whole(tmp_path):
     check_manager_count(three)
     with pytest.raises(SettingsError, match="--managers 3"):
         check_manager_count(one)
+
+
+def test_a_client_asks_again_once_for_each_new_leader():
+    requests = RequestTracker(SessionTimes())
+    requests.ask(1, request_pb2.SymbolQuery(), deadline_ns=10**12, now_ns=0)
+    for now, (term, sent) in enumerate([(0, 1), (0, 0), (3, 1), (3, 0)]):
+        requests.on_manager_term(term, now)
+        assert len(requests.on_tick(now, in_force=True)) == sent
