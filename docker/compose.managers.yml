@@ -39,6 +39,14 @@ services:
       RELAY_JOB_MANAGER_NOTIFICATION_ENDPOINT: tcp://manager:5561,tcp://manager-2:5561,tcp://manager-3:5561
       RELAY_JOB_MANAGER_REQUEST_ENDPOINT: *requests
 
+  web:
+    environment:
+      RELAY_WEB_STATUS_URLS: >-
+        {"kafka": "tcp://kafka:9092", "catalog": "tcp://catalog:5432", "objects": "tcp://objects:7070",
+        "history": "http://history:9105/status", "manager": "http://manager:9560/status",
+        "manager-2": "http://manager-2:9560/status", "manager-3": "http://manager-3:9560/status",
+        "gateway": "http://gateway:9101/status", "ingestor": "http://ingestor:9567/status"}
+
   ingestor: *ingestor
   ingestor-live: *ingestor
 

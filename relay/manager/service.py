@@ -318,27 +318,35 @@ class ManagerService:
             self._report_refused(self._publisher.periods_refused)
             for ticker in self._realtime.unserved():
                 self._publisher.heartbeat_down(ticker, reason=self._realtime.failure_of(ticker), now_ns=now_ns)
-            for name, count in (
-                ("manager.jobs.unfinished", len(self._table.jobs) - self._table.refetch_count),
-                ("manager.jobs.refetches", self._table.refetch_count),
-                ("manager.jobs.queued", self._broker.queued_count),
-                ("manager.jobs.running", self._broker.running_count),
-                ("manager.slots.known", len(self._broker.slots)),
-                ("manager.realtime.wanted", len(self._demand())),
-                ("manager.realtime.unserved", len(self._realtime.unserved())),
-                ("manager.realtime.refused", self._realtime.refused_count),
-                ("manager.triggers.active", len(self._triggers)),
-                ("manager.triggers.unpublished", self._control.pending_count),
-                ("manager.periods.unpublished", self._control.refused_count),
-                ("manager.offers.superseded", self._broker.offers_superseded),
-                ("manager.offers.over_bound", self._broker.offers_over_bound),
-                ("manager.catalog.changed", self._lookups.catalog_changes),
-            ):
+            for name, count in self._gauges():
                 self._counters.set(name, count)
         if now_ns >= self._next_prune_ns:
             self._next_prune_ns = now_ns + 3_600 * NANOSECONDS
             self._prune(now_ns=now_ns)
             self._execute(self._realtime.prune(now_ns), now_ns=now_ns)
+
+    def clear_gauges(self) -> None:
+        """A deposed leader's last values must not raise alerts or count beside its successor's."""
+        for name in ("manager.leader", "manager.periods.refused", "manager.repair.ranges", *dict(self._gauges())):
+            self._counters.set(name, 0)
+
+    def _gauges(self) -> list[tuple[str, int]]:
+        return [
+            ("manager.jobs.unfinished", len(self._table.jobs) - self._table.refetch_count),
+            ("manager.jobs.refetches", self._table.refetch_count),
+            ("manager.jobs.queued", self._broker.queued_count),
+            ("manager.jobs.running", self._broker.running_count),
+            ("manager.slots.known", len(self._broker.slots)),
+            ("manager.realtime.wanted", len(self._demand())),
+            ("manager.realtime.unserved", len(self._realtime.unserved())),
+            ("manager.realtime.refused", self._realtime.refused_count),
+            ("manager.triggers.active", len(self._triggers)),
+            ("manager.triggers.unpublished", self._control.pending_count),
+            ("manager.periods.unpublished", self._control.refused_count),
+            ("manager.offers.superseded", self._broker.offers_superseded),
+            ("manager.offers.over_bound", self._broker.offers_over_bound),
+            ("manager.catalog.changed", self._lookups.catalog_changes),
+        ]
 
     def _report_refused(self, periods: Mapping[str, int]) -> None:
         """Count periods over the bound; said once while there are any: a flood must not fill the log file too."""

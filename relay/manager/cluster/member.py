@@ -81,7 +81,7 @@ class ClusterMember:
 
     def _lead(self, is_stopping: Callable[[], bool]) -> None:
         resources, store = self._resources, ReplicatedJobStore(self._node, self._replica)
-        pool = resources.new_pool()
+        pool, service = resources.new_pool(), None
         _log.info("leadership_won", term=store.term)
         try:
             service = resources.new_service(store, pool, Leadership(store.term, store.confirm, self._publisher))
@@ -95,7 +95,8 @@ class ClusterMember:
                 self._wait()
         finally:
             self._service_status = dict
-            resources.counters.set("manager.leader", 0)
+            if service is not None:
+                service.clear_gauges()
             _log.info("leadership_ended", term=store.term)
             # Closing waits for reads in progress, which must not keep this node from following.
             threading.Thread(target=pool.close, name="pool-close", daemon=not is_stopping()).start()
