@@ -9,11 +9,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import psutil
-import zmq
 
 from benchmarks.processes import endpoint, gateway, manager
 from benchmarks.report import Latency, Report
-from benchmarks.submit_ack import submit_many, until_available
+from benchmarks.submit_ack import open_dealer, submit_many, until_available
 from relay.protocol.envelope import decode, encode
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import request_pb2, work_pb2
@@ -57,9 +56,7 @@ class _Managers:
             end_time=15 * 10**17 + 10**12,
             period_seconds=60,
         )
-        with zmq.Context.instance().socket(zmq.DEALER) as client:
-            client.linger = 0
-            client.connect(self.address)
+        with open_dealer(self.address) as client:
             started_ns = time.perf_counter_ns()
             self._processes[leader].kill()
             while not (
@@ -76,9 +73,7 @@ class _Managers:
 
 
 def _leads(address: str) -> bool:
-    with zmq.Context.instance().socket(zmq.DEALER) as socket:
-        socket.linger, socket.rcvtimeo = 0, 20_000
-        socket.connect(address)
+    with open_dealer(address) as socket:
         socket.send_multipart(encode(work_pb2.LeaderQuery()))
         return work_pb2.LeaderReply.FromString(socket.recv_multipart()[-1][1:]).is_leader
 

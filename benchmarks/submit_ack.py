@@ -16,7 +16,7 @@ from relay.protocol.envelope import decode, encode
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import request_pb2
 
-__all__ = ["run", "submit_many", "until_available"]
+__all__ = ["open_dealer", "run", "submit_many", "until_available"]
 
 _MINUTE_NS = 60 * 10**9
 _BEGIN_NS = 1_600_000_020 * 10**9
@@ -78,7 +78,7 @@ def _platform(report: Report, folder: Path, count: int, *, bare: str, durable: s
 
 def until_available(where: str) -> None:
     """The relay says UNAVAILABLE until it has heard the manager's beat."""
-    with _dealer(where) as dealer:
+    with open_dealer(where) as dealer:
         end = time.monotonic() + 30
         while time.monotonic() < end:
             dealer.send_multipart(_request(0)())
@@ -93,7 +93,7 @@ def submit_many(where: str, count: int, *, in_flight: int) -> Latency:
     """Send ``count`` requests, ``in_flight`` at a time; the answers come in order."""
     latency = Latency()
     messages = [_request(number)() for number in range(count)]
-    with _dealer(where) as dealer:
+    with open_dealer(where) as dealer:
         sent_ns: list[int] = []
         for answered in range(count):
             while len(sent_ns) < min(count, answered + in_flight):
@@ -112,7 +112,8 @@ def _check(answer: list[bytes]) -> None:
             raise RuntimeError(f"expected QUEUED, got {reply}")
 
 
-def _dealer(where: str) -> zmq.Socket[bytes]:
+def open_dealer(where: str) -> zmq.Socket[bytes]:
+    """Connect a client."""
     dealer: zmq.Socket[bytes] = zmq.Context.instance().socket(zmq.DEALER)
     dealer.linger, dealer.rcvtimeo = 0, _WAIT_MS
     dealer.connect(where)
