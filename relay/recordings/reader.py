@@ -29,8 +29,9 @@ from relay.recordings.rows import ROW_COLUMNS, any_of, check_rows, distances, ma
 from relay.recordings.source import BadCellError
 from relay.recordings.times import TimeParser, check_zone, find_date_order
 
-__all__ = ["DUPLICATES", "RecordedFile"]
+__all__ = ["DUPLICATES", "PARTIAL_BARS", "RecordedFile"]
 
+PARTIAL_BARS = "bars with an empty price or volume"
 DUPLICATES = "duplicate rows"
 _SAMPLE_ROWS = 500
 _THREADS = 2
@@ -208,6 +209,8 @@ class RecordedFile:
         try:
             for role in sorted(cells.keys() - {"order", "symbol", "clock"}, key=lambda r: (r != "time", r)):
                 rows["taker_buy" if role in SIDES else role] = self._column(role, cells)
+            if kind == "bars":
+                rows = _without(rows, _is_partial_bar(rows), skipped, PARTIAL_BARS)
             is_empty = any_of(rows[name].is_null() for name in REQUIRED[kind][1:])
             rows = _without(rows, is_empty, skipped, "rows without values")
             for role in rows.keys() & {"time", "id"}:
@@ -298,6 +301,13 @@ def _texts(cells: pa.Array, header: str = "") -> list[str]:
         return [cell for cell in cleaned(cells).drop_null().to_pylist() if cell != header]
     except (pa.ArrowNotImplementedError, pa.ArrowInvalid):
         return []
+
+
+def _is_partial_bar(rows: dict[str, pa.Array]) -> pa.Array:
+    """A bar that shows trading but lacks a value. A row without prices and volume is a period without trades."""
+    has_price = any_of(rows[name].is_valid() for name in ("open", "high", "low", "close"))
+    was_traded = pc.coalesce(pc.greater(rows["volume"].cast(pa.float64()), 0), has_price)
+    return pc.and_(was_traded, any_of(rows[name].is_null() for name in REQUIRED["bars"][1:]))
 
 
 def _without(rows: dict[str, pa.Array], mask: pa.Array, skipped: Counter[str], reason: str) -> dict[str, pa.Array]:

@@ -25,7 +25,7 @@ from relay.protocol.ranges import Range, union
 from relay.protocol.settling import default_settling
 from relay.protocol.tickers import Ticker
 from relay.recordings.options import ReadOptions
-from relay.recordings.reader import RecordedFile
+from relay.recordings.reader import PARTIAL_BARS, RecordedFile
 from relay.tables import TableSettings
 from relay.tables.bulk import BulkWriter
 from relay.tables.files import file_system
@@ -123,6 +123,11 @@ def _stage(path: Path, request: ImportRequest, staging: Staging) -> FileReport:
 
     with progress_bar(f"reading {_name(path)}") as show:
         staging.add(watched(show))
+    if request.complete and file.skipped[PARTIAL_BARS]:
+        raise SettingsError(
+            f"{path} has {file.skipped[PARTIAL_BARS]} {PARTIAL_BARS}, which --complete would record as periods without "
+            "trades; fill them in, or leave out --complete"
+        )
     report.period_seconds, report.skipped = file.period_seconds, file.skipped
     report.notes[:0] = file.notes
     return report

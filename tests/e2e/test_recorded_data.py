@@ -63,6 +63,13 @@ def test_binance_candles_of_three_days_arrive_row_for_row(recorded_data: Path, r
     outcome = fetch(platform, "XRP/ETH.BINANCE", within)
     assert (outcome.status, outcome.row_count) == (OK, len(expected))
     assert stored(platform, "XRP/ETH.BINANCE", within) == expected
+    span = {"start": within.start_ns, "end": within.end_ns + MINUTE_NS, "unit": "ns"}
+    with platform.client() as client:
+        # By the recording's clock the last bar never closes, so the second call lacks only that one.
+        first, second = (client.history("XRP/ETH.BINANCE", period="5m", **span) for _ in range(2))
+    assert (list(second), len(second.missing)) == (list(first), 1)
+    # The file has no such columns.
+    assert {(bar.quote_volume, bar.buy_volume, bar.trades) for bar in first if bar.volume} == {(None, None, None)}
 
 
 @pytest.mark.soak

@@ -60,7 +60,9 @@ def test_a_queue_without_a_bound_is_refused_with_the_reason_case_88(limits: dict
         SocketLimits(**limits)
 
 
-@pytest.mark.parametrize(("version", "is_refused"), [((4, 2, 5), True), ((4, 3, 1), True), ((4, 3, 2), True), ((4, 3, 3), False)])
+@pytest.mark.parametrize(
+    ("version", "is_refused"), [((4, 2, 5), True), ((4, 3, 1), True), ((4, 3, 2), True), ((4, 3, 3), False)]
+)
 def test_a_libzmq_with_known_remote_faults_is_refused_at_the_start_case_102_103(
     version: tuple[int, int, int], is_refused: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -120,7 +120,7 @@ def test_an_unknown_ticker_is_exit_code_3_whoever_is_asked(world):
         assert "FOO/USDT.BINANCE" in done.stderr
     untold = relay(world, "symbols", "--ticker", BTC, "--history")
     assert (untold.returncode, untold.stdout) == (0, "")
-    assert "nothing is stored yet" in untold.stderr
+    assert "are stored yet" in untold.stderr
 
 
 def test_something_away_is_exit_code_4(world):

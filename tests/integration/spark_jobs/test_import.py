@@ -83,6 +83,13 @@ def test_only_the_bars_in_the_file_become_covered_and_a_second_import_changes_no
     assert lake.covered() == [span(0, 7), span(20, 22)]
 
 
+def test_a_damaged_bar_is_never_recorded_as_a_period_without_trades(lake):
+    with pytest.raises(SettingsError, match="1 bars with an empty price"):
+        lake.load(bar_file([0, 1, 3]) + f"{T0 + 120},2,2,,2,7\n", complete=True)
+    lake.load(bar_file([0, 1, 3]) + f"{T0 + 120},,,,,0\n", complete=True)
+    assert lake.covered() == [span(0, 4)]
+
+
 def test_bars_that_had_not_settled_when_the_file_was_saved_are_left_out(lake):
     report = lake.load(bar_file(range(10)), saved_s=T0 + 590, complete=True)
     assert (report["added"], sum(report["skipped"].values()), lake.covered()) == (4, 6, [span(0, 4)])
