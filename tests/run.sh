@@ -11,17 +11,16 @@ trap 'rm -rf "$said"' EXIT
 # What a shell starts in the background ignores Ctrl-C, and so would all that it starts. A session of its own: told by the
 # terminal and by this script, a lane would hear it twice, and the second one cuts short how it ends its brokers.
 lane() { exec env --default-signal=INT setsid "$pytest" "$@"; }
-# What takes little of Java goes beside the units, so that the three end at about the same time.
-light="tests/integration/relay tests/integration/relay_accel tests/integration/ingestors/simulation"
-ignored=$(printf ' --ignore=%s' $light tests/integration/spark_jobs tests/integration/live tests/integration/benchmarks)
-# Split into words on purpose.
+# Grouped so that the lanes end at about the same time. The list is split into words on purpose.
+light="tests/integration/relay tests/integration/relay_accel"
+ignored=$(printf ' --ignore=%s' $light)
 (lane "$@" tests/unit tests/tidy tests/released tests/conformance $light >"$said/pure" 2>&1) &
 pure=$!
-(lane "$@" tests/integration $ignored >"$said/parts" 2>&1) &
+(lane "$@" tests/integration $ignored --ignore=tests/integration/live >"$said/parts" 2>&1) &
 parts=$!
 trap 'kill -INT "$pure" "$parts" 2>/dev/null; wait "$pure" "$parts"; exit 130' HUP INT TERM
 failed=0
-env --default-signal=INT "$pytest" "$@" tests/e2e tests/integration/spark_jobs tests/integration/live tests/integration/benchmarks || failed=1
+env --default-signal=INT "$pytest" "$@" tests/e2e tests/integration/live || failed=1
 wait "$pure" || failed=1
 wait "$parts" || failed=1
 cat "$said/pure" "$said/parts"

@@ -29,7 +29,7 @@ def test_each_lane_ends_in_its_own_time_when_the_terminal_says_ctrl_c(tmp_path: 
     lane = tmp_path / "pytest"
     lane.write_text(LANE.format(python=sys.executable, folder=tmp_path))
     lane.chmod(0o700)
-    run = subprocess.Popen(["sh", str(SCRIPT), str(lane)], start_new_session=True)
+    run = subprocess.Popen(["env", "--default-signal=INT", "sh", str(SCRIPT), str(lane)], start_new_session=True)
     lane_count = 3
     try:
         wait_until(lambda: len(list(tmp_path.glob("*.begun"))) == lane_count, what="three lanes")
