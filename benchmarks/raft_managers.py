@@ -91,6 +91,6 @@ def measure_managers(report: Report, folder: Path, *, requests: int, failovers: 
             report.add(f"submit to QUEUED, {count} managers", **latency.row())
             for _ in range(failovers if count > 1 else 0):
                 outages.record_ns(managers.fail_over())
-    report.add(f"SIGKILL to the next QUEUED, {requests} unfinished jobs", **outages.row())
+    report.add(f"SIGKILL to QUEUED, {requests} open jobs", **outages.row())
     report.ratio("submit_p50_to_one_manager", medians[3] / medians[1], goal_max=1.5)
     report.ratio("failover_p99_to_longest_election_timeout", outages.p_us(99) / _LONGEST_ELECTION_US, goal_max=3)

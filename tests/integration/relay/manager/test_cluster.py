@@ -21,9 +21,10 @@ from relay.protocol.registry import Channel
 from relay.protocol.v1 import request_pb2, work_pb2
 from spark_jobs.runtime.standby import DriverLease
 from tests.support.accelerator import accelerator
+from tests.support.forked import ForkedRelay
 from tests.support.manager import history
 from tests.support.manager_cluster import ManagerCluster
-from tests.support.processes import wait_until
+from tests.support.processes import free_port, wait_until
 
 accelerator()
 Submit, Outcome = request_pb2.SubmitResponse, request_pb2.HistoryReadyNotification
@@ -213,3 +214,37 @@ def test_a_standby_gets_the_lease_when_the_driver_ends_and_loses_it_without_a_ma
         assert second.acquired.wait(60)
         cluster.processes[0].kill()
         assert lost.wait(60)
+
+
+def test_a_standby_process_takes_over_from_a_killed_one(cluster):
+    def start(name):
+        environment = {
+            f"RELAY_JOB_{key.upper()}": str(value)
+            for key, value in (settings | {"checkpoint_folder": cluster.folder / name}).items()
+        }
+        process = cluster.processes[name] = ForkedRelay(
+            ["job", "maintenance", "--standby"], log=cluster.folder / f"{name}.log", environment=environment
+        )
+        return process
+
+    def expect(process, event):
+        wait_until(
+            lambda: process.returncode is not None or (process.log.exists() and event in process.log.read_text()),
+            what=event,
+            deadline_s=120,
+        )
+        assert process.returncode is None, process.tail()
+
+    settings = {
+        "manager_request_endpoint": cluster.endpoints("request"),
+        "catalog_uri": f"sqlite:///{cluster.folder}/catalog.db",
+        "warehouse": f"file://{cluster.folder}/warehouse",
+        "log_bootstrap_servers": f"127.0.0.1:{free_port()}",
+        "status_port": 0,
+    }
+    cluster.settings[0] |= {"cluster": False, "cluster_join": [], "lease_seconds": 6}
+    cluster.start(0)
+    expect(first := start("first"), "lease_acquired")
+    expect(second := start("second"), "standing_by")
+    first.kill()
+    expect(second, "lease_acquired")
