@@ -43,6 +43,7 @@ def platform_parts(
     jobs = (*settings.jobs, *(("maintenance",) if settings.maintenance else ()))
     # Not in the settings file: the stream jobs take all of the cluster's cores, so batch jobs run on a local master.
     master = ("--master", cluster.url) if cluster else ()
+    level = ("--log-level", settings.log_level)
     parts = [
         Part(
             "kafka",
@@ -52,8 +53,8 @@ def platform_parts(
             stop_rank=2,
         ),
         *(cluster.parts() if cluster else ()),
-        process("history", "job", *jobs, *master, status_port=ports.history_status),
-        process("gateway", "gateway", status_port=ports.gateway_status, stop_rank=1),
+        process("history", "job", *jobs, *master, *level, status_port=ports.history_status),
+        process("gateway", "gateway", *level, status_port=ports.gateway_status, stop_rank=1),
         *(
             replace(
                 process(one.name, "manager", status_port=one.status, stop_rank=1),
@@ -112,6 +113,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "status_port": ports.gateway_status,
         },
         "manager": {
+            "log_level": settings.log_level,
             "request_endpoint": at(ports.manager_request),
             "work_endpoint": at(ports.work),
             "notification_endpoint": at(ports.notification),
@@ -124,6 +126,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "status_port": ports.manager_status,
         },
         "ingestor": {
+            "log_level": settings.log_level,
             "ingestor_id": "embedded",
             "exchanges": list(settings.exchanges),
             "broker_endpoint": managers("work"),

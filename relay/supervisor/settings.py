@@ -26,23 +26,23 @@ class Ports(BaseModel):
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
-    fast_path: int = Field(default=5556, ge=1, le=65_535)
-    manager_publish: int = Field(default=5557, ge=1, le=65_535)
-    subscribe: int = Field(default=5558, ge=1, le=65_535)
-    request: int = Field(default=5559, ge=1, le=65_535)
-    manager_request: int = Field(default=5560, ge=1, le=65_535)
-    notification: int = Field(default=5561, ge=1, le=65_535)
-    work: int = Field(default=5567, ge=1, le=65_535)
-    kafka: int = Field(default=9092, ge=1, le=65_535)
-    kafka_controller: int = Field(default=9093, ge=1, le=65_535)
-    simulation: int = Field(default=5580, ge=1, le=65_535)
-    gateway_status: int = Field(default=5590, ge=1, le=65_535)
-    manager_status: int = Field(default=5591, ge=1, le=65_535)
-    ingestor_status: int = Field(default=5592, ge=1, le=65_535)
-    history_status: int = Field(default=5593, ge=1, le=65_535)
-    manager_cluster: int = Field(default=5600, ge=1, le=65_535)
-    spark_master: int = Field(default=7077, ge=1, le=65_535)
-    web: int = Field(default=5500, ge=1, le=65_535)
+    fast_path: int = Field(default=5556, ge=1, le=65_535, description="gateway: ticks from ingestors")
+    manager_publish: int = Field(default=5557, ge=1, le=65_535, description="manager: publications to gateways")
+    subscribe: int = Field(default=5558, ge=1, le=65_535, description="gateway: clients' subscriptions")
+    request: int = Field(default=5559, ge=1, le=65_535, description="gateway: clients' requests")
+    manager_request: int = Field(default=5560, ge=1, le=65_535, description="manager: requests from gateways")
+    notification: int = Field(default=5561, ge=1, le=65_535, description="manager: notifications from the jobs")
+    work: int = Field(default=5567, ge=1, le=65_535, description="manager: ingestors' slots")
+    kafka: int = Field(default=9092, ge=1, le=65_535, description="Kafka's broker")
+    kafka_controller: int = Field(default=9093, ge=1, le=65_535, description="Kafka's controller")
+    simulation: int = Field(default=5580, ge=1, le=65_535, description="the simulated exchange")
+    gateway_status: int = Field(default=5590, ge=1, le=65_535, description="the gateway's status page")
+    manager_status: int = Field(default=5591, ge=1, le=65_535, description="the manager's status page")
+    ingestor_status: int = Field(default=5592, ge=1, le=65_535, description="the ingestor's status page")
+    history_status: int = Field(default=5593, ge=1, le=65_535, description="the jobs' status page")
+    manager_cluster: int = Field(default=5600, ge=1, le=65_535, description="Raft, with several managers")
+    spark_master: int = Field(default=7077, ge=1, le=65_535, description="the Spark master, with spark_workers")
+    web: int = Field(default=5500, ge=1, le=65_535, description="the web page")
 
 
 class UpSettings(ApplicationSettings):
@@ -78,7 +78,7 @@ class UpSettings(ApplicationSettings):
     spark_worker_mebibytes: int = Field(640, ge=512, le=262_144, description="Java heap of each worker's executor")
     maintenance: bool = Field(default=True, description="maintain the tables: compaction, snapshots, orphans")
     web: bool = Field(default=True, description="serve the web page on 127.0.0.1")
-    log_level: str = Field("INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$")
+    log_level: str = Field("INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="lowest level that is logged")
 
     def tables(self) -> TableSettings:
         """Return where the tables are."""
