@@ -101,6 +101,11 @@ fn clusters_survive_random_faults() {
 }
 
 #[test]
+fn a_history_with_many_concurrent_calls_can_be_checked() {
+    random_faults(1318);
+}
+
+#[test]
 fn scenarios_pass() {
     for scenario in [
         old_entries_reach_a_majority,

@@ -43,14 +43,16 @@ pub fn is_linearizable(mut calls: Vec<Call>) -> bool {
     let (mut visited, mut stack) = (HashSet::new(), vec![((0..calls.len()).collect::<Vec<_>>(), 0)]);
     while let Some((left, value)) = stack.pop() {
         let Some(deadline) = left.iter().filter_map(|at| Some(calls[*at].answer?.0)).min() else { return true };
-        for (place, call) in
-            left.iter().map(|at| calls[*at]).enumerate().take_while(|(_, call)| call.started <= deadline)
-        {
-            if call.answer.is_none_or(|(_, found)| found == value) {
-                let next = ([&left[..place], &left[place + 1..]].concat(), call.operation.after(value));
-                if visited.insert(next.clone()) {
-                    stack.push(next);
-                }
+        let possible =
+            left.iter().map(|at| calls[*at]).enumerate().take_while(|(_, call)| call.started <= deadline).filter(
+                |(_, call)| call.answer.map_or(call.operation.after(value) != value, |(_, found)| found == value),
+            );
+        // A call that fits and changes nothing can always go first. Trying every order of those takes exponential time.
+        let harmless = possible.clone().find(|(_, call)| call.operation.after(value) == value);
+        for (place, call) in possible.filter(|(place, _)| harmless.is_none_or(|(first, _)| first == *place)) {
+            let next = ([&left[..place], &left[place + 1..]].concat(), call.operation.after(value));
+            if visited.insert(next.clone()) {
+                stack.push(next);
             }
         }
     }
