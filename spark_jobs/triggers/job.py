@@ -151,7 +151,8 @@ class TriggersJob(StreamJob[TriggerOrders, TriggerResult]):
             for name, count in result.counts.items():
                 self._counters.add(f"triggers.matcher.{name}", count)
                 if name in _LOSSES and count:
-                    self._losses[name] += count
+                    # The log event keeps its released field name.
+                    self._losses["held_overflow" if name == "buffer_overflow" else name] += count
         for name, value in gauges.items():
             self._counters.set(f"triggers.{name}", value)
 
