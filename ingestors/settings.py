@@ -88,7 +88,7 @@ class IngestorSettings(ApplicationSettings):
     binance_stream: Literal["trade", "aggTrade"] = "trade"
     """Single trades, or aggregates with ids of their own where single ones are unavailable.
 
-    All ingestors of the exchange need the same, also later ones: a ticker's log goes on by the ids that it has.
+    All ingestors of the exchange need the same, also later ones: a ticker's log continues by the ids that it has.
     """
     binance_transport: Literal["json", "sbe"] = "json"
     """How Binance's live trades come: JSON, or Simple Binary Encoding, which needs a key and the accelerator.

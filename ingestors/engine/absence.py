@@ -110,7 +110,7 @@ class SearchPlan:
         """
         if round_number in _FINE_SHAPES:
             return _fine_questions(gaps, self._period_seconds, self._capabilities, round_number)
-        # Longer periods only help where shorter windows lie in the gap; each is asked in two shapes.
+        # Longer periods only help where shorter windows are in the gap; each is asked in two shapes.
         if not (is_silent or self._is_again):
             return []
         for period_seconds in self._coarser[self._index :]:

@@ -1,4 +1,4 @@
-"""How a job goes on after a failed call: again, later, not at all, or elsewhere."""
+"""How a job continues after a failed call: again, later, not at all, or elsewhere."""
 
 from __future__ import annotations
 

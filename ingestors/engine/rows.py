@@ -1,4 +1,4 @@
-"""Judging rows: which bucket a row belongs to, whether it lies in the asked range, and whether it can be stored."""
+"""Judging rows: which bucket a row belongs to, whether it is in the asked range, and whether it can be stored."""
 
 from __future__ import annotations
 

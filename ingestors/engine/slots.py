@@ -131,7 +131,7 @@ class SlotEngine:
         """Take the end of a job: all its records are acknowledged, or it stopped without writing on."""
         job = self._jobs.get(key)
         if self._drain is not None and job is not None and job.is_realtime:
-            # It goes on elsewhere, from where the last heartbeat says that everything is logged.
+            # It continues elsewhere, from where the last heartbeat says that everything is logged.
             heartbeat = self._heartbeats(now_ns, every_ns=0, only=key)
             reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, (), wait_ns=0)
             return [*heartbeat, *self._end(key, reject, now_ns)]

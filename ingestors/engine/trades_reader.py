@@ -3,7 +3,7 @@
 Trade ids of a market have no gaps, so a page proves itself::
 
     first page   begins before the segment (looked for ever farther back), or with the market's first trade
-    next page    goes on at the next id, or holds the newest known trade
+    next page    continues at the next id, or holds the newest known trade
     the end      a page that holds the newest known trade and nothing newer; an empty one says nothing
 
 Trades without ids are accepted when two identical requests return the same page.

@@ -206,7 +206,7 @@ class LiveService:
         self._shared.forwarder.turn()
 
     async def _prepare(self) -> None:
-        """Learn the log's topic on a thread; until then every record waits on disk, and the fast path goes on."""
+        """Learn the log's topic on a thread; until then every record waits on disk, and the fast path continues."""
         while True:
             try:
                 await asyncio.to_thread(self._log.prepare, self._shared.topic)

@@ -32,7 +32,7 @@ class Limits:
 
 
 class WeightWindow:
-    """Weight used in the running minute; who goes on while refused is banned.
+    """Weight used in the current minute; a client that ignores refusals is banned.
 
     Args:
         limits: the limits.

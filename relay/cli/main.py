@@ -83,7 +83,7 @@ def main() -> None:
 
 
 def _of_the_machine(error: OSError | UnicodeError) -> str:
-    """Say in one line what a file, a disk or a socket refused; every cause that is known better is told elsewhere."""
+    """Describe an operating-system error in one line, if no more specific handler has."""
     if isinstance(error, UnicodeError):
         return f"expected text in UTF-8, got something else ({error}); save the file, or set the variable, as UTF-8"
     names = " and ".join(str(name) for name in (error.filename, error.filename2) if name is not None)

@@ -21,7 +21,7 @@ _CALLBACKS_S = 5.0
 def read_range(log: EventLog, topic: str, *, starts: Mapping[int, int], ends: Mapping[int, int]) -> Iterator[LogRecord]:
     """Yield a topic's records up to the ends, by when they were appended; those of one partition in its order.
 
-    So the records of a key that lie in two partitions, because the topic has grown, are in their order too.
+    So the records of a key that are in two partitions, because the topic has grown, are in their order too.
 
     Args:
         log: the event log.

@@ -204,7 +204,7 @@ class GatewayLoop:
                 poller.remove(self.router)
 
     def _sleep_ms(self) -> int:
-        """For how long the poller may sleep; whoever writes into a ring knows then that it has to wake."""
+        """Return how long the poller may sleep, and signal the rings' writers to wake it."""
         if self._rings is None:
             return _TICK_MS
         if self._settings.idle == "spin" and self._rings.readers:
@@ -273,7 +273,7 @@ class GatewayLoop:
             self._counters.set("fast_path.rings", len(rings.readers))
 
     def _watch_heartbeats(self, now_ns: int) -> None:
-        """Connect to the manager's publisher anew after a long silence; libzmq sends the subscriptions again."""
+        """Connect to the manager's publisher again after a long silence; libzmq sends the subscriptions again."""
         if self._engine.manager_available(now_ns):
             self._heartbeats.worked()
         elif self._heartbeats.failed(time.monotonic_ns()):

@@ -16,7 +16,7 @@ __all__ = ["GatewaySettings"]
 
 
 class GatewaySettings(ApplicationSettings):
-    """What the gateway is told; TOML table ``[gateway]``, environment ``RELAY_GATEWAY_…``."""
+    """Gateway settings: TOML table ``[gateway]``, environment ``RELAY_GATEWAY_…``."""
 
     application: ClassVar[str] = "gateway"
     model_config = SettingsConfigDict(

@@ -150,7 +150,7 @@ def _find_symbols(tables: TableReader, question: SymbolsQuestion) -> SymbolsFoun
         everything, _ = tables.markets(exchange=question.exchange, limit=_MARKETS_MAX)
         stored = Counter(market.exchange_id for market in everything)
         advice = suggestion(query.ticker or query.text, (market.market_id for market in everything))
-        # Counted before the last look: what has come since is seen, and is never told to be unknown.
+        # Counted before the last read, so that a record that arrived since is never reported as unknown.
         markets, snapshot_id = tables.markets(**wanted, limit=limit)
     return SymbolsFound(question, tuple(markets), snapshot_id, stored, advice)
 

@@ -62,7 +62,7 @@ class Publisher:
         return changed
 
     def invalidate_demand(self) -> None:
-        """Let the next turn take over all wanted tickers: engines that began anew, after a failed commit, know none."""
+        """Reload all wanted tickers in the next iteration; engines that were reset after a failed commit have none."""
         self._has_demand_changed = True
 
     def read_subscriptions(self) -> list[bytes]:

@@ -25,7 +25,7 @@ and a step that reaches much too far back would be full before it comes to what 
 _CLOCK_SLACK_NS = 60 * NANOSECONDS
 """An exchange's clock may run ahead of ours by less than this, so a record may be older than its trade."""
 _STEP_RECORDS = 20_000
-"""Each step connects to the log anew, which takes as long as reading thousands of records."""
+"""Each step connects to the log again, which takes as long as reading thousands of records."""
 _SCAN_RECORDS_MAX = 500_000
 
 

@@ -116,7 +116,7 @@ class StatisticsService:
         return self._fetch(exchange, now_ns=now_ns)
 
     def ended(self, job: Job, *, now_ns: int) -> list[Command]:
-        """A fetch has ended: what it wrote is read, or whoever waits is told why there is nothing."""
+        """A fetch has ended: read its result, or give the waiting queries its error."""
         if job.kind is not JobKind.STATISTICS:
             return []
         if not job.error_code:

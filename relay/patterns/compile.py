@@ -1,6 +1,6 @@
 """Checks a pattern and compiles it: what a manager refuses at registration, what a client builds, what a job matches.
 
-Pure, and bounded before anything is made: a pattern that passes needs little memory, whoever wrote it.
+Does no I/O, and checks limits before it allocates, so any accepted pattern needs little memory.
 """
 
 from __future__ import annotations

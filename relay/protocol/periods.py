@@ -98,7 +98,7 @@ def align_up_ns(time_ns: int, period_seconds: int) -> int:
 
 
 def bar_count(start_ns: int, end_ns: int, period_seconds: int) -> int:
-    """Return how many bucket starts lie in [start, end)."""
+    """Return how many bucket starts are in [start, end)."""
     first = align_up_ns(start_ns, period_seconds)
     if end_ns <= first:
         return 0

@@ -34,7 +34,7 @@ def subtract(whole: Range, covered: Iterable[Range]) -> list[Range]:
 
 
 def intersect(whole: Range, ranges: Iterable[Range]) -> list[Range]:
-    """Return the parts of the ranges that lie in the whole, united and ascending."""
+    """Return the parts of the ranges that are in the whole, united and ascending."""
     clipped = (Range(max(r.start_ns, whole.start_ns), min(r.end_ns, whole.end_ns)) for r in ranges)
     return union(clipped)
 

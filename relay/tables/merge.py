@@ -34,7 +34,7 @@ __all__ = [
 ]
 
 SPAN_GAP_BARS_MAX = 1_000
-"""Two bars of a series further apart than this lie in two spans, so that a merge does not read the years between."""
+"""Two bars of a series further apart than this are in two spans, so that a merge does not read the years between."""
 BAR_NUMBERS = ("open", "high", "low", "close", "volume", "quote_volume", "buy_volume", "sell_volume", "trades")
 """What two bars of one key may contradict each other in; a number that one of them lacks contradicts nothing."""
 

@@ -29,7 +29,7 @@ __all__ = ["Orphan", "find_orphans", "remove_orphans"]
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
 _FOLDERS = ("data", "metadata")
-"""The writers put nothing elsewhere; what else lies in a table's folder is not ours to judge."""
+"""The writers put nothing elsewhere; what else is in a table's folder is not ours to judge."""
 _METADATA_SUFFIX = ".metadata.json"
 _GZIP_MAGIC = b"\x1f\x8b"
 
@@ -159,7 +159,7 @@ def _table_uuid(metadata: bytes) -> str:
 
 
 def _is_alone(catalog: Catalog, table: Table) -> bool:
-    """Whether no other table lies in the folder of this one, or has the same."""
+    """Whether no other table is in the folder of this one, or has the same."""
     own = plain_path(table.location()).rstrip("/") + "/"
     for namespace in catalog.list_namespaces():
         for identifier in catalog.list_tables(namespace):

@@ -96,7 +96,7 @@ def point_to(catalog: SqlCatalog, row: CatalogRow, metadata: Path) -> bool:
 
 
 def is_intact(path: Path, *, newest_only: bool = False) -> bool:
-    """Return whether a table version lies in its own folder with all its files, or those of its newest commit."""
+    """Return whether a table version is in its own folder with all its files, or those of its newest commit."""
     try:
         metadata = _metadata(path)
         if not (newest_only or path.is_relative_to(plain_path(metadata.location))):

@@ -30,7 +30,7 @@ _RECEIVE_MAX = 1_024
 
 
 def record_of(topic: bytes, body: bytes, *, version: bytes = VERSION_FRAME) -> bytes:
-    """Return a message as it lies in rings: topic length (u16, little-endian), topic, version, body."""
+    """Return a message as it is in rings: topic length (u16, little-endian), topic, version, body."""
     return len(topic).to_bytes(2, "little") + topic + version + body
 
 
@@ -149,9 +149,9 @@ class BroadcastReader:
     """A client's reading end; it begins behind the last record. One thread.
 
     Args:
-        name: of the segment, as the relay told it.
-        relay_epoch: of the relay that told it.
-        host_id: as the relay told it; empty where it did not.
+        name: of the segment, as the relay reported it.
+        relay_epoch: of the relay that reported it.
+        host_id: as the relay reported it; empty where it did not.
         folder: of shared memory; empty for the usual one.
         is_spinning: no sleeping: no bell is hung up.
 
@@ -185,7 +185,7 @@ class BroadcastReader:
         self.is_lapped = self.is_corrupt = False
 
     def take(self) -> list[bytes]:
-        """Return records that have come, up to a bound; :attr:`is_lapped` and :attr:`is_corrupt` tell of this call."""
+        """Return a bounded batch of records; :attr:`is_lapped` and :attr:`is_corrupt` describe this call."""
         batch = self._receiver.poll_batch(_RECEIVE_MAX)
         self.is_lapped, self.is_corrupt = batch.lapped, batch.stop == "corrupt"
         return batch.payloads()

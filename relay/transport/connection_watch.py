@@ -1,4 +1,4 @@
-"""Makes a connection anew that libzmq has given up.
+"""Reconnects a socket that libzmq has given up on.
 
 libzmq tries again after every network error, but never after a peer that speaks another protocol or is a socket of
 another kind. A PUB hears nothing from its peer, so only the socket's monitor tells that nobody is there any more.
@@ -32,7 +32,7 @@ class ConnectionWatch:
     Args:
         socket: opened and not connected yet, so that nothing of its connection is missed.
         endpoint: connected to at once; the socket's only one.
-        after_ns: so long after a connection's end without another attempt it is made anew.
+        after_ns: so long after a connection's end without another attempt it is reopened.
 
     Raises:
         SettingsError: the endpoint makes no sense.
@@ -50,13 +50,13 @@ class ConnectionWatch:
             raise
 
     def turn(self, now_ns: int) -> bool:
-        """Take what libzmq has told since the last call; return whether the connection was made anew.
+        """Take what libzmq has reported since the last call; return whether the connection was reopened.
 
         Args:
             now_ns: monotonic time.
         """
         while self._monitor.poll(0):
-            # An end that libzmq means to mend is followed by the next attempt.
+            # If libzmq will reconnect, a retry event follows the disconnect.
             self._has_ended = recv_monitor_message(self._monitor)["event"] in _ENDED
         if not self._has_ended:
             self._reconnect.worked()

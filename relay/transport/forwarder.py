@@ -62,7 +62,7 @@ class SocketForwarder:
         return self._gate is not None
 
     def forget(self, topic: bytes) -> None:
-        """Have a topic judged anew: where its messages go has changed."""
+        """Evaluate a topic's destinations again, because they have changed."""
         if self._gate is not None:
             self._gate.native.forget_topic(topic)
 

@@ -1,4 +1,4 @@
-"""When a connection has to be made anew: libzmq gives one up for good after a peer that speaks another protocol."""
+"""When a connection has to be reopened: libzmq gives one up for good after a peer that speaks another protocol."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ class ReconnectTimer:
     """Watches one connection: it fails although the other side is said to live.
 
     Args:
-        after_ns: how long it may fail before it is made anew, and again after each time.
+        after_ns: how long it may fail before it is reopened, and again after each time.
     """
 
     def __init__(self, after_ns: int) -> None:
@@ -21,7 +21,7 @@ class ReconnectTimer:
         self._failing_ns = None
 
     def failed(self, now_ns: int) -> bool:
-        """Nothing went through; return whether the connection is to be made anew now."""
+        """Nothing went through; return whether the connection is to be reopened now."""
         if self._failing_ns is None:
             self._failing_ns = now_ns
         if now_ns - self._failing_ns < self._after_ns:

@@ -36,7 +36,7 @@ class SbeRecords:
         return len(self._due)
 
     def begin(self, topic: bytes) -> list[bytes]:
-        """Note a demand; return the records that tell whoever joins the ticker's number."""
+        """Record a demand; return the records that announce the ticker's number to a new reader."""
         known = self._definition(topic)
         # A ticker gets its number with its first message: who only asks for tickers uses up none.
         self._due[topic] = DEFINITION_EVERY if known else 1

@@ -45,7 +45,7 @@ def memory_token(folder: str) -> str:
         folder: of shared memory; empty for the usual one.
 
     Returns:
-        Empty where it cannot be told.
+        Empty if unknown.
 
     Raises:
         ImportError: the accelerator is not installed.

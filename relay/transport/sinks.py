@@ -46,7 +46,7 @@ class TickSink(Protocol):
 class PublisherSink:
     """A :class:`TickSink` over ZeroMQ, with a publisher of its own for every relay, and a ring for each on this host.
 
-    One socket a relay, so that a connection that has to be made anew takes nothing from the others. A relay that can
+    One socket a relay, so that a connection that has to be reopened takes nothing from the others. A relay that can
     share memory says so by a subscription; while its ring is read and has room, messages go there, not to the socket.
 
     Args:

@@ -238,7 +238,7 @@ def connect_socket(socket: zmq.Socket[bytes] | AsyncSocket, endpoint: str) -> No
 
 
 def reconnect(socket: Socket | AsyncSocket, endpoint: str) -> None:
-    """Drop a connection, if there is still one, and make it anew; subscriptions of the socket go with it.
+    """Drop a connection, if there is still one, and reconnect; subscriptions of the socket go with it.
 
     libzmq tries again after every network error, but gives up for good when a peer speaks another protocol: a foreign
     process that held the port for a moment would cut the two off for ever.

@@ -85,7 +85,7 @@ class RingWriter:
         import relay_accel
 
         self._producer.close()
-        # Whoever has it open keeps it. Of a relay that was killed nobody else would ever remove the name.
+        # Readers keep their mapping. Nothing else would remove the name of a killed relay's segment.
         with suppress(relay_accel.AccelError):
             self._channel.unlink(timeout=_LOCK_WAIT_S)
 
@@ -187,7 +187,7 @@ class RingReceiver:
                 ended.append(self._readers.pop(name))
         for name in self._names():
             if name.startswith(f"{CHANNEL_PREFIX}{self._epoch}.") and name not in self._readers:
-                # Half made, or taken away again: looked at anew the next time.
+                # Still being created, or removed: try again next time.
                 with suppress(relay_accel.AccelError):
                     reader = RingReader(relay_accel.Channel.open(name, **self._place))
                     if reader.is_over(now_ns):
@@ -209,7 +209,7 @@ class RingReceiver:
         return names
 
     def forget(self, topic: bytes) -> None:
-        """Have a topic judged anew: where its messages go has changed."""
+        """Evaluate a topic's destinations again, because they have changed."""
         self._native.forget_topic(topic)
 
     def arm(self, sleep_ms: int) -> int:

@@ -120,7 +120,7 @@ class BarStore:
         self._wanted.set()
 
     def hold(self, partition: int, *, trade_offset: int, gap_offset: int) -> None:
-        """Make nothing before the archive has this trade and gap: what comes next lies in another partition."""
+        """Make nothing before the archive has this trade and gap: what comes next is in another partition."""
         with self._lock:
             trade, gap = self._needed.get(partition, (-1, -1))
             self._needed[partition] = max(trade, trade_offset), max(gap, gap_offset)
@@ -201,7 +201,9 @@ class BarStore:
         return len(ready)
 
     def _make(self, lake: BarLake, group: Sequence[Recompute]) -> list[FinalBar]:
-        """Make one bucket of several tickers; a long one by itself, in parts, so that a week does not lie in memory."""
+        """Make one bucket of several tickers; a long one by itself, in parts, so that a week does not stay in
+        memory.
+        """
         tickers, start_ns = [bucket.ticker for bucket in group], group[0].start_ns
         period_seconds = group[0].period_seconds
         end_ns, gap_rows = start_ns + period_seconds * NANOSECONDS, lake.read_gaps_of(tickers)

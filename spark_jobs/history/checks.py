@@ -48,7 +48,7 @@ def check_batch(batch: market_pb2.OHLCBatch, key: bytes | None, *, seen_at_us: i
 
 
 def check_tick_bar(bar: market_pb2.OHLC, key: bytes | None, *, seen_at_us: int) -> None:
-    """Check all but prices and volumes of a bar that lies in the log by itself, which only bars made from ticks do.
+    """Check all but prices and volumes of a bar that is in the log by itself, which only bars made from ticks do.
 
     Args:
         bar: as decoded.

@@ -67,7 +67,7 @@ def with_keys(records: pa.Table, keys: Sequence[bytes | None]) -> pa.Table:
 def in_log_order(table: pa.Table) -> pa.Table:
     """Return records by partition and offset; where ``time_ms`` is known, partitions are merged by it.
 
-    The records of a ticker lie in two partitions when the topic has grown between them (0003).
+    The records of a ticker are in two partitions when the topic has grown between them (0003).
     """
     table = table.sort_by([("partition", "ascending"), ("offset", "ascending")])
     if "time_ms" not in table.column_names:

@@ -1,4 +1,4 @@
-"""Which processors a thread may run on: optional; where it cannot be had the thread runs on, and the reason is told."""
+"""Optional CPU affinity. Where it cannot be set, the thread runs unpinned and the reason is reported."""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ __all__ = ["AsyncClient"]
 class AsyncClient:
     """A client of one relay whose calls are awaited; see :class:`relay_client.Client` for arguments and errors.
 
-    Cancelling a call stops the waiting only: a submitted request goes on, and asking again fetches nothing twice.
+    Cancelling a call stops the waiting only: a submitted request continues, and asking again fetches nothing twice.
     """
 
     def __init__(
@@ -96,7 +96,7 @@ class AsyncClient:
         period: str | int = "1m",
         limit: int | None = None,
         unit: TimeUnit | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, told to the engine
+        timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, enforced by the engine
         on_progress: OnProgress | None = None,
         refresh: bool = False,
         fetch: bool = True,

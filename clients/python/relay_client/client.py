@@ -188,7 +188,7 @@ class Client:
 
         Raises:
             PeerError: UNKNOWN_REQUEST.
-            RetryableError: TIMEOUT; the request has not ended by the deadline, and goes on.
+            RetryableError: TIMEOUT; the request has not ended by the deadline, and continues.
         """
         return self.wait_all([request], timeout=timeout, on_progress=on_progress)[0]
 
@@ -270,7 +270,7 @@ class Client:
                 waits for what is missing (at most ``order_wait_ms``, then a ``Skipped`` event).
             numbers: ``decimal``, or ``scaled`` integers with their decimals.
             buffer_max: items that wait for a slow reader.
-            policy: when they are more: ``drop_oldest``, ``drop_newest`` (an ``Overrun`` event tells), or ``raise``.
+            policy: for a full buffer: ``drop_oldest`` or ``drop_newest``, with an ``Overrun`` event, or ``raise``.
             conflate: keep only the newest tick or bar of each topic; nothing is repaired then.
             repair: ask for replays of what was lost.
             timeout: seconds for the check that the tickers are known; else ``request_timeout_seconds``.

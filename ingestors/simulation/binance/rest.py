@@ -74,7 +74,7 @@ class BinanceRest:
         }
 
     def admit(self, call: RestRequest) -> RestResponse | None:
-        """Count the path's weight: 429 above the limit, 418 for who goes on."""
+        """Count the path's weight: 429 above the limit, and 418 if requests continue."""
         if self._window.banned_seconds(wall_ns=call.wall_ns) == 0:
             self._window.spend(_WEIGHTS.get(call.path, 1), wall_ns=call.wall_ns)
         banned = self._window.banned_seconds(wall_ns=call.wall_ns)

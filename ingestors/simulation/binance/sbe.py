@@ -1,6 +1,6 @@
 """Binance spot trade streams in Simple Binary Encoding: binary events, JSON control messages, a key at the handshake.
 
-The bytes are written here by hand, so that whoever reads them is tested by another hand than its own. Layout: see
+This encoder is independent of the product's codec, so that tests check one against the other. Layout: see
 ``ingestors/exchanges/binance/sbe.py``.
 """
 

@@ -42,7 +42,7 @@ class Broadcast:
     """Write a topic's messages into the clients' broadcast (or no longer).
 
     Attributes:
-        is_sbe: in SBE. Said at every such demand, so that whoever joins is told the ticker's number.
+        is_sbe: in SBE. Emitted for every such demand, so that a new reader learns the ticker's number.
     """
 
     topic: bytes

@@ -47,7 +47,7 @@ _REPLY_IDS = frozenset(channel_types(Channel.CLIENT_REPLY))
 
 @dataclass(frozen=True, slots=True)
 class GatewayFacts:
-    """What the gateway tells about itself and its surroundings.
+    """What the gateway reports about itself and its surroundings.
 
     Attributes:
         relay_epoch: random for each start.

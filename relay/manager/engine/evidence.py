@@ -96,7 +96,7 @@ class Evidence:
         nth_bar_ns: with a limit, the start of the last wanted bar when all before it is covered.
         bars: bars in the table in the job's range, at most the limit.
         bars_before: with a limit that is not reached, bars in the covered beginning, after which the next attempt
-            goes on.
+            continues.
         snapshot_id: of ``market.ohlc``.
         is_miscounted: the visible rows of the attempt are not as many as its last batch says.
         is_closing: the job was closing when it was looked at, so that bars were counted whatever was covered.

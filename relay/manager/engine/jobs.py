@@ -208,7 +208,7 @@ class JobTable:
             code, text: why.
             now_ns: present time.
             is_counted: False when the attempt shall not count.
-            is_reported: True when the worker told of its failure: the next attempt waits, longer each time, and
+            is_reported: True when the worker reported its failure: the next attempt waits, longer each time, and
                 the job does not end before the closing batch of the last one is visible.
             keeps_reason: True when that batch is visible and must not end the job that waits for its next attempt.
         """

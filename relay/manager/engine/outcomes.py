@@ -1,4 +1,4 @@
-"""The end of a request as its client is told it."""
+"""The outcome of a request, as sent to its client."""
 
 from __future__ import annotations
 

@@ -262,8 +262,8 @@ def _exchange_of(ticker: str) -> str:
     return ticker.rpartition(".")[2]
 
 
-def _later_id(known: str, told: str) -> str:
+def _later_id(known: str, reported: str) -> str:
     """Return the higher of two ids; one that is no number is not taken over."""
-    if not (told.isascii() and told.isdigit() and len(told) <= 20):
+    if not (reported.isascii() and reported.isdigit() and len(reported) <= 20):
         return known
-    return told if not known or int(told) > int(known) else known
+    return reported if not known or int(reported) > int(known) else known

@@ -229,7 +229,7 @@ class ReplayCollector:
 
 
 def _touches(gap: market_pb2.Gap, wanted: ReplayWanted) -> bool:
-    """Return whether a gap lies in the range in part; an open end reaches to the present."""
+    """Return whether a gap is in the range in part; an open end reaches to the present."""
     low, high = (
         (gap.from_time, gap.to_time)
         if wanted.by == "time"

@@ -1,4 +1,4 @@
-"""Registered triggers: what is kept, listed, wanted live and told to the triggers job; pure.
+"""Registered triggers: what is kept, listed, wanted live and published to the triggers job; pure.
 
 ::
 
@@ -7,7 +7,7 @@
                               └──expired, and a grace──► EXPIRED
 
 Ended ones are remembered for a while: a REGISTER whose answer was lost is not a second trigger, and a CANCEL that the
-job may have missed is told again. What fires and expires the job ends by itself; here it is no longer told and wanted.
+job may have missed is republished. The job itself ends triggers that fire or expire; they are then dropped here.
 """
 
 from __future__ import annotations
@@ -49,8 +49,8 @@ class TriggerRules:
 
     Attributes:
         triggers_max: active at once; as many ended ones are remembered.
-        republish_ns: how often everything is told again; the log forgets.
-        grace_ns: so long after its expiry a trigger is still wanted and told: what happened before may come late.
+        republish_ns: how often everything is republished; the log forgets.
+        grace_ns: so long after its expiry a trigger is still wanted and published: what happened before may come late.
         keep_ns: how long an ended one is remembered.
     """
 
@@ -107,7 +107,7 @@ class TriggerRegistry:
         return changed
 
     def restore(self, triggers: Iterable[StoredTrigger]) -> None:
-        """Take over what was stored; everything is told at the next tick."""
+        """Take over what was stored; everything is published at the next tick."""
         for trigger in sorted(triggers, key=lambda t: (t.ended_ns, t.trigger_id)):
             if trigger.state is _State.ACTIVE:
                 self._activate(trigger, _Request.FromString(trigger.definition))
@@ -148,7 +148,7 @@ class TriggerRegistry:
             self._fired.add(trigger_id)
 
     def on_tick(self, now_ns: int) -> list[Command]:
-        """End what has fired or expired; tell everything again when it is time."""
+        """End triggers that have fired or expired, and republish all when that is due."""
         commands: list[Command] = []
         fired, self._fired = self._fired, set()
         for trigger_id in sorted(fired & self._active.keys()):
@@ -210,7 +210,7 @@ class TriggerRegistry:
         return [SendReply(routing, _Ack(trigger_id=trigger_id, status=_Ack.NOT_FOUND, error_message=text))]
 
     def _list(self, message: trigger_pb2.CEPTriggerRequest) -> trigger_pb2.CEPTriggerAck:
-        """Answer what comes after ``trigger_id``, ascending by id; the asker goes on until an answer is empty."""
+        """List the triggers after ``trigger_id``, ascending by id; an empty page is the last."""
         if message.client_id:
             _checked_id("client_id", message.client_id, ErrorCode.INVALID_CLIENT_ID)
         if message.trigger_id:
@@ -232,7 +232,8 @@ class TriggerRegistry:
         try:
             tickers = check_registration(message).tickers
         except PatternError:
-            # Stored by a version with other bounds: it is still listed and told, but needs no ticks that we know of.
+            # Stored by a version with other bounds: it is still listed and published, but needs no ticks that we
+            # know of.
             tickers = ()
         self._active[trigger_id] = _Active(trigger, message.client_id, message.one_shot, message.expires_at, tickers)
         insort(self._ids, trigger_id)
@@ -294,7 +295,7 @@ def _checked_id(name: str, text: str, code: ErrorCode) -> str:
 
 
 def _definition(message: trigger_pb2.CEPTriggerRequest) -> bytes:
-    """Return the bytes that are kept and told; what this version does not understand is left out."""
+    """Return the bytes that are kept and published; what this version does not understand is left out."""
     kept = _Request()
     kept.CopyFrom(message)
     kept.DiscardUnknownFields()

@@ -39,8 +39,8 @@ class WorkEngine:
         broker: slots and leases.
         table: jobs.
         realtime: live jobs.
-        epoch: of this broker, random for each start; told in every BrokerPing.
-        lease_ms: lease of an attempt, told in every DataRequest.
+        epoch: of this broker, random for each start; reported in every BrokerPing.
+        lease_ms: lease of an attempt, reported in every DataRequest.
         exchanges: known ones; grows with offers.
     """
 

@@ -55,7 +55,7 @@ class BarBuilder:
             series.invalidate()
 
     def move(self, ticker: str) -> None:
-        """A ticker's records lie in another partition from here on: its offsets so far mean nothing there."""
+        """A ticker's records are in another partition from here on: its offsets so far mean nothing there."""
         state = self._tickers[ticker]
         state.trade_offset = state.gap_offset = -1
 

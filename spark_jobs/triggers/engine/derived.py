@@ -47,7 +47,7 @@ class RepeatState(msgspec.Struct, omit_defaults=True, tag="repeat"):
         return is_full and not was_full
 
     def _is_inside(self, count: int, condition: Repeat, now_ns: int, newest: int) -> bool:
-        """Return whether the required number of matches lies in the window that ends at a time and event."""
+        """Return whether the required number of matches is in the window that ends at a time and event."""
         if len(self.matches) < count:
             return False
         time_ns, ordinal = self.matches[-count]

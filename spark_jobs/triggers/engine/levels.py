@@ -1,4 +1,4 @@
-"""Conditions sorted by their level: a value that moves meets only those that lie in its way."""
+"""Conditions sorted by level, so that a price move visits only the levels that it crosses."""
 
 from __future__ import annotations
 

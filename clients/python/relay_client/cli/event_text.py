@@ -18,7 +18,7 @@ def is_before_all(event: object) -> bool:
 def event_text(event: FeedEvent) -> str:
     """Return a line; empty for what the next event says better.
 
-    The time before the first recording is told as OPEN, then as UNFILLABLE at once: one plain line is enough.
+    The time before the first recording is reported as OPEN, then as UNFILLABLE at once: one plain line is enough.
     """
     if not isinstance(event, Gap) or not is_before_all(event):
         return _line(event)

@@ -58,7 +58,7 @@ def open_client(
 ) -> Client:
     """Return a client by command line, environment and file.
 
-    A terminal's standard error is told when the relay lets it wait.
+    On a terminal, a notice appears if the relay is slow to answer.
     """
     client = Client(host, request_port=request_port, subscribe_port=subscribe_port, config_file=config)
     if sys.stderr.isatty():

@@ -1,4 +1,4 @@
-"""Checks of what users pass to a client: each wrong argument is told by name, with what was expected and what came."""
+"""Checks of a client's arguments. Errors name the argument, what was expected and what was found."""
 
 from __future__ import annotations
 

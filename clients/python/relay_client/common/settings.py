@@ -17,7 +17,7 @@ Encoding = Literal["protobuf", "sbe"]
 
 
 class ClientSettings(ApplicationSettings):
-    """What a client is told; TOML table ``[client]``, environment ``RELAY_CLIENT_…``.
+    """Client settings: TOML table ``[client]``, environment ``RELAY_CLIENT_…``.
 
     Where the tables are, the relay says; what is given here wins. Credentials never come from the relay.
     """

@@ -46,7 +46,7 @@ class ClientContext:
         return RelayInfo.of(answer)
 
     def located(self, *, timeout_s: float | None) -> Flow[request_pb2.ProbeReply]:
-        """Await what the relay tells about itself: where the tables are."""
+        """Await the relay's probe reply: where the tables are."""
         wait_s = seconds("timeout", timeout_s, self.settings.request_timeout_seconds)
         yield from call(load_readers)
         reply: request_pb2.ProbeReply = yield from answer_of(self.session.locate(timeout_s=wait_s), self.session)
@@ -80,7 +80,7 @@ class Deadline:
 
 
 def answer_of(pending: Pending[Any], session: Session) -> Flow[Any]:
-    """Wait for one answer; whoever stops waiting is forgotten."""
+    """Wait for one answer, and drop the request if the caller stops waiting."""
     try:
         return (yield from result_of(pending.future))
     finally:

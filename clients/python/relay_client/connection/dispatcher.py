@@ -121,7 +121,7 @@ class _Route:
     parse: Callable[[bytes], Any]
     handlers: list[tuple[LiveFeed, Callable[[Any, int], None]]]
     head: bytes
-    """Version and type id, as they lie in a record."""
+    """Version and type id, as they are in a record."""
     is_sbe: bool
     """Whether its records are those of version 0x02; others of the topic are for other clients."""
 

@@ -148,7 +148,7 @@ class Session:
         )
 
     def locate(self, *, timeout_s: float) -> Pending[request_pb2.ProbeReply]:
-        """Await what the relay tells about itself."""
+        """Await the relay's probe reply."""
         return self._post(lambda key, now, end: self._engine.locate(key, deadline_ns=end, now_ns=now), timeout_s)
 
     def next_update(self, *, timeout_s: float) -> Pending[market_pb2.SymbolMetadataUpdated]:
@@ -205,7 +205,7 @@ class Session:
             raise RelayError("this client is closed; make a new one")
 
     def close(self) -> None:
-        """Close the sockets and end the thread; whoever waits gets an error. Harmless when repeated."""
+        """Close the sockets and stop the thread; pending calls get an error. Safe to repeat."""
         if self._pid != os.getpid():
             return
         with self._lock:
@@ -238,7 +238,7 @@ class Session:
         ended: RelayError = RetryableError("the client was closed", code=ErrorCode.CANCELLED)
         try:
             self._loop()
-        except Exception as error:  # noqa: BLE001 - whoever waits must learn of it, whatever it was
+        except Exception as error:  # noqa: BLE001 - every error must reach the waiting callers
             ended = RelayError(f"the client's thread failed, make a new client: {error!r}")
             ended.__cause__ = error
         finally:

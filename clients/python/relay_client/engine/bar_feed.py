@@ -97,7 +97,7 @@ class BarFeed:
     def on_records(
         self, question: ReplayQuestion, messages: Sequence[market_pb2.OHLC], next_from: int, now_ns: int
     ) -> None:
-        """Take the answer to a replay: final bars as they lie in the log, whose stamps count nothing here."""
+        """Take the answer to a replay: final bars as they are in the log, whose stamps count nothing here."""
         for message in messages:
             # Buckets from before the subscription's first are nobody's loss.
             if message.timestamp >= (self._first_start_ns or 0) and self._is_new(message):
@@ -125,7 +125,7 @@ class BarFeed:
             self._report("repair is off")
 
     def _report(self, text: str) -> None:
-        """Say how many messages were lost, running bars among them; 0 where only a cut tells that some may be."""
+        """Record lost messages, including running bars; 0 after a disconnect, when the count is unknown."""
         self._counters.lost += self._missing
         self._out.append(Loss(self.topic, self._missing, 0, 0, 0, "", "", text))
         self._missing = 0

@@ -88,8 +88,8 @@ class OpenBroadcast:
     """Open the relay's broadcast, and tell the engine by ``on_broadcast_opened`` or ``on_broadcast_refused``.
 
     Attributes:
-        name, host_id: as the relay told them.
-        relay_epoch: of the relay that told them.
+        name, host_id: as the relay reported them.
+        relay_epoch: of the relay that reported them.
         is_sbe: whether topics that have a form in SBE are demanded in it: the client wants it, and the relay writes it.
         transport: ``shm``, or ``udp`` with the group as ``name`` (empty for unicast) and its source as ``host_id``.
     """
@@ -140,7 +140,7 @@ class SessionTimes:
 
     Attributes:
         reply_ns: after it an unanswered message is taken for lost.
-        heartbeat_ns: silence after which the connection is made anew.
+        heartbeat_ns: silence after which the connection is reopened.
         status_ns: how often the status of an awaited request is asked.
         backoff_ns, backoff_max_ns: wait after "try again", doubled each time.
         unsent_ns: wait after a message that could not go out (not connected yet).

@@ -64,7 +64,7 @@ class Completeness:
         expected, stored: ids from first to last, and how many of them are stored.
         missing: the rest, by ranges.
         gaps: gaps that touch the span and are not filled.
-        covered_ns: time of the span that was recorded: it lies in no such gap, and not before the first trade ever
+        covered_ns: time of the span that was recorded: it is in no such gap, and not before the first trade ever
             recorded; 0 when nothing was.
     """
 

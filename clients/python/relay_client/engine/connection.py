@@ -75,7 +75,7 @@ class Connection:
     def pass_again(self, commands: Sequence[Command], now_ns: int, *, was_cut: bool = False) -> list[Command]:
         """Pass the barrier with what has changed about the route, or, after a cut, without a change."""
         self._was_cut = self._was_cut or was_cut
-        # A barrier that is being passed already serves a cut as well: begun anew at each, it might never be passed.
+        # Restarting a barrier at every disconnect could keep it from ever completing.
         if commands or (was_cut and self.in_force):
             return [*commands, *self._begin_barrier(now_ns)]
         return []
@@ -90,7 +90,7 @@ class Connection:
         self._last_seen_ns = now_ns
 
     def on_epoch(self, epoch: int, now_ns: int) -> list[Command]:
-        """Note the relay's epoch: another one has forgotten nothing but frames in flight, so pass the barrier anew."""
+        """Record the relay's epoch. A restarted relay needs a new barrier."""
         known, self._epoch = self._epoch, epoch
         if known is None or known == epoch:
             return []
@@ -98,14 +98,14 @@ class Connection:
         return [*self._route.on_cut(), *self._begin_barrier(now_ns)]
 
     def on_probe_reply(self, reply: request_pb2.ProbeReply, now_ns: int) -> list[Command]:
-        """Take what the relay tells about itself."""
+        """Take the relay's probe reply."""
         self._reply, self._reply_ns = reply, now_ns
         commands = self.on_epoch(reply.relay_epoch, now_ns)
         self._route.on_offer(reply.relay_epoch, reply.transports)
         return [*commands, *self._route.join()] if self.in_force else commands
 
     def reported(self, now_ns: int) -> request_pb2.ProbeReply | None:
-        """Return what the relay told last, its server time moved on to the present; None before the first answer."""
+        """Return the last probe reply with its server time advanced to the present; None before the first."""
         if self._reply is None:
             return None
         reported = request_pb2.ProbeReply()

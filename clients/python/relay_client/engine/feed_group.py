@@ -48,7 +48,7 @@ class FeedGroup:
         is_strict: ticks in the order of their ids.
 
     Attributes:
-        out: data and events, in order; whoever takes them clears the list.
+        out: data and events, in order; the caller clears the list.
         handlers: what to call with a message of a wire topic, and the time.
     """
 

@@ -28,7 +28,7 @@ class JoinPhase(Enum):
 class Join:
     """What one ticker's history is up to; live ticks are held meanwhile.
 
-    History goes on while live ticks come, so its last page may overtake them: trades behind a held one are held, too.
+    History continues while live ticks come, so its last page may overtake them: trades behind a held one are held, too.
     What the ingestor fetched after a gap comes live with an id of long ago, and says nothing of how far history is.
 
     Args:

@@ -1,4 +1,4 @@
-"""What a live feed tells beside its data, what it asks for, and the bounds it goes by."""
+"""Events, replay requests and limits of a live feed."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Loss:
     """Messages of a topic that were published and could not be had.
 
     Attributes:
-        count: how many; 0 for bars behind a cut, or behind another publisher, of which nobody can tell.
+        count: how many; 0 if unknown, as for bars after a disconnect or a change of publisher.
         publisher_epoch, from_sequence, to_sequence: where, by stamp; zero when found by trade ids only.
         from_trade_id, to_trade_id: between which trades, inclusive; empty when unknown.
         reason: why they could not be repaired.
@@ -135,7 +135,7 @@ class CaughtUp:
 
 @dataclass(frozen=True, slots=True)
 class Skipped:
-    """``order="strict"`` waited in vain for trades and went on; should they come later, they are dropped."""
+    """``order="strict"`` timed out waiting for trades and skipped them; they are dropped if they arrive later."""
 
     topic: str
     count: int
@@ -169,7 +169,7 @@ class HistoryJoined:
 
 @dataclass(frozen=True, slots=True)
 class CallbackFailed:
-    """A callback raised; the subscription goes on."""
+    """A callback raised; the subscription continues."""
 
     text: str
 
@@ -177,7 +177,7 @@ class CallbackFailed:
 FeedEvent = (
     Loss | Repaired | Gap | StateChanged | Skipped | Overrun | HistoryJoined | CallbackFailed | Lagging | CaughtUp
 )
-"""What a subscription tells beside its data."""
+"""The events of a subscription."""
 
 
 @dataclass(frozen=True, slots=True)

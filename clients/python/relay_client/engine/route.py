@@ -197,7 +197,7 @@ class Route:
 
         Args:
             reason: in words.
-            is_gone: because its relay has ended, which may start anew.
+            is_gone: because its relay has ended, which may start again.
         """
         if self.candidate == "udp":
             return self._fall_back()  # the network may be back, so it is tried once more after the barrier
@@ -205,7 +205,7 @@ class Route:
         return [*self._fall_back(), *([] if is_gone else self._end())]
 
     def on_cut(self) -> list[Command]:
-        """The relay has started anew, and nothing that it told holds any more."""
+        """The relay has restarted, so its earlier offers are invalid."""
         self._forget_offer()
         return self._fall_back()
 

@@ -119,7 +119,7 @@ class SessionEngine:
         self._connection.on_received(now_ns)
 
     def locate(self, key: int, *, deadline_ns: int, now_ns: int) -> list[Command]:
-        """Await what the relay tells about itself; what it told already is good, with the server time brought up."""
+        """Await a probe reply; a cached one is returned with its server time advanced."""
         reported = self._connection.reported(now_ns)
         if reported is not None:
             return [Resolve(key, reported)]

@@ -1,4 +1,4 @@
-"""What is asked for again out of the log, by time: one question in flight, back-off, a word when it goes on failing."""
+"""Replays from the log by time: one request in flight, with backoff, and an event if it keeps failing."""
 
 from __future__ import annotations
 

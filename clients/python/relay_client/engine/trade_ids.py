@@ -25,7 +25,7 @@ class TradeIds:
         newest: highest number seen or said by a heartbeat before the first trade; None before.
         declared: numbers in gaps that the ingestor declared: they come as backfill, or never.
         lost: numbers that were reported lost.
-        backfilled: numbers that came as backfill: published anew, so no trace of a message that was lost before.
+        backfilled: numbers that arrived as backfill, and therefore say nothing about lost messages.
     """
 
     def __init__(self, *, spans_max: int) -> None:

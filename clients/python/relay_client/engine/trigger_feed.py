@@ -176,7 +176,7 @@ class TriggerGroup:
         heirs: what earlier subscriptions of these triggers have and nobody has read, by trigger id.
 
     Attributes:
-        out: firings and losses, in order; whoever takes them clears the list.
+        out: firings and losses, in order; the caller clears the list.
         handlers: what to call with a message of a wire topic, and the time.
     """
 

@@ -270,7 +270,7 @@ class _Fetch:
         return outcomes
 
     def _until_fewer(self, watches: Sequence[Pending[Any]], count: int, *, total: int) -> Flow[None]:
-        """Wait until fewer than so many requests run; tell about the progress meanwhile."""
+        """Wait until fewer than so many requests run; report the progress meanwhile."""
         while True:
             running = [watch.future for watch in watches if not watch.future.done()]
             if self._on_progress is not None and watches and self._deadline.elapsed_s() >= self._quiet_s:

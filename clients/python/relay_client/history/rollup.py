@@ -157,7 +157,7 @@ def _price_sources(bars: pa.Table, bucket: pa.ChunkedArray) -> pa.ChunkedArray:
 
 
 def starts_inside(starts_us: pa.ChunkedArray, whole: Iterable[Range]) -> pa.ChunkedArray:
-    """Return which bar starts, in microseconds, lie in one of the ranges."""
+    """Return which bar starts, in microseconds, are in one of the ranges."""
     import pyarrow as pa
     import pyarrow.compute as pc
 

@@ -79,7 +79,7 @@ def _bars_before_gap(tables: LakeTables, query: HistoryQuery, covered: Sequence[
 
 
 def read_history(tables: LakeTables, query: HistoryQuery, outcomes: Sequence[Outcome]) -> History:
-    """Read bars at a head that descends from every snapshot that was told."""
+    """Read bars at a head that descends from every snapshot that was reported."""
     found = tables.series_coverage(query.ticker, query.period_seconds, within=query.wanted)
     covered = found.covered
     bars, snapshot_id, unseen = _bars_at_head(tables, query, [o.snapshot_id for o in outcomes if o.snapshot_id])

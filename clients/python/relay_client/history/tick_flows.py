@@ -119,7 +119,7 @@ def _span(*, start: TimeLike | None, end: TimeLike | None, last: str | None, uni
 def _gaps(tables: LakeTables, ticker: str) -> list[KnownGap]:
     """Return the gaps as they stand.
 
-    They are read before the ticks: a gap that is filled between the two reads is then told as open, never as
+    They are read before the ticks: a gap that is filled between the two reads is then reported as open, never as
     unexplained.
     """
     return fold_gaps(_gap_rows(tables.read_gaps(ticker)))

@@ -99,7 +99,7 @@ class AsyncSubscription:
         topics: TopicsLike,
         *,
         start: TimeLike | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, told to the engine
+        timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, enforced by the engine
     ) -> None:
         """Subscribe more topics; see :meth:`relay_client.Subscription.add`."""
         self._core.check_start(topics, start)
@@ -116,7 +116,7 @@ class AsyncSubscription:
         return self._core.counters()
 
     async def close(self) -> None:
-        """End the subscription; whoever iterates gets what is buffered, then the end. Harmless when repeated."""
+        """End the subscription; buffered items can still be read. Safe to repeat."""
         self._finalizer()
 
     async def __aenter__(self) -> AsyncSubscription:

@@ -88,7 +88,7 @@ class AsyncTickPlayer:
             yield item
 
     def events(self) -> list[object]:
-        """Return nothing: whatever was lost is told by the report about stored ticks."""
+        """Return no events; the completeness report of the stored ticks lists what is missing."""
         return []
 
     async def close(self) -> None:

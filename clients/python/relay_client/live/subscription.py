@@ -260,7 +260,7 @@ class Subscription:
         """Have each item of data passed to a callback, in a thread of the subscription's own.
 
         Args:
-            callback: its errors are logged and become :class:`CallbackFailed` events; the subscription goes on.
+            callback: its errors are logged and become :class:`CallbackFailed` events; the subscription continues.
             on_event: called with each event, in the same thread.
             direct: in the client's own thread instead, without a buffer: quickest, but all of the client stands still
                 until the callback returns. It must neither wait nor call the client or its subscriptions. What has come
@@ -334,7 +334,7 @@ class Subscription:
         return self._core.counters()
 
     def close(self) -> None:
-        """End the subscription; whoever iterates gets what is buffered, then the end. Harmless when repeated."""
+        """End the subscription; buffered items can still be read. Safe to repeat."""
         self._finalizer()
         thread = self._thread
         if thread is not None and thread is not threading.current_thread():

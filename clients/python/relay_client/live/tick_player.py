@@ -143,7 +143,7 @@ class TickPlayer:
         return iter(self)
 
     def events(self) -> list[object]:
-        """Return nothing: whatever was lost is told by the report about stored ticks."""
+        """Return no events; the completeness report of the stored ticks lists what is missing."""
         return []
 
     def close(self) -> None:

@@ -9,7 +9,7 @@
         for event in client.triggers.events(trigger):
             print(event.fired_at, event.matched[-1].price)
 
-A trigger belongs to the platform, not to the client that registered it: it goes on, and keeps its tickers running,
+A trigger belongs to the platform, not to the client that registered it: it continues, and keeps its tickers running,
 until it is cancelled, expires, or has fired once when it is one-shot. Specified in proto/spec/0009.
 """
 
@@ -247,7 +247,7 @@ class AsyncTriggers:
         unit: TimeUnit | None = None,
         trigger_id: str | None = None,
         listen: bool = True,
-        timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, told to the engine
+        timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, enforced by the engine
     ) -> Trigger:
         """Register a trigger; see :meth:`Triggers.register`."""
         request = new_registration(

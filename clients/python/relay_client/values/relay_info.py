@@ -1,4 +1,4 @@
-"""What the relay tells about itself."""
+"""What the relay reports about itself."""
 
 from __future__ import annotations
 
