@@ -17,6 +17,11 @@ _CLOCK = re.compile(r"\d\d?:\d\d.*|\d{1,6}")
 _LIKE_A_TIME = re.compile(r"\d{8,}.*|\w+[-/. ]\w+[-/., ]+\d.*")
 _SIDE_WORDS = frozenset({"buy", "sell", "b", "s", "bid", "ask", "buyer", "seller", "true", "false", "1", "-1"})
 _NOT_A_SIDE = frozenset({"isbestmatch", "bestmatch", "ignore", "backfill"})
+_AMOUNTS = frozenset({"amount", "size", "qty", "quantity", "volume", "vol", "homenotional"})
+"""Each is the base amount in some sources, and the turnover or a number of contracts in others."""
+_MARKET_PARTS = frozenset(
+    {"exchange", "venue", "asset", "coin", "base", "quote", "currency", "currencypair", "contract"}
+)
 _Roles = dict[str, int | None]
 """Position by role; None for a role that the user has turned off."""
 Sample = Sequence[Sequence[str]]
@@ -155,6 +160,8 @@ def _by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: _Role
     )
     timelike = (at for at in others if sample[at] and all(map(_LIKE_A_TIME.fullmatch, sample[at])))
     roles.setdefault("time", next((at for at in timelike if at != roles.get("id")), free.get("time")))
+    # Under any name, because dates without their time of day would put every row at midnight.
+    roles.setdefault("clock", min((at for at in clocks if ":" in sample[at][0]), default=None))
     roles |= given
     time = roles["time"]
     if (
@@ -200,7 +207,27 @@ def _check_unambiguous(plan: ColumnPlan, header: Sequence[str], sample: Sample, 
             raise SettingsError(
                 f"expected one volume in the base asset, found {chosen!r} and {rivals[0]!r}; pass --columns volume=NAME"
             )
-    if plan.kind == "trades" and not (plan.positions.keys() | given.keys()) & SIDES.keys():
+    if plan.kind == "trades":
+        _check_trades(plan, header, sample, given, unused)
+
+
+def _check_trades(
+    plan: ColumnPlan, header: Sequence[str], sample: Sample, given: _Roles, unused: dict[int, str]
+) -> None:
+    amount = plan.positions["amount"]
+    may_be_other_unit = not given.keys() & {"amount", "volume"} and normal_name(header[amount]) in _AMOUNTS
+    for at, name in unused.items():
+        if may_be_other_unit and name in _AMOUNTS and sample[at] and _digits(sample[at]) != _digits(sample[amount]):
+            raise SettingsError(
+                f"expected one amount in the base asset, found {header[amount]!r} and {header[at]!r}; "
+                "pass --columns amount=NAME"
+            )
+        if name in _MARKET_PARTS and "symbol" not in given and len(set(sample[at])) > len(set(_symbols(plan, sample))):
+            raise SettingsError(
+                f"expected trades of one market, found {_listed(sorted(set(sample[at])))} in {header[at]!r}; "
+                f"pass --columns symbol={header[at]} and choose one with --symbol"
+            )
+    if not (plan.positions.keys() | given.keys()) & SIDES.keys():
         for at, name in unused.items():
             values = {cell.lower() for cell in sample[at]}
             if name not in _NOT_A_SIDE and (
@@ -210,6 +237,15 @@ def _check_unambiguous(plan: ColumnPlan, header: Sequence[str], sample: Sample, 
                     f"expected a known column for the side, found {header[at]!r}; pass --columns ROLE={header[at]} "
                     f"with a role out of {', '.join(SIDES)}, or --columns side=none"
                 )
+
+
+def _symbols(plan: ColumnPlan, sample: Sample) -> Sequence[str]:
+    return (sample[plan.positions["symbol"]] if "symbol" in plan.positions else ()) or [""]
+
+
+def _digits(cells: Sequence[str]) -> list[str]:
+    """Make 2 and 2.0 compare equal."""
+    return [cell.rstrip("0").rstrip(".") if "." in cell else cell for cell in cells]
 
 
 def _listed(names: Sequence[str]) -> str:

@@ -79,7 +79,11 @@ def _separator(lines: Sequence[str]) -> str:
 
 def _find_start(rows: Sequence[Sequence[str]]) -> tuple[int | None, int]:
     """Return the positions of the header, if there is one, and of the first row of data."""
-    data = next((at for at, row in enumerate(rows) if _numbers_in(row) >= 3), len(rows))
+    numeric = [at for at, row in enumerate(rows) if _numbers_in(row) >= 3]
+    named = next((at for at, row in enumerate(rows) if count_known(row) >= 3 and not _numbers_in(row)), 0)
+    # A title may hold numbers, such as a range of dates, but fewer cells than the header below it.
+    titles = {at for at in numeric if at < named and sum(map(bool, rows[at])) < count_known(rows[named])}
+    data = next((at for at in numeric if at not in titles), len(rows))
     known = [(count_known(row), at) for at, row in enumerate(rows[:data])]
     count, header_at = max(known, default=(0, 0))
     if count < 3:

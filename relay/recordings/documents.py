@@ -94,7 +94,19 @@ def _rows_of(value: Any, facts: dict[str, str]) -> list[Any]:
             {"index": at} | {name: cells.get(at) for name, cells in value.items()} for at in next(iter(value.values()))
         ]
     inner = next((value[name] for name in _ENVELOPES if isinstance(value.get(name), list | dict)), None)
-    return [value] if inner is None else _rows_of(inner, facts)
+    return [value] if inner is None else _of_market(_rows_of(inner, facts), value, facts)
+
+
+def _of_market(rows: list[Any], envelope: dict[str, Any], facts: dict[str, str]) -> list[Any]:
+    """Keep the market that an envelope names, so that it is checked against the ticker."""
+    market = envelope.get("ticker", envelope.get("symbol"))
+    if not isinstance(market, str):
+        return rows
+    if all(isinstance(row, dict) for row in rows):
+        return [row | {"symbol": row.get("symbol", market)} for row in rows]
+    if facts.setdefault("symbol", market) != market:
+        raise SettingsError(f"expected one market, found {facts['symbol']!r:.40} and {market!r:.40}; split the file")
+    return rows
 
 
 def _kraken_rows(result: dict[str, Any], facts: dict[str, str]) -> list[Any]:

@@ -12,11 +12,11 @@ __all__ = ["ALIASES", "LAYOUTS", "REQUIRED", "ROLES", "SIDES", "Layout", "count_
 _ALIASES = {
     "time": "timens timestamp unix unixtimestamp unixtime epoch opentime opentimestamp klineopentime starttime start "
     "transacttime tradetime tsevent ts t datetime time date gmttime localtime timeperiodstart createdtime mts datum",
-    "clock": "time zeit uhrzeit",
+    "clock": "time zeit uhrzeit hour",
     "symbol": "ticker symbol pair productid market instrument instrumentid instrumentname instid s",
     "id": "tradenumber tradeid aggtradeid aggregatetradeid id tid a",
     "price": "price tradeprice p px",
-    "amount": "amount size qty quantity basevolume baseqty volume vol q sz",
+    "amount": "basevolume baseqty amount size qty quantity volume vol q sz",
     "quote_amount": "quoteamount quoteqty quotequantity",
     "side": "side takerside aggressorside aggressor direction buysell",
     "maker_side": "makerside",

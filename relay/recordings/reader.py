@@ -27,7 +27,7 @@ from relay.recordings.numbers import cleaned, decimal_mark, refuse_first, to_fla
 from relay.recordings.options import ReadOptions
 from relay.recordings.rows import ROW_COLUMNS, any_of, check_rows, distances, made_up_ids, unique_bars, unique_trades
 from relay.recordings.source import BadCellError
-from relay.recordings.times import TimeParser, check_zone, find_date_order
+from relay.recordings.times import TimeParser, check_zone, find_clock_digits, find_date_order
 
 __all__ = ["DUPLICATES", "PARTIAL_BARS", "RecordedFile"]
 
@@ -177,7 +177,8 @@ class RecordedFile:
         def date_order() -> str:
             return options.date_order or find_date_order(one[0] for one in self.source.batches([positions["time"]]))
 
-        self._times = TimeParser(zone, date_order, self._note)
+        clock_digits = cache(lambda: find_clock_digits(one[0] for one in self.source.batches([positions["clock"]])))
+        self._times = TimeParser(zone, date_order, clock_digits, self._note)
         return self._convert({role: head[at][:_SAMPLE_ROWS] for role, at in positions.items()}, 0)[0]
 
     def _converted(self) -> Iterator[_Converted]:
@@ -251,6 +252,7 @@ class RecordedFile:
             flags += [pc.invert(rows["is_final"])] if "is_final" in rows else []
             rows["is_unfinished"] = any_of([pc.greater(rows["time"], closed_ns), *flags])
             _check_volume_unit(rows, is_stated="volume" in self._options.columns)
+        _check_not_contracts(rows, self.plan, self._options.columns)
         return pa.table([rows[f.name] if f.name in rows else pa.nulls(count, f.type) for f in columns], schema=columns)
 
     def _is_wanted(self, market: str) -> bool:
@@ -317,6 +319,29 @@ def _without(rows: dict[str, pa.Array], mask: pa.Array, skipped: Counter[str], r
     skipped[reason] += count
     keep = pc.invert(mask.fill_null(False))
     return {name: column.filter(keep) for name, column in rows.items()}
+
+
+def _check_not_contracts(rows: dict[str, pa.Array], plan: ColumnPlan, stated: str) -> None:
+    """Coin-margined futures count contracts, and have the base asset in the quote's place."""
+    role, *prices = ("volume", "low", "high") if plan.kind == "bars" else ("amount", "price", "price")
+    if role in stated or f"quote_{role}" not in rows:
+        return
+    base, quote, low, high = (
+        rows[name][:_SAMPLE_ROWS].cast(pa.float64()).to_numpy(zero_copy_only=False)
+        for name in (role, f"quote_{role}", *prices)
+    )
+    low, high = low * 0.999, high * 1.001
+    is_other_unit = (quote < base * low) | (quote > base * high)
+    for dollars in (1, 10, 100):
+        fits = is_other_unit & (quote * low < base * dollars) & (base * dollars < quote * high)
+        if 2 * fits.sum() > (base > 0).sum():
+            moves = (
+                f"{r.replace('quote_', '')}={at + 1},{r}=none" for r, at in plan.positions.items() if "quote_" in r
+            )
+            raise SettingsError(
+                f"expected the {role} in the base asset, found contracts worth {dollars} of the quote asset; "
+                f"pass --columns {','.join(moves)}"
+            )
 
 
 def _check_volume_unit(rows: dict[str, pa.Array], *, is_stated: bool) -> None:

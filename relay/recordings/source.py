@@ -47,6 +47,8 @@ class RawTable:
 
 def check_width(width: int) -> int:
     """Return a number of columns, or refuse it."""
+    if not width:
+        raise SettingsError("expected a file of trades or candles, found no columns")
     if width > COLUMNS_MAX:
         raise SettingsError(f"expected at most {COLUMNS_MAX} columns, found {width}; remove those that are not needed")
     return width

@@ -16,7 +16,7 @@ from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
 from relay.recordings.numbers import cleaned, refuse_first
 from relay.recordings.source import BadCellError
 
-__all__ = ["TimeParser", "check_zone", "find_date_order"]
+__all__ = ["TimeParser", "check_zone", "find_clock_digits", "find_date_order"]
 
 _SECOND, _DAY = 10**9, 86_400 * 10**9
 _UNITS = (10**9, 10**6, 10**3, 1)
@@ -54,23 +54,36 @@ def find_date_order(columns: Iterable[pa.Array]) -> str:
     return ""
 
 
+def find_clock_digits(columns: Iterable[pa.Array]) -> int:
+    """Return 6 for HHMMSS, 4 for HHMM or 2 for HH. Rows just after midnight do not show which it is."""
+    longest = 0
+    for cells in columns:
+        longest = max(longest, pc.max(pc.binary_length(cleaned(cells))).as_py() or 0)
+        if longest > 4:
+            return 6
+    return 4 if longest > 2 else 2
+
+
 class TimeParser:
     """Parses the time column of one file.
 
     Args:
         zone: of times that name none; empty if it is not known.
         date_order: called when the order of day and month matters; returns ``dmy``, ``mdy`` or empty.
+        clock_digits: called when the time of day is a number; see :func:`find_clock_digits`.
         note: receives each assumption that is made.
     """
 
-    def __init__(self, zone: str, date_order: Callable[[], str], note: Callable[[str], None]) -> None:
-        self._zone, self._date_order, self._note = zone, date_order, note
+    def __init__(
+        self, zone: str, date_order: Callable[[], str], clock_digits: Callable[[], int], note: Callable[[str], None]
+    ) -> None:
+        self._zone, self._date_order, self._clock_digits, self._note = zone, date_order, clock_digits, note
 
     def parse(self, cells: pa.Array, clock: pa.Array | None = None) -> pa.Array:
         """Return nanoseconds; ``clock`` is the time of day where it has a column of its own."""
         if clock is not None:
             days = pc.replace_substring_regex(cleaned(cells), r"[ T]00:00:00(\.0+)?$", "")
-            cells = pc.binary_join_element_wise(days, _clock_text(cleaned(clock)), " ")
+            cells = pc.binary_join_element_wise(days, self._clock_text(cleaned(clock)), " ")
         times = self._by_column(cells)
         if times is None:
             cells = cleaned(cells)
@@ -79,6 +92,15 @@ class TimeParser:
             times = self._by_cell(cells)
         refuse_first(pc.or_(pc.less(times, TIME_NS_MIN), pc.greater(times, TIME_NS_MAX)), cells, _EXPECTED)
         return times
+
+    def _clock_text(self, clock: pa.Array) -> pa.Array:
+        """Restore the leading zeros that a time of day loses as a number."""
+        if not pc.all(pc.ascii_is_decimal(clock)).as_py():
+            return clock
+        digits = self._clock_digits()
+        if (pc.min(pc.binary_length(clock)).as_py()) < digits or digits == 2:
+            self._note(f"the time of day is read as {'HHMMSS'[:digits]}")
+        return pc.ascii_lpad(clock, digits, "0")
 
     def _by_column(self, cells: pa.Array) -> pa.Array | None:
         """The usual forms, without a Python object for each row."""
@@ -178,10 +200,3 @@ def _in_one_unit(values: pa.Array) -> pa.Array | None:
         if bounds["min"] is None or TIME_NS_MIN <= bounds["min"] * unit <= bounds["max"] * unit <= TIME_NS_MAX:
             return pc.multiply(values, unit)
     return None
-
-
-def _clock_text(clock: pa.Array) -> pa.Array:
-    """Restore the leading zeros that an HHMMSS or HHMM column loses as a number."""
-    if not pc.all(pc.ascii_is_decimal(clock)).as_py():
-        return clock
-    return pc.ascii_lpad(clock, 6 if pc.max(pc.binary_length(clock)).as_py() > 4 else 4, "0")

@@ -218,3 +218,56 @@ def test_a_mutated_file_is_read_or_refused_and_never_crashes(opened, data):
         assert len(opened(bytes(content)).read())
     except SettingsError as error:
         assert "expected" in str(error)
+
+
+@pytest.mark.parametrize(
+    ("content", "role"),
+    [
+        (f"{T}000,42000,42010,41990,42005,840,{T + 59}999,2,10,840,2,0\n", "volume"),
+        (f"{T}000,42000,42010,41990,42005,840,{T + 59}999,2,10,840,2,0\n", "buy_volume"),
+        (f"7,42000,840,2,{T}000,true\n", "amount"),
+    ],
+)
+def test_contracts_are_refused_with_the_columns_that_give_the_base_asset(opened, content, role):
+    with pytest.raises(SettingsError, match="contracts worth 100") as refused:
+        opened(content)
+    advice = str(refused.value).split("pass --columns ")[1].partition(";")[0]
+    assert values(opened(content, columns=advice), role) == [(2,)]
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        f"id,price,qty,base_qty,time,is_buyer_maker\n7,42000,840,2,{T}000,true\n",
+        f"time,price,size,homeNotional\n{T},42000,2,2.0\n",
+        "Date,Trade Time,Price,Amount\n2024-01-15,13:00:00,42000,2\n",
+        "Date,Timestamp,Price,Amount\n20240115,13:00:00,42000,2\n",
+        "date,hour,price,amount\n2024-01-15,13,42000,2\n",
+        f"2024-01-15,2024-01-16,1\nid,time,price,amount\n7,{T},42000,2\n",
+    ],
+)
+def test_time_and_amount_come_from_the_right_columns(opened, content):
+    assert values(opened(content, **UTC), "time amount") == [(T * 10**9, 2)]
+
+
+def test_a_numeric_time_of_day_has_one_meaning_in_the_whole_file(opened, monkeypatch):
+    monkeypatch.setattr(delimited, "_BLOCK_BYTES", 64)
+    file = opened("date,time,price,amount\n" + "20240115,130,1,2\n" * 9 + "20240115,130000,1,2\n", **UTC)
+    assert set(values(file, "time")) == {((T - 13 * 3600 + 90) * 10**9,), (T * 10**9,)}
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        (f"time,price,quantity,amount\n{T},42000,0.5,21000\n", "--columns amount=NAME"),
+        (f"time,asset,price,amount\n{T},BTC,42000,1\n{T},ETH,2200,1\n", "--columns symbol=asset"),
+        (f"time,exchange,symbol,price,amount\n{T},x,BTCUSD,2,1\n{T},y,BTCUSD,2,1\n", "--columns symbol=exchange"),
+        (json.dumps({"result": {"symbol": "ETHUSD", "list": [[T * 1000, 2, 3, 1, 2, 5, 10]]}}), "ETHUSD.*--symbol"),
+        (json.dumps({"ticker": "ETH/USD.KRAKEN", "ticks": [{"time": T, "price": 1, "amount": 2}]}), "ETH.*--symbol"),
+        ("{}", "no columns"),
+        ("[[]]", "no columns"),
+    ],
+)
+def test_another_market_or_unit_and_empty_json_are_refused(opened, content, message):
+    with pytest.raises(SettingsError, match=message):
+        opened(content).read()
