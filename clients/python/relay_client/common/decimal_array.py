@@ -7,6 +7,8 @@ subtracted. This column calculates in 256 bits and returns decimal(38,18) again.
 from __future__ import annotations
 
 from collections.abc import Callable
+from decimal import Context, Decimal
+from itertools import accumulate
 from typing import Any
 
 import pandas as pd
@@ -18,6 +20,8 @@ __all__ = ["DecimalDtype"]
 _STORED, _OPERAND = pa.decimal128(38, 18), pa.decimal256(37, 18)
 """The product or quotient of two operands has 75 digits; Arrow's limit is 76."""
 _Plain: Any = pd.arrays.ArrowExtensionArray
+_WIDE, _STEP = Context(prec=76), Decimal("1e-18")
+_RUNNING = {"cumsum": _WIDE.add, "cumprod": _WIDE.multiply, "cummin": _WIDE.min, "cummax": _WIDE.max}
 
 
 class DecimalDtype(pd.ArrowDtype):  # type: ignore[misc]
@@ -61,6 +65,17 @@ class DecimalArray(_Plain):  # type: ignore[misc]
     __sub__, __rsub__ = _widening("__sub__"), _widening("__rsub__")
     __mul__, __rmul__ = _widening("__mul__"), _widening("__rmul__")
     __truediv__, __rtruediv__ = _widening("__truediv__"), _widening("__rtruediv__")
+
+    def _accumulate(self, name: str, *, skipna: bool = True, **options: Any) -> Any:
+        """Arrow has no cumulative functions for decimals."""
+        values = pa.chunked_array(self.__arrow_array__()).combine_chunks()
+        if values.type != _STORED:
+            return super()._accumulate(name, skipna=skipna, **options)
+        counts = values.is_valid()
+        if not skipna:
+            counts = pc.cumulative_min(counts.cast(pa.int8())).cast(pa.bool_())
+        totals = [_WIDE.quantize(one, _STEP) for one in accumulate(values.filter(counts).to_pylist(), _RUNNING[name])]
+        return DecimalArray(pc.replace_with_mask(pa.nulls(len(values), _STORED), counts, pa.array(totals, _STORED)))
 
 
 def _operand(value: Any, *, is_divisor: bool) -> Any:

@@ -60,6 +60,7 @@ def plot_bars(bars: pa.Table, query: HistoryQuery, shaded: Mapping[str, Iterable
             prices.axvspan(*edges, alpha=0.15, color=_COLORS[label], label=None if index else label)
     if prices.get_legend_handles_labels()[0]:
         prices.legend()
+    prices.ticklabel_format(axis="y", style="plain", useOffset=False)
     locator = dates.AutoDateLocator()
     volumes.xaxis.set(major_locator=locator, major_formatter=dates.ConciseDateFormatter(locator))
     volumes.set(xlabel="UTC", ylabel="volume")

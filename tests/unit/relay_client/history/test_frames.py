@@ -53,6 +53,10 @@ TICKS = StoredTicks(BTC, SPAN, None, ticks(range(4)))
         (lambda f: (f[["high", "low"]] - f[["high", "low"]].shift()).high, 0),
         (lambda f: f.high.resample("1h").max() - f.low.resample("1h").min(), 2),
         (lambda f: (f.high - f.low).rolling(5).mean(), 2),
+        (lambda f: (f.close * f.volume).cumsum() / f.volume.cumsum(), PRICE),
+        (lambda f: (f.high - f.low).shift().cumprod(), 2**11),
+        (lambda f: f.close.shift().cumsum(skipna=False).isna(), True),
+        (lambda f: f.volume.cumsum().cummax() - f.volume.cumsum().cummin(), 11 * VOLUME),
         (lambda f: pickle.loads(pickle.dumps(f)).high - f.low, 2),
     ],
 )
@@ -94,6 +98,7 @@ def test_the_notebook_view_escapes_text_and_the_chart_shows_what_is_missing(monk
     assert bars._repr_html_().count("<tr>") == 12
     axes = bars.plot()
     assert (len(axes.containers[0]), axes.get_legend_handles_labels()[1]) == (12, ["missing"])
+    assert all(float(label.get_text()) > 64_000 for label in axes.get_yticklabels())
 
 
 @pytest.mark.parametrize("form", ["csv", "parquet", "arrow", "json"])
