@@ -61,3 +61,7 @@ __all__ = [
     "try_send",
     "unsubscribe",
 ]
+
+# Released names.
+Passage, RingIntake, redial = SocketForwarder, RingReceiver, reconnect
+__all__ += ["Passage", "RingIntake", "redial"]

@@ -30,3 +30,13 @@ def test_a_released_metric_counts_along(names):
     counters = Counters()
     counters.add(current, 3)
     assert counters.snapshot() == {current: 3, released: 3}
+
+
+def test_the_transport_package_keeps_its_released_exports():
+    from relay import transport
+
+    assert (transport.Passage, transport.RingIntake, transport.redial) == (
+        transport.SocketForwarder,
+        transport.RingReceiver,
+        transport.reconnect,
+    )
