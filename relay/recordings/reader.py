@@ -168,7 +168,7 @@ class RecordedFile:
             if cell[-1].isdigit() or cell[0].isdigit()
         )
         self._mark = _MARKS[options.decimal] or decimal_mark(
-            cells, may_group_by_point="semicolon" in self.source.container
+            cells, may_group_by_point=any(name in self.source.container for name in ("semicolon", "tab"))
         )
         name = self._name(positions.get("clock", positions["time"])).lower()
         zone = self._zone or ("UTC" if ("utc" in name or "gmt" in name) and not any(map(str.isdigit, name)) else "")

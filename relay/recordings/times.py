@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+import time
 from collections.abc import Callable, Iterable
 from datetime import date
 from decimal import Decimal
@@ -138,7 +139,7 @@ class TimeParser:
         if re.fullmatch(r"\d+([.,]\d*)?|\d[.,]\d{9,}e\+?\d\d?", text):
             number = Decimal(text.replace(",", "."))
             for unit in _UNITS:
-                if TIME_NS_MIN <= number * unit <= TIME_NS_MAX:
+                if TIME_NS_MIN <= number * unit <= _latest_ns(unit):
                     return int(number * unit), True
         found = _TEXT.fullmatch(text)
         if found is None:
@@ -194,9 +195,14 @@ class TimeParser:
         return early.cast(pa.int64())
 
 
+def _latest_ns(unit: int) -> int:
+    """Read as seconds, a date and hour such as 2024010109 would be years in the future."""
+    return time.time_ns() + 365 * _DAY if unit == _SECOND else TIME_NS_MAX
+
+
 def _in_one_unit(values: pa.Array) -> pa.Array | None:
     bounds = pc.min_max(values).as_py()
     for unit in _UNITS:
-        if bounds["min"] is None or TIME_NS_MIN <= bounds["min"] * unit <= bounds["max"] * unit <= TIME_NS_MAX:
+        if bounds["min"] is None or TIME_NS_MIN <= bounds["min"] * unit <= bounds["max"] * unit <= _latest_ns(unit):
             return pc.multiply(values, unit)
     return None

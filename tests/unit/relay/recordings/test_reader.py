@@ -271,3 +271,13 @@ def test_a_numeric_time_of_day_has_one_meaning_in_the_whole_file(opened, monkeyp
 def test_another_market_or_unit_and_empty_json_are_refused(opened, content, message):
     with pytest.raises(SettingsError, match=message):
         opened(content).read()
+
+
+def test_a_date_with_its_hour_is_not_epoch_seconds(opened):
+    times = opened(timed("2024010109", "2024010110"), timezone="UTC").read()["time"].to_pylist()
+    assert times == [1_704_099_600 * 10**9, 1_704_103_200 * 10**9]
+
+
+def test_a_point_that_may_group_thousands_is_refused_in_a_tab_separated_file(opened):
+    with pytest.raises(SettingsError, match="--decimal"):
+        opened("time\tprice\tamount\n1704099600\t42.000\t3\n").read()
