@@ -152,8 +152,41 @@ def test_strangers_are_refused(nodes):
     assert (first.propose(b"x"), len(first.status().members)) == (1, 1)
 
 
-def test_a_failing_state_machine_wedges_its_node(nodes):
-    node = nodes.start(0, background=False)
+@pytest.mark.parametrize("background", [False, True])
+def test_waiting_while_holding_the_machine_is_refused_and_has_no_effect(nodes, background, caplog):
+    node = nodes.start(0, background=background)
+    with node.read():
+        first = node.submit(b"a")
+        first.add_done_callback(lambda _: node.propose(b"?", timeout=5))
+        first.add_done_callback(lambda _: node.submit(b"c"))
+        node.submit(b"b")
+        for call in (node.tick, node.close, node.transfer, node.wait_ready, lambda: node.propose(b"?")):
+            with pytest.raises(RuntimeError, match="use submit"):
+                call()
+    node.propose(b"")
+    node.propose(b"d")
+    assert nodes.machines[0].text == b"abcd"
+    assert "use submit" in caplog.text
+
+
+def test_a_snapshot_of_the_wrong_type_wedges_its_node(nodes):
+    node = nodes.start(0, background=False, snapshot_every=2)
+    nodes.machines[0].snapshot = lambda: "text"
+    with pytest.raises(raft.WedgedError, match="return bytes, found str"):
+        node.propose(b"x")
+
+
+def test_a_mistyped_folder_is_neither_created_nor_called_damaged(nodes):
+    with pytest.raises(accel.ArgumentError, match="check the path"):
+        raft.recover(Journal(), nodes.folder / "1")
+    with pytest.raises(accel.ArgumentError, match="bootstrap=True"):
+        nodes.start(1, join=[])
+    assert not (nodes.folder / "1").exists()
+
+
+@pytest.mark.parametrize("background", [False, True])
+def test_a_failing_state_machine_wedges_its_node(nodes, background):
+    node = nodes.start(0, background=background)
     for command in (b"fail", b"next"):
         with pytest.raises(raft.WedgedError, match="broken"):
             node.propose(command)

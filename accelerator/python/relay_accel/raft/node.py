@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from os import PathLike
+from pathlib import Path
 from typing import Any, Generic, Protocol, Self, TypeVar
 
 from relay_accel._native import AccelError, ArgumentError
@@ -77,6 +78,8 @@ class Node(Generic[T]):
     ) -> None:
         self._machine, self._election_s = machine, election_timeout
         state, seeds = machine.snapshot() if bootstrap else None, [join] if isinstance(join, str) else list(join)
+        if not (bootstrap or seeds or any(Path(folder).glob("*"))):
+            raise invalid(f"{folder} holds no node yet; pass join=[...], or bootstrap=True to found a cluster")
         self._handle = NodeHandle(
             folder, address, bind, seeds, state, secret, max(0, int(election_timeout * 1e9)), max(0, snapshot_every)
         )
@@ -85,6 +88,7 @@ class Node(Generic[T]):
         self._changed, self._closed = threading.Condition(), threading.Event()
         self._pending: dict[tuple[int, int], Future[Any]] = {}
         self._applied = 0
+        self._holder: int | None = None
         self._failure: str | None = None
         self._saver: threading.Thread | None = None
         self._applier = threading.Thread(target=self._run, name="raft-apply", daemon=True) if background else None
@@ -113,12 +117,16 @@ class Node(Generic[T]):
             NotLeaderError, BusyError: the command had no effect.
             LeadershipLostError, TimeoutError: it may still take effect.
         """
+        self._check_may_wait()
         future = self.submit(command, term=term)
         self._wait(future.done, timeout)
         return future.result()
 
     def submit(self, command: bytes, *, term: int | None = None) -> Future[T]:
-        """Like :meth:`propose`, without waiting. ``asyncio.wrap_future`` makes the result awaitable."""
+        """Like :meth:`propose`, without waiting. ``asyncio.wrap_future`` makes the result awaitable.
+
+        This is the only request allowed within the future's callbacks and within :meth:`read`.
+        """
         with self._changed:
             self._check()
             return self._track(self._handle.propose(command, term))
@@ -136,7 +144,8 @@ class Node(Generic[T]):
             self._wait(lambda: self._handle.read_index(ticket) is not None, timeout)
             index = self._handle.read_index(ticket) or self.status().commit
             self._wait(lambda: self._applied >= index, timeout)
-            yield ticket[0]
+            with self._holding():
+                yield ticket[0]
 
     def wait_ready(self, timeout: float | None = 30) -> None:
         """Wait until this node votes, knows a leader, and has applied what it knows to be committed."""
@@ -149,6 +158,7 @@ class Node(Generic[T]):
 
     def transfer(self, to: int | None = None) -> bool:
         """Hand leadership to a member's id, by default the most up-to-date one; return whether another node leads."""
+        self._check_may_wait()
         self._handle.transfer(to)
         with suppress(TimeoutError):
             self._wait(lambda: self.leader_term is None and bool(self.status().leader), 2 * self._election_s)
@@ -157,6 +167,7 @@ class Node(Generic[T]):
 
     def remove(self, member: int, *, timeout: float | None = None) -> None:
         """On the leader: remove another member, by id, for good."""
+        self._check_may_wait()
         with self._changed:
             future = self._track(self._handle.remove(member))
         self._wait(future.done, timeout)
@@ -172,7 +183,8 @@ class Node(Generic[T]):
         Raises:
             WedgedError: the node has stopped.
         """
-        with self._changed:
+        self._check_may_wait()
+        with self._changed, self._holding():
             self._check()
             try:
                 self._apply()
@@ -192,6 +204,7 @@ class Node(Generic[T]):
         """Stop; the node remains a member. A leader first hands over, which spares the others an election timeout."""
         if self._closed.is_set():
             return
+        self._check_may_wait()
         with suppress(NotLeaderError, ArgumentError, WedgedError):
             if hand_over:
                 self.transfer()
@@ -221,8 +234,11 @@ class Node(Generic[T]):
         leader_term, is_snapshot_due, self._failure = self._handle.state()
         self._abandon(leader_term)
         if is_snapshot_due and not (self._saver and self._saver.is_alive()):
+            state: object = self._machine.snapshot()
+            if not isinstance(state, bytes):
+                raise TypeError(f"expected snapshot() to return bytes, found {type(state).__name__}")
             self._saver = threading.Thread(
-                target=self._save, args=(self._applied, self._machine.snapshot()), name="raft-snapshot", daemon=True
+                target=self._save, args=(self._applied, state), name="raft-snapshot", daemon=True
             )
             self._saver.start()
 
@@ -240,13 +256,31 @@ class Node(Generic[T]):
 
     def _abandon(self, leader_term: int | None) -> None:
         while self._pending and (oldest := next(iter(self._pending)))[0] != leader_term:
-            self._pending.pop(oldest).set_exception(LeadershipLostError(_UNKNOWN))
+            error = LeadershipLostError(_UNKNOWN) if self._failure is None else WedgedError(self._failure)
+            self._pending.pop(oldest).set_exception(error)
+
+    @contextmanager
+    def _holding(self) -> Iterator[None]:
+        self._holder = threading.get_ident()
+        try:
+            yield
+        finally:
+            self._holder = None
+
+    def _check_may_wait(self) -> None:
+        """The thread that holds the machine would wait for itself, or apply later entries before earlier ones."""
+        if self._holder == threading.get_ident():
+            raise RuntimeError(
+                "cannot wait for the node inside read(), the state machine or a future's callback; "
+                "use submit(), or make this call afterwards"
+            )
 
     def _check(self) -> None:
         if self._failure is not None:
             raise WedgedError(self._failure)
 
     def _wait(self, is_met: Callable[[], bool], timeout: float | None) -> None:
+        self._check_may_wait()
         deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
         with self._changed:
             while not is_met():
@@ -273,6 +307,8 @@ def recover(machine: StateMachine[object], folder: str | PathLike[str]) -> None:
 
     The whole log is applied, committed or not. Only the last leader is sure to hold every acknowledged command.
     """
+    if not any(Path(folder).glob("*")):
+        raise invalid(f"expected a node's files in {folder}, found none; check the path")
     snapshot, commands = read_folder(folder)
     if snapshot is None:
         raise invalid(f"{folder} never received its cluster's state; use another member's folder")
