@@ -178,3 +178,15 @@ def test_high_water_marks_of_sockets_are_outcomes():
 def test_an_example_runs(name, last_line):
     script = Path(__file__).resolve().parents[3] / "examples" / f"{name}.py"
     assert subprocess.check_output([sys.executable, script], text=True).splitlines()[-1] == last_line
+
+
+def test_closing_before_a_paused_reader_has_room_is_a_loss_and_ends_its_loop():
+    with net.Subscription(ANY, window=65_536, naks_max=0) as subscription:
+        with net.Publication(subscription.address, linger=0) as publication:
+            publication.put(b"first", timeout=60)
+            publication.put(bytes(500_000), timeout=60)
+        assert subscription.get(timeout=60) == b"first"
+        with pytest.raises(net.LossError):
+            subscription.get(timeout=60)
+        with pytest.raises(EOFError):
+            subscription.get(timeout=60)

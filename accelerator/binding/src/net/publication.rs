@@ -133,7 +133,12 @@ impl PublicationHandle {
             endpoint.engine.end();
             endpoint.transmit();
         })?;
-        super::wait(py, &self.0, Some(linger), |one| one.receivers() == 0)
+        let has_drained = super::wait(py, &self.0, Some(linger), |one| one.receivers() == 0);
+        self.with(|endpoint| {
+            endpoint.engine.abandon();
+            endpoint.transmit();
+        })?;
+        has_drained
     }
 
     fn add_destination(&self, address: &str) -> PyResult<()> {

@@ -17,7 +17,7 @@ pub use self::options::{FlowControl, Options};
 use self::receivers::{Receiver, Receivers};
 use self::retransmits::Retransmits;
 use crate::engine::require;
-use crate::stream::{INTERVAL, Stream};
+use crate::stream::{HEADER, INTERVAL, Stream};
 use crate::{Engine, Event, MILLISECOND, Outbox, Refusal, Report};
 
 /// New data in one tick: about two full segmentation offloads.
@@ -43,6 +43,7 @@ pub struct Publication {
     sent: u64,
     is_setup_wanted: bool,
     is_ending: bool,
+    is_abandoned: bool,
     setup_at: u64,
     heartbeat_at: u64,
     heartbeat_interval: u64,
@@ -76,6 +77,7 @@ impl Publication {
             sent: 0,
             is_setup_wanted: false,
             is_ending: false,
+            is_abandoned: false,
             setup_at: 0,
             heartbeat_at: 0,
             heartbeat_interval: INTERVAL,
@@ -123,6 +125,12 @@ impl Publication {
     /// Ends the stream. Each receiver leaves when it has everything, so keep ticking until none is left.
     pub fn end(&mut self) {
         (self.is_ending, self.heartbeat_at, self.heartbeat_interval) = (true, 0, FIRST_HEARTBEAT);
+    }
+
+    /// Ends the stream without what flow control still holds back; receivers report that as lost. Tick once more.
+    pub fn abandon(&mut self) {
+        self.end();
+        self.is_abandoned = true;
     }
 
     /// Sends to one more address, from the current position on.
@@ -282,7 +290,9 @@ impl Publication {
 
     fn send_data(&mut self, now: u64, to: SocketAddr, outbox: &mut Outbox) -> u64 {
         let (start, limit) = (self.sent, self.limit().min(self.log.tail));
-        while let Some((datagram, end)) = self.log.datagram(self.sent..limit) {
+        while !self.is_abandoned
+            && let Some((datagram, end)) = self.log.datagram(self.sent..limit)
+        {
             if self.sent - start >= SEND_BURST {
                 return now;
             }
@@ -293,10 +303,13 @@ impl Publication {
             return u64::MAX;
         }
         if now >= self.heartbeat_at {
-            let end = if self.is_ending && self.sent == self.log.tail { data::END_OF_STREAM } else { 0 };
+            // The smallest gap marks the loss. The real tail could overrun a receiver, which would drop what it holds.
+            let position = if self.is_abandoned { self.log.tail.min(self.sent + HEADER as u64) } else { self.sent };
+            let is_last = self.is_abandoned || (self.is_ending && self.sent == self.log.tail);
+            let end = if is_last { data::END_OF_STREAM } else { 0 };
             outbox.frame(
                 to,
-                &DataFrame { header: self.stream.header(self.sent, data::BEGIN | data::END | end), payload: None },
+                &DataFrame { header: self.stream.header(position, data::BEGIN | data::END | end), payload: None },
             );
             self.heartbeat_interval = (4 * self.heartbeat_interval).min(INTERVAL);
             self.heartbeat_at = now + self.heartbeat_interval;

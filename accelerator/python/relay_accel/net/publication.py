@@ -123,7 +123,7 @@ class Publication(UdpEndpoint):
         return self._handle.wait(timeout)
 
     def flush(self, timeout: float | None = None) -> bool:
-        """Wait until all receivers have read everything; return False on timeout, or if there is no receiver."""
+        """Wait until the connected receivers have read everything; return False on timeout, or if there is none."""
         return self._handle.flush(timeout)
 
     def forward(self, receiver: Receiver, only: PrefixFilter | None = None) -> None:
