@@ -169,7 +169,7 @@ class ManagerSettings(ApplicationSettings):
     @property
     def is_member(self) -> bool:
         """Whether the files are those of a member of a cluster."""
-        return any(self.raft_folder.glob("wal_*.log"))
+        return (self.raft_folder / "node").exists() or any(self.raft_folder.glob("wal_*.log"))
 
     def broker_limits(self) -> BrokerLimits:
         """Return the broker's times; three repeats of an offer may be missed."""

@@ -7,6 +7,7 @@ import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -40,7 +41,7 @@ def explained(settings: ManagerSettings) -> Iterator[None]:
             raise StorageError(f"{settings.raft_folder}: {error}; fix the cause and restart, or {_REJOIN}") from error
         advice = {
             "DAMAGED": f"; {_REJOIN}",
-            "WRONG_CLUSTER": f"; correct --join, or {_REJOIN}",
+            "WRONG_CLUSTER": f"; correct --join, stop the other cluster if it is obsolete, or {_REJOIN}",
             "WRONG_SECRET": f"; {_SHARE_FILE} (here: {settings.cluster_secret_file or 'not set'})",
         }
         raise SettingsError(f"{error}{advice.get(error.code, '')}") from error
@@ -65,21 +66,25 @@ def open_replica(settings: ManagerSettings) -> Iterator[Replica]:
 
 def start_node(settings: ManagerSettings, replica: Replica, is_stopping: Callable[[], bool]) -> Node[Applied] | None:
     """Start the node, waiting for a member to answer if it is new; None if the process is stopped first."""
-    secret, is_reported = _read_secret(settings.cluster_secret_file), False
+    start = partial(
+        Node,
+        replica,
+        settings.raft_folder,
+        settings.cluster_address,
+        bootstrap=settings.cluster,
+        secret=_read_secret(settings.cluster_secret_file),
+        bind=settings.cluster_bind or None,
+        election_timeout=settings.election_timeout_ms / 1000,
+        snapshot_every=settings.snapshot_entries,
+        background=False,
+    )
+    if settings.cluster_join and settings.store_path.exists() and not settings.is_member:
+        # Joining would replace this table. With a cluster id of its own, the node refuses any other that answers.
+        start().close(hand_over=False)
+    is_reported = False
     while not is_stopping():
         try:
-            node = Node(
-                replica,
-                settings.raft_folder,
-                settings.cluster_address,
-                join=settings.cluster_join,
-                bootstrap=settings.cluster,
-                secret=secret,
-                bind=settings.cluster_bind or None,
-                election_timeout=settings.election_timeout_ms / 1000,
-                snapshot_every=settings.snapshot_entries,
-                background=False,
-            )
+            node = start(join=settings.cluster_join)
         except BusyError as error:
             if not is_reported:
                 _log.warning("waiting_for_cluster", reason=str(error))
@@ -95,6 +100,7 @@ def set_aside_for_rejoin(settings: ManagerSettings) -> None:
     """Make the next start that of a new node."""
     if not set(settings.cluster_join) - {settings.cluster_address}:
         raise SettingsError("--rejoin needs another manager to copy from; add --join HOST:PORT")
+    _read_secret(settings.cluster_secret_file)
     with explained(settings), _locked(settings):
         _set_aside(settings.raft_folder)
 
