@@ -22,7 +22,9 @@ from rich.markup import escape
 from relay.config import load_settings
 from relay.errors import RetryableError, SettingsError
 from relay.observability.console import table_console
+from relay.protocol.periods import align_down_ns
 from relay.protocol.tickers import parse_ticker
+from relay.protocol.times import format_ns, parse_iso_ns
 from relay.recordings.options import ReadOptions, read_options
 from relay.supervisor.children import get_json
 from relay.supervisor.data_folder import read_state
@@ -199,7 +201,8 @@ def _first_range(settings: UpSettings) -> list[str]:
         return ["--last", "2h", "--period", "1m"]
     url = f"http://{settings.host}:{settings.ports.simulation}/control/health"
     recording = get_json(url)["recordings"][0]
-    return ["--start", recording["start"], "--end", recording["end"], "--period", f"{recording['period_seconds']}s"]
+    start = format_ns(align_down_ns(parse_iso_ns(recording["start"]), recording["period_seconds"]))
+    return ["--start", start, "--end", recording["end"], "--period", f"{recording['period_seconds']}s"]
 
 
 def _first_view(settings: UpSettings) -> str:
@@ -212,12 +215,17 @@ def _first_view(settings: UpSettings) -> str:
 def _print_next_steps(settings: UpSettings, console: Console) -> None:
     data = "" if settings.data_folder == Path(".data") else f" --data {shlex.quote(str(settings.data_folder))}"
     relay = own_command()
-    console.print(
-        "\n[bold]The platform is up.[/bold] In another terminal:\n"
-        f"  {relay} history ETH/USDT.BINANCE --last 6h --period 5m\n"
-        f"  {relay} history BTC/USD.KRAKEN --last 1d --period 15m --output bars.parquet\n"
-        f"  {relay} watch BTC/USDT.BINANCE BTC/USD.KRAKEN\n"
-        f"  {relay} symbols --exchange COINBASE\n"
-        f"  {relay} status{data}\n"
-        f"Logs: {settings.data_folder / 'logs'}   Stop: Ctrl-C"
-    )
+    commands = [
+        "history ETH/USDT.BINANCE --last 6h --period 5m",
+        "history BTC/USD.KRAKEN --last 1d --period 15m --output bars.parquet",
+        "watch BTC/USDT.BINANCE BTC/USD.KRAKEN",
+        "symbols --exchange COINBASE",
+    ]
+    if settings.replay_file is not None:
+        commands = [
+            shlex.join(["history", settings.replay_ticker, *_first_range(settings), "--output", "bars.parquet"])
+        ]
+    console.print("\n[bold]The platform is up.[/bold] In another terminal:")
+    for command in (*commands, f"status{data}"):
+        console.print(f"  {relay} {command}", soft_wrap=True, markup=False)
+    console.print(f"Logs: {settings.data_folder / 'logs'}   Stop: Ctrl-C")

@@ -73,6 +73,7 @@ class Supervisor:
                 raise SettingsError(
                     f"port {port} ({name}) is taken{holder}; stop it, or set RELAY_UP_PORTS__{name.upper()}"
                 )
+        self._data.claim(is_live=settings.live)
         adopt_moved_tables(settings.tables(), report=self._report)
         java = find_java()
         jars = {group: ensure_jars(group, java, report=self._report) for group in ("kafka", "spark")}

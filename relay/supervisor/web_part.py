@@ -40,7 +40,9 @@ def web_part(
         "RELAY_WEB_EXCHANGES": json.dumps(settings.exchanges),
     }
     if not settings.live:
-        environment["RELAY_WEB_LABEL"] = "Recorded data" if settings.replay_file else "Simulated data"
+        environment["RELAY_WEB_LABEL"] = (
+            f"Simulated, except {settings.replay_ticker}" if settings.replay_file else "Simulated data"
+        )
     command = (*RELAY, "web", "--address", _HOST, "--port", str(port), "--parent-pid", str(os.getpid()))
     return Part("web", command, ready_url=f"http://{_HOST}:{port}/health", environment=environment)
 
