@@ -121,7 +121,7 @@ def _print(report: Mapping[str, Sequence[Mapping[str, Any]]], options: BatchOpti
     if not any(report.values()):
         click.echo("No finished bars: the tables have no ticks for this selection. Subscribed tickers are recorded.")
     elif any(day["not_fetched"] for day in report.get("days", ())):
-        click.echo("Some candles were never fetched. Fetch them with `relay history`, then audit again.")
+        click.echo("Some candles were not compared. Fetch them with `relay history` once they are ten minutes old.")
     elif "bars" in report and not (options.output or options.store):
         click.echo("Nothing was written. Export the bars with --output FOLDER, or add them to the tables with --store.")
 

@@ -136,3 +136,13 @@ def test_progress_is_told_until_all_requests_have_ended(world):
         client.history(BTC, **bounds(minutes(0, 10)), on_progress=seen.append)
     assert (seen[-1].requests_done, seen[-1].requests_total) == (1, 1)
     assert seen[-1].covered_ns == seen[-1].wanted_ns == 10 * MINUTE_NS
+
+
+def test_stored_bars_of_an_exchange_that_is_not_served_are_returned_as_partial(world):
+    world.manager.store(minutes(0, 5))
+    world.manager.script = lambda _: (_Ready.ERROR, "UNKNOWN_EXCHANGE", [])
+    with world.client() as client:
+        bars = client.history(BTC, **bounds(minutes(0, 10)))
+        with pytest.raises(PeerError):
+            client.history(BTC, **bounds(minutes(20, 30)))
+    assert (len(bars), bars.status, bars.missing) == (5, RequestStatus.PARTIAL, (minutes(5, 10),))

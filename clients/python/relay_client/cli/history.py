@@ -31,6 +31,7 @@ _RANGES_SHOWN = 5
     help="Write to FILE.csv, .parquet, .arrow or .json instead of showing.",
 )
 @click.option("--refresh", is_flag=True, help="Ask the exchange again for stored bars, and report how many changed.")
+@click.option("--fetch/--no-fetch", default=True, help="With --no-fetch, show only what is stored.")
 @json_option
 @click.option("--chart/--no-chart", default=None, help="[default: only in a terminal]")
 @click.option("--strict", is_flag=True, help=f"Exit with {EXIT_PARTIAL} when something is missing that could exist.")
@@ -60,7 +61,7 @@ def command(
 
     if output is not None:
         check_format(output)
-    asked = {name: options.pop(name) for name in ("start", "end", "last", "period", "limit", "refresh")}
+    asked = {name: options.pop(name) for name in ("start", "end", "last", "period", "limit", "refresh", "fetch")}
     with open_client(**options) as client:
         bars = client.history(ticker, **asked, timeout=timeout)
     _check_known(bars)

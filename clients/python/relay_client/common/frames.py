@@ -81,7 +81,8 @@ def _with_decimals(table: pa.Table, convert: Callable[[pa.ChunkedArray], pa.Chun
 
 
 def _as_float(column: pa.ChunkedArray) -> pa.ChunkedArray:
-    return column.cast("float64")
+    # Arrow's direct cast misses the nearest float for about half of all prices; its parser does not.
+    return column.cast("large_string").cast("float64")
 
 
 def _narrowed(column: pa.ChunkedArray) -> pa.ChunkedArray:

@@ -122,9 +122,12 @@ def history(
             plan(stored.covered), limit=limit
         )
     except RelayError as error:
-        if not is_update:
+        if is_update:
+            return replace((yield from call(read)), warning=f"provisional bars could not be updated: {error}")
+        # Imported bars may belong to an exchange that no ingestor serves.
+        if error.code != ErrorCode.UNKNOWN_EXCHANGE or not stored.delivered:
             raise
-        return replace((yield from call(read)), warning=f"provisional bars could not be updated: {error}")
+        return replace((yield from call(read)), status=RequestStatus.PARTIAL, warning=f"{error.code}: {error}")
     return (yield from call(lambda: read(outcomes)))
 
 

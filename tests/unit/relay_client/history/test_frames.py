@@ -130,3 +130,9 @@ def test_markets_are_found_by_their_usual_names():
         suggestion("XBT/USD.KRAKEN", known) == suggestion("BTC/UDS.KRAKEN", known) == "; did you mean BTC/USD.KRAKEN?"
     )
     assert suggestion("QQQ/WWW.KRAKEN", known) == ""
+
+
+@pytest.mark.parametrize("price", ["0.00141557", "64400.12345678", "0.000000000000000001", "0"])
+def test_a_float_is_the_nearest_to_its_decimal(price):
+    bars = replace(BARS, _bars=bar_rows(SPAN, price=price).select(BAR_COLUMNS))
+    assert bars.to_pandas(numbers="float").close.iloc[0] == bars.to_polars(numbers="float")["close"][0] == float(price)
