@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
-from contextlib import ExitStack, closing
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
 import click
+from py4j.protocol import Py4JJavaError
+from pyspark.errors import PySparkException
 from rich.table import Table
 from rich.text import Text
 
-from relay.errors import PeerError, SettingsError
+from relay.errors import PeerError, SettingsError, StorageError
 from relay.eventlog.kafka import KafkaEventLog
 from relay.observability.console import table_console
 from relay.protocol.periods import align_up_ns, parse_period
@@ -60,7 +63,7 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
     with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors("opening market.ticks"):
         if open_table(catalog.current(), TICKS_TABLE) is None:
             raise SettingsError("the catalog has no table market.ticks; name the platform's folder with --data")
-    with ExitStack() as opened:
+    with _spark_errors(name), ExitStack() as opened:
         store = None
         if options.store:
             log = opened.enter_context(closing(KafkaEventLog(settings.log_bootstrap_servers, client_id=name)))
@@ -78,6 +81,17 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
     else:
         _print(report, options)
     return int(bool(report.get("disagreements")))
+
+
+@contextmanager
+def _spark_errors(name: str) -> Iterator[None]:
+    """Report a failure in Spark by its reason, without the JVM's stack."""
+    try:
+        yield
+    except (Py4JJavaError, PySparkException) as error:
+        text = error.java_exception.toString() if isinstance(error, Py4JJavaError) else str(error)
+        reason = text.strip().partition("\n")[0]
+        raise StorageError(f"{name} failed in Spark: {reason}") from error
 
 
 def _selected(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
@@ -106,9 +120,15 @@ def _time_ns(option: str, text: str | None, default: int) -> int:
 def _new_folder(output: str | None) -> str | None:
     if output is None or "://" in output:
         return output
-    if Path(output).exists():
-        raise SettingsError(f"expected a new folder for --output, but {output} exists; choose another name")
-    return f"file://{Path(output).resolve()}"
+    folder = Path(output).resolve()
+    try:
+        if folder.exists():
+            raise SettingsError(f"expected a new folder for --output, but {output} exists; choose another name")
+        # Spark would notice only after it has computed every bar.
+        tempfile.TemporaryDirectory(dir=next(parent for parent in folder.parents if parent.exists())).cleanup()
+    except OSError as error:
+        raise SettingsError(f"cannot create {output} for --output: {error.strerror}; choose another folder") from error
+    return f"file://{folder}"
 
 
 def _print(report: Mapping[str, Sequence[Mapping[str, Any]]], options: BatchOptions) -> None:

@@ -14,7 +14,7 @@ import pytest
 import tomlkit
 from click.testing import CliRunner
 
-from relay.errors import RetryableError, SettingsError
+from relay.errors import RetryableError, SettingsError, StorageError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC
 from relay.protocol.periods import align_down_ns
 from relay.protocol.ranges import Range
@@ -148,6 +148,13 @@ def test_the_audit_gives_each_bar_its_verdict(lake: Lake, monkeypatch, capsys):
     assert f"|{BTC}|{day['day']}|4 " in capsys.readouterr().out
 
 
+def test_a_failure_in_spark_is_reported_in_one_line(lake: Lake):
+    lake.trade(BASE_NS, 1, 1)
+    lake.commit()
+    with pytest.raises(StorageError, match=r'^rebuild-bars failed in Spark: .*scheme "nope"$'):
+        lake.run("rebuild-bars", "--output", "nope:///bars")
+
+
 @pytest.mark.parametrize(
     ("arguments", "reason"),
     [
@@ -156,6 +163,7 @@ def test_the_audit_gives_each_bar_its_verdict(lake: Lake, monkeypatch, capsys):
         (["--start", "yesterday"], "expected --start like"),
         (["--start", "2024-02-01", "--end", "2024-01-01"], "before --end"),
         (["--output", "."], "exists"),
+        (["--output", f"{__file__}/bars"], "cannot create"),
         ([], "no table market.ticks"),
     ],
 )
