@@ -75,6 +75,16 @@ def test_a_missing_range_is_fetched_by_a_click_and_the_chart_equals_the_sdk(page
     expect(page.locator("#market-list a")).to_have_text(["BTC/USDT"])
 
 
+def test_any_period_can_be_scrolled_back_while_fetches_fail(page):
+    page.tolerated = ("Failed to load resource",)
+    page.goto("/markets?ticker=BTC/USD.NOWHERE&period=30m&end=2023-05-10")
+    expect(page.locator("#placeholder")).to_contain_text("No bars are stored")
+    expect(page.locator("#notice")).to_contain_text("Unknown exchange")
+    assert of_chart(page, "series.period") == 1_800
+    page.locator("#chart").press("Home")
+    until(page, lambda: of_chart(page, "series.buckets.length") >= 600, "the second page")
+
+
 def test_a_live_bar_moves_firings_are_marked_and_ticks_are_served(page, platform):
     page.goto(f"/markets?ticker={LIVE}")
     expect(page.locator("#feed")).to_have_text("Live")

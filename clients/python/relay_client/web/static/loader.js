@@ -13,6 +13,7 @@ export class Loader {
   /** Whether the newest page has been loaded once. */
   isReady = false;
   #loadedTo = 0;
+  #readTo = 0;
   #refreshAt = 0;
   #fetches = 0;
   #isPaging = false;
@@ -38,11 +39,13 @@ export class Loader {
   async refresh() {
     const { series } = this;
     const to = series.align(Math.min(this.end, now() - CLOSING_SECONDS));
-    if (to === this.#loadedTo && now() < this.#refreshAt) return;
+    if (to === this.#readTo && now() < this.#refreshAt) return;
     const from = Math.min(this.#loadedTo || to, this.#pageBefore(to));
     if (to - from > BARS_MAX * series.period) return location.reload();
-    await this.#load(from, to, this.#loadedTo);
-    [this.#loadedTo, this.#refreshAt, this.isReady] = [to, now() + REFRESH_SECONDS, true];
+    await this.#read(from, to);
+    // A failing exchange is asked again at the next refresh; stored bars can be browsed meanwhile.
+    if (await attempt("newest", () => this.#fill(from, to, this.#loadedTo))) this.#loadedTo = to;
+    [this.#readTo, this.#refreshAt, this.isReady] = [to, now() + REFRESH_SECONDS, true];
     this.onChange();
   }
 
@@ -52,7 +55,7 @@ export class Loader {
     const [from, to] = [this.#pageBefore(buckets[0].time), buckets[0].time];
     if (buckets.length >= BARS_MAX) return notify("older", "The chart is full. Choose a date to go further back.");
     this.#isPaging = true;
-    if (from < to) await attempt("older", () => this.#load(from, to, from));
+    if (from < to) await attempt("older", () => this.#read(from, to).then(() => this.#fill(from, to, from)));
     this.#isPaging = false;
   }
 
@@ -78,8 +81,7 @@ export class Loader {
   }
 
   /** @param {number} from @param {number} to @param {number} tried earlier bars are fetched again only by a click */
-  async #load(from, to, tried) {
-    await this.#read(from, to);
+  async #fill(from, to, tried) {
     const first = this.series.within(from, to).find((bucket) => !bucket.fetched && bucket.time >= tried);
     if (first && field("auto").checked) await this.fetch(first.time, to);
   }

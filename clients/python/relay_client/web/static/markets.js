@@ -10,7 +10,9 @@ import { Series } from "./series.js";
 import { drawStrip } from "./strip.js";
 import { iso, now, seconds } from "./time.js";
 
-const PERIODS = new Map(Object.entries({ "1m": 60, "5m": 300, "15m": 900, "1h": 3600, "4h": 14400, "1d": 86400, "1w": 604800 }));
+const PERIODS = ["1m", "5m", "15m", "1h", "4h", "1d", "1w"];
+/** @type {Record<string, number>} */
+const UNIT_SECONDS = { "": 1, s: 1, m: 60, h: 3600, d: 86_400, w: 604_800 };
 const PRELOAD_BARS = 20;
 
 /** @type {Chart} */
@@ -19,8 +21,7 @@ export let chart;
 /** @param {Session} session */
 export function show({ exchanges }) {
   const ticker = parameter("ticker").trim().toUpperCase() || `BTC/${exchanges[0] === "BINANCE" ? "USDT" : "USD"}.${exchanges[0]}`;
-  const custom = /^[1-9]\d{0,5}s$/.test(parameter("period")) ? parseInt(parameter("period")) : 60;
-  const series = new Series(PERIODS.get(parameter("period")) ?? Math.max(custom, 60));
+  const series = new Series(periodSeconds(parameter("period")));
   const end = seconds(parameter("end")) < now() ? seconds(parameter("end")) : Infinity;
   const loader = new Loader(ticker, series, end, draw);
   const strip = () => drawStrip(chart, (run) => attempt("fetch", () => loader.fetch(run.from, run.to)));
@@ -74,10 +75,16 @@ export function show({ exchanges }) {
   });
 }
 
+/** Reads a period as the API does. The shortest on the chart is a minute. @param {string} text */
+function periodSeconds(text) {
+  const [, count, unit] = /^(\d{1,8})([smhdw]?)$/.exec(text) ?? ["", "1", "m"];
+  return Math.max(60, Number(count) * UNIT_SECONDS[unit]);
+}
+
 /** @param {number} period @param {number} end */
 function showControls(period, end) {
   withPreferences(() => {
-    patch(byId("periods"), [...PERIODS].map(([name, length]) => link(name, urlWith({ period: name }), length === period)));
+    patch(byId("periods"), PERIODS.map((name) => link(name, urlWith({ period: name }), periodSeconds(name) === period)));
     byId("latest").setAttribute("href", urlWith({ end: "" }));
   });
   byId("latest").hidden = end === Infinity;
