@@ -10,13 +10,14 @@ from fastapi import APIRouter, Query
 from fastapi.responses import JSONResponse, Response, StreamingResponse
 
 from relay.errors import RelayError
+from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, union
 from relay_client.async_client import AsyncClient
 from relay_client.history.outcome import Progress
 from relay_client.history.result import History
 from relay_client.web.encoding import Format, plain, table_response
-from relay_client.web.problems import api_error, parameter
+from relay_client.web.problems import ApiError, api_error, parameter
 from relay_client.web.queries import BarSpan, BarsQuery, SpanQuery, TicksQuery
 from relay_client.web.schemas import BARS, RANGES, STATISTICS, SYMBOLS, TICKS
 from relay_client.web.settings import WebSettings
@@ -39,6 +40,9 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
         """Bars that start in the range. After two minutes the answer is 503, and the fetch continues."""
         with parameter("ticker"):
             bars = await client.history(**query.bars(rows_max(query.format)), fetch=query.fetch, timeout=_WAIT_SECONDS)
+        if not len(bars) and any(request.error_code == ErrorCode.UNKNOWN_SYMBOL for request in bars.requests):
+            message = f"expected a listed market, got {query.ticker}; look it up at /api/symbols"
+            raise ApiError(404, ErrorCode.UNKNOWN_SYMBOL, message, "ticker")
         name = f"{query.ticker} {query.period}"
         return table_response(bars.to_arrow(), query.format, name=name, summary=_summary(bars))
 

@@ -62,7 +62,8 @@ def api_error(error: Exception, field: str | None = None) -> ApiError:
     code = str(getattr(error, "code", "INTERNAL"))
     is_refusal = isinstance(error, SettingsError | PeerError) and code.startswith(("INVALID", "UNSUPPORTED"))
     if code in _UNKNOWN or is_refusal:
-        return ApiError(400 if is_refusal else 404, code, str(error), "period" if "PERIOD" in code else field)
+        field = "period" if "PERIOD" in code and field != "topic" else field
+        return ApiError(400 if is_refusal else 404, code, str(error), field)
     return ApiError(
         429 if code == "OVERLOADED" else 503 if isinstance(error, RetryableError) else 502, code, str(error)
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from typing import Any
 
@@ -16,10 +17,20 @@ from relay_client.web.problems import ApiError, parameter
 __all__ = ["BarSpan", "BarsQuery", "SpanQuery", "TicksQuery"]
 
 
+def _iso_text(field: str, text: str | None) -> str | None:
+    if text is None:
+        return None
+    # The SDK would ask for a unit, which the API does not take.
+    if re.fullmatch(r"[+-]?[0-9.]+", text.strip()):
+        raise ApiError(400, "INVALID_TIME", f"{field}: expected a time such as 2026-01-31T12:00:00Z, got {text}", field)
+    # An unescaped plus sign in a URL arrives as a space.
+    return re.sub(r"(:[0-9.]+) ([0-9]{2}:?[0-9]{2})$", r"\1+\2", text)
+
+
 class SpanQuery(BaseModel):
     """A ticker and a time range."""
 
-    model_config = ConfigDict(extra="forbid")
+    model_config = ConfigDict(extra="forbid", coerce_numbers_to_str=True)
 
     ticker: str = Field(max_length=200, examples=["BTC/USDT.BINANCE"])
     start: str | None = Field(None, max_length=64, description="Inclusive; ISO 8601 with a zone, or a UTC date")
@@ -30,12 +41,13 @@ class SpanQuery(BaseModel):
         """Return the checked ticker and range as arguments for the SDK."""
         with parameter("ticker"):
             ticker = checked_ticker(self.ticker)
-        if self.end is not None:
+        start_text, end_text = _iso_text("start", self.start), _iso_text("end", self.end)
+        if end_text is not None:
             with parameter("end"):
-                parse_time_ns(self.end, what="end")
+                parse_time_ns(end_text, what="end")
         with parameter(self._range_field):
             start, end = parse_range(
-                start=self.start, end=self.end, last=self.last, unit=None, now_ns=now_ns or time.time_ns()
+                start=start_text, end=end_text, last=self.last, unit=None, now_ns=now_ns or time.time_ns()
             )
         return {"ticker": ticker, "start": start, "end": end, "unit": "ns"}
 

@@ -9,6 +9,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from relay.protocol.times import format_ns
+from relay.protocol.v1.request_pb2 import HistoryReadyNotification
 from tests.support.client_world import BTC, minutes
 from tests.support.live_world import BTC_TICK
 from tests.support.processes import wait_until
@@ -52,6 +53,21 @@ def test_a_read_without_fetch_names_what_is_missing_and_a_fetch_reports_progress
         assert [*lines][-1]["done"]["missing"] == []
 
 
+def test_an_unknown_market_is_an_error_and_not_an_empty_file(world, http, monkeypatch):
+    monkeypatch.setattr(world.manager, "script", lambda _: (HistoryReadyNotification.NOT_FOUND, "UNKNOWN_SYMBOL", []))
+    response = http.get("/api/history", params={"ticker": "NO/SUCH.BINANCE", "format": "csv", **span(0, 5)})
+    assert (response.status_code, response.json()["field"]) == (404, "ticker")
+
+
+def test_times_and_periods_as_people_type_them(http):
+    url = f"/api/history?ticker={BTC}&fetch=false&last=1h&end="
+    for end in ("2020-01-01T05:30:00+05:30", "2020-01-01 02:00+02:00", "2020-01-01 00:00Z"):
+        assert http.get(url + end).json()["missing"][0]["end"] == "2020-01-01T00:00:00Z"
+    assert "has no zone" in http.get(url + "2020-01-01 02:00").json()["message"]
+    assert http.get(url + "1700000000").json()["message"].startswith("end: expected a time such as")
+    assert '"done"' in http.post("/api/fetch", json={"ticker": BTC, "period": 60, **span(3_000, 3_002)}).text
+
+
 @pytest.mark.parametrize(
     ("path", "field"),
     [
@@ -68,6 +84,7 @@ def test_a_read_without_fetch_names_what_is_missing_and_a_fetch_reports_progress
         ("ticks?ticker=NO/SUCH.BINANCE&last=1h", "ticker"),
         ("symbols?limit=0", "limit"),
         ("statistics?exchange=a+b", "exchange"),
+        (f"stream?topic={BTC}|ohlc:0", "topic"),
         ("stream?topic=RESPONSE:1", "topic"),
     ],
 )
