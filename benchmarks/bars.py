@@ -54,7 +54,10 @@ def bar_rows(count: int, *, first: int = 0, ticker: str = TICKER, offset: int = 
         "log_offset": pa.array(np.full(count, offset, np.int64)),
         "is_fetched": pa.array(np.ones(count, bool)),
     }
-    return pa.table({name: columns[name] for name in OHLC_COLUMNS.names}, schema=OHLC_COLUMNS)
+    return pa.table(
+        {f.name: columns.get(f.name, pa.nulls(len(columns["start"]), f.type)) for f in OHLC_COLUMNS},
+        schema=OHLC_COLUMNS,
+    )
 
 
 def log_records(count: int, *, rows_each: int = 1_000, first: int = 0) -> Iterator[bytes]:

@@ -39,6 +39,9 @@ def is_capture(path: Path) -> bool:
     try:
         with gzip.open(path) as lines:
             return re.match(rb"\S+://\S+ (<-|->|<->) |[\d.]+: |configuration: ", lines.readline(65_536)) is not None
+    except FileNotFoundError:
+        # Loading it reports the missing file, which helps more than a request for --ticker.
+        return True
     except (OSError, EOFError, zlib.error):
         return False
 

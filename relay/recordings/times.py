@@ -32,6 +32,7 @@ _TEXT = re.compile(
     r"(?:[ -]?(?P<half>[ap])m)?)? ?(?P<utc>z|utc|gmt)?(?:(?P<sign>[-+])(?P<east>\d\d?):?(?P<east_minute>\d\d)?)?",
     re.ASCII,
 )
+_DATE_AND_HOUR = re.compile(r"(19|20)\d\d[01]\d[0-3]\d[0-2]\d")
 _EXPECTED = "a time between 1985 and 2100"
 
 
@@ -139,7 +140,11 @@ class TimeParser:
         if re.fullmatch(r"\d+([.,]\d*)?|\d[.,]\d{9,}e\+?\d\d?", text):
             number = Decimal(text.replace(",", "."))
             for unit in _UNITS:
-                if TIME_NS_MIN <= number * unit <= _latest_ns(unit):
+                if (
+                    TIME_NS_MIN
+                    <= number * unit
+                    <= (_latest_ns(unit) if _DATE_AND_HOUR.fullmatch(text) else TIME_NS_MAX)
+                ):
                     return int(number * unit), True
         found = _TEXT.fullmatch(text)
         if found is None:

@@ -43,7 +43,7 @@ def platform_parts(
     jobs = (*settings.jobs, *(("maintenance",) if settings.maintenance else ()))
     # Not in the settings file: the stream jobs take all of the cluster's cores, so batch jobs run on a local master.
     master = ("--master", cluster.url) if cluster else ()
-    level = ("--log-level", settings.log_level)
+    level = () if settings.log_level == "INFO" else ("--log-level", settings.log_level)
     parts = [
         Part(
             "kafka",

@@ -117,7 +117,7 @@ def test_it_ends_when_its_parent_is_gone(tmp_path: Path) -> None:
     [
         (["--ticker", "XRP/ETH.BINANCE"], "there is no --replay"),
         (["--replay", "a.csv"], "needs --ticker"),
-        (["--replay", "a.csv", "--ticker", "XRP/ETH.BINANCE"], "there is no file a.csv"),
+        (["--replay", "a.csv", "--ticker", "XRP/ETH.BINANCE"], "found no such file"),
         (["--replay", "a.csv", "--ticker", "xrp"], "expected a ticker"),
         (["--port", "70000"], "70000"),
         (["--live-from", "2026-01-01T00:00:00Z"], "there is no --live-speed"),

@@ -221,6 +221,6 @@ def test_ids_of_aggregates_and_binary_streams_are_never_mixed() -> None:
 def test_without_the_accelerator_the_reason_and_the_way_out_are_told(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delitem(sys.modules, "ingestors.exchanges.binance.sbe")
     monkeypatch.setitem(sys.modules, "relay_accel", None)
-    with pytest.raises(SettingsError, match="install relay-accel") as caught:
+    with pytest.raises(SettingsError, match="make accelerator") as caught:
         sbe_protocol("trade")
     assert caught.value.code == "MISSING_EXTRA"
