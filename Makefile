@@ -25,7 +25,7 @@ down: $(READY)   ## stop it
 test: $(READY)   ## run the tests (make test ARGS="tests/unit -k relay")
 	@sh tests/run.sh $(BIN)/pytest $(ARGS)
 
-quick: $(READY)  ## the unit tests: no Java, about two minutes
+quick: $(READY)  ## the unit tests: no Java
 	@$(BIN)/pytest tests/unit tests/tidy -m "not (soak or spark or kafka or e2e)" $(ARGS)
 
 check: $(READY)  ## style, types, import layers; changes nothing

@@ -31,7 +31,7 @@ if [ ! -x "$venv/bin/uv" ]; then
         exit 4
     }
 fi
-echo "installing the pinned dependencies (once; about 1.5 GB unpacked)"
+echo "installing the pinned dependencies (once)"
 "$venv/bin/uv" pip install -q --python "$venv/bin/python" --require-hashes -r requirements.lock || {
     echo "could not install the dependencies; run the same command again to resume" >&2
     exit 4
@@ -40,7 +40,7 @@ echo "installing the pinned dependencies (once; about 1.5 GB unpacked)"
 
 # The accelerator is compiled where there is a compiler; nothing fetches one by itself.
 if command -v cargo >/dev/null 2>&1; then
-    echo "building the accelerator (once; about a minute)"
+    echo "building the accelerator (once; a few minutes)"
     MATURIN_NO_INSTALL_RUST=1 "$venv/bin/uv" pip install -q --python "$venv/bin/python" --no-deps --no-build-isolation -e accelerator || {
         echo "could not build the accelerator: it needs Rust 1.88 or later and the crates of accelerator/Cargo.lock, found $(cargo --version 2>&1)" >&2
         echo "The platform runs without it, on plain sockets. Install Rust 1.88 or later, then run \`make accelerator\`." >&2

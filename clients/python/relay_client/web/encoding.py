@@ -96,7 +96,7 @@ def _inert(cell: object) -> object:
 
 
 async def _arrow(rows: pa.Table) -> AsyncIterator[memoryview]:
-    """A batch is only copied, which is quicker than handing it to a thread."""
+    """A batch is only copied, so this runs in the event loop."""
     yield memoryview(rows.schema.serialize())
     for batch in rows.to_batches(_ARROW_BATCH_ROWS):
         yield memoryview(batch.serialize())
