@@ -108,7 +108,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         limits=BatchLimits(settings.batch_rows_max, settings.batch_bytes_max),
         counters=counters,
     )
-    context = new_context()
+    context = new_context(key=settings.own_key())
     live = open_live_service(
         settings,
         exchanges,

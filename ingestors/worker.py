@@ -99,7 +99,10 @@ class Worker:
         endpoints = split_endpoints(endpoint)
         limits = SocketLimits(frame_bytes_max=message_bytes_max)
         # No identity: a new connection is a new routing id, and the broker goes by what is in the messages.
-        sockets = [open_async_socket(context, SocketKind.DEALER, connect=[one], limits=limits) for one in endpoints]
+        sockets = [
+            open_async_socket(context, SocketKind.DEALER, connect=[one], limits=limits, server="manager")
+            for one in endpoints
+        ]
         pumps = [asyncio.create_task(self._receive(sockets, manager)) for manager in range(len(sockets))]
         pumps.append(asyncio.create_task(self._send(sockets)))
         try:

@@ -78,7 +78,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         master = str(session.sparkContext.master)
         _LOG.info("session_opened", seconds=round(time.monotonic() - started, 2), master=master)
         log = opened.enter_context(closing(KafkaEventLog(settings.log_bootstrap_servers, client_id="spark-jobs")))
-        sockets = new_context()
+        sockets = new_context(key=settings.own_key())
         opened.callback(sockets.term)
         queries = []
         for name in names:

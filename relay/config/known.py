@@ -11,7 +11,7 @@ from pathlib import Path
 
 from relay.errors import SettingsError
 
-__all__ = ["APPLICATIONS", "CONFIG_FILE_VARIABLE", "check_variables", "nearest", "read_tables"]
+__all__ = ["APPLICATIONS", "CONFIG_FILE_VARIABLE", "SHARED_VARIABLES", "check_variables", "nearest", "read_tables"]
 
 CONFIG_FILE_VARIABLE = "RELAY_CONFIG"
 APPLICATIONS = {
@@ -24,8 +24,11 @@ APPLICATIONS = {
     "web": "relay_client.web.settings:WebSettings",
 }
 """By name, so that an install without an application still knows the others (and no layer is crossed)."""
+SHARED_VARIABLES = {"RELAY_KEYS": "keys_folder", "RELAY_TRUSTED_NETWORK": "trusted_network"}
 _PREFIX = "RELAY_"
-_OTHER_VARIABLES = frozenset({CONFIG_FILE_VARIABLE, "RELAY_CACHE", "RELAY_RECORDED_DATA", "RELAY_VERSION"})
+_OTHER_VARIABLES = frozenset(
+    {CONFIG_FILE_VARIABLE, *SHARED_VARIABLES, "RELAY_CACHE", "RELAY_RECORDED_DATA", "RELAY_VERSION"}
+)
 _OF_A_CLUSTER = re.compile(r"RELAY_(SERVICE_(HOST|PORT)|PORT)(_.*)?")
 """Put into every container by cluster software when a service is called relay."""
 

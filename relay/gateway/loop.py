@@ -49,6 +49,7 @@ from relay.transport import (
     subscribe,
     unsubscribe,
 )
+from relay.transport.authenticator import Authenticator
 from relay.transport.reconnect import ReconnectTimer
 from relay.transport.sockets import receive_with_peer
 from relay.transport.udp import UdpPublisher
@@ -83,7 +84,9 @@ class GatewayLoop:
         *,
         broadcast: ClientBroadcast | None = None,
         udp: UdpPublisher | None = None,
+        authenticator: Authenticator | None = None,
     ) -> None:
+        self._authenticator = authenticator or Authenticator(context)
         self._settings, self._engine, self._counters = settings, engine, counters
         self._broadcast, self._udp, self._requester = broadcast, udp, ""
         heartbeat = settings.heartbeat_ms

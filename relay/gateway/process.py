@@ -19,6 +19,7 @@ from relay.observability import StatusServer, new_counters, watch_parent
 from relay.observability.shared_counters import SHARED_MEMORY_OFF
 from relay.protocol.envelope import EnvelopeLimits
 from relay.transport import ClientBroadcast, Waker, new_context
+from relay.transport.authenticator import Authenticator
 from relay.transport.udp import UdpPublisher, host_of
 
 __all__ = ["run_gateway"]
@@ -62,8 +63,9 @@ def _run(settings: GatewaySettings, parent_pid: int | None, opened: ExitStack) -
         has_udp_unicast=settings.udp_unicast_clients > 0,
     )
     engine = GatewayEngine(facts, EnvelopeLimits(settings.request_bytes_max, settings.request_frames_max), counters.add)
-    context = new_context(sockets_max=settings.connections_max)
-    loop = GatewayLoop(settings, engine, context, counters, broadcast=broadcast, udp=udp)
+    context = new_context(sockets_max=settings.connections_max, key=settings.own_key())
+    authenticator = Authenticator(context, settings.open_keys(), trusted_network=settings.trusted_network)
+    loop = GatewayLoop(settings, engine, context, counters, broadcast=broadcast, udp=udp, authenticator=authenticator)
 
     def stop() -> None:
         stopping.set()
@@ -80,6 +82,7 @@ def _run(settings: GatewaySettings, parent_pid: int | None, opened: ExitStack) -
         status=lambda: {
             "ready": not stopping.is_set(),
             "relay_epoch": facts.relay_epoch,
+            **authenticator.status(),
             "in_flight": engine.in_flight,
             "native_forwarding": loop.is_native,
             "broadcast_bytes": broadcast.length if broadcast is not None else 0,

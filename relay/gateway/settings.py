@@ -9,13 +9,13 @@ from typing import Annotated, ClassVar, Literal
 from pydantic import Field, field_validator
 from pydantic_settings import SettingsConfigDict
 
-from relay.config import ApplicationSettings
 from relay.config.forms import Endpoint, Endpoints
+from relay.config.parts import PartSettings
 
 __all__ = ["GatewaySettings"]
 
 
-class GatewaySettings(ApplicationSettings):
+class GatewaySettings(PartSettings):
     """Gateway settings: TOML table ``[gateway]``, environment ``RELAY_GATEWAY_…``."""
 
     application: ClassVar[str] = "gateway"

@@ -69,7 +69,7 @@ def run_manager(
         SettingsError: an endpoint or the job table is taken, or the job table is of a newer version.
         StorageError: the job table cannot be read.
     """
-    waker, context = Waker(), new_context()
+    waker, context = Waker(), new_context(key=settings.own_key())
     counters, shared = new_counters("manager", shared_memory=settings.shared_memory)
     stop = StopFlag(waker, parent_pid=parent_pid)
     stop.install()

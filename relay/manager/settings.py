@@ -8,8 +8,8 @@ from typing import Annotated, ClassVar, Literal, Self
 from pydantic import Field, field_validator, model_validator
 from pydantic_settings import SettingsConfigDict
 
-from relay.config import ApplicationSettings
 from relay.config.forms import BootstrapServers, Endpoint, TopicPrefix
+from relay.config.parts import PartSettings
 from relay.errors import SettingsError
 from relay.manager.engine.broker import BrokerLimits
 from relay.manager.engine.jobs import JobRules
@@ -26,7 +26,7 @@ __all__ = ["ManagerSettings"]
 Seconds = Annotated[int, Field(ge=1, le=86_400)]
 
 
-class ManagerSettings(ApplicationSettings):
+class ManagerSettings(PartSettings):
     """``RELAY_MANAGER_…`` in the environment, ``[manager]`` in the settings file."""
 
     application: ClassVar[str] = "manager"

@@ -56,6 +56,7 @@ class ErrorCode(StrEnum):
     # Storage and the rest.
     STORAGE = "STORAGE"
     DENIED = "DENIED"
+    QUOTA = "QUOTA"
     INTERNAL = "INTERNAL"
 
 

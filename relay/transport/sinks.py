@@ -119,7 +119,7 @@ class _Link:
         self._ring: RingWriter | None = None
         self._ring_topic = b""
         self._offered: list[bytes] = []
-        self._socket = open_socket(context, SocketKind.XPUB, limits=limits)
+        self._socket = open_socket(context, SocketKind.XPUB, limits=limits, server="gateway")
         try:
             self._watch = ConnectionWatch(self._socket, endpoint)
         except BaseException:

@@ -11,7 +11,9 @@ import zmq
 import zmq.asyncio
 from zmq.backend import Socket as _Raw
 
+from relay.access.key_file import KeyFile
 from relay.errors import RelayError, RetryableError, SettingsError
+from relay.transport.curve import client_options
 from relay.transport.ports import port_holder
 
 __all__ = [
@@ -25,7 +27,9 @@ __all__ = [
     "SocketKind",
     "SocketLimits",
     "accept_subscription",
+    "bind_socket",
     "connect_socket",
+    "key_of",
     "library_version",
     "new_context",
     "open_async_socket",
@@ -101,15 +105,34 @@ class SocketLimits:
             raise SettingsError("expected queue bounds of at least 1, got 0 (in ZeroMQ that means no bound)")
 
 
-def new_context(*, io_threads: int = 1, sockets_max: int = 1023) -> Context:
-    """Return a ZeroMQ context.
+class _KeyedContext(Context):
+    key: KeyFile | None = None
+
+
+def key_of(context: Context) -> KeyFile | None:
+    """Return the key that a context was created with."""
+    return context.key if isinstance(context, _KeyedContext) else None
+
+
+def _credentials(context: Context, server: str) -> list[tuple[int, int | bytes]]:
+    key = key_of(context)
+    if key is None or not server:
+        return []
+    if server not in key.servers:
+        raise SettingsError(f"the key file of {key.name} lacks the {server}'s public key; ask for a new file")
+    return client_options(key, key.servers[server])
+
+
+def new_context(*, io_threads: int = 1, sockets_max: int = 1023, key: KeyFile | None = None) -> Context:
+    """Return a ZeroMQ context, whose sockets authenticate with ``key`` if there is one.
 
     Raises:
         SettingsError: the linked libzmq is older than 4.3.3, which fixes CVE-2020-15166.
     """
     if zmq.zmq_version_info() < _LIBZMQ_FLOOR:
         raise SettingsError(f"expected libzmq of at least 4.3.3, got {zmq.zmq_version()}; upgrade pyzmq")
-    context = zmq.Context(io_threads)
+    context = _KeyedContext(io_threads)
+    context.key = key
     context.set(zmq.MAX_SOCKETS, sockets_max)
     return context
 
@@ -127,6 +150,7 @@ def open_socket(
     connect: Sequence[str] = (),
     limits: SocketLimits | None = None,
     options: Sequence[tuple[int, int | bytes]] = (),
+    server: str = "",
 ) -> Socket:
     """Open, configure, bind and connect a socket.
 
@@ -136,13 +160,14 @@ def open_socket(
         bind, connect: endpoints such as ``tcp://127.0.0.1:5559``.
         limits: queue, frame and heartbeat bounds.
         options: further ``zmq`` options, set before bind and connect.
+        server: the part that the socket connects to: gateway, manager or reader. Selects the CURVE server key.
 
     Raises:
         SettingsError: an address cannot be bound; names the process that holds the port when it can be seen.
     """
     socket = context.socket(kind)
     try:
-        _configure(socket, limits or SocketLimits(), options)
+        _configure(socket, limits or SocketLimits(), [*_credentials(context, server), *options])
         _attach(socket, bind, connect)
     except BaseException:
         socket.close(0)
@@ -157,11 +182,12 @@ def open_async_socket(
     bind: Sequence[str] = (),
     connect: Sequence[str] = (),
     limits: SocketLimits | None = None,
+    server: str = "",
 ) -> AsyncSocket:
     """Like :func:`open_socket`, for use inside a running asyncio loop."""
     socket = zmq.asyncio.Context(shadow=context.underlying).socket(kind)
     try:
-        _configure(socket, limits or SocketLimits(), ())
+        _configure(socket, limits or SocketLimits(), _credentials(context, server))
         _attach(socket, bind, connect)
     except BaseException:
         socket.close(0)
@@ -223,6 +249,14 @@ def receive_with_peer(socket: Socket) -> tuple[list[bytes] | None, str]:
     except zmq.ZMQError:
         peer = ""
     return [frame.bytes for frame in frames], peer
+
+
+def bind_socket(socket: zmq.Socket[bytes] | AsyncSocket, endpoint: str) -> None:
+    """Bind a socket that was opened without an endpoint."""
+    try:
+        socket.bind(endpoint)
+    except zmq.ZMQError as error:
+        raise SettingsError(f"cannot bind {endpoint}: {error}{port_holder(endpoint)}") from error
 
 
 def connect_socket(socket: zmq.Socket[bytes] | AsyncSocket, endpoint: str) -> None:
@@ -318,10 +352,7 @@ def _configure(
 
 def _attach(socket: zmq.Socket[bytes] | AsyncSocket, bind: Sequence[str], connect: Sequence[str]) -> None:
     for endpoint in bind:
-        try:
-            socket.bind(endpoint)
-        except zmq.ZMQError as error:
-            raise SettingsError(f"cannot bind {endpoint}: {error}{port_holder(endpoint)}") from error
+        bind_socket(socket, endpoint)
     for endpoint in connect:
         connect_socket(socket, endpoint)
 

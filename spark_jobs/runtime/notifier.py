@@ -27,7 +27,9 @@ class ManagerNotifier:
         endpoints = split_endpoints(endpoint)
         # Nothing is queued for a member that is down: the leader has published it by the time that one returns.
         limits = SocketLimits(send_queue_max=10_000, immediate=len(endpoints) > 1)
-        self._sockets = [open_socket(context, SocketKind.PUSH, connect=[one], limits=limits) for one in endpoints]
+        self._sockets = [
+            open_socket(context, SocketKind.PUSH, connect=[one], limits=limits, server="manager") for one in endpoints
+        ]
         self._counters = counters
         self._lock = threading.Lock()
 

@@ -11,6 +11,7 @@ from contextlib import closing, suppress
 
 import structlog
 
+from relay.access.key_file import KeyFile
 from relay.config.forms import split_endpoints
 from relay.observability import Counters, StatusServer
 from relay.protocol.envelope import EnvelopeError, decode, encode
@@ -28,13 +29,15 @@ _QUERY_NS = 250_000_000
 class DriverLease:
     """Acquires and renews the leases of some jobs on a thread, and calls ``on_lost`` if they expire."""
 
-    def __init__(self, endpoints: str, jobs: Sequence[str], on_lost: Callable[[], None]) -> None:
+    def __init__(
+        self, endpoints: str, jobs: Sequence[str], on_lost: Callable[[], None], key: KeyFile | None = None
+    ) -> None:
         self._jobs, self._on_lost, self._holder = jobs, on_lost, str(uuid.uuid4())
         self.acquired, self.is_lost = threading.Event(), False
         self._is_closing, self._until_ns = False, 0
-        self._context, limits = new_context(), SocketLimits(send_queue_max=8, immediate=True)
+        self._context, limits = new_context(key=key), SocketLimits(send_queue_max=8, immediate=True)
         self._sockets = [
-            open_socket(self._context, SocketKind.DEALER, connect=[one], limits=limits)
+            open_socket(self._context, SocketKind.DEALER, connect=[one], limits=limits, server="manager")
             for one in split_endpoints(endpoints)
         ]
         self._thread = threading.Thread(target=self._run, name="driver-lease", daemon=True)

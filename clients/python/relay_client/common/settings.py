@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
+from pathlib import Path
 from typing import Annotated, ClassVar, Literal
 
-from pydantic import Field, SecretStr
+from pydantic import Field, SecretStr, model_validator
 from pydantic_settings import SettingsConfigDict
 
+from relay.access.key_file import KeyFile, default_key_path
 from relay.config import ApplicationSettings
 
 __all__ = ["ClientSettings", "Encoding", "Idle", "Transport"]
@@ -28,6 +31,8 @@ class ClientSettings(ApplicationSettings):
     )
 
     host: str = Field("127.0.0.1", min_length=1, description="host of the relay")
+    key: Path | None = None
+    """Key file from ``relay keys add``; default: ``~/.config/market-relay/client.key``, if it is for this host."""
     request_port: int = Field(5559, ge=1, le=65_535)
     """The gateway's port for requests."""
     subscribe_port: int = Field(5558, ge=1, le=65_535)
@@ -88,6 +93,21 @@ class ClientSettings(ApplicationSettings):
     catalog_properties: dict[str, SecretStr] = Field(
         default_factory=dict, description="further catalog properties, such as s3.access-key-id, credential"
     )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _apply_key_file(cls, values: dict[str, object]) -> dict[str, object]:
+        path = Path(str(values["key"])) if values.get("key") else None
+        if path is None and (values.get("request_endpoint") or not os.access(default_key_path(), os.F_OK)):
+            return values | {"key": None}
+        host = KeyFile.read(path or default_key_path()).host
+        if path is None and host and values.get("host", host) != host:
+            return values | {"key": None}
+        return {"host": host or "127.0.0.1", **values, "key": path or default_key_path()}
+
+    def own_key(self) -> KeyFile | None:
+        """Read the key file; None without one."""
+        return KeyFile.read(self.key) if self.key else None
 
     @property
     def requests_at(self) -> str:

@@ -1,0 +1,1 @@
+"""Who may do what: users, keys, passwords, tokens, limits and the audit log."""

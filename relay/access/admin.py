@@ -1,0 +1,160 @@
+"""Changes to the access table, shared by ``relay keys`` and the HTTP API."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from relay.access.folder import KeysFolder
+from relay.access.key_file import KeyFile
+from relay.access.passwords import ScramVerifier, token_hash
+from relay.access.permissions import Permissions
+from relay.access.table import CLIENT_ROLES, LOCAL, AccessTable, Key, Limits, Role, Token, User
+from relay.errors import SettingsError
+
+__all__ = ["PARTS", "Admin"]
+
+_SERVERS = ("gateway", "manager", "reader")
+_PART_KEY = "part"
+_LOG_USER = Permissions(server=("read_topics", "poll_messages", "send_messages"))
+_MARKET_TOPICS = ("*market-tick", "*market-ohlc", "*symbol-metadata", "*market-ticker")
+PARTS: dict[str, tuple[tuple[Role, ...], Permissions]] = {
+    "gateway": ((Role.GATEWAY,), Permissions()),
+    "manager": ((), _LOG_USER),
+    "reader": ((), Permissions()),
+    "job": ((Role.JOB,), Permissions(server=("manage_topics", "poll_messages", "send_messages"))),
+    "ingestor": (
+        (Role.INGEST,),
+        Permissions(server=("read_topics",), topics=dict.fromkeys(_MARKET_TOPICS, ("send_messages",))),
+    ),
+    "web": ((*CLIENT_ROLES, Role.PROXY), Permissions(server=("read_servers",))),
+    "supervisor": ((), Permissions(server=("read_servers",))),
+}
+KeyPair = tuple[str, str]
+
+
+class Admin:
+    """Makes changes in the name of ``who``. An invalid change raises :class:`SettingsError` and stores nothing."""
+
+    def __init__(self, folder: KeysFolder, who: str) -> None:
+        self.folder, self._who = folder, who
+
+    def init(self, new_pair: Callable[[], KeyPair], *, root_password: str, host: str = "") -> None:
+        """Create the parts' keys and the user ``root``. The table comes last, so an interrupted run can be repeated."""
+        if self.folder.table_path.exists():
+            raise SettingsError(f"{self.folder.path} already holds keys; add one with `relay keys add USER/DEVICE`")
+        root = User(mark=_new_mark(), roles=(*CLIENT_ROLES, Role.ADMIN), password=ScramVerifier.of(root_password))
+        users, pairs = {"root": root}, {part: new_pair() for part in PARTS}
+        servers = {part: pairs[part][0] for part in _SERVERS}
+        self.folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for part, (roles, permissions) in PARTS.items():
+            key = KeyFile(f"{part}/{_PART_KEY}", *pairs[part], _new_mark(), servers, password=secrets.token_hex(32))
+            key.write(self.folder.part_key_path(part))
+            users[part] = User(
+                mark=key.mark,
+                roles=roles,
+                limits=Limits.unlimited(),
+                permissions=permissions,
+                password=ScramVerifier.of(key.password),
+                keys={_PART_KEY: Key(public=key.public)},
+                tokens={_PART_KEY: Token(sha256=token_hash(key.password))},
+            )
+        self.folder.write(AccessTable(version=1, host=host, users=users))
+        self.folder.audit.record("keys_created", who=self._who)
+
+    def add_key(self, name: str, pair: KeyPair, *, days: int = 0, **fields: object) -> KeyFile:
+        """Add the key ``user/device``. A new user is created, with these fields of :class:`User`."""
+        owner, _, device = name.partition("/")
+        if not device:
+            raise SettingsError(f"expected a key name such as alice/laptop, got {name!r}")
+        with self.folder.edit("key_added", who=self._who, detail=_describe(name, fields)) as users:
+            if owner not in users:
+                users[owner] = _new_user(owner, fields)
+            elif fields:
+                raise SettingsError(f"all keys of {owner} share its rights; change them with `relay keys allow`")
+            if device in users[owner]["keys"]:
+                raise SettingsError(f"the key {name} exists; revoke it first, or choose another device name")
+            users[owner]["keys"][device] = {"public": pair[0], "expires": _expiry(days)}
+        table = self.folder.table()
+        servers = {n: key.public for n, user in table.users.items() if n in _SERVERS for key in user.keys.values()}
+        return KeyFile(name, *pair, table.users[owner].mark, servers, table.host)
+
+    def add_user(self, name: str, password: str, **fields: object) -> None:
+        """Create a user who logs in with a password."""
+        with self.folder.edit("user_added", who=self._who, detail=_describe(name, fields)) as users:
+            if name in users:
+                raise SettingsError(f"the user {name} exists")
+            users[name] = _new_user(name, fields) | {"password": ScramVerifier.of(password)}
+
+    @contextmanager
+    def change(self, name: str, action: str, detail: str = "") -> Iterator[dict[str, Any]]:
+        """Yield a user's fields for editing."""
+        with self.folder.edit(action, who=self._who, detail=f"{name} {detail}".strip()) as users:
+            yield _existing(users, name, "user")
+
+    def update(self, name: str, **fields: object) -> None:
+        """Replace fields of a user."""
+        with self.change(name, "user_changed", _describe("", fields)) as user:
+            user.update(fields)
+
+    def set_password(self, name: str, password: str) -> None:
+        """Set a password, which ends the user's web sessions."""
+        with self.change(name, "password_changed") as user:
+            user["password"] = ScramVerifier.of(password)
+
+    def add_token(self, name: str, label: str, *, days: int = 0) -> str:
+        """Return a new token; only its hash is stored."""
+        token = secrets.token_hex(32)
+        with self.change(name, "token_added", label) as user:
+            if label in user["tokens"]:
+                raise SettingsError(f"the token {name}/{label} exists; revoke it first, or choose another name")
+            user["tokens"][label] = {"sha256": token_hash(token), "expires": _expiry(days)}
+        return token
+
+    def revoke(self, name: str, *, kinds: tuple[str, ...] = ("keys", "tokens")) -> None:
+        """Remove the key and token ``user/label``, or a whole user."""
+        owner, slash, label = name.partition("/")
+        with self.folder.edit("revoked", who=self._who, detail=name) as users:
+            user = _existing(users, owner, "user")
+            if slash:
+                _existing({one: kind for kind in kinds for one in user[kind]}, label, "key or token")
+                for kind in kinds:
+                    user[kind].pop(label, None)
+            elif owner in ("root", *PARTS):
+                raise SettingsError(f"the user {owner} is built in; revoke single keys with {owner}/NAME")
+            else:
+                del users[owner]
+
+    def remove_expired_tokens(self, now_ns: int) -> None:
+        """Rewrite the table if it holds expired tokens; every edit drops them."""
+        users = self.folder.table().users.items()
+        if expired := [f"{n}/{label}" for n, u in users for label, one in u.tokens.items() if not one.is_valid(now_ns)]:
+            with self.folder.edit("tokens_expired", who=self._who, detail=" ".join(expired)):
+                pass
+
+
+def _new_mark() -> str:
+    return secrets.token_hex(8)[:15]
+
+
+def _new_user(name: str, fields: dict[str, object]) -> dict[str, Any]:
+    if name == LOCAL.name:
+        raise SettingsError(f"the name {name} is reserved for platforms without keys; choose another")
+    return {"mark": _new_mark(), "roles": CLIENT_ROLES, "keys": {}, **fields}
+
+
+def _existing(known: dict[str, Any], name: str, what: str) -> Any:
+    if name not in known:
+        raise SettingsError(f"there is no {what} {name[:60]!r}; `relay keys list` shows them")
+    return known[name]
+
+
+def _expiry(days: int) -> datetime | None:
+    return datetime.now(UTC).replace(microsecond=0) + timedelta(days=days) if days else None
+
+
+def _describe(name: str, fields: dict[str, object]) -> str:
+    return " ".join([name, *(f"{field}={value}" for field, value in fields.items())]).strip()

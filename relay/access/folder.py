@@ -1,0 +1,110 @@
+"""The keys folder: ``access.toml``, the parts' key files and the audit log."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import threading
+import time
+import tomllib
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import structlog
+import tomlkit
+from pydantic import ValidationError
+
+from relay.access.audit import AuditLog
+from relay.access.files import write_private
+from relay.access.table import AccessTable
+from relay.errors import SettingsError
+
+__all__ = ["KeysFolder"]
+
+_LOG = structlog.get_logger(__name__)
+_RELOAD_S = 0.25
+
+
+class KeysFolder:
+    """Safe to share between threads."""
+
+    def __init__(self, path: Path) -> None:
+        self.path, self.table_path = path, path / "access.toml"
+        self.audit = AuditLog(path / "audit")
+        self._lock = threading.Lock()
+        self._table: AccessTable | None = None
+        self._text, self._error, self._reload_at = b"", "", 0.0
+
+    def part_key_path(self, part: str) -> Path:
+        """Return where a part's key file is."""
+        return self.path / "parts" / f"{part}.key"
+
+    def table(self) -> AccessTable:
+        """Return the table, at most 0.25 s old; the same object until the file changes.
+
+        If the file becomes invalid, the last valid table stays in force. Only the first call raises.
+        """
+        with self._lock:
+            if self._table is None:
+                self._text = self._read()
+                self._table = self._parse(self._text)
+            elif time.monotonic() >= self._reload_at:
+                self._reload_at = time.monotonic() + _RELOAD_S
+                try:
+                    if (text := self._read()) != self._text:
+                        self._table, self._text, self._error = self._parse(text), text, ""
+                except SettingsError as error:
+                    if str(error) != self._error:
+                        self._error = str(error)
+                        _LOG.error("access_table_not_reloaded", error=self._error)
+            return self._table
+
+    def write(self, table: AccessTable) -> None:
+        """Replace the file."""
+        values = {"format": table.format} | table.model_dump(mode="json", exclude_defaults=True)
+        write_private(self.table_path, tomlkit.dumps(values), mode=0o640)
+        self._reload_at = 0.0
+
+    @contextmanager
+    def edit(self, action: str, *, who: str, detail: str) -> Iterator[dict[str, Any]]:
+        """Yield the users as plain dictionaries, under a lock; then validate, store and audit the result."""
+        self._read()
+        lock = os.open(self.path, os.O_RDONLY)
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            table, now_ns = self._parse(self._read()), time.time_ns()
+            values = table.model_dump() | {"version": table.version + 1}
+            for name, user in table.users.items():
+                values["users"][name]["tokens"] = {n: one for n, one in user.tokens.items() if one.is_valid(now_ns)}
+            yield values["users"]
+            self.write(_validate(values, "invalid change"))
+            self.audit.record(action, who=who, detail=detail)
+        finally:
+            os.close(lock)
+
+    def _read(self) -> bytes:
+        try:
+            return self.table_path.read_bytes()
+        except OSError as error:
+            raise SettingsError(
+                f"cannot read {self.table_path}: {error.strerror}; `relay keys init` creates it"
+            ) from error
+
+    def _parse(self, text: bytes) -> AccessTable:
+        try:
+            values = tomllib.loads(text.decode())
+        except ValueError as error:
+            raise SettingsError(f"expected TOML in {self.table_path}: {error}") from None
+        if "format" not in values:
+            raise SettingsError(f"expected the line `format = 1` in {self.table_path}")
+        return _validate(values, f"invalid {self.table_path}")
+
+
+def _validate(values: dict[str, Any], what: str) -> AccessTable:
+    try:
+        return AccessTable.model_validate(values)
+    except ValidationError as error:
+        faults = "; ".join(f"{'.'.join(map(str, one['loc']))}: {one['msg']}" for one in error.errors())
+        raise SettingsError(f"{what}: {faults}") from None

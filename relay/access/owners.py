@@ -1,0 +1,35 @@
+"""Private ids carry their owner's mark, so any process can tell whose they are without a lookup (spec 0026)."""
+
+from __future__ import annotations
+
+import hashlib
+import uuid
+
+__all__ = ["mark_of", "new_id", "owned_id", "user_id"]
+
+
+def _uuid(mark: str, tail: str) -> str:
+    return f"{mark[:8]}-{mark[8:12]}-8{mark[12:]}-{tail}"
+
+
+def mark_of(text: str) -> str:
+    """Return the 15 hex digits that name the owner of a version 8 UUID; empty for any other text."""
+    return text[:8] + text[9:13] + text[15:18] if len(text) == 36 and text[14] == "8" else ""
+
+
+def new_id(mark: str) -> str:
+    """Return a random id of that owner; an ordinary UUID if the mark is empty."""
+    random = str(uuid.uuid4())
+    return _uuid(mark, random[19:]) if mark else random
+
+
+def owned_id(mark: str, chosen: str) -> str:
+    """Map an id that the application chose to one of that owner. The same id always maps to the same result."""
+    if not mark or mark_of(chosen) == mark:
+        return chosen
+    return _uuid(mark, str(uuid.UUID(bytes=hashlib.sha256(chosen.encode()).digest()[:16], version=4))[19:])
+
+
+def user_id(mark: str) -> str:
+    """Return the id that stands for the user: the mark, then zeros."""
+    return _uuid(mark or "0" * 15, "8000-000000000000")

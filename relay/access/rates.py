@@ -1,0 +1,27 @@
+"""A token bucket that is given the time."""
+
+from __future__ import annotations
+
+__all__ = ["TokenBucket"]
+
+_SECOND_NS = 1_000_000_000
+
+
+class TokenBucket:
+    """Starts full, holds ``burst`` tokens, and gains ``amount`` tokens every ``seconds``."""
+
+    def __init__(self, amount: int, burst: int, *, seconds: int = 1) -> None:
+        self.amount, self.burst = amount, burst
+        # The level is scaled by the period, so that integers are exact.
+        self._scale = seconds * _SECOND_NS
+        self._used, self._at_ns = 0, 0
+
+    def take(self, now_ns: int, tokens: int = 1) -> int:
+        """Take tokens and return 0, or take none and return the nanoseconds until there are enough."""
+        self._used = max(0, self._used - max(0, now_ns - self._at_ns) * self.amount)
+        self._at_ns = now_ns
+        missing = self._used + (tokens - self.burst) * self._scale
+        if missing > 0:
+            return -(-missing // self.amount)
+        self._used += tokens * self._scale
+        return 0
