@@ -24,8 +24,8 @@ def new_id(mark: str) -> str:
 
 
 def owned_id(mark: str, chosen: str) -> str:
-    """Map an id that the application chose to one of that owner. The same id always maps to the same result."""
-    if not mark or mark_of(chosen) == mark:
+    """Map an id without a mark, which the application chose, to one of that owner; always to the same one."""
+    if not mark or mark_of(chosen):
         return chosen
     return _uuid(mark, str(uuid.UUID(bytes=hashlib.sha256(chosen.encode()).digest()[:16], version=4))[19:])
 

@@ -11,6 +11,7 @@ from functools import partial
 import structlog
 
 from relay.config.forms import split_endpoints
+from relay.gateway.admission import Admission, port_rules
 from relay.gateway.engine.commands import (
     Broadcast,
     Command,
@@ -86,7 +87,8 @@ class GatewayLoop:
         udp: UdpPublisher | None = None,
         authenticator: Authenticator | None = None,
     ) -> None:
-        self._authenticator = authenticator or Authenticator(context)
+        authenticator = authenticator or Authenticator(context)
+        self._admission = Admission(authenticator, engine, counters) if authenticator.has_keys else None
         self._settings, self._engine, self._counters = settings, engine, counters
         self._broadcast, self._udp, self._requester = broadcast, udp, ""
         heartbeat = settings.heartbeat_ms
@@ -108,18 +110,18 @@ class GatewayLoop:
                 return socket
 
             kind, manual = SocketKind, [MANUAL_SUBSCRIPTIONS]
-            self.router = keep(open_socket(context, kind.ROUTER, bind=[settings.request_endpoint], limits=client))
+            bind, connect = authenticator.bind, partial(open_socket, context, server="manager")
+            requests, subscriptions, ticks = port_rules(settings)
+            self.router = keep(bind(kind.ROUTER, settings.request_endpoint, requests, limits=client))
             self.xpub = keep(
-                open_socket(context, kind.XPUB, bind=[settings.subscribe_endpoint], limits=subscriber, options=manual)
+                bind(kind.XPUB, settings.subscribe_endpoint, subscriptions, limits=subscriber, options=manual)
             )
-            self.fast_path = keep(open_socket(context, kind.XSUB, bind=[settings.fast_path_endpoint], limits=inner))
+            self.fast_path = keep(bind(kind.XSUB, settings.fast_path_endpoint, ticks, limits=inner))
             self.published = keep(
-                open_socket(
-                    context, kind.XSUB, connect=split_endpoints(settings.manager_publish_endpoint), limits=inner
-                )
+                connect(kind.XSUB, connect=split_endpoints(settings.manager_publish_endpoint), limits=inner)
             )
             dealers = {
-                endpoint: keep(open_socket(context, kind.DEALER, connect=[endpoint], limits=manager))
+                endpoint: keep(connect(kind.DEALER, connect=[endpoint], limits=manager))
                 for endpoint in split_endpoints(settings.manager_request_endpoint)
             }
             self._managers = ManagerLinks(dealers, engine, counters)
@@ -144,6 +146,7 @@ class GatewayLoop:
             broadcast=broadcast,
             is_native=settings.native_forwarding,
         )
+        self._turn_fast_path = self._fast_path_turn()
         self._unsure: set[bytes] = set()
         self._poll_due_ns = 0
         self._heartbeats = ReconnectTimer(_RECONNECT_NS)
@@ -192,7 +195,7 @@ class GatewayLoop:
             if self._rings is not None:
                 self._counters.add("fast_path.by_ring", self._rings.turn_all(_BURST))
             if self.fast_path in ready:
-                _, sent = self._fast_forwarder.turn(_BURST)
+                _, sent = self._turn_fast_path(_BURST)
                 self._counters.add("fast_path.forwarded", sent)
             if self.published in ready:
                 self._forward_published()
@@ -222,6 +225,12 @@ class GatewayLoop:
 
     def _drain(self, socket: Socket, handle: Callable[[list[bytes]], Iterable[Command]]) -> None:
         """Handle a bounded burst, so that no socket starves another."""
+        if self._admission is not None and socket is self.router:
+            self._execute(self._admission.requests(socket))
+            return
+        if self._admission is not None and socket is self.xpub:
+            self._execute(self._admission.subscriptions(socket, self._canary, handle))
+            return
         for _ in range(_SUBSCRIPTIONS_BURST if socket is self.xpub else _BURST):
             if socket is self.router and self._settings.udp_unicast_clients:
                 # A stream goes only to the address of the TCP connection, so a request cannot aim it at a third party.
@@ -231,6 +240,20 @@ class GatewayLoop:
             if frames is None:
                 return
             self._execute(handle(frames))
+
+    def _fast_path_turn(self) -> Callable[[int], tuple[int, int]]:
+        """The forwarder does not see senders, so it is bypassed while some ingestor has a ticker list."""
+        if self._admission is not None and self._admission.poll():
+            return partial(self._forward_checked, self._admission)
+        return self._fast_forwarder.turn
+
+    def _forward_checked(self, admission: Admission, messages_max: int) -> tuple[int, int]:
+        sent = 0
+        for frames in admission.ticks(self.fast_path, messages_max):
+            if self._broadcast is not None:
+                self._broadcast.offer(frames[0], frames[2])
+            sent += send(self.xpub, frames) is SendOutcome.SENT
+        return sent, sent
 
     def _forward_published(self) -> None:
         """Pass on a bounded burst of the manager's messages, untouched."""
@@ -248,6 +271,7 @@ class GatewayLoop:
         self._execute(self._engine.on_tick(now_ns))
         self._watch_heartbeats(now_ns)
         self._managers.poll()
+        self._turn_fast_path = self._fast_path_turn()
         self._counters.set("topics.upstream", self._engine.topics_upstream)
         if self._broadcast is not None:
             self._counters.set("broadcast.topics", self._broadcast.topics)
@@ -314,6 +338,8 @@ class GatewayLoop:
         if self._broadcast is None:
             return
         self._broadcast.want(topic, on=on, is_sbe=is_sbe)
+        if self._udp is not None:
+            self._udp.want(topic, on=self._broadcast.has(topic))
         for transport in (self._fast_forwarder, self._published_forwarder, self._rings):
             if transport is not None:
                 transport.forget(topic)

@@ -34,14 +34,24 @@ def run_gateway(settings: GatewaySettings, *, parent_pid: int | None = None) -> 
         SettingsError: an address cannot be bound.
     """
     with ExitStack() as opened:
-        return _run(settings, parent_pid, opened)
+        return _run(_without_open_udp(settings), parent_pid, opened)
+
+
+def _without_open_udp(settings: GatewaySettings) -> GatewaySettings:
+    """UDP is neither encrypted nor checked against ticker lists, so with keys it carries only what is named."""
+    group = settings.udp_group if settings.udp_topics else ""
+    if settings.keys_folder is None or (group == settings.udp_group and not settings.udp_unicast_clients):
+        return settings
+    _LOG.warning("udp_off", advice="with keys, UDP unicast is off, and multicast needs the setting udp_topics")
+    return settings.model_copy(update={"udp_group": group, "udp_unicast_clients": 0})
 
 
 def _run(settings: GatewaySettings, parent_pid: int | None, opened: ExitStack) -> int:
     waker, stopping = Waker(), threading.Event()
     counters, shared = new_counters("gateway", shared_memory=settings.shared_memory)
     relay_epoch = secrets.randbits(63)
-    _allow_connections(settings.connections_max)
+    # The authenticator holds a second descriptor for each connection.
+    _allow_connections(settings.connections_max * (2 if settings.keys_folder else 1))
     broadcast = _open_broadcast(settings, relay_epoch)
     if broadcast is not None:
         opened.callback(broadcast.close)
@@ -59,11 +69,12 @@ def _run(settings: GatewaySettings, parent_pid: int | None, opened: ExitStack) -
         broadcast_name=broadcast.name if broadcast is not None else "",
         host_id=broadcast.host_id if broadcast is not None else "",
         udp_group=settings.udp_group,
+        udp_topics=settings.udp_topics,
         udp_source=udp.source if udp is not None else "",
         has_udp_unicast=settings.udp_unicast_clients > 0,
     )
     engine = GatewayEngine(facts, EnvelopeLimits(settings.request_bytes_max, settings.request_frames_max), counters.add)
-    context = new_context(sockets_max=settings.connections_max, key=settings.own_key())
+    context = new_context(io_threads=settings.io_threads, sockets_max=settings.connections_max, key=settings.own_key())
     authenticator = Authenticator(context, settings.open_keys(), trusted_network=settings.trusted_network)
     loop = GatewayLoop(settings, engine, context, counters, broadcast=broadcast, udp=udp, authenticator=authenticator)
 
@@ -135,5 +146,10 @@ def _open_udp(settings: GatewaySettings, relay_epoch: int, broadcast: ClientBroa
         return None
     interface = settings.udp_interface or host_of(settings.subscribe_endpoint)
     return UdpPublisher(
-        broadcast, relay_epoch, group=settings.udp_group, interface=interface, clients_max=settings.udp_unicast_clients
+        broadcast,
+        relay_epoch,
+        group=settings.udp_group,
+        interface=interface,
+        clients_max=settings.udp_unicast_clients,
+        patterns=settings.udp_topics,
     )

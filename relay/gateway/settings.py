@@ -44,6 +44,10 @@ class GatewaySettings(PartSettings):
     """Requests buffered for each peer."""
     connections_max: int = Field(4_096, ge=16, le=65_535)
     """Connections to provide file descriptors for."""
+    connections_per_address: int = Field(256, ge=1, le=65_535)
+    """With keys: most connections from one IP address to one port."""
+    io_threads: int = Field(1, ge=1, le=64)
+    """ZeroMQ's I/O threads. With keys, they encrypt each message once for every subscriber."""
     heartbeat_ms: int = Field(5_000, ge=100, le=600_000)
     """ZeroMQ heartbeat interval; a peer that misses three is disconnected."""
     native_forwarding: bool = Field(True, description="pass market data on by the accelerator, where it is installed")
@@ -65,6 +69,8 @@ class GatewaySettings(PartSettings):
     """How far a shared-memory client may lag; rounded up to a power of two that holds 8 of the largest messages."""
     udp_group: str = ""
     """Multicast group for market data, such as 239.10.0.1:40123 (odd last byte); empty is off. Trusted LANs only."""
+    udp_topics: tuple[str, ...] = ()
+    """Patterns of the topics that multicast may carry, such as ``BTC/*``. Empty: all without keys, none with keys."""
     udp_interface: str = ""
     """Local IPv4 address that UDP is sent from; empty: that of subscribe_endpoint, or else the default route's."""
     udp_unicast_clients: int = Field(0, ge=0, le=256)

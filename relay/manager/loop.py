@@ -8,26 +8,19 @@ from dataclasses import dataclass
 
 from relay.eventlog import EventLog
 from relay.manager.ports import JobStore
-from relay.manager.service import Leadership, ManagerService, ManagerSockets
+from relay.manager.service import Leadership, ManagerService
 from relay.manager.settings import ManagerSettings
+from relay.manager.sockets import ManagerSockets, open_sockets
 from relay.manager.workers import WorkerPool
 from relay.observability import Counters
 from relay.tables.port import TableReader
 from relay.transport import (
-    VERBOSE_SUBSCRIPTIONS,
-    Context,
     Poller,
-    Socket,
-    SocketKind,
-    SocketLimits,
     Waker,
-    open_socket,
-    receive,
 )
 
-__all__ = ["TICK_MS", "Resources", "close_sockets", "open_sockets", "receive_some", "run_loop", "turn"]
+__all__ = ["TICK_MS", "Resources", "close_sockets", "open_sockets", "run_loop", "turn"]
 
-_TURN_MESSAGES_MAX = 256
 TICK_MS = 100
 _GOODBYE_MS = 500
 
@@ -61,31 +54,6 @@ class Resources:
         )
 
 
-def open_sockets(context: Context, settings: ManagerSettings) -> ManagerSockets:
-    """Bind the four sockets.
-
-    Raises:
-        SettingsError: an endpoint is taken or wrong.
-    """
-    # The bound of a frame is wider than that of a request: libzmq drops the peer that exceeds it, and the peer
-    # here is a relay with all of its clients, so a request that is too large is answered instead.
-    limits = SocketLimits(settings.queue_max, settings.queue_max, settings.message_bytes_max)
-    opened: list[Socket] = []
-    try:
-        for kind, endpoint, options in (
-            (SocketKind.ROUTER, settings.request_endpoint, ()),
-            (SocketKind.ROUTER, settings.work_endpoint, ()),
-            (SocketKind.PULL, settings.notification_endpoint, ()),
-            (SocketKind.XPUB, settings.publish_endpoint, (VERBOSE_SUBSCRIPTIONS,)),
-        ):
-            opened.append(open_socket(context, kind, bind=[endpoint], limits=limits, options=options))
-    except BaseException:
-        for socket in opened:
-            socket.close(0)
-        raise
-    return ManagerSockets(*opened)
-
-
 def close_sockets(sockets: ManagerSockets) -> None:
     """Close the sockets; answers on their way get half a second."""
     for socket in (sockets.requests, sockets.work, sockets.notifications, sockets.publish):
@@ -106,19 +74,11 @@ def turn(service: ManagerService, sockets: ManagerSockets) -> None:
     """Handle what is there, a bounded number of messages from each socket, then what is due."""
     now_ns = time.time_ns()
     service.on_subscriptions(now_ns=now_ns)
-    if requests := receive_some(sockets.requests):
+    if requests := sockets.receive(sockets.requests):
         service.on_requests(requests, now_ns=now_ns)
-    if work := receive_some(sockets.work):
+    if work := sockets.receive(sockets.work):
         service.on_work(work, now_ns=now_ns)
-    if notifications := receive_some(sockets.notifications):
+    if notifications := sockets.receive(sockets.notifications):
         service.on_notifications(notifications, now_ns=now_ns)
     service.on_lookups(now_ns=now_ns)
     service.tick(now_ns=now_ns)
-
-
-def receive_some(socket: Socket) -> list[list[bytes]]:
-    """Return the messages that are waiting, up to the bound of a turn."""
-    messages: list[list[bytes]] = []
-    while len(messages) < _TURN_MESSAGES_MAX and (frames := receive(socket)) is not None:
-        messages.append(frames)
-    return messages

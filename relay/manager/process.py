@@ -118,13 +118,13 @@ def _open_store(settings: ManagerSettings) -> SqliteJobStore:
 
 
 def _serve_status(resources: Resources, status: Callable[[], dict[str, object]]) -> StatusServer:
-    settings = resources.settings
+    settings, authenticator = resources.settings, resources.sockets.authenticator
     server = StatusServer(
         address=settings.status_address,
         hosts=settings.status_hosts,
         port=settings.status_port,
         counters=resources.counters,
-        status=status,
+        status=lambda: status() | (authenticator.status() if authenticator else {}),
     )
     _log.info("manager_started", status_port=server.port, requests=settings.request_endpoint)
     return server

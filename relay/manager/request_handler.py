@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from relay.errors import PeerError, StorageError
+from relay.errors import AccessError, PeerError, RetryableError, StorageError
 from relay.manager.engine.commands import Command, PublishOutcome, SendReply
 from relay.manager.engine.driver_leases import DriverLeases
 from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import HistoryRequest, Route, StoredRequest
 from relay.manager.engine.outcomes import pending, unknown_request
+from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.replay import ReplayWanted, read_replay
 from relay.manager.engine.requests import (
     RequestRules,
@@ -59,6 +60,7 @@ class RequestHandler:
         *,
         store: JobStore,
         leases: DriverLeases,
+        quotas: Quotas,
         table: JobTable,
         symbols: SymbolService,
         statistics: StatisticsService,
@@ -74,6 +76,7 @@ class RequestHandler:
     ) -> None:
         self._store = store
         self._leases = leases
+        self._quotas = quotas
         self._table = table
         self._symbols = symbols
         self._statistics = statistics
@@ -159,6 +162,12 @@ class RequestHandler:
         if len(self._table.jobs) >= self._jobs_max:
             text = f"{self._jobs_max} jobs are unfinished already; submit again later with the same request_id"
             return [_submit_response(routing, request.request_id, _Status.UNAVAILABLE, ErrorCode.OVERLOADED, text)]
+        try:
+            self._quotas.admit_request(request, self._table.request_ids, now_ns=now_ns)
+        except (AccessError, RetryableError) as error:
+            self._counters.add("manager.requests.over_quota")
+            status = _Status.DENIED if isinstance(error, AccessError) else _Status.UNAVAILABLE
+            return [_submit_response(routing, request.request_id, status, error.code, str(error))]
         self._counters.add("manager.requests.queued")
         queued = _submit_response(routing, request.request_id, _Status.QUEUED, topic=notification_topic(request))
         return [*self._table.submit(request, now_ns=now_ns), queued]

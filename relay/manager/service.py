@@ -32,6 +32,7 @@ from relay.manager.publisher import Publisher
 from relay.manager.replays import ReplayService
 from relay.manager.request_handler import RequestHandler
 from relay.manager.settings import ManagerSettings
+from relay.manager.sockets import ManagerSockets
 from relay.manager.startup_reads import StartupRead, last_trigger_events
 from relay.manager.statistics import StatisticsService
 from relay.manager.statistics_reader import StatisticsReader
@@ -44,23 +45,12 @@ from relay.protocol.periods import NANOSECONDS, WANTED_PERIODS_MAX
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import work_pb2
 from relay.tables.port import PrematureRange, TableReader
-from relay.transport import Socket
 
 __all__ = ["Leadership", "ManagerService", "ManagerSockets"]
 
 _log = structlog.get_logger(__name__)
 _SLOW_COVERAGE_NS = 5 * NANOSECONDS
 """After so long it is asked whether what an attempt delivered is still in the log."""
-
-
-@dataclass(frozen=True, slots=True)
-class ManagerSockets:
-    """The four bound sockets."""
-
-    requests: Socket
-    work: Socket
-    notifications: Socket
-    publish: Socket
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +91,7 @@ class ManagerService:
         self._leases = DriverLeases(term=self._term, lease_ns=settings.lease_seconds * NANOSECONDS, now_ns=now_ns)
         counters.set("manager.leader", 1)
         self._settings = settings
-        self._store = store
+        self._store, self._quotas = store, sockets.quotas
         self._pool = pool
         self._lookups = TableLookups(pool, open_tables, self._on_lookup)
         prefix = settings.topic_prefix
@@ -157,7 +147,7 @@ class ManagerService:
             self._broker, self._settings.realtime_rules(), exchanges=self._exchanges, new_id=_new_job_id
         )
         self._realtime.restore(state.realtime, now_ns=now_ns)
-        self._triggers = TriggerRegistry(self._settings.trigger_rules(), exchanges=self._exchanges)
+        self._triggers = TriggerRegistry(self._settings.trigger_rules(), exchanges=self._exchanges, quotas=self._quotas)
         self._triggers.restore(state.triggers)
         since_ns = self._triggers.one_shot_since_ns
         if self._pool.has_log and since_ns is not None:
@@ -181,6 +171,7 @@ class ManagerService:
         self._handler = RequestHandler(
             store=self._store,
             leases=self._leases,
+            quotas=self._quotas,
             table=self._table,
             symbols=self._symbols,
             statistics=self._statistics,

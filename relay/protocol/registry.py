@@ -57,6 +57,7 @@ class MessageType(IntEnum):
     WORK_STOP = 0x25
     LEADER_QUERY = 0x26
     LEADER_REPLY = 0x27
+    REFUSAL = 0x30
 
 
 class UserEventId(IntEnum):
@@ -109,6 +110,7 @@ _CLASSES: Mapping[int, type[Message]] = MappingProxyType(
         _T.SUBMIT_RESPONSE: request_pb2.SubmitResponse,
         _T.HISTORY_READY: request_pb2.HistoryReadyNotification,
         _T.SYMBOL_METADATA_UPDATED: market_pb2.SymbolMetadataUpdated,
+        _T.REFUSAL: request_pb2.Refusal,
         _T.PROBE: request_pb2.Probe,
         _T.PROBE_REPLY: request_pb2.ProbeReply,
         _T.REQUEST_STATUS_QUERY: request_pb2.RequestStatusQuery,
@@ -154,7 +156,7 @@ _IDS: Mapping[Channel, tuple[int, ...]] = MappingProxyType(
             _T.REPLAY_RESPONSE,
             _T.SYMBOL_REPLY,
         ),
-        Channel.MARKET_DATA: _PUBLISHED,
+        Channel.MARKET_DATA: (*_PUBLISHED, _T.REFUSAL),
         Channel.FAST_PATH: (_T.TICK, _T.GAP, _T.HEARTBEAT),
         Channel.NOTIFICATION: _PUBLISHED,
         Channel.WORK_TO_INGESTOR: (_T.DATA_REQUEST, _T.INGESTOR_CONTROL, _T.BROKER_PING, _T.WORK_STOP),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from google.protobuf.message import Message
 
-from relay.errors import PeerError
+from relay.errors import AccessError, RelayError, RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import encode
 from relay.protocol.v1 import request_pb2
@@ -28,16 +28,21 @@ def reply_routing(frames: list[bytes]) -> tuple[bytes, ...]:
     return tuple(frames[:1])
 
 
-def refusal(error: PeerError, message: Message | None) -> tuple[bytes, bytes]:
-    """Return the frames of an error SubmitResponse; it answers malformed input of any kind."""
+def refusal(error: RelayError, message: Message | None) -> tuple[bytes, bytes]:
+    """Return the frames of an error SubmitResponse; it answers a malformed or refused request of any kind."""
     retired = error.code == ErrorCode.RETIRED_MESSAGE
     status = request_pb2.SubmitResponse.UNSUPPORTED if retired else request_pb2.SubmitResponse.INVALID
+    if isinstance(error, AccessError):
+        status = request_pb2.SubmitResponse.DENIED
+    elif isinstance(error, RetryableError):
+        status = request_pb2.SubmitResponse.UNAVAILABLE
     return encode(
         request_pb2.SubmitResponse(
             request_id=getattr(message, "request_id", ""),
             status=status,
             error_code=str(error.code),
             error_message=str(error),
+            retry_after_ms=getattr(error, "retry_after_ms", None),
         )
     )
 

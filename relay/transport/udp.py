@@ -12,6 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
+from fnmatch import fnmatchcase
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -80,6 +81,7 @@ class UdpPublisher:
         group: ``ADDRESS:PORT``; empty for no multicast.
         interface: the local address to send from; empty leaves it to the routing table.
         clients_max: unicast streams at most.
+        patterns: of the only topics that the group may carry; none for all.
 
     Attributes:
         source: the address that the group's datagrams come from.
@@ -96,7 +98,10 @@ class UdpPublisher:
         group: str = "",
         interface: str = "",
         clients_max: int = 0,
+        patterns: Sequence[str] = (),
     ) -> None:
+        # An empty selection would mean everything, so it starts with a topic that no record has.
+        self._patterns, self._selected = patterns, {b""} if patterns else set()
         self._broadcast, self._stream_id, self._group = broadcast, _stream_id(relay_epoch), group
         self._streams: dict[str, _Stream] = {}
         self._streams_max, self._closed_counts = clients_max + bool(group), Counter[str]()
@@ -105,11 +110,22 @@ class UdpPublisher:
             if group:
                 self.source = self.source or _local_address(group.rpartition(":")[0])
                 self._streams[group] = _Stream(
-                    broadcast, group, stream_id=self._stream_id, interface=self.source, receivers_max=1024
+                    broadcast,
+                    group,
+                    [*self._selected],
+                    stream_id=self._stream_id,
+                    interface=self.source,
+                    receivers_max=1024,
                 )
         except (OSError, ValueError) as error:
             advice = "check the gateway's udp_group, and set udp_interface to this machine's address on the LAN"
             raise SettingsError(f"cannot publish over UDP: {error}; {advice}") from error
+
+    def want(self, topic: bytes, *, on: bool) -> None:
+        """Follow the broadcast's topics, where the group may carry only some of them."""
+        if any(fnmatchcase(topic, pattern.encode()) for pattern in self._patterns) and self._group in self._streams:
+            (self._selected.add if on else self._selected.discard)(topic)
+            self._streams[self._group].select([*self._selected])
 
     def serve(self, host: str, port: int, topics: Sequence[bytes]) -> bool:
         """Start a stream to one client, or change its topics; return False if it cannot be had."""

@@ -92,7 +92,7 @@ def run_with_lease(
         counters=Counters(),
         status=lambda: {"ready": True, "role": "standby", "jobs": list(jobs)},
     )
-    with closing(DriverLease(settings.manager_request_endpoint, jobs, stopping.set)) as lease:
+    with closing(DriverLease(settings.manager_request_endpoint, jobs, stopping.set, settings.own_key())) as lease:
         _LOG.info("standing_by", jobs=list(jobs), managers=settings.manager_request_endpoint)
         with closing(status):
             while not lease.acquired.wait(0.1):

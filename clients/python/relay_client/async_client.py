@@ -59,6 +59,7 @@ class AsyncClient:
         encoding: Encoding | None = None,
         settings: ClientSettings | None = None,
         config_file: Path | None = None,
+        key: Path | str | None = None,
     ) -> None:
         self._context = open_context(
             host,
@@ -69,6 +70,7 @@ class AsyncClient:
             encoding=encoding,
             settings=settings,
             config_file=config_file,
+            key=key,
         )
         self._finalizer = weakref.finalize(self, ClientContext.close, self._context)
 

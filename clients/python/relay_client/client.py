@@ -59,9 +59,7 @@ class Client:
         encoding: of what comes by shared memory: ``protobuf`` or ``sbe``; the same values either way.
         settings: everything else; read from environment and file when left out.
         config_file: TOML file with a table ``[client]``; else the one named by ``RELAY_CONFIG``.
-
-    Raises:
-        SettingsError: a setting or an address does not fit.
+        key: key file, for a relay with keys; else ``RELAY_CLIENT_KEY`` or ``~/.config/market-relay/client.key``.
     """
 
     def __init__(
@@ -75,6 +73,7 @@ class Client:
         encoding: Encoding | None = None,
         settings: ClientSettings | None = None,
         config_file: Path | None = None,
+        key: Path | str | None = None,
     ) -> None:
         self._context = open_context(
             host,
@@ -85,6 +84,7 @@ class Client:
             encoding=encoding,
             settings=settings,
             config_file=config_file,
+            key=key,
         )
         # Also runs at interpreter exit, so that a program that forgets to close still ends.
         self._finalizer = weakref.finalize(self, ClientContext.close, self._context)

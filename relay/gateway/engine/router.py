@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from relay.errors import PeerError
+from google.protobuf.message import Message
+
+from relay.errors import PeerError, RelayError
 from relay.gateway.engine.commands import Command, Publish, SendToClient, SendToManager, ServeUnicast, Upstream
 from relay.gateway.engine.subscriptions import UpstreamTopics
 from relay.protocol.codes import RejectReason
@@ -56,6 +58,7 @@ class GatewayFacts:
         address: of the TCP transport, as a client reaches it.
         broadcast_name, host_id: of the transport by shared memory; empty where there is none.
         udp_group, udp_source: the multicast group and the address that sends to it; empty where there is none.
+        udp_topics: patterns of the only topics that the group carries; none for all.
         has_udp_unicast: whether clients may ask for a UDP stream of their own.
     """
 
@@ -71,6 +74,7 @@ class GatewayFacts:
     udp_group: str = ""
     udp_source: str = ""
     has_udp_unicast: bool = False
+    udp_topics: tuple[str, ...] = ()
 
     def transports(self) -> list[common_pb2.Transport]:
         """Return the ways to market data, the one that is always there first."""
@@ -81,7 +85,9 @@ class GatewayFacts:
             transports.append(shared)
         udp = common_pb2.Transport.UDP
         if self.udp_group:
-            transports.append(common_pb2.Transport(kind=udp, address=self.udp_group, host_id=self.udp_source))
+            transports.append(
+                common_pb2.Transport(kind=udp, address=self.udp_group, host_id=self.udp_source, topics=self.udp_topics)
+            )
         if self.has_udp_unicast:
             transports.append(common_pb2.Transport(kind=udp))
         return transports
@@ -134,8 +140,10 @@ class GatewayEngine:
         self._heartbeat_due_ns = self.in_flight = 0
         return self.on_tick(now_ns)
 
-    def on_request(self, frames: list[bytes], now_ns: int) -> list[Command]:
-        """Handle one message of a client: routing frames, version, body."""
+    def on_request(
+        self, frames: list[bytes], now_ns: int, authorize: Callable[[Message], None] | None = None
+    ) -> list[Command]:
+        """Handle one message of a client: routing frames, version, body. ``authorize`` may change it, or raise."""
         message = None
         try:
             envelope = decode(frames, Channel.CLIENT_REQUEST, limits=self._limits)
@@ -150,6 +158,12 @@ class GatewayEngine:
         if isinstance(message, request_pb2.Probe):
             self._count("probes.answered")
             return self._probe(envelope.routing, message, now_ns)
+        if authorize is not None:
+            try:
+                authorize(message)
+            except RelayError as error:
+                return [SendToClient((*envelope.routing, *refusal(error, message)))]
+            changed = True
         otherwise = SendToClient((*envelope.routing, *unavailable(message)))
         if not self.manager_available(now_ns):
             self._count("requests.unavailable")

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from relay.manager.engine.model import Route
-from relay.manager.loop import receive_some
 from relay.manager.publisher import Publisher
 from relay.manager.service import ManagerService, ManagerSockets
 from relay.protocol.envelope import EnvelopeError, decode, encode
@@ -34,8 +33,8 @@ class Follower:
     def turn(self) -> None:
         """Drain the sockets."""
         self._publisher.read_subscriptions()
-        receive_some(self._sockets.notifications)
-        for frames in receive_some(self._sockets.requests):
+        self._sockets.receive(self._sockets.notifications)
+        for frames in self._sockets.receive(self._sockets.requests):
             with suppress(EnvelopeError):
                 request = decode(frames, Channel.MANAGER_REQUEST)
                 if isinstance(request.message, work_pb2.LeaderQuery):
@@ -44,7 +43,7 @@ class Follower:
                 else:
                     reply = unavailable(request.message)
                 send(self._sockets.requests, [*request.routing, *reply])
-        for frames in receive_some(self._sockets.work):
+        for frames in self._sockets.receive(self._sockets.work):
             with suppress(EnvelopeError):
                 work = decode(frames, Channel.WORK_TO_BROKER)
                 if work.routing not in self._ingestors:

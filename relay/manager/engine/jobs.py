@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
+from relay.access.owners import mark_of
 from relay.manager.engine.broker import Broker
 from relay.manager.engine.commands import AddJob, AddRequest, Command, EndJob, PublishOutcome, SaveJob, SendWork
 from relay.manager.engine.evidence import Evidence, Verdict, beginning, judge
@@ -67,6 +68,11 @@ class JobTable:
     def refetch_count(self) -> int:
         """How many of the unfinished jobs are refetches; may be read from any thread."""
         return sum(job.is_refetch for job in list(self._jobs.values()))
+
+    @property
+    def request_ids(self) -> Iterable[str]:
+        """Of the requests that still run."""
+        return self._by_request.keys()
 
     def find_request(self, request_id: str) -> HistoryRequest | None:
         """Return a request that still runs."""
@@ -344,7 +350,8 @@ class JobTable:
             attempt=job.attempt + 1,
             exchange=job.exchange,
             slot_type=work_pb2.WorkerReady.HISTORICAL,
-            client_id=job.client_id,
+            # With keys, the queue is fair between users, however many clients each has.
+            client_id=mark_of(job.client_id) or job.client_id,
             created_ns=job.created_ns,
             not_before_ns=job.not_before_ns,
             is_background=job.is_refetch,

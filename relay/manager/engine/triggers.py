@@ -16,14 +16,16 @@ import heapq
 from bisect import bisect_right, insort
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from itertools import islice
+from itertools import islice, takewhile
 
 from google.protobuf.message import DecodeError
 
-from relay.errors import PeerError
+from relay.access.owners import mark_of, user_id
+from relay.errors import AccessError, PeerError
 from relay.manager.engine.commands import Command, DropTrigger, PublishTrigger, SaveTrigger, SendReply
 from relay.manager.engine.exchange_schedule import is_due
 from relay.manager.engine.model import Route, StoredTrigger, TriggerState
+from relay.manager.engine.quotas import Quotas
 from relay.patterns.compile import PatternError, check_registration
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
@@ -79,7 +81,8 @@ class TriggerRegistry:
         exchanges: known ones; a trigger on any other is refused.
     """
 
-    def __init__(self, rules: TriggerRules, *, exchanges: set[str]) -> None:
+    def __init__(self, rules: TriggerRules, *, exchanges: set[str], quotas: Quotas | None = None) -> None:
+        self._quotas = quotas or Quotas()
         self._rules, self._exchanges = rules, exchanges
         self._active: dict[str, _Active] = {}
         self._ids: list[str] = []
@@ -125,7 +128,7 @@ class TriggerRegistry:
                 case _Request.LIST:
                     return [SendReply(routing, self._list(message))]
             raise PeerError(f"expected action 0 REGISTER, 1 CANCEL or 2 LIST, got {message.action}")
-        except PeerError as error:
+        except (PeerError, AccessError) as error:
             text = f"{error.code}: {error}"
             refused = _Ack(trigger_id=message.trigger_id[:80], status=_Ack.INVALID, error_message=text)
             return [SendReply(routing, refused)]
@@ -185,7 +188,9 @@ class TriggerRegistry:
         return [SaveTrigger(trigger), PublishTrigger(trigger_id, definition), registered]
 
     def _check_admission(self, message: trigger_pb2.CEPTriggerRequest, *, now_ns: int) -> None:
-        for ticker in check_registration(message).tickers:
+        tickers = check_registration(message).tickers
+        self._quotas.admit_trigger(message.trigger_id, tickers, self._tickers_of)
+        for ticker in tickers:
             if parse_ticker(ticker).exchange not in self._exchanges:
                 known = ", ".join(sorted(self._exchanges))
                 raise PeerError(f"{ticker}: expected an exchange of {known}", code=ErrorCode.UNKNOWN_EXCHANGE)
@@ -197,6 +202,11 @@ class TriggerRegistry:
                 "triggers_max",
                 code=ErrorCode.OVERLOADED,
             )
+
+    def _tickers_of(self, mark: str) -> list[tuple[str, ...]]:
+        """The mark comes first in an id, so one user's ids are adjacent."""
+        later = islice(self._ids, bisect_right(self._ids, user_id(mark).rsplit("-", 2)[0]), None)
+        return [self._active[one].tickers for one in takewhile(lambda one: mark_of(one) == mark, later)]
 
     def _cancel(self, message: trigger_pb2.CEPTriggerRequest, routing: Route, *, now_ns: int) -> list[Command]:
         trigger_id = _checked_id("trigger_id", message.trigger_id, ErrorCode.INVALID_REQUEST_ID)
@@ -219,6 +229,8 @@ class TriggerRegistry:
         for trigger_id in islice(self._ids, bisect_right(self._ids, message.trigger_id), None):
             active = self._active[trigger_id]
             if message.client_id and active.client_id != message.client_id:
+                continue
+            if message.owner_mark and mark_of(trigger_id) != message.owner_mark:
                 continue
             size += len(active.stored.definition) + 2 * len(trigger_id)
             if found.active and (len(found.active) >= LIST_MAX or size > _LIST_BYTES_MAX):

@@ -101,9 +101,12 @@ def open_context(
     encoding: Encoding | None,
     settings: ClientSettings | None,
     config_file: Path | None,
+    key: Path | str | None = None,
 ) -> ClientContext:
     """Return a new client's context. Arguments override ``settings``, or the environment and the file."""
     given: dict[str, object] = {} if host is None else {"host": text("host", host)}
+    if key is not None:
+        given["key"] = key if isinstance(key, Path) else Path(text("key", key))
     for name, port in (("request_port", request_port), ("subscribe_port", subscribe_port)):
         if port is not None:
             given[name] = whole(name, port, low=1, high=65_535)

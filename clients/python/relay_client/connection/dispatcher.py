@@ -124,6 +124,7 @@ class _Route:
     """Version and type id, as they are in a record."""
     is_sbe: bool
     """Whether its records are those of version 0x02; others of the topic are for other clients."""
+    refusal: RelayError | None = None
 
 
 class LiveFeeds:
@@ -180,6 +181,13 @@ class LiveFeeds:
             reader = self._sbe if route.is_sbe and message is not None else None
             self._doubles.add(b"".join(frames) if reader is None else reader.key(frames[0], message))
         return True
+
+    def refuse(self, name: bytes, error: RelayError) -> None:
+        """End the subscriptions of a topic that the relay has refused, including those that join it later."""
+        if route := self._routes.get(name):
+            route.refusal = error
+            for feed, _ in route.handlers:
+                feed.end(error)
 
     def use_sbe(self, reader: SbeReader | None) -> None:
         """From now on take records of topics that have a form in SBE in that, by a reader; or in protobuf again."""
@@ -335,6 +343,8 @@ class LiveFeeds:
             is_sbe = self._sbe is not None and is_whole_in_sbe(name)
             self._routes[name] = _Route(type_id, _PARSERS[type_id], [], VERSION_FRAME + bytes((type_id,)), is_sbe)
         self._routes[name].handlers.append((feed, feed.group.handlers[name]))
+        if error := self._routes[name].refusal:
+            feed.end(error)
         return is_new
 
     def _unroute(self, name: bytes, feed: LiveFeed) -> bool:

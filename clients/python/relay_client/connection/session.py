@@ -16,6 +16,7 @@ from typing import Any, Generic, TypeVar
 
 from google.protobuf.message import Message
 
+from relay.access.owners import new_id
 from relay.errors import RelayError, RetryableError
 from relay.observability import new_counters
 from relay.protocol.codes import ErrorCode
@@ -23,12 +24,8 @@ from relay.protocol.envelope import encode
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.transport import (
     SendOutcome,
-    Socket,
-    SocketKind,
-    SocketLimits,
     Waker,
     new_context,
-    open_socket,
     pin_loop,
     receive,
     send,
@@ -36,10 +33,11 @@ from relay.transport import (
     subscribe,
     unsubscribe,
 )
-from relay.transport.source import SocketReader
+from relay.transport.handshake import RefusalCheck
 from relay_client.common.settings import ClientSettings
 from relay_client.connection.dispatcher import LiveFeed, LiveFeeds, Topic
 from relay_client.connection.receiver import Received, Receiver
+from relay_client.connection.sockets import open_sockets
 from relay_client.engine.commands import (
     CloseBroadcast,
     Command,
@@ -63,7 +61,6 @@ __all__ = ["Pending", "Session"]
 T = TypeVar("T")
 _BURST = 256
 _IDLE_NS = 1_000_000_000
-_HEARTBEAT_MS = 1_000
 _JOIN_S = 10.0
 _MS = 1_000_000
 _REPLAY_NS = 5_000 * _MS
@@ -86,7 +83,10 @@ class Session:
     """
 
     def __init__(self, settings: ClientSettings) -> None:
-        self.client_id = str(uuid.uuid4())
+        key = settings.own_key()
+        self.mark = key.mark if key else ""
+        self.client_id = new_id(self.mark)
+        self._refusal = RefusalCheck(settings.requests_at, key, "gateway")
         self.counters, self._shared = new_counters("client", shared_memory=settings.shared_memory)
         self._settings = settings
         self._pid = os.getpid()
@@ -112,10 +112,10 @@ class Session:
         self._lock = threading.Lock()
         self._closed = False
         self._waker = Waker()
-        self._context = new_context(sockets_max=16)
+        self._context = new_context(sockets_max=16, key=key)
         # Opened here, so that a wrong address is an error of the constructor.
         try:
-            self._dealer, self._sub = self._open()
+            self._dealer, self._sub = open_sockets(self._context, self._settings)
         except BaseException:
             self._context.term()
             self._waker.close()
@@ -312,9 +312,7 @@ class Session:
         for command in commands:
             match command:
                 case Send(correlation, message):
-                    frames = [correlation.to_bytes(CORRELATION_BYTES, "big"), b"", *encode(message)]
-                    if send(self._dealer, frames) is not SendOutcome.SENT:
-                        self._engine.on_unsent(correlation, time.monotonic_ns())
+                    self._send(correlation, message)
                 case Subscribe(topic):
                     subscribe(self._sub.descriptor, topic)
                 case Unsubscribe(topic):
@@ -328,6 +326,18 @@ class Session:
                 case _:
                     self._execute_live(command)
 
+    def _send(self, correlation: int, message: Message) -> None:
+        frames = [correlation.to_bytes(CORRELATION_BYTES, "big"), b"", *encode(message)]
+        if send(self._dealer, frames) is SendOutcome.SENT:
+            self._refusal.on_sent()
+            return
+        self._engine.on_unsent(correlation, time.monotonic_ns())
+        if error := self._refusal.on_unsent():
+            for key in list(self._futures):
+                self._execute([*self._engine.forget(key, 0), Fail(key, error)])
+            for feed in list(self._followed):
+                feed.end(error)
+
     def _execute_live(self, command: Command) -> None:
         match command:
             case InForce(was_cut):
@@ -340,8 +350,10 @@ class Session:
                 self._receiver.read()
             case CloseBroadcast():
                 self._receiver.close()
-            case EndFeeds(error):
+            case EndFeeds(error, b""):
                 self._live.end(error)
+            case EndFeeds(error, topic):
+                self._live.refuse(topic, error)
 
     def _open_broadcast(self, offered: OpenBroadcast) -> None:
         try:
@@ -368,23 +380,6 @@ class Session:
         for socket in (self._dealer, self._sub.descriptor):
             self._receiver.poller.remove(socket)
             socket.close(0)
-        self._dealer, self._sub = self._open()
+        self._dealer, self._sub = open_sockets(self._context, self._settings)
         for socket in (self._dealer, self._sub.descriptor):
             self._receiver.poller.add(socket)
-
-    def _open(self) -> tuple[Socket, SocketReader]:
-        settings = self._settings
-        # IMMEDIATE: nothing is queued for a relay that is away, to arrive when nobody waits for it any more.
-        asking = SocketLimits(frame_bytes_max=settings.published_bytes_max, heartbeat_ms=_HEARTBEAT_MS, immediate=True)
-        receiver = SocketLimits(
-            receive_queue_max=settings.receive_queue_max,
-            frame_bytes_max=settings.published_bytes_max,
-            heartbeat_ms=_HEARTBEAT_MS,
-        )
-        dealer = open_socket(self._context, SocketKind.DEALER, connect=[settings.requests_at], limits=asking)
-        try:
-            sub = open_socket(self._context, SocketKind.SUB, connect=[settings.published_at], limits=receiver)
-        except BaseException:
-            dealer.close(0)
-            raise
-        return dealer, SocketReader(sub)

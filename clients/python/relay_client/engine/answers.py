@@ -95,7 +95,7 @@ def error_for(code: str, text: str) -> RelayError:
         return RetryableError(text or "try again", code=code)
     if code == ErrorCode.STORAGE:
         return StorageError(text or "the tables or the job store failed", code=code)
-    if code == ErrorCode.DENIED:
+    if code in (ErrorCode.DENIED, ErrorCode.QUOTA):
         return AccessError(text or "not allowed", code=code)
     if code in (ErrorCode.INTERNAL, ""):
         return RelayError(text or "failed without a reason; see the logs of the relay and the manager", code=code)

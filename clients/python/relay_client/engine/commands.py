@@ -92,6 +92,7 @@ class OpenBroadcast:
         relay_epoch: of the relay that reported them.
         is_sbe: whether topics that have a form in SBE are demanded in it: the client wants it, and the relay writes it.
         transport: ``shm``, or ``udp`` with the group as ``name`` (empty for unicast) and its source as ``host_id``.
+        topics: patterns of the only topics that it carries; none for all.
     """
 
     name: str
@@ -99,6 +100,7 @@ class OpenBroadcast:
     relay_epoch: int
     is_sbe: bool = False
     transport: str = "shm"
+    topics: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,9 +115,10 @@ class CloseBroadcast:
 
 @dataclass(frozen=True, slots=True)
 class EndFeeds:
-    """End all subscriptions of market data with an error."""
+    """End all subscriptions of market data with an error, or only those of one topic."""
 
     error: RelayError
+    topic: bytes = b""
 
 
 Command = (

@@ -44,6 +44,7 @@ class _Ask:
     sent: int = 0
     failures: int = 0
     last_text: str = ""
+    limit_code: str = ""
 
     @property
     def request_id(self) -> str:
@@ -73,6 +74,7 @@ class RequestTracker:
         self._asks: dict[int, _Ask] = {}
         self._watches: dict[int, _Watch] = {}
         self._correlation = 0
+        self._paced_until_ns = self._interval_ns = 0
 
     def due_ns(self) -> int | None:
         """Return when the next tick matters; None when nothing is in flight."""
@@ -83,7 +85,13 @@ class RequestTracker:
     def ask(self, key: int, message: Message, *, deadline_ns: int, now_ns: int) -> None:
         """Put a question; its first transmission is at the next tick."""
         self._correlation = self._correlation % (_CORRELATIONS - 1) + 1
-        self._asks[self._correlation] = _Ask(key, message, deadline_ns, now_ns)
+        due_ns = self._next_turn(now_ns) if now_ns < self._paced_until_ns < deadline_ns else now_ns
+        self._asks[self._correlation] = _Ask(key, message, deadline_ns, due_ns)
+
+    def _next_turn(self, now_ns: int) -> int:
+        """Space requests out at the gateway's rate limit; repeating them all at once would count as a flood."""
+        self._paced_until_ns = max(self._paced_until_ns, now_ns) + self._interval_ns
+        return self._paced_until_ns
 
     def watch(
         self,
@@ -170,7 +178,8 @@ class RequestTracker:
     def _tick_watch(self, watch: _Watch, now_ns: int) -> list[Command]:
         if now_ns >= watch.deadline_ns:
             del self._watches[watch.key]
-            return [Fail(watch.key, _still_running(watch.request_id))]
+            held = [ask for ask in self._asks.values() if ask.limit_code and ask.request_id == watch.request_id]
+            return [Fail(watch.key, _unanswered(held[0]) if held else _still_running(watch.request_id))]
         if now_ns >= watch.query_due_ns:
             watch.query_due_ns = now_ns + self._times.status_ns
             if not any(ask.request_id == watch.request_id for ask in self._asks.values()):
@@ -184,6 +193,13 @@ class RequestTracker:
         # A submission that was said not to be accepted is submitted again, not looked for.
         ask.sent = 0
         ask.due_ns = now_ns + self._times.backoff(ask.failures)
+        ask.limit_code = ""
+        if isinstance(answer, request_pb2.SubmitResponse):
+            if answer.retry_after_ms or answer.error_code == ErrorCode.QUOTA:
+                ask.limit_code = answer.error_code
+            if answer.retry_after_ms:
+                self._interval_ns = answer.retry_after_ms * 1_000_000
+                ask.due_ns = self._next_turn(now_ns) if self._paced_until_ns < ask.deadline_ns else ask.deadline_ns
         return []
 
     def _on_submitted(
@@ -244,6 +260,8 @@ def _as_accepted(message: request_pb2.SubmitHistoricalRequest) -> request_pb2.Su
 
 
 def _unanswered(ask: _Ask) -> RetryableError:
+    if ask.limit_code:
+        return RetryableError(ask.last_text, code=ask.limit_code)
     if ask.failures:
         return RetryableError(
             f"no answer but {ask.last_text!r} until the deadline; is the manager running (relay status)? "

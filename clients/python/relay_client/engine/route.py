@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Sequence
 from enum import Enum
+from fnmatch import fnmatchcase
 
 from relay.errors import SettingsError
 from relay.protocol.envelope import SBE_VERSION
@@ -123,8 +124,8 @@ class Route:
     def hold(self, topics: Sequence[bytes]) -> list[Command]:
         """Begin topics."""
         is_joined = self._phase in (_Phase.JOINING, _Phase.LIVE)
-        shared = [topic for topic in topics if is_joined and is_broadcast_topic(topic)]
-        plain = [topic for topic in topics if not (is_joined and is_broadcast_topic(topic))]
+        shared = [topic for topic in topics if is_joined and self._is_carried(topic)]
+        plain = [topic for topic in topics if not (is_joined and self._is_carried(topic))]
         return [*self._demand(shared), *self._subscribe(plain)]
 
     def release(self, topics: Sequence[bytes]) -> list[Command]:
@@ -222,7 +223,9 @@ class Route:
             return OpenBroadcast(offered.address, offered.host_id, relay_epoch, is_sbe=is_sbe)
         # A unicast stream saves the gateway nothing over TCP, so `auto` takes only a group.
         if offered.kind == offered.UDP and (self._choice == "udp" or (self._choice == "auto" and offered.address)):
-            return OpenBroadcast(offered.address, offered.host_id, relay_epoch, transport="udp")
+            return OpenBroadcast(
+                offered.address, offered.host_id, relay_epoch, transport="udp", topics=tuple(offered.topics)
+            )
         return None
 
     def _forget_offer(self) -> None:
@@ -248,8 +251,12 @@ class Route:
         self._phase = _Phase.TCP
         return [CloseBroadcast()]
 
+    def _is_carried(self, topic: bytes) -> bool:
+        patterns = self._offer.topics if self._offer else ()
+        return is_broadcast_topic(topic) and (not patterns or any(fnmatchcase(topic, p.encode()) for p in patterns))
+
     def _shareable(self) -> list[bytes]:
-        return [topic for topic in (self._plain | self._demanded) if is_broadcast_topic(topic)]
+        return [topic for topic in (self._plain | self._demanded) if self._is_carried(topic)]
 
     def _subscribe(self, topics: Sequence[bytes]) -> list[Command]:
         self._plain |= dict.fromkeys(topics)

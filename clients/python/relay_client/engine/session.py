@@ -11,9 +11,10 @@ from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import EnvelopeError, decode
 from relay.protocol.registry import Channel
-from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, response_topic
+from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, response_topic, wanted_topic
 from relay.protocol.v1 import market_pb2, request_pb2
-from relay_client.engine.commands import Command, Fail, Reconnect, Resolve, SessionTimes
+from relay_client.engine.answers import error_for
+from relay_client.engine.commands import Command, EndFeeds, Fail, Reconnect, Resolve, SessionTimes
 from relay_client.engine.connection import PROBE_CORRELATION, Connection
 from relay_client.engine.requests import RequestTracker
 from relay_client.engine.route import Route
@@ -175,12 +176,17 @@ class SessionEngine:
         except EnvelopeError as error:
             self._count(f"rejected.{error.reason}")
             return []
+        return self._on_message(frames[0], message, now_ns)
+
+    def _on_message(self, topic: bytes, message: Message, now_ns: int) -> list[Command]:
         match message:
-            case market_pb2.Heartbeat() if frames[0] == HEARTBEAT:
+            case market_pb2.Heartbeat() if topic == HEARTBEAT:
                 self._requests.on_manager_term(message.manager_term, now_ns)
                 return self._connection.on_epoch(message.epoch, now_ns)
             case request_pb2.Probe():
-                return self._on_echo(frames[0], now_ns)
+                return self._on_echo(topic, now_ns)
+            case request_pb2.Refusal():
+                return [EndFeeds(error_for(message.error_code, message.error_message), wanted_topic(message.topic))]
             case request_pb2.HistoryReadyNotification():
                 return self._requests.on_ended(message)
             case market_pb2.SymbolMetadataUpdated():

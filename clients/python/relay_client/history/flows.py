@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-import uuid
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -11,6 +10,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
+from relay.access.owners import mark_of, new_id, owned_id
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
 from relay.observability.progress import is_interactive, progress_bar
 from relay.protocol.codes import ErrorCode
@@ -201,7 +201,7 @@ def submit(
 
 def request_status(context: ClientContext, request_id: str, *, timeout_s: float | None) -> Flow[Outcome]:
     """Ask for the state of one request."""
-    query = request_pb2.RequestStatusQuery(request_id=_checked_id(request_id))
+    query = request_pb2.RequestStatusQuery(request_id=_checked_id(request_id, context.session.mark))
     answer = yield from answer_of(context.ask(query, timeout_s), context.session)
     if not isinstance(answer, request_pb2.HistoryReadyNotification):
         raise unexpected(answer)
@@ -216,7 +216,9 @@ def wait_for_requests(
     """Await the ends of requests."""
     callback("on_progress", on_progress)
     deadline = Deadline(seconds("timeout", timeout_s, context.settings.history_timeout_seconds))
-    waited = [context.session.watch(_checked_id(r), timeout_s=deadline.left_s()) for r in request_ids]
+    waited = [
+        context.session.watch(_checked_id(r, context.session.mark), timeout_s=deadline.left_s()) for r in request_ids
+    ]
     try:
         while not all(w.future.done() for w in waited):
             yield from wait(*(w.future for w in waited), timeout_s=_PROGRESS_S if on_progress else None)
@@ -299,7 +301,7 @@ def _submission(
     query: HistoryQuery, span: Range, client_id: str, *, limit: int | None, request_id: str | None = None
 ) -> request_pb2.SubmitHistoricalRequest:
     return request_pb2.SubmitHistoricalRequest(
-        request_id=str(uuid.uuid4()) if request_id is None else _checked_id(request_id),
+        request_id=new_id(mark_of(client_id)) if request_id is None else _checked_id(request_id, mark_of(client_id)),
         client_id=client_id,
         ticker=query.ticker,
         start_time=span.start_ns,
@@ -310,11 +312,11 @@ def _submission(
     )
 
 
-def _checked_id(request_id: object) -> str:
+def _checked_id(request_id: object, mark: str) -> str:
     checked = checked_text("request_id", request_id, code=ErrorCode.INVALID_REQUEST_ID)
     if not is_uuid_text(checked):
         raise SettingsError(
             f"expected request_id as a lower-case UUID of 36 characters, got {checked[:80]!r}",
             code=ErrorCode.INVALID_REQUEST_ID,
         )
-    return checked
+    return owned_id(mark, checked)

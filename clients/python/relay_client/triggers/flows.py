@@ -5,13 +5,15 @@ from __future__ import annotations
 import time
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from google.protobuf.message import Message
 
-from relay.errors import PeerError, RelayError, RetryableError, SettingsError
+from relay.access.owners import owned_id
+from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
 from relay.patterns.compile import PatternError, check_registration
 from relay.protocol.codes import ErrorCode
 from relay.protocol.times import TimeUnit
@@ -156,7 +158,8 @@ def open_stream(
         SettingsError: an argument is wrong.
     """
     one = isinstance(triggers, str | Trigger)
-    ids = list(dict.fromkeys(id_of(trigger) for trigger in ([triggers] if one else items("triggers", triggers))))
+    given = [triggers] if one else items("triggers", triggers)
+    ids = list(dict.fromkeys(owned_id(context.session.mark, id_of(trigger)) for trigger in given))
     if not 1 <= len(ids) <= _TRIGGERS_BOUND:
         raise SettingsError(f"expected 1 to {_TRIGGERS_BOUND} triggers, got {len(ids)}")
     start_ns = None if start is None else parse_time_ns(start, unit=unit, what="start")
@@ -200,6 +203,7 @@ def register(
     context: ClientContext, request: trigger_pb2.CEPTriggerRequest, *, listen: bool, timeout_s: float | None
 ) -> Flow[Trigger]:
     """Subscribe a trigger's firings, then register it; asked again until it is answered, for it is the same trigger."""
+    request.trigger_id = owned_id(context.session.mark, request.trigger_id)
     trigger = Trigger.of(request)
     deadline_s = _deadline_s(context, timeout_s)
     yield from check_tickers(context, trigger.tickers, timeout_s=_left_s(deadline_s))
@@ -223,6 +227,16 @@ def register(
 
 def cancel(context: ClientContext, trigger_id: str, *, timeout_s: float | None) -> Flow[bool]:
     """Cancel a trigger; whether there was one."""
+    own_id = owned_id(context.session.mark, trigger_id)
+    was_found = yield from _cancel(context, own_id, timeout_s)
+    if not was_found and own_id != trigger_id:
+        # A trigger that is older than the keys has no mark, and only an admin may cancel it.
+        with suppress(AccessError):
+            return (yield from _cancel(context, trigger_id, timeout_s))
+    return was_found
+
+
+def _cancel(context: ClientContext, trigger_id: str, timeout_s: float | None) -> Flow[bool]:
     request = _Request(action=_Request.CANCEL, trigger_id=trigger_id)
     answer = yield from _ask(context, request, _deadline_s(context, timeout_s))
     if answer.status not in (_Ack.CANCELLED, _Ack.NOT_FOUND):

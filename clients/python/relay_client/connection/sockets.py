@@ -1,0 +1,29 @@
+"""A client's two sockets to the gateway."""
+
+from __future__ import annotations
+
+from relay.transport import Context, Socket, SocketKind, SocketLimits, open_socket
+from relay.transport.source import SocketReader
+from relay_client.common.settings import ClientSettings
+
+__all__ = ["open_sockets"]
+
+_HEARTBEAT_MS = 1_000
+
+
+def open_sockets(context: Context, settings: ClientSettings) -> tuple[Socket, SocketReader]:
+    """Connect the request socket and the subscriber."""
+    # IMMEDIATE: nothing is queued for a relay that is away, to arrive when nobody waits for it any more.
+    asking = SocketLimits(frame_bytes_max=settings.published_bytes_max, heartbeat_ms=_HEARTBEAT_MS, immediate=True)
+    receiver = SocketLimits(
+        receive_queue_max=settings.receive_queue_max,
+        frame_bytes_max=settings.published_bytes_max,
+        heartbeat_ms=_HEARTBEAT_MS,
+    )
+    dealer = open_socket(context, SocketKind.DEALER, connect=[settings.requests_at], limits=asking, server="gateway")
+    try:
+        sub = open_socket(context, SocketKind.SUB, connect=[settings.published_at], limits=receiver, server="gateway")
+    except BaseException:
+        dealer.close(0)
+        raise
+    return dealer, SocketReader(sub)

@@ -1,0 +1,154 @@
+"""With keys, stands between the gateway's client sockets and its engine."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+
+from google.protobuf.message import Message
+
+from relay.access.table import CLIENT_ROLES, AccessTable, Caller, Role
+from relay.errors import AccessError, RetryableError
+from relay.gateway.engine.commands import Command
+from relay.gateway.engine.policy import RequestRate, authorize_request
+from relay.gateway.engine.router import GatewayEngine
+from relay.gateway.engine.subscribers import Subscriber
+from relay.gateway.settings import GatewaySettings
+from relay.observability import Counters
+from relay.transport import Socket, SubscriptionCanary
+from relay.transport.authenticator import Authenticator, PortRules, Received
+from relay.transport.connections import Connection
+
+__all__ = ["Admission", "port_rules"]
+
+_BURST = 16
+Handler = Callable[[list[bytes]], Iterable[Command]]
+
+
+def port_rules(settings: GatewaySettings) -> tuple[PortRules, PortRules, PortRules]:
+    """Return the rules for requests, subscriptions and the fast path."""
+    rules = partial(PortRules, connections_per_address=settings.connections_per_address, warns_only=True)
+    return (
+        rules("requests", CLIENT_ROLES),
+        rules("subscriptions", CLIENT_ROLES, 64 * 1024, 2 * 1024 * 1024),
+        rules("fast_path", (Role.INGEST,), 0),
+    )
+
+
+class Admission:
+    """Receives a bounded burst from a socket, and passes on what its senders may do."""
+
+    def __init__(self, authenticator: Authenticator, engine: GatewayEngine, counters: Counters) -> None:
+        self._authenticator, self._engine, self._counters = authenticator, engine, counters
+        self._rates: dict[str, RequestRate] = {}
+        self._subscribers: dict[Connection, Subscriber] = {}
+        self._tickers: defaultdict[str, Counter[str]] = defaultdict(Counter)
+        self._is_misaligned = self._checks_ingestors = False
+        self._table: AccessTable | None = None
+
+    def poll(self) -> bool:
+        """Release what closed connections held; return whether an ingestor has a ticker list."""
+        for connection in [one for one in self._subscribers if not one.is_open]:
+            self._subscribers.pop(connection).close()
+        if (table := self._authenticator.table) is not self._table:
+            self._table = table
+            self._checks_ingestors = any(Role.INGEST in u.roles and "*" not in u.tickers for u in table.users.values())
+        return self._checks_ingestors
+
+    def requests(self, router: Socket) -> Iterator[Command]:
+        """Yield the commands for the waiting requests."""
+        for _ in range(_BURST):
+            if (received := self._authenticator.receive(router)) is None:
+                return
+            if (caller := received.caller) is None:
+                continue
+            rate = self._rates.get(received.public)
+            if rate is None or rate.limits is not caller.user.limits:
+                rate = self._rates[received.public] = RequestRate(caller.user.limits)
+            if rate.is_flooding(time.monotonic_ns()):
+                self._suspend(router, received, "kept sending far above requests_per_second")
+            else:
+                authorize = partial(self._authorize, router, received, caller, rate)
+                yield from self._engine.on_request(received.frames, time.time_ns(), authorize)
+
+    def subscriptions(self, xpub: Socket, canary: SubscriptionCanary, handle: Handler) -> Iterator[Command]:
+        """Yield the commands for the waiting subscriptions; ``handle`` puts one into force."""
+        for _ in range(_BURST):
+            if (received := self._authenticator.receive(xpub)) is None:
+                self._is_misaligned = False
+                return
+            frames = received.frames
+            if len(frames) != 1 or frames[0][:1] not in (b"\x00", b"\x01"):
+                # libzmq queues a peer for each subscription, but takes one off for each message. Until its queue is
+                # empty, accepting a subscription would therefore give the topic to a different peer.
+                self._is_misaligned = True
+                self._suspend(xpub, received, "sent something other than a subscription")
+            elif self._is_misaligned:
+                yield from self._skip(received, canary)
+            elif not received.public:
+                yield from handle(frames)
+            elif received.caller is not None and received.connection is not None and received.connection.is_open:
+                yield from self._subscription(xpub, received, received.caller, received.connection, handle)
+            elif frames[0][0] == 0:
+                yield from handle(frames)
+
+    def ticks(self, fast_path: Socket, messages_max: int) -> Iterator[list[bytes]]:
+        """Yield the published messages that are valid and within their ingestor's ticker list."""
+        for _ in range(messages_max):
+            if (received := self._authenticator.receive(fast_path)) is None:
+                return
+            frames, caller = received.frames, received.caller
+            ticker = frames[0].partition(b"|")[0].decode(errors="replace")
+            if len(frames) != 3 or not frames[2]:
+                self._engine.on_malformed(frames)
+            elif caller is None or not caller.may_use(ticker):
+                self._refuse(fast_path, received, f"may not publish {ticker}")
+            elif self._engine.passes_fast_path(frames[0], frames[1], frames[2][0]):
+                yield frames
+
+    def _authorize(
+        self, router: Socket, received: Received, caller: Caller, rate: RequestRate, request: Message
+    ) -> None:
+        try:
+            rate.charge(caller, time.monotonic_ns())
+            authorize_request(caller, request)
+        except (AccessError, RetryableError) as error:
+            self._refuse(router, received, error)
+            raise
+
+    def _subscription(
+        self, xpub: Socket, received: Received, caller: Caller, connection: Connection, handle: Handler
+    ) -> Iterator[Command]:
+        if connection not in self._subscribers:
+            self.poll()
+            self._subscribers[connection] = Subscriber(self._tickers[caller.user.mark])
+        subscriber, frame = self._subscribers[connection], received.frames[0]
+        if frame[0] == 0:
+            if subscriber.unsubscribe(frame[1:]):
+                yield from handle(received.frames)
+        elif error := subscriber.subscribe(caller, frame[1:]):
+            self._refuse(xpub, received, error)
+        else:
+            yield from handle(received.frames)
+        yield from subscriber.take_notices()
+        if subscriber.is_hoarding(caller):
+            self._suspend(xpub, received, "kept subscribing far above the limit subscriptions")
+
+    def _skip(self, received: Received, canary: SubscriptionCanary) -> Iterable[Command]:
+        """Leave the socket's subscriptions alone, and make the sender repeat its own."""
+        if received.connection is not None:
+            self._authenticator.disconnect(received.connection)
+        if not received.public and canary.is_mark(received.frames):
+            canary.ask()
+        return self._engine.on_subscription(received.frames)[2] if received.frames[0][0] == 0 else ()
+
+    def _refuse(self, socket: Socket, received: Received, reason: object) -> None:
+        self._counters.add("access.refused")
+        self._authenticator.refused(socket, received, reason)
+
+    def _suspend(self, socket: Socket, received: Received, reason: str) -> None:
+        if received.caller is not None:
+            self._counters.add("access.suspended")
+            self._authenticator.suspend(socket, received, reason)

@@ -1,0 +1,114 @@
+"""What a caller may request and subscribe to. Checked once, when it asks, and never for a published message."""
+
+from __future__ import annotations
+
+from google.protobuf.message import Message
+
+from relay.access.rates import TokenBucket
+from relay.access.table import Caller, Limits, Role
+from relay.errors import PeerError, RetryableError
+from relay.patterns.compile import check_registration
+from relay.protocol.codes import ErrorCode
+from relay.protocol.tickers import parse_ticker
+from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, wanted_topic
+from relay.protocol.v1 import request_pb2, trigger_pb2
+
+__all__ = ["RequestRate", "authorize_request", "authorize_subscription"]
+
+_EXCESS_PER_SECOND, _EXCESS_BURST = 200, 2_000
+"""Room for probes and refused requests, which cost the gateway time as well."""
+
+
+class RequestRate:
+    """The request budget of one key."""
+
+    def __init__(self, limits: Limits) -> None:
+        self.limits = limits
+        rate, burst = limits.requests_per_second, limits.request_burst
+        self._requests = TokenBucket(rate, burst)
+        self._messages = TokenBucket(rate + _EXCESS_PER_SECOND, burst + _EXCESS_BURST)
+
+    def is_flooding(self, now_ns: int) -> bool:
+        """Count any message; return whether the key keeps sending regardless of refusals."""
+        return self._messages.take(now_ns) > 0
+
+    def charge(self, caller: Caller, now_ns: int) -> None:
+        """Count a request to the manager, or raise OVERLOADED."""
+        if self._requests.take(now_ns):
+            text = str(caller.over_limit("requests_per_second", "slow down"))
+            interval_ms = -(-1_000 // self.limits.requests_per_second)
+            raise RetryableError(text, code=ErrorCode.OVERLOADED, retry_after_ms=interval_ms)
+
+
+def authorize_request(caller: Caller, message: Message) -> None:
+    """Raise unless the caller may send a validated request. A trigger listing is narrowed to the caller's own."""
+    match message:
+        case request_pb2.SubmitHistoricalRequest():
+            caller.require(Role.SUBMIT)
+            caller.require_ticker(message.ticker)
+            for private_id in filter(None, (message.request_id, message.client_id)):
+                caller.require_own(private_id)
+        case request_pb2.RequestStatusQuery():
+            caller.require_own(message.request_id)
+        case request_pb2.ReplayRequest() if message.topic.startswith("CEP:"):
+            authorize_subscription(caller, message.topic.encode())
+        case request_pb2.ReplayRequest():
+            # A subscriber repairs its losses with replays.
+            if Role.SUBSCRIBE not in caller.user.roles:
+                caller.require(Role.READ)
+            _require_market_topic(caller, message.topic)
+        case request_pb2.StatsQuery():
+            caller.require(Role.READ)
+            _require_market_topic(caller, f"{message.exchange}|ticker24h")
+        case request_pb2.SymbolQuery():
+            if message.refresh:
+                caller.require(Role.SUBMIT)
+        case trigger_pb2.CEPTriggerRequest():
+            _authorize_trigger(caller, message)
+        case _:
+            caller.require(Role.ADMIN)
+
+
+def authorize_subscription(caller: Caller, subscription: bytes) -> str:
+    """Raise unless the caller may subscribe; return the ticker that this keeps live, if any."""
+    if subscription in (HEARTBEAT, METADATA_UPDATE) or subscription.startswith(b"PROBE:"):
+        return ""
+    topic = wanted_topic(subscription).decode(errors="replace")
+    prefix, _, private_id = topic.partition(":")
+    if prefix in ("RESPONSE", "HISTORY_READY", "CEP"):
+        if prefix == "CEP":
+            caller.require(Role.TRIGGERS)
+        caller.require_own(private_id)
+        return ""
+    caller.require(Role.SUBSCRIBE)
+    _require_market_topic(caller, topic)
+    return "" if topic.endswith("|ticker24h") else topic.partition("|")[0]
+
+
+def _require_market_topic(caller: Caller, topic: str) -> None:
+    if caller.has_all_tickers:
+        return
+    name, bar, kind = topic.partition("|")
+    try:
+        # Without the bar, the topic is a prefix that other tickers may share.
+        is_allowed = (
+            caller.may_use_exchange(name) if kind == "ticker24h" else bar and caller.may_use(str(parse_ticker(name)))
+        )
+    except PeerError:
+        is_allowed = False
+    if not is_allowed:
+        raise caller.outside_list(topic)
+
+
+def _authorize_trigger(caller: Caller, message: trigger_pb2.CEPTriggerRequest) -> None:
+    caller.require(Role.TRIGGERS)
+    manages_all = caller.has_any((Role.ADMIN, Role.PROXY))
+    message.owner_mark = caller.user.mark if message.action == message.LIST and not manages_all else ""
+    if message.action == message.LIST or (message.action == message.CANCEL and manages_all):
+        return
+    caller.require_own(message.trigger_id)
+    if message.client_id:
+        caller.require_own(message.client_id)
+    if message.action == message.REGISTER and not caller.has_all_tickers:
+        for ticker in check_registration(message).tickers:
+            caller.require_ticker(ticker)

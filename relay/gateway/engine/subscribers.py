@@ -1,0 +1,95 @@
+"""The subscriptions of authenticated connections: their limits, and the notices about refused ones."""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+
+from relay.access.table import Caller
+from relay.errors import AccessError
+from relay.gateway.engine.commands import Command, Publish
+from relay.gateway.engine.policy import authorize_subscription
+from relay.protocol.envelope import encode
+from relay.protocol.topics import is_refused_subscription
+from relay.protocol.v1 import request_pb2
+
+__all__ = ["Subscriber"]
+
+_NOTICES_MAX = 1_000
+_REFUSED_BYTES_MAX = 512 * 1024
+_TOPIC_BYTES_MEAN = 64
+
+
+class Subscriber:
+    """One connection.
+
+    Args:
+        tickers: subscriptions by live ticker, shared by all connections of the user.
+    """
+
+    def __init__(self, tickers: Counter[str]) -> None:
+        self._tickers = tickers
+        self._held: dict[bytes, str] = {}
+        self._refused: set[bytes] = set()
+        self._bytes = 0
+        self._response_topic = b""
+        self._notices: deque[request_pb2.Refusal] = deque(maxlen=_NOTICES_MAX)
+
+    def subscribe(self, caller: Caller, topic: bytes) -> AccessError | None:
+        """Record a subscription; return the reason if it is refused."""
+        if topic in self._held:
+            return None
+        if topic not in self._refused:
+            self._bytes += len(topic)
+        try:
+            self._held[topic] = ticker = self._check(caller, topic)
+        except AccessError as error:
+            self._refused.add(topic)
+            self._notices.append(request_pb2.Refusal(topic=topic, error_code=error.code, error_message=str(error)))
+            return error
+        self._refused.discard(topic)
+        if ticker:
+            self._tickers[ticker] += 1
+        if topic.startswith(b"RESPONSE:"):
+            self._response_topic = topic
+        return None
+
+    def unsubscribe(self, topic: bytes) -> bool:
+        """Forget a subscription; return whether it was in force."""
+        ticker = self._held.pop(topic, None)
+        if ticker is not None or topic in self._refused:
+            self._refused.discard(topic)
+            self._bytes -= len(topic)
+        if ticker:
+            self._tickers[ticker] -= 1
+            if not self._tickers[ticker]:
+                del self._tickers[ticker]
+        return ticker is not None
+
+    def close(self) -> None:
+        """Release everything."""
+        for topic in list(self._held):
+            self.unsubscribe(topic)
+
+    def is_hoarding(self, caller: Caller) -> bool:
+        """Return whether its topics take too much memory; libzmq keeps the refused ones, too."""
+        return self._bytes > _REFUSED_BYTES_MAX + _TOPIC_BYTES_MEAN * caller.user.limits.subscriptions
+
+    def take_notices(self) -> list[Command]:
+        """Return the refusals to publish. They wait for a response topic, which may come last after a reconnect."""
+        if not self._response_topic:
+            return []
+        commands: list[Command] = [Publish((self._response_topic, *encode(one))) for one in self._notices]
+        self._notices.clear()
+        return commands
+
+    def _check(self, caller: Caller, topic: bytes) -> str:
+        if is_refused_subscription(topic):
+            raise AccessError(f"{topic[:80]!r} is too long, internal, or a prefix of private topics")
+        ticker, limits = authorize_subscription(caller, topic), caller.user.limits
+        # A client at its limit still needs its barrier and its notices.
+        is_essential = topic.startswith((b"PROBE:", b"RESPONSE:", b"HEARTBEAT"))
+        if len(self._held) >= limits.subscriptions + (8 if is_essential else 0):
+            raise caller.over_limit("subscriptions", "unsubscribe from some topics")
+        if ticker and ticker not in self._tickers and len(self._tickers) >= limits.live_tickers:
+            raise caller.over_limit("live_tickers", "unsubscribe from some tickers")
+        return ticker

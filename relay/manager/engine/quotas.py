@@ -1,0 +1,69 @@
+"""Limits of each user. The gateway has checked that an id carries its sender's mark, so the id names the user."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from relay.access.owners import mark_of
+from relay.access.rates import TokenBucket
+from relay.access.table import AccessTable, Caller
+from relay.errors import AccessError, RetryableError
+from relay.manager.engine.model import HistoryRequest
+from relay.manager.engine.requests import fetch_range
+from relay.protocol.periods import bar_count
+
+__all__ = ["Quotas"]
+
+
+class Quotas:
+    """Raises QUOTA errors. An id without an owner, as on a platform without keys, has no limits.
+
+    Args:
+        table: returns the access table in force.
+        on_refused: receives each refusal, for the audit log.
+    """
+
+    def __init__(
+        self,
+        table: Callable[[], AccessTable] = AccessTable,
+        on_refused: Callable[[Caller, AccessError], None] = lambda *_: None,
+    ) -> None:
+        self._table, self._on_refused = table, on_refused
+        self._rows: dict[str, TokenBucket] = {}
+
+    def admit_request(self, request: HistoryRequest, running_ids: Iterable[str], *, now_ns: int) -> None:
+        """Charge a new history request."""
+        if (owner := self._owner(request.request_id)) is None:
+            return
+        mark, limits = owner.user.mark, owner.user.limits
+        if sum(mark_of(one) == mark for one in running_ids) >= limits.running:
+            error = self._refusal(owner, "running", "wait for a history request to end")
+            raise RetryableError(str(error), code=error.code)
+        if mark not in self._rows or self._rows[mark].burst != limits.rows_per_day:
+            self._rows[mark] = TokenBucket(limits.rows_per_day, limits.rows_per_day, seconds=86_400)
+        fetch = fetch_range(request, now_ns=now_ns)
+        rows = bar_count(fetch.start_ns, fetch.end_ns, request.period_seconds)
+        rows = min(rows, request.limit or rows)
+        if wait_ns := self._rows[mark].take(now_ns, rows):
+            advice = "ask for fewer rows" if rows > limits.rows_per_day else f"retry in {wait_ns // 10**9 + 1} s"
+            raise self._refusal(owner, "rows_per_day", advice)
+
+    def admit_trigger(
+        self, trigger_id: str, tickers: Sequence[str], tickers_of: Callable[[str], list[tuple[str, ...]]]
+    ) -> None:
+        """Check a new trigger; ``tickers_of`` returns the tickers of each active trigger with a mark."""
+        if (owner := self._owner(trigger_id)) is None:
+            return
+        active = tickers_of(owner.user.mark)
+        if len(active) >= owner.user.limits.triggers:
+            raise self._refusal(owner, "triggers", "cancel a trigger")
+        if len(set(tickers).union(*active)) > owner.user.limits.live_tickers:
+            raise self._refusal(owner, "live_tickers", "cancel triggers on other tickers")
+
+    def _owner(self, private_id: str) -> Caller | None:
+        return self._table().owner_of(private_id) if mark_of(private_id) else None
+
+    def _refusal(self, owner: Caller, limit: str, advice: str) -> AccessError:
+        error = owner.over_limit(limit, advice)
+        self._on_refused(owner, error)
+        return error
