@@ -101,6 +101,11 @@ fn clusters_survive_random_faults() {
 }
 
 #[test]
+fn a_sole_voter_leads_only_once_its_vote_is_on_disk() {
+    random_faults(2623);
+}
+
+#[test]
 fn a_history_with_many_concurrent_calls_can_be_checked() {
     random_faults(1318);
 }

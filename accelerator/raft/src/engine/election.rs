@@ -65,6 +65,10 @@ impl Engine {
     }
 
     pub(super) fn on_granted(&mut self, from: NodeId, term: u64, is_pre: bool) {
+        // A sole voter that led before its vote is on disk could lead the same term again after a crash.
+        if !is_pre && self.is_vote_unsynced() {
+            return;
+        }
         let State::Candidate { pre, votes, .. } = &mut self.state else { return };
         if *pre != is_pre || term != self.vote.term + u64::from(is_pre) {
             return;

@@ -105,7 +105,7 @@ impl Engine {
     pub(super) fn append(&mut self, kind: u8, content: &[u8]) -> Position {
         let at = Position { term: self.term(), index: self.log.last().index + 1 };
         let State::Leader(leader) = &mut self.state else { unreachable!("only leaders append") };
-        let entry = Entry { at, payload: [kind].iter().chain(content).copied().collect() };
+        let entry = Entry { at, payload: [&[kind], content].concat().into() };
         leader.backlog += entry.size();
         self.log.push(entry);
         if kind != Entry::COMMAND {

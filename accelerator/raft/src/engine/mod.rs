@@ -227,6 +227,7 @@ impl Engine {
     pub fn written(&mut self) {
         self.writing = None;
         self.log.durable = self.log.completing;
+        self.on_granted(self.id, self.term(), false);
         self.acknowledge();
         self.advance_commit();
     }
@@ -242,9 +243,7 @@ impl Engine {
 
     /// The messages that may be sent now.
     pub fn take_messages(&mut self) -> Vec<Message> {
-        let is_vote_unsynced =
-            self.unwritten.vote.is_some() || self.writing.as_ref().is_some_and(|write| write.has_vote);
-        if is_vote_unsynced || self.failure().is_some() {
+        if self.is_vote_unsynced() || self.failure().is_some() {
             return Vec::new();
         }
         self.replicate();
@@ -313,6 +312,10 @@ impl Engine {
             (self.id, self.now).hash(&mut random);
         }
         self.election_at = self.now + self.options.election + random.finish() % self.options.election;
+    }
+
+    fn is_vote_unsynced(&self) -> bool {
+        self.unwritten.vote.is_some() || self.writing.as_ref().is_some_and(|write| write.has_vote)
     }
 
     fn is_disk_hung(&self) -> bool {
