@@ -78,7 +78,9 @@ impl Retransmits {
                 self.spent += 1;
                 counts.retransmits += 1;
             }
-            (request.range.end, request.allowance, request.quiet_until) = (request.next, 0, now + request.hold_off);
+            // A single receiver repeats its first NAK as soon as it knows that the answer was lost.
+            let hold_off = if request.hold_off == HOLD_OFF && !to.ip().is_multicast() { 1 } else { request.hold_off };
+            (request.range.end, request.allowance, request.quiet_until) = (request.next, 0, now + hold_off);
         }
         u64::MAX
     }

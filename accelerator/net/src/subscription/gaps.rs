@@ -69,7 +69,15 @@ impl Gaps {
         if frame.start < gap.start || frame.end > gap.end || (frame.start > gap.start && self.is_full()) {
             return false;
         }
-        self.open.remove(index);
+        if let Some(answered) = self.open.remove(index).filter(|gap| gap.naks == 1) {
+            // Senders answer in order, so an earlier NAK or its answer was lost. Waiting for the timer would stall the
+            // window at high rates.
+            for earlier in self.open.iter_mut().take(index) {
+                if earlier.naks == 1 && earlier.requested_at <= answered.requested_at {
+                    earlier.due = 0;
+                }
+            }
+        }
         for rest in [frame.end..gap.end, gap.start..frame.start] {
             if !rest.is_empty() {
                 self.open.insert(index, Gap::new(rest, due));
@@ -107,5 +115,28 @@ impl Gaps {
             next = next.min(gap.due);
         }
         next
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_answer_to_a_later_nak_repeats_an_earlier_one_once() {
+        let mut gaps = Gaps::default();
+        let naks = |gaps: &mut Gaps| {
+            let mut starts = Vec::new();
+            gaps.request(1, SECOND, 0, 10, |gap| starts.push(gap.start));
+            starts
+        };
+        for start in [0, 64, 128] {
+            gaps.add(start..start + 32, 0);
+        }
+        assert_eq!(naks(&mut gaps), [0, 64, 128]);
+        gaps.fill(64..96, SECOND);
+        assert_eq!(naks(&mut gaps), [0]);
+        gaps.fill(128..160, SECOND);
+        assert!(naks(&mut gaps).is_empty());
     }
 }
