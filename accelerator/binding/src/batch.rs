@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use relay_accel_core::ring::FrameBatch;
 
-use crate::buffers::show;
+use crate::buffers::{show, with_bytes};
 
 /// Never changed once it is made, so that a view of it stays right as long as it lives.
 #[pyclass(frozen, sequence, module = "relay_accel")]
@@ -30,6 +30,14 @@ impl Batch {
         let count = bytes.len() / item_length;
         let ends = (1..=count).map(|n| n * item_length).collect();
         Self { bytes, ends, type_ids: vec![1; count], stop, lapped: false }
+    }
+
+    pub(crate) fn of_parts(bytes: Vec<u8>, ends: Vec<usize>) -> Self {
+        Self { bytes, type_ids: vec![1; ends.len()], ends, stop: "empty", lapped: false }
+    }
+
+    pub(crate) fn starting_at(&self, start: usize) -> impl Iterator<Item = &[u8]> {
+        (start..self.ends.len()).map(|index| self.payload(index))
     }
 
     fn payload(&self, index: usize) -> &[u8] {
@@ -54,6 +62,19 @@ impl Batch {
 
     fn __getitem__<'py>(&self, py: Python<'py>, index: isize) -> PyResult<Bound<'py, PyBytes>> {
         Ok(PyBytes::new(py, self.payload(self.checked(index)?)))
+    }
+
+    fn __contains__(&self, payload: &Bound<'_, PyAny>) -> bool {
+        with_bytes(payload, |wanted| self.starting_at(0).any(|found| found == wanted)).unwrap_or(false)
+    }
+
+    /// Return a copy of the messages from `start` up to `end`.
+    fn part(&self, start: usize, end: usize) -> Self {
+        let mut part = FrameBatch::new();
+        for index in start..end.min(self.ends.len()) {
+            part.push(self.type_ids[index], |out| out.extend_from_slice(self.payload(index)));
+        }
+        Self::of(part, self.stop, self.lapped)
     }
 
     /// Return the type of a message.

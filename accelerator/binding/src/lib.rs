@@ -19,6 +19,7 @@ mod raft;
 mod released;
 mod rings;
 mod sbe;
+mod ticks;
 mod waiting;
 mod wire;
 
@@ -32,6 +33,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     sbe::register(module)?;
     net::register(module)?;
     raft::register(module)?;
+    ticks::register(module)?;
     wire::register(module)?;
     module.add_class::<batch::Batch>()?;
     module.add_class::<counters::Counters>()?;

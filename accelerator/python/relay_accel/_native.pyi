@@ -19,6 +19,7 @@ from typing_extensions import Buffer, Self  # noqa: UP035
 from relay_accel import _net as _net
 from relay_accel import _raft as _raft
 from relay_accel import _sbe as _sbe
+from relay_accel import _ticks as _ticks
 from relay_accel import _wire as _wire
 
 __all__ = [
@@ -48,6 +49,7 @@ __all__ = [
     "_net",
     "_raft",
     "_sbe",
+    "_ticks",
     "_wire",
     "decimal_mantissa",
     "decimal_mantissas",
@@ -112,6 +114,10 @@ class Batch(Sequence[bytes]):
     def __len__(self) -> int: ...
     def __getitem__(self, index: int, /) -> bytes: ...  # type: ignore[override]
     def __buffer__(self, flags: int, /) -> memoryview: ...
+    def __contains__(self, payload: object, /) -> bool: ...
+    def part(self, start: int, end: int) -> Batch:
+        """Return a copy of the messages from ``start`` up to ``end``."""
+
     def type_id(self, index: int) -> int:
         """Return the type of a message."""
 
@@ -367,7 +373,7 @@ class Producer:
             type_id: greater than 0.
         """
 
-    def offer_batch(self, payloads: list[bytes], type_id: int = 1) -> tuple[int, int]:
+    def offer_batch(self, payloads: list[bytes] | Batch, type_id: int = 1) -> tuple[int, int]:
         """Write messages and show them together; return how many, and the outcome of the one after."""
 
     def offer_records(self, records: Buffer, record_length: int, type_id: int = 1) -> tuple[int, int]:
@@ -935,6 +941,12 @@ class Forwarder:
         Raises:
             OSError: a socket refused, with libzmq's error number.
         """
+
+    def send_records(self, target: int, records: Batch, start: int) -> int:
+        """Publish the records from ``start`` on, whatever their topics; return how many were sent."""
+
+    def receive_records(self, source: int, limit: int) -> Batch:
+        """Receive up to ``limit`` messages as records, without blocking. A malformed one keeps only its topic."""
 
     def forward_records(
         self, consumer: Consumer, target: int, limit: int, *, broadcast: Transmitter | None = None

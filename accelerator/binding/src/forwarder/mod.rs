@@ -7,6 +7,7 @@
 //! A topic may be marked for a broadcast, too: its messages are written there as one record each before they are sent on.
 
 mod libzmq;
+mod records;
 
 use std::collections::HashMap;
 use std::ffi::{c_int, c_void};
@@ -154,30 +155,27 @@ impl Forwarder {
     }
 
     /// Sends a record's three frames if its topic and type are known; false where they are not, or it is no record.
-    fn send_record(
-        &self,
-        target: *mut c_void,
-        record: &[u8],
-        beside: Option<&mut CoreTransmitter>,
-    ) -> Result<bool, c_int> {
-        let Some((topic, rest)) = split_record(record) else { return Ok(false) };
-        let Some((version, body)) = rest.split_at_checked(self.version.len()) else { return Ok(false) };
-        let is_sound = version == self.version;
-        let Some(pass) = is_sound.then(|| self.pass(topic, body)).flatten() else { return Ok(false) };
-        if let (true, Some(end)) = (pass.is_broadcast, beside) {
-            // As in `Beside`.
-            let _ = end.transmit(RECORD_TYPE, record);
-        }
-        send_multipart([topic, version, body], |bytes, flags| {
-            // SAFETY: the bytes are copied before the call returns; the caller of `forward_records` vouches for the socket.
+    fn send_record(&self, target: *mut c_void, record: &[u8]) -> Result<bool, c_int> {
+        self.known(record).map_or(Ok(false), |(frames, _)| self.send_frames(target, frames).map(|()| true))
+    }
+
+    fn known<'a>(&self, record: &'a [u8]) -> Option<([&'a [u8]; 3], Pass)> {
+        let (topic, rest) = split_record(record)?;
+        let (version, body) =
+            rest.split_at_checked(self.version.len()).filter(|(version, _)| *version == self.version)?;
+        Some(([topic, version, body], self.pass(topic, body)?))
+    }
+
+    fn send_frames(&self, target: *mut c_void, frames: [&[u8]; 3]) -> Result<(), c_int> {
+        send_multipart(frames, |bytes, flags| {
+            // SAFETY: the bytes are copied before the call returns; the Python caller vouches for the socket.
             let sent = unsafe { (self.functions.send_bytes)(target, bytes.as_ptr().cast(), bytes.len(), flags) };
             if sent < 0 {
                 // SAFETY: reads this thread's error number.
                 return Err(unsafe { (self.functions.errno)() });
             }
             Ok(())
-        })?;
-        Ok(true)
+        })
     }
 
     /// Reads a message of too many frames to its end, so that the next one begins where it begins.
@@ -249,13 +247,23 @@ impl Forwarder {
             return Err(PyValueError::new_err("expected the address of an open socket, got 0"));
         }
         let mut held = broadcast.map(Bound::borrow_mut);
-        let mut beside = held.as_mut().map(|transmitter| transmitter.open()).transpose()?;
+        let beside = held.as_mut().map(|transmitter| transmitter.open()).transpose()?;
         let batch = consumer.borrow_mut().poll(limit)?;
         let target = Address(target);
         let mut unknown = Vec::new();
         let mut sent = 0;
+        if let Some(end) = beside {
+            // One batch wakes each reader once. A record that is too long is left out, as in `Beside`.
+            let longest = end.payload_length_max();
+            let is_wanted = |record: &[u8]| {
+                record.len() <= longest && self.known(record).is_some_and(|(_, pass)| pass.is_broadcast)
+            };
+            let _ = end.transmit_batch(
+                batch.iter().filter(|(_, record)| is_wanted(record)).map(|(_, record)| (RECORD_TYPE, record)),
+            );
+        }
         for (_, record) in batch.iter() {
-            match self.send_record(target.pointer(), record, beside.as_deref_mut()) {
+            match self.send_record(target.pointer(), record) {
                 Ok(true) => sent += 1,
                 Ok(false) => unknown.push(PyBytes::new(py, record)),
                 Err(error) => {

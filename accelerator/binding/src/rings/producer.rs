@@ -11,6 +11,7 @@ use relay_accel_core::ring::{
     TermGeometry,
 };
 
+use crate::batch::Batch;
 use crate::buffers::{listed, with_bytes};
 use crate::counters::metered;
 use crate::errors::{Full, closed, corrupt, outcome, refused_as, too_long};
@@ -141,17 +142,14 @@ impl Producer {
         #[pyo3(from_py_with = crate::errors::type_id)] type_id: i32,
     ) -> PyResult<(usize, i32)> {
         let end = self.open()?;
-        if let Ok(list) = payloads.cast_exact::<PyList>()
-            && let Some(payloads) = listed(list)
-        {
-            let messages = payloads.into_iter().map(|payload| (type_id, payload));
-            let (written, refused) = each!(end, one => one.write_batch(messages));
-            self.measure();
-            return Ok((written, refused.map_or(Ok(0), refused_as)?));
-        }
-        let payloads: Vec<Bound<'_, PyBytes>> = payloads.extract()?;
-        let messages = payloads.iter().map(|payload| (type_id, payload.as_bytes()));
-        let (written, refused) = each!(end, one => one.write_batch(messages));
+        let (written, refused) = if let Ok(batch) = payloads.cast_exact::<Batch>() {
+            each!(end, one => one.write_batch(batch.get().starting_at(0).map(|payload| (type_id, payload))))
+        } else if let Some(payloads) = payloads.cast_exact::<PyList>().ok().and_then(listed) {
+            each!(end, one => one.write_batch(payloads.into_iter().map(|payload| (type_id, payload))))
+        } else {
+            let payloads: Vec<Bound<'_, PyBytes>> = payloads.extract()?;
+            each!(end, one => one.write_batch(payloads.iter().map(|payload| (type_id, payload.as_bytes()))))
+        };
         self.measure();
         Ok((written, refused.map_or(Ok(0), refused_as)?))
     }

@@ -29,7 +29,7 @@
 mod fault;
 mod forms;
 mod message;
-mod protobuf;
+pub(crate) mod protobuf;
 mod record;
 mod writing;
 

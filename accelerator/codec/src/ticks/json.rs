@@ -1,0 +1,122 @@
+//! The subset of JSON that trade messages use: no whitespace, escapes, signs or exponents. `None` means "not this subset".
+
+use super::DECIMALS_MAX;
+
+#[derive(Clone, Copy)]
+pub(super) enum Value<'a> {
+    Text(&'a [u8]),
+    Number(&'a [u8]),
+    Flag(bool),
+}
+
+impl<'a> Value<'a> {
+    pub(super) fn text(self) -> Option<&'a [u8]> {
+        if let Self::Text(text) = self { Some(text) } else { None }
+    }
+
+    pub(super) fn number(self) -> Option<&'a [u8]> {
+        if let Self::Number(text) = self { Some(text) } else { None }
+    }
+
+    pub(super) fn integer(self) -> Option<i64> {
+        integer(self.number()?)
+    }
+
+    pub(super) fn flag(self) -> Option<bool> {
+        if let Self::Flag(flag) = self { Some(flag) } else { None }
+    }
+}
+
+/// The unread rest of a message.
+pub(super) struct Scanner<'a>(pub(super) &'a [u8]);
+
+impl<'a> Scanner<'a> {
+    pub(super) fn expect(&mut self, literal: &[u8]) -> Option<()> {
+        self.0 = self.0.strip_prefix(literal)?;
+        Some(())
+    }
+
+    pub(super) fn text(&mut self) -> Option<&'a [u8]> {
+        self.expect(b"\"")?;
+        let text = self.take_while(|byte| !matches!(byte, b'"' | b'\\' | ..0x20));
+        self.expect(b"\"").map(|()| text)
+    }
+
+    /// Reads an object whose values are all scalars.
+    pub(super) fn object(&mut self, mut field: impl FnMut(&[u8], Value<'a>) -> Option<()>) -> Option<()> {
+        self.expect(b"{")?;
+        loop {
+            let key = self.text()?;
+            self.expect(b":")?;
+            field(key, self.value()?)?;
+            if self.expect(b",").is_none() {
+                return self.expect(b"}");
+            }
+        }
+    }
+
+    fn value(&mut self) -> Option<Value<'a>> {
+        let start = self.0;
+        match start {
+            [b'"', ..] => self.text().map(Value::Text),
+            [b't', ..] => self.expect(b"true").map(|()| Value::Flag(true)),
+            [b'f', ..] => self.expect(b"false").map(|()| Value::Flag(false)),
+            [b'0', b'0'..=b'9', ..] => None,
+            _ => {
+                self.take_while(|byte| byte.is_ascii_digit()).first()?;
+                if self.expect(b".").is_some() {
+                    self.take_while(|byte| byte.is_ascii_digit()).first()?;
+                }
+                Some(Value::Number(&start[..start.len() - self.0.len()]))
+            }
+        }
+    }
+
+    fn take_while(&mut self, accept: impl Fn(u8) -> bool) -> &'a [u8] {
+        let taken;
+        (taken, self.0) = self.0.split_at(self.0.iter().position(|byte| !accept(*byte)).unwrap_or(self.0.len()));
+        taken
+    }
+}
+
+/// One to eighteen digits.
+pub(super) fn integer(digits: &[u8]) -> Option<i64> {
+    if !(1..=18).contains(&digits.len()) {
+        return None;
+    }
+    digits.iter().try_fold(0, |sum, digit| digit.is_ascii_digit().then(|| sum * 10 + i64::from(digit - b'0')))
+}
+
+/// Units and decimals of a positive number: `decimals_min` decimals, or more if it needs them.
+pub(super) fn scaled(text: &[u8], decimals_min: u8) -> Option<(i64, u8)> {
+    let (whole, mut fraction, mut needed) = match text.iter().position(|byte| *byte == b'.') {
+        Some(dot) => (integer(&text[..dot])?, integer(&text[dot + 1..])?, (text.len() - dot - 1) as u32),
+        None => (integer(text)?, 0, 0),
+    };
+    while needed > decimals_min.into() && fraction % 10 == 0 {
+        (fraction, needed) = (fraction / 10, needed - 1);
+    }
+    let decimals = Some(needed.max(decimals_min.into())).filter(|decimals| *decimals <= DECIMALS_MAX)?;
+    let units = whole.checked_mul(10i64.pow(decimals))?.checked_add(fraction * 10i64.pow(decimals - needed))?;
+    (units > 0).then_some((units, decimals as u8))
+}
+
+/// Nanoseconds of `YYYY-MM-DDThh:mm:ss[.fraction]Z` in this century.
+pub(super) fn iso_time(text: &[u8]) -> Option<i64> {
+    let (head, rest) = text.strip_suffix(b"Z")?.split_first_chunk::<19>()?;
+    if [0, 1, 4, 7, 10, 13, 16].map(|at| head[at]) != *b"20--T::" {
+        return None;
+    }
+    let part = |at: usize, low, high| integer(&head[at..at + 2]).filter(|value| (low..=high).contains(value));
+    let (year, month) = (part(2, 0, 99)?, part(5, 1, 12)? as usize - 1);
+    let lengths = [31, 28 + i64::from(year % 4 == 0), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
+    let day = lengths[..month].iter().sum::<i64>() + part(8, 1, lengths[month])? - 1;
+    let days = 10_957 + 365 * year + (year + 3) / 4 + day;
+    let seconds = ((days * 24 + part(11, 0, 23)?) * 60 + part(14, 0, 59)?) * 60 + part(17, 0, 59)?;
+    let nanoseconds = match rest {
+        [] => 0,
+        [b'.', digits @ ..] if digits.len() <= 9 => integer(digits)? * 10i64.pow(9 - digits.len() as u32),
+        _ => return None,
+    };
+    Some(seconds * 1_000_000_000 + nanoseconds)
+}
