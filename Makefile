@@ -75,5 +75,5 @@ clean:           ## remove the environment and what was built (never data)
 	@rm -rf $(VENV) relay/protocol/v1 .mypy_cache .ruff_cache .pytest_cache .import_linter_cache build dist
 
 $(READY): $(SOURCES)
-	@sh ./setup.sh "$(PYTHON)" "$(VENV)"
+	@sh ./setup.sh "$(PYTHON)" "$(VENV)" "$(filter up test,$(MAKECMDGOALS))"
 	@touch $@
