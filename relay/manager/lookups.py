@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -23,11 +24,13 @@ from relay.manager.workers import WorkerPool
 from relay.protocol.market_names import suggestion
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2, request_pb2
-from relay.tables.port import CoverageRow, TableReader
+from relay.tables.port import CoverageRow, SeriesRange, TableReader
 
 __all__ = ["Answered", "Failed", "JobsQuestion", "SymbolsFound", "SymbolsQuestion", "TableLookups", "gather_evidence"]
 
 _WAITING_MAX = 10_000
+_REST_S = 0.02
+"""Between two reads for jobs. A read holds the interpreter's lock, so back-to-back reads slow every acknowledgement."""
 _MARKETS_MAX = 1_000_000
 
 
@@ -102,6 +105,7 @@ class TableLookups:
         self._lane = pool.lane("table_read_failed", is_reserved=True)
         self._open_tables, self._found = open_tables, found
         self._tables: TableReader | None = None
+        self._rested_at = 0.0
         self._unread: LogEnds | None = None
 
     def ask(self, question: Question) -> None:
@@ -131,7 +135,9 @@ class TableLookups:
         """Look, and keep ends that the tables have not reached: where bars never cease, the newest never are."""
         newest, oldest = question.log_ends, self._unread
         ends = tuple(one for one in (newest, oldest) if one is not None)
+        time.sleep(max(0.0, self._rested_at - time.monotonic()))
         evidence = tuple(gather_evidence(tables, question.jobs, log_ends=ends))
+        self._rested_at = time.monotonic() + _REST_S
         read_ns = max((one.log_read_ns for one in evidence), default=0)
         is_same_log = oldest is not None and newest is not None and oldest.topic_id == newest.topic_id
         if not is_same_log or (oldest is not None and oldest.asked_ns <= read_ns):
@@ -174,12 +180,14 @@ def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Seque
     for row in tables.job_coverage(started) if started else ():
         rows[row.job_id].append(row)
     stored = _stored_coverage(tables, [job for job in jobs if job.state is JobState.CHECKING or job.closing])
-    bars = _BarCounts(tables)
-    found = [
-        _evaluate(bars, replace(job, stored=(*job.stored, *stored.get(job.job_id, ()))), rows[job.job_id])
-        for job in jobs
+    jobs = [replace(job, stored=(*job.stored, *stored.get(job.job_id, ()))) for job in jobs]
+    ending = [
+        j
+        for j in jobs
+        if j.limit is None and is_worth_counting(j, covered_by(j, rows[j.job_id]), last_row(j, rows[j.job_id]))
     ]
-    return [replace(evidence, log_read_ns=log_read_ns) for evidence in found]
+    bars = _BarCounts(tables, [SeriesRange(job.ticker, job.period_seconds, job.fetch) for job in ending if job.fetch])
+    return [replace(_evaluate(bars, job, rows[job.job_id]), log_read_ns=log_read_ns) for job in jobs]
 
 
 def _log_read_ns(tables: TableReader, log_ends: Sequence[LogEnds]) -> int:
@@ -190,17 +198,9 @@ def _log_read_ns(tables: TableReader, log_ends: Sequence[LogEnds]) -> int:
 
 
 def _stored_coverage(tables: TableReader, jobs: Iterable[Job]) -> dict[str, Sequence[Range]]:
-    """Return what the table holds of the jobs' ranges, whoever fetched it: one scan for each ticker and period."""
-    groups: defaultdict[tuple[str, int], list[Job]] = defaultdict(list)
-    for job in jobs:
-        if job.fetch and not job.refresh:
-            groups[job.ticker, job.period_seconds].append(job)
-    found: dict[str, Sequence[Range]] = {}
-    for (ticker, period_seconds), group in groups.items():
-        hull = Range(min(j.fetch.start_ns for j in group), max(j.fetch.end_ns for j in group))
-        covered = tables.coverage(ticker, period_seconds, within=hull)
-        found |= {job.job_id: covered for job in group}
-    return found
+    """Return what the table holds of the jobs' ranges, whoever fetched it."""
+    wanted = {j.job_id: SeriesRange(j.ticker, j.period_seconds, j.fetch) for j in jobs if j.fetch and not j.refresh}
+    return dict(zip(wanted, tables.coverage_of(list(wanted.values())), strict=True)) if wanted else {}
 
 
 def _evaluate(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> Evidence:
@@ -230,11 +230,13 @@ def _evaluate(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> Evidence:
 
 
 class _BarCounts:
-    """Counts of one look, each read once: joined or repeated ranges are common."""
+    """Counts of one look, each read once; the expected ones by one scan."""
 
-    def __init__(self, tables: TableReader) -> None:
+    def __init__(self, tables: TableReader, expected: Sequence[SeriesRange]) -> None:
         self._tables = tables
         self._counts: dict[tuple[str, int, Range], int] = {}
+        if expected:
+            self._counts.update(zip(expected, tables.count_bars_of(expected), strict=True))
         self._snapshot_id: int | None = None
 
     def count(self, job: Job, within: Range) -> int:

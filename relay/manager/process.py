@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import sys
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 from importlib import import_module
@@ -70,6 +71,8 @@ def run_manager(
         StorageError: the job table cannot be read.
     """
     waker, context = Waker(), new_context(key=settings.own_key())
+    # Each SQLite call gives up the interpreter's lock, and a table read would keep it for the default 5 ms.
+    sys.setswitchinterval(0.000_2)
     counters, shared = new_counters("manager", shared_memory=settings.shared_memory)
     stop = StopFlag(waker, parent_pid=parent_pid)
     stop.install()
@@ -92,6 +95,8 @@ def run_manager(
             require_accelerator()
             from relay.manager.cluster.member import open_member
 
+            # At an election, this import would hold up the new leader for a second.
+            import_module("relay.tables.reader")
             if member := opened.enter_context(open_member(resources, stop)):
                 with closing(_serve_status(resources, member.status)):
                     member.run(stop)

@@ -19,6 +19,7 @@ from pyiceberg.exceptions import (
 )
 from pyiceberg.table import Table, Transaction
 from pyiceberg.transforms import BucketTransform, DayTransform, IdentityTransform
+from pyiceberg.types import StringType
 from sqlalchemy import select
 from sqlalchemy.exc import IntegrityError, SQLAlchemyError
 from sqlalchemy.orm import Session
@@ -44,6 +45,7 @@ __all__ = [
     "open_catalog",
     "open_table",
     "storage_errors",
+    "ticker_bucket",
 ]
 
 _TABLE_PROPERTIES = {
@@ -165,6 +167,11 @@ def _partition(transaction: Transaction, name: str) -> None:
         spec.add_identity("period_seconds")
         if name in (OHLC_TABLE, TICK_BARS_TABLE):
             spec.add_field("start", "month", "start_month")
+
+
+def ticker_bucket(ticker: str) -> int:
+    """Return a ticker's partition of ``market.ticks``."""
+    return BucketTransform(TICKER_BUCKETS).transform(StringType())(ticker) or 0
 
 
 def open_table(catalog: Catalog | None, name: str) -> Table | None:

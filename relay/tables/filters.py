@@ -25,6 +25,7 @@ __all__ = [
     "bars_filter",
     "bars_of_filter",
     "coverage_filter",
+    "coverage_of_filter",
     "exchanges_filter",
     "jobs_filter",
     "markets_filter",
@@ -61,8 +62,13 @@ def ticker_bars_filter(ticker: str, within: Range) -> BooleanExpression:
 
 def coverage_filter(ticker: str, period_seconds: int, within: Range) -> BooleanExpression:
     """Coverage rows of a ticker and period that touch a range."""
+    return coverage_of_filter([ticker], period_seconds, within)
+
+
+def coverage_of_filter(tickers: Iterable[str], period_seconds: int, within: Range) -> BooleanExpression:
+    """Coverage rows of some tickers and one period that touch a range."""
     return And(
-        _series(ticker, period_seconds),
+        And(tickers_filter(tickers), EqualTo("period_seconds", period_seconds)),
         And(LessThan("covered_from", _text(within.end_ns + 999)), GreaterThan("covered_to", _text(within.start_ns))),
     )
 

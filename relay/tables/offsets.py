@@ -82,8 +82,10 @@ class SourceOffsets:
             partition, offset: the columns with each row's log position.
         """
         for number, end in self.end_offsets.items():
-            old = pc.and_(pc.equal(rows[partition], number), pc.less(rows[offset], end))
-            rows = rows.filter(pc.invert(old))
+            old = pc.and_(
+                pc.equal(rows[partition], pa.scalar(number, rows[partition].type)), pc.less(rows[offset], end)
+            )
+            rows = rows.filter(pc.invert(old)) if pc.any(old).as_py() else rows
         return rows
 
 

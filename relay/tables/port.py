@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
@@ -12,7 +12,7 @@ from relay.protocol.v1 import market_pb2
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["CoverageRow", "PrematureRange", "TableReader"]
+__all__ = ["CoverageRow", "PrematureRange", "SeriesRange", "TableReader"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +56,14 @@ class PrematureRange:
     settles_ns: int
 
 
+class SeriesRange(NamedTuple):
+    """A range of one ticker and period."""
+
+    ticker: str
+    period_seconds: int
+    within: Range
+
+
 class TableReader(Protocol):
     """Reads of the three tables. Coverage is read first, then bars: covered implies visible.
 
@@ -88,6 +96,14 @@ class TableReader(Protocol):
 
     def bars_snapshot_id(self) -> int:
         """Return the current snapshot of ``market.ohlc``; 0 when it has none yet."""
+
+    def coverage_of(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
+        """Return :meth:`coverage` of each; a reader that can do so overrides this with one scan."""
+        return [self.coverage(ticker, period, within=within) for ticker, period, within in wanted]
+
+    def count_bars_of(self, wanted: Sequence[SeriesRange]) -> Sequence[int]:
+        """Return :meth:`count_bars` of each; likewise."""
+        return [self.count_bars(ticker, period, within=within) for ticker, period, within in wanted]
 
     def count_bars(self, ticker: str, period_seconds: int, *, within: Range) -> int:
         """Return how many bars start within a range."""

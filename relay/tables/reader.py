@@ -36,7 +36,8 @@ from relay.tables.filters import (
 from relay.tables.markets import market_of_row
 from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask, latest_tick_bars, series_spans
 from relay.tables.offsets import HISTORY_JOB, SourceOffsets, covered_offsets, stored_offsets
-from relay.tables.port import CoverageRow, PrematureRange
+from relay.tables.port import CoverageRow, PrematureRange, SeriesRange
+from relay.tables.scans import read_scan
 from relay.tables.schema import (
     COVERAGE_COLUMNS,
     COVERAGE_TABLE,
@@ -56,6 +57,7 @@ from relay.tables.schema import (
     TICKS_TABLE,
     fitted,
 )
+from relay.tables.series_reads import count_bars_of, coverage_of
 
 __all__ = ["LakeTables", "open_tables"]
 
@@ -77,6 +79,14 @@ class LakeTables:
 
     def coverage(self, ticker: str, period_seconds: int, *, within: Range) -> Sequence[Range]:
         return list(self.series_coverage(ticker, period_seconds, within=within).covered)
+
+    def coverage_of(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
+        with storage_errors("reading market.coverage"):
+            return coverage_of(open_table(self._catalog.current(), COVERAGE_TABLE), wanted)
+
+    def count_bars_of(self, wanted: Sequence[SeriesRange]) -> Sequence[int]:
+        with storage_errors("reading market.ohlc"):
+            return count_bars_of(open_table(self._catalog.current(), OHLC_TABLE), wanted)
 
     def series_coverage(self, ticker: str, period_seconds: int, *, within: Range) -> SeriesCoverage:
         """Return the covered and the provisional parts of a range, from one scan."""
@@ -142,11 +152,7 @@ class LakeTables:
             table = open_table(self._catalog.current(), OHLC_TABLE)
             if table is None or not within:
                 return OHLC_COLUMNS.empty_table()
-            bars = table.scan(
-                row_filter=bars_filter(ticker, period_seconds, within),
-                snapshot_id=_at_snapshot(table, snapshot_id),
-            ).to_arrow()
-        bars = fitted(bars, OHLC_COLUMNS).sort_by("start")
+            bars = _bars(table, bars_filter(ticker, period_seconds, within), _at_snapshot(table, snapshot_id))
         return bars if limit is None else bars.slice(0, limit)
 
     def read_bars_since(
@@ -170,10 +176,7 @@ class LakeTables:
             if table is None or head is None:
                 return OHLC_COLUMNS.empty_table(), 0, list(snapshot_ids)
             known = _ancestry(table, head.snapshot_id)
-            bars = table.scan(
-                row_filter=bars_filter(ticker, period_seconds, within), snapshot_id=head.snapshot_id
-            ).to_arrow()
-        bars = _ascending(fitted(bars, OHLC_COLUMNS))
+            bars = _bars(table, bars_filter(ticker, period_seconds, within), head.snapshot_id)
         bars = bars if limit is None else bars.slice(0, limit)
         return bars, head.snapshot_id, [reported for reported in snapshot_ids if reported not in known]
 
@@ -188,9 +191,9 @@ class LakeTables:
             table = open_table(self._catalog.current(), TICKS_TABLE)
             if table is None or not within or not tickers:
                 return TICKS_COLUMNS.empty_table()
-            ticks = table.scan(row_filter=ticks_filter(tickers, within)).to_arrow()
+            ticks = read_scan(table.scan(row_filter=ticks_filter(tickers, within)), TICKS_COLUMNS, order_by="time_ns")
         order = [(name, "ascending") for name in ("ticker", "time_ns", "trade_number")]
-        return fitted(ticks, TICKS_COLUMNS).sort_by(order)
+        return ticks.sort_by(order)
 
     def read_tick_numbers(self, ticker: str, *, within: Range) -> pa.ChunkedArray:
         """Return the trade numbers (int64, ascending) of the ticks that :meth:`read_ticks` returns; no other column."""
@@ -365,8 +368,9 @@ def _ancestry(table: Table, snapshot_id: int) -> set[int]:
     return found
 
 
-def _ascending(bars: pa.Table) -> pa.Table:
-    """Sort by start, unless it is so already, as within one sorted file."""
+def _bars(table: Table, matching: BooleanExpression, snapshot_id: int | None) -> pa.Table:
+    """Return bars by start. They need sorting only where files overlap."""
+    bars = read_scan(table.scan(row_filter=matching, snapshot_id=snapshot_id), OHLC_COLUMNS, order_by="start")
     starts = bars["start"]
     if len(bars) < 2 or pc.all(pc.less(starts.slice(0, len(bars) - 1), starts.slice(1))).as_py():
         return bars

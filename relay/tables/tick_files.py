@@ -5,16 +5,20 @@ This is where stored ticks are deduplicated: an id above its ticker's highest st
 
 from __future__ import annotations
 
+import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
+import pyarrow.parquet as pq
 from pyiceberg.io import FileIO, load_file_io
-from pyiceberg.io.pyarrow import _dataframe_to_data_files
-from pyiceberg.manifest import DataFile
+from pyiceberg.io import pyarrow as iceberg
+from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
+from pyiceberg.partitioning import PartitionKey
 from pyiceberg.table import DataScan
+from pyiceberg.table.locations import load_location_provider
 from pyiceberg.table.metadata import TableMetadata
 
 from relay.protocol.ranges import Range
@@ -22,11 +26,13 @@ from relay.protocol.scaled import INT64_MAX
 from relay.protocol.times import TIME_NS_MAX
 from relay.tables.catalog import storage_errors
 from relay.tables.filters import ticks_filter
-from relay.tables.schema import TICKS_COLUMNS
+from relay.tables.schema import fitted
 
 __all__ = ["TickFileWriter", "TickFiles"]
 
 _KEY = ("ticker", "trade_number")
+_FEW_VALUES = ["ticker", "price", "log_partition", "log_offset", "imported_from"]
+"""Trying a dictionary on the other columns, as PyIceberg does, takes most of the time of a write."""
 _DISORDER_NS = 60_000_000_000
 """How far trade times may be out of the order of their ids."""
 
@@ -60,15 +66,42 @@ class TickFileWriter:
         if len(rows) == 0:
             return TickFiles([], {})
         with storage_errors("writing files of market.ticks"):
-            io, rows = load_file_io(self.properties, self.metadata.location), _first_rows(rows)
-            stored = self._stored_keys(rows, io)
+            io, rows = load_file_io(self.properties, self.metadata.location), rows.combine_chunks()
+            stored, keys = self._stored_keys(rows, io), _first_rows(rows)
             if len(stored):
-                rows = rows.join(stored, keys=list(_KEY), join_type="left anti").select(rows.column_names)
-            rows = rows.cast(TICKS_COLUMNS)
-            files = list(_dataframe_to_data_files(self.metadata, rows, io)) if len(rows) else []
-        keys = rows.select(_KEY)
+                keys = keys.join(stored.cast(keys.select(_KEY).schema), keys=list(_KEY), join_type="left anti")
+                keys = keys.sort_by([(name, "ascending") for name in _KEY])
+            spec, schema = self.metadata.spec(), self.metadata.schema()
+            for name in {schema.find_column_name(field.source_id) for field in spec.fields} - {*_KEY}:
+                keys = keys.append_column(name, rows[name].take(keys["row"]))
+            files = [
+                self._write_file(rows.take(part.arrow_table_partition["row"]), part.partition_key, io)
+                for part in (iceberg._determine_partitions(spec, schema, keys) if len(keys) else ())
+            ]
+        keys = keys.select(_KEY)
         highest = pa.concat_tables([keys, stored.cast(keys.schema)]).group_by("ticker").aggregate([(_KEY[1], "max")])
         return TickFiles(files, {row["ticker"]: row["trade_number_max"] for row in highest.to_pylist()})
+
+    def _write_file(self, rows: pa.Table, partition: PartitionKey, io: FileIO) -> DataFile:
+        schema, properties = self.metadata.schema(), self.metadata.properties
+        locations = load_location_provider(self.metadata.location, properties)
+        output = io.new_output(locations.new_data_location(f"{uuid.uuid4()}.parquet", partition))
+        options, footers = iceberg._get_parquet_writer_kwargs(properties), list[pq.FileMetaData]()
+        with output.create() as stream:
+            rows = fitted(rows, iceberg.schema_to_pyarrow(schema))
+            pq.write_table(rows, stream, use_dictionary=_FEW_VALUES, metadata_collector=footers, **options)
+        statistics = iceberg.data_file_statistics_from_parquet_metadata(
+            footers[0], iceberg.compute_statistics_plan(schema, properties), iceberg.parquet_path_to_id_mapping(schema)
+        )
+        return DataFile.from_args(
+            content=DataFileContent.DATA,
+            file_path=output.location,
+            file_format=FileFormat.PARQUET,
+            partition=partition.partition,
+            file_size_in_bytes=len(output),
+            spec_id=self.metadata.default_spec_id,
+            **statistics.to_serialized_dict(),
+        )
 
     def _stored_keys(self, rows: pa.Table, io: FileIO) -> pa.Table:
         """Live ids ascend, so only backfills, repeats and a ticker's first rows after a start need a scan."""
@@ -85,8 +118,19 @@ class TickFileWriter:
 
 
 def _first_rows(rows: pa.Table) -> pa.Table:
-    """Return each trade's first row in the log, sorted by key."""
-    ordered = rows.sort_by([(name, "ascending") for name in (*_KEY, "log_partition", "log_offset")])
+    """Return the key and the index (``row``) of each trade's first row in the log, sorted by key."""
+    names = rows["ticker"].chunk(0).dictionary_encode()
+    rank = pc.rank(names.dictionary).take(names.indices)
+    # A stable sort of small integers takes linear time, and live ids ascend within each ticker.
+    order = pc.array_sort_indices(rank)
+    ranks, numbers = rank.take(order), rows["trade_number"].take(order)
+    is_sorted = pc.all(pc.or_(pc.less(ranks[:-1], ranks[1:]), pc.less(numbers[:-1], numbers[1:]))).as_py()
+    if not is_sorted:
+        by = rows.select([*_KEY, "log_partition", "log_offset"]).set_column(0, "ticker", rank)
+        order = pc.sort_indices(by, [(name, "ascending") for name in by.column_names])
+    ordered = rows.select(_KEY).take(order).append_column("row", order)
+    if is_sorted:
+        return ordered
     later, earlier = ordered.slice(1), ordered.slice(0, len(ordered) - 1)
     differs = pc.or_(*(pc.not_equal(later[name], earlier[name]) for name in _KEY))
     return ordered.filter(pa.concat_arrays([pa.array([True]), *differs.chunks]))

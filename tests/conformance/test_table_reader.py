@@ -13,7 +13,7 @@ from relay.manager.lookups import gather_evidence
 from relay.protocol.ranges import Range
 from relay.tables.catalog import TableSettings
 from relay.tables.offsets import SourceOffsets
-from relay.tables.port import CoverageRow, TableReader
+from relay.tables.port import CoverageRow, SeriesRange, TableReader
 from relay.tables.reader import open_tables
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_COLUMNS
 from relay.tables.writer import open_writable_tables
@@ -68,6 +68,11 @@ def test_what_one_reader_shows_the_other_shows_too(tables: tuple[TableReader, Sh
     assert reader.nth_bar_start_ns(BTC, 60, within=minutes(2, 9), n=4) == START + 8 * MINUTE
     assert reader.nth_bar_start_ns(BTC, 60, within=minutes(2, 9), n=5) is None
     assert reader.bars_snapshot_id() != 0
+    wanted = [SeriesRange(BTC, 60, minutes(n, n + 1)) for n in range(0, 24, 2)]
+    wanted += [SeriesRange(BTC, 300, minutes(0, 9)), SeriesRange("ETH/USDT.BINANCE", 60, minutes(0, 3))]
+    for some in (wanted, [SeriesRange(BTC, 60, minutes(1, 9)), wanted[10]]):
+        assert reader.coverage_of(some) == TableReader.coverage_of(reader, some)
+        assert reader.count_bars_of(some) == TableReader.count_bars_of(reader, some)
 
 
 def test_tables_that_do_not_exist_cover_nothing(tables: tuple[TableReader, Show]) -> None:

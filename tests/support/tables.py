@@ -14,7 +14,7 @@ from relay.errors import RetryableError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.v1 import market_pb2
-from relay.tables.port import CoverageRow
+from relay.tables.port import CoverageRow, TableReader
 
 __all__ = ["FileTables", "MemoryTables", "coverage_row"]
 
@@ -39,7 +39,7 @@ def coverage_row(job_id: str, *covered: Range, attempt: int = 1, **fields: objec
     return CoverageRow(job_id=job_id, attempt=attempt, covered=covered, **values)  # type: ignore[arg-type]
 
 
-class MemoryTables:
+class MemoryTables(TableReader):
     """A table reader that shows what it was given; thread-safe.
 
     Attributes:
@@ -48,6 +48,8 @@ class MemoryTables:
         catalog_changes: as a reader of a file would tell.
         reached: end offsets by partition, of each log by cluster and topic id.
     """
+
+    catalog_changes = 0
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

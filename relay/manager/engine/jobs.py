@@ -42,6 +42,10 @@ class JobRules:
     requests: RequestRules = field(default_factory=RequestRules)
 
 
+_CHECK_NS_PER_JOB = 10_000
+"""A check visits every job, so checks are spaced by their number."""
+
+
 class JobTable:
     """Unfinished jobs and their requests; what a job needs of slots goes to the broker.
 
@@ -56,6 +60,7 @@ class JobTable:
         self._jobs: dict[str, Job] = {}
         self._by_key: dict[object, str] = {}
         self._requests: dict[str, list[HistoryRequest]] = {}
+        self._checked_ns = 0
         self._by_request: dict[str, HistoryRequest] = {}
         self._lookups = LookupSchedule()
 
@@ -282,6 +287,9 @@ class JobTable:
 
     def check_deadlines(self, now_ns: int) -> list[Command]:
         """Close the jobs whose time is over."""
+        if self._checked_ns < now_ns < self._checked_ns + (len(self._jobs) - 1) * _CHECK_NS_PER_JOB:
+            return []
+        self._checked_ns = now_ns
         late = [j for j in self._jobs.values() if not j.closing and j.deadline_ns and j.deadline_ns <= now_ns]
         commands: list[Command] = []
         for job in late:
