@@ -10,6 +10,7 @@ from pathlib import Path
 
 import click
 import structlog
+import uvloop
 
 from ingestors.clock import system_clock
 from ingestors.engine.batches import BatchLimits
@@ -71,7 +72,7 @@ def command(
         watch_parent(parent_pid, lambda: None)
         log = _open_log(settings)
         try:
-            asyncio.run(serve(settings, log, parent_pid=parent_pid))
+            uvloop.run(serve(settings, log, parent_pid=parent_pid))
         finally:
             log.close()
     except SettingsError as error:

@@ -132,11 +132,18 @@ class ConnectionPlan:
                 commands += [Refused(ticker, outcome.code, outcome.message), *self._drop(ticker, is_refused=True)]
         return commands
 
-    def on_alive(self, number: int, received_ns: int, now_ns: int) -> None:
-        """A frame without a message came."""
+    def on_alive(self, number: int, received_ns: int, now_ns: int, *, trade_ns: int = 0) -> None:
+        """A frame without a message came, or trades that a lane has taken, the last of time ``trade_ns``."""
         connection = self._connections.get(number)
         if connection is not None:
             connection.on_frame(received_ns, now_ns)
+            if trade_ns:
+                connection.trade_ns, connection.transit_ns = now_ns, received_ns - trade_ns
+
+    def on_delivered(self, ticker: str, last_number: int, now_ns: int) -> None:
+        """A lane has taken a ticker's trades up to this id."""
+        if (watch := self._watches.get(ticker)) is not None:
+            watch.on_trades(last_number, now_ns)
 
     def on_message(self, number: int, data: bytes, received_ns: int, now_ns: int) -> list[PlanCommand]:
         """A message came."""
@@ -154,7 +161,8 @@ class ConnectionPlan:
             elif event.ticker in connection.listings:
                 if event.ticker not in connection.confirmed:
                     commands += self._confirm(connection, event.ticker)
-                self._watches[event.ticker].on_trades(event, now_ns)
+                newest = max(event.trades[0].number, event.trades[-1].number)
+                self._watches[event.ticker].on_trades(newest, now_ns, is_snapshot=event.is_snapshot)
                 if not event.is_snapshot:
                     connection.trade_ns, connection.transit_ns = now_ns, received_ns - event.trades[-1].time_ns
                 commands.append(event)

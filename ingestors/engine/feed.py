@@ -18,7 +18,7 @@ from dataclasses import dataclass
 
 from ingestors.engine.feed_commands import Emit, EmitGap, FeedCommand, FeedPhase, Fill, GapFillRules, GapPhase
 from ingestors.engine.feed_gaps import TradeGap
-from ingestors.engine.feed_values import LatestTrade, LiveTrade, LostCause
+from ingestors.engine.feed_values import LatestTrade, LiveTrade, LostCause, TradeMark
 
 __all__ = ["FeedEngine"]
 
@@ -77,17 +77,29 @@ class FeedEngine:
         """Exchange time up to which everything is emitted or declared missing."""
         return max(self._newest_ns, self._reached_ns)
 
+    @property
+    def expected(self) -> int | None:
+        """The id of the trade that would simply be emitted; None while the next trade has other effects."""
+        is_calm = self._has_started and not self._buffered and self._interrupted is None
+        return self._next if is_calm else None
+
+    @property
+    def has_deadline(self) -> bool:
+        """Whether :meth:`on_tick` may have something to do."""
+        return bool(self._buffered or self._gaps or self._latest or self._poll_due_ns is not None)
+
+    def advance(self, last: int, newest_ns: int) -> None:
+        """Account for the trades from :attr:`expected` to ``last``, which were emitted."""
+        self._next, self._newest_ns = last + 1, max(self._newest_ns, newest_ns)
+
     def start(self) -> list[FeedCommand]:
         """Begin; after another attempt the time between is a gap until shown otherwise."""
         return self._interrupt(LostCause.DISCONNECT) if self._has_started else []
 
     def on_trades(self, trades: Sequence[LiveTrade], now_ns: int, *, is_snapshot: bool = False) -> list[FeedCommand]:
         """Take trades of the socket, in any order, repeats included; a snapshot ends with the newest trade."""
-        is_calm = self._has_started and not self._buffered and self._interrupted is None
-        if is_calm and len(trades) == 1 and trades[0].number == self._next:
-            # What happens nearly always.
-            self._next += 1
-            self._newest_ns = max(self._newest_ns, trades[0].time_ns)
+        if len(trades) == 1 and trades[0].number == self.expected:
+            self.advance(trades[0].number, trades[0].time_ns)
             return [Emit(trades)]
         if not trades:
             return []
@@ -153,9 +165,9 @@ class FeedEngine:
         self._poll_due_ns = now_ns if cause is LostCause.SILENCE else None
         return self._interrupt(cause) if self._has_started and self._interrupted is None else []
 
-    def on_dropped(self, first: LiveTrade, last: LiveTrade, now_ns: int) -> list[FeedCommand]:
+    def on_dropped(self, first: TradeMark, last: TradeMark, now_ns: int) -> list[FeedCommand]:
         """Emitted trades could not be kept for the log: they are missing there, and fetched again."""
-        gap = TradeGap(first.number, last.number, first.time_ns, last.time_ns, LostCause.DROPPED, now_ns)
+        gap = TradeGap(first[0], last[0], first[1], last[1], LostCause.DROPPED, now_ns)
         return self._open(gap)
 
     def on_filled(self, trades: Sequence[LiveTrade]) -> list[FeedCommand]:
@@ -250,7 +262,7 @@ class FeedEngine:
         if not ready:
             return []
         commands = self._resume(ready[0].number - 1, ready[0].time_ns)
-        self._newest_ns = max(self._newest_ns, ready[-1].time_ns)
+        self._newest_ns = max(self._newest_ns, *(trade.time_ns for trade in ready))
         commands.append(Emit(ready))
         return commands
 

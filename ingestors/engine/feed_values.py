@@ -23,8 +23,12 @@ __all__ = [
     "SocketEvent",
     "Stalled",
     "Subscribed",
+    "TradeMark",
     "Trades",
 ]
+
+TradeMark = tuple[int, int]
+"""A trade's id and its exchange time."""
 
 
 class LiveTrade(msgspec.Struct, frozen=True, gc=False):

@@ -74,6 +74,7 @@ class SlotEngine:
         self._ingestor_epoch = ingestor_epoch
         self._slots = SlotTable(slots)
         self._jobs: dict[JobKey, RunningJob] = {}
+        self._unanswered: dict[JobKey, RunningJob] = {}
         self._ended: dict[JobKey, Message] = {}
         self._broker_epoch: int | None = None
         self._drain: _Drain | None = None
@@ -204,7 +205,8 @@ class SlotEngine:
     def _on_ping(self, ping: work_pb2.BrokerPing, now_ns: int) -> list[SlotCommand]:
         is_restart = self._broker_epoch is not None and ping.broker_epoch != self._broker_epoch
         self._broker_epoch = ping.broker_epoch
-        for job in self._jobs.values():
+        while self._unanswered:
+            _, job = self._unanswered.popitem()
             # The ping may answer an offer sent before the newest heartbeat, so only the one before it is proven.
             job.lease_until_ns = max(job.lease_until_ns, job.previous_heartbeat_ns + job.lease_ns)
         if not is_restart:
@@ -257,6 +259,7 @@ class SlotEngine:
             if (only is not None and key != only) or now_ns - job.heartbeat_ns < every_ns:
                 continue
             job.previous_heartbeat_ns, job.heartbeat_ns = job.heartbeat_ns, now_ns
+            self._unanswered[key] = job
             heartbeat = work_pb2.WorkHeartbeat(
                 job_id=key.job_id,
                 attempt=key.attempt,

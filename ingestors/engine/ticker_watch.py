@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from ingestors.engine.connection_commands import PlanRules
-from ingestors.engine.feed_values import Trades
 from ingestors.engine.values import Listing
 
 __all__ = ["TickerWatch"]
@@ -42,15 +41,13 @@ class TickerWatch:
     polls: int = 0
     polled_ns: int = 0
 
-    def on_trades(self, event: Trades, now_ns: int) -> None:
-        """The socket delivered trades."""
-        trades = event.trades
-        number = max(trades[0].number, trades[-1].number)
+    def on_trades(self, number: int, now_ns: int, *, is_snapshot: bool = False) -> None:
+        """The socket delivered trades up to this id."""
         self.active_ns, self.polls = now_ns, 0
         if self.newest is not None and number <= self.newest:
             return
         self.newest, self.trade_ns = number, now_ns
-        if not event.is_snapshot:
+        if not is_snapshot:
             self.stalls = 0
         if number >= self.evidence:
             self.behind_ns = None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import NamedTuple
 
 import httpx
@@ -11,6 +12,7 @@ import httpx
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
 from ingestors.engine.connection_commands import LiveProtocol
+from ingestors.engine.values import Listing
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.http import Dialect, HostClient
 from ingestors.exchanges.port import ExchangeAdapter
@@ -58,13 +60,21 @@ class RestSide(NamedTuple):
 
 
 class LiveSide(NamedTuple):
-    """What an exchange's live side is made of; ``url_setting`` names the setting with its socket URL."""
+    """What an exchange's live side is made of.
+
+    Attributes:
+        url_setting: the setting with its socket URL.
+        dialect: the accelerator's parser for its trade messages, if it has one.
+        symbol_of: how those messages name a market.
+    """
 
     url_setting: str
     make_protocol: Callable[[], LiveProtocol]
     filler: LiveFiller
     feed: str = "json trade"
     headers: Mapping[str, str] | None = None
+    dialect: str = ""
+    symbol_of: Callable[[Listing], str] = attrgetter("native_symbol")
 
 
 class ExchangeDefinition(NamedTuple):

@@ -168,6 +168,8 @@ def make_trade(
     """
     if not 0 <= number <= INT64_MAX:
         raise ValueError(f"expected a trade id in 64 bits, got {number}")
+    if sequence is not None and not 0 <= sequence <= INT64_MAX:
+        raise ValueError(f"expected a sequence number in 64 bits, got {sequence}")
     price_units, price_decimals = scaled(price, scale.price_decimals)
     amount_units, amount_decimals = scaled(amount, scale.amount_decimals)
     return LiveTrade(

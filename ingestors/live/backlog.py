@@ -13,13 +13,13 @@ from collections.abc import Callable
 __all__ = ["FrameBacklog", "FrameHandler"]
 
 
-_SLICE_BYTES = 32 * 1024
-"""Processed in one turn of the loop: about a hundred JSON trades."""
+_SLICE_BYTES = 128 * 1024
+"""Processed in one turn of the loop: about four hundred JSON trades."""
 _OVERHEAD_BYTES = 144
 """Memory of a waiting frame beside its payload."""
 
-FrameHandler = Callable[[int, bytes, int], None]
-"""Called with the connection's number, the payload and the receive time."""
+FrameHandler = Callable[[int, list[bytes], int], None]
+"""Called with the connection's number, the payloads of one read and the receive time."""
 
 
 class FrameBacklog:
@@ -32,7 +32,7 @@ class FrameBacklog:
 
     def __init__(self, *, bytes_max: int, set_reading: Callable[[bool], None]) -> None:
         self._bytes_max, self._set_reading = bytes_max, set_reading
-        self._waiting: deque[tuple[FrameHandler, int, bytes, int]] = deque()
+        self._waiting: deque[tuple[FrameHandler, int, list[bytes], int, int]] = deque()
         self._credit = _SLICE_BYTES
         self.is_full = False
         self.size_bytes = 0
@@ -41,16 +41,16 @@ class FrameBacklog:
         """Return how long the oldest frame has waited."""
         return max(0, wall_ns - self._waiting[0][3]) if self._waiting else 0
 
-    def put(self, handle: FrameHandler, number: int, data: bytes, received_ns: int) -> None:
-        """Process a frame, now or in a later turn of the loop."""
-        size = len(data) + _OVERHEAD_BYTES
+    def put(self, handle: FrameHandler, number: int, data: list[bytes], received_ns: int) -> None:
+        """Process frames, now or in a later turn of the loop."""
+        size = sum(map(len, data)) + _OVERHEAD_BYTES * max(len(data), 1)
         if not self._waiting:
             if self._credit > 0:
                 self._credit -= size
                 handle(number, data, received_ns)
                 return
             asyncio.get_running_loop().call_soon(self._process_slice)
-        self._waiting.append((handle, number, data, received_ns))
+        self._waiting.append((handle, number, data, received_ns, size))
         self.size_bytes += size
         if self.size_bytes > self._bytes_max and not self.is_full:
             self.is_full = True
@@ -65,8 +65,7 @@ class FrameBacklog:
         self._credit = _SLICE_BYTES
         try:
             while self._waiting and self._credit > 0:
-                handle, number, data, received_ns = self._waiting.popleft()
-                size = len(data) + _OVERHEAD_BYTES
+                handle, number, data, received_ns, size = self._waiting.popleft()
                 self._credit -= size
                 self.size_bytes -= size
                 handle(number, data, received_ns)

@@ -25,6 +25,7 @@ from ingestors.engine.feed_values import BadTrade, Disconnected, RequestRejected
 from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, CallOutcome, OutcomeKind, blocked
 from ingestors.engine.values import Listing
 from ingestors.live.backlog import FrameBacklog
+from ingestors.live.lanes import ExchangeLanes
 from ingestors.live.live_socket import LiveSocket, SocketBounds, open_socket
 from relay.errors import RelayError
 from relay.observability import Counters
@@ -35,7 +36,7 @@ FetchLatestId = Callable[[Listing], Awaitable[int | None]]
 """Returns the id of a market's newest trade as REST reports it; raises ``ExchangeError``."""
 
 _LOG = structlog.get_logger(__name__)
-_TURN_NS = 20_000_000
+_TURN_NS = 50_000_000
 _BEHIND_NS = 250_000_000
 _POLL_BURST = 2
 
@@ -60,6 +61,7 @@ class LiveConnections:
         headers: of each handshake.
         proxy_url: empty for the proxy of the environment.
         setting: the setting that holds ``base_url``, named when the host blocks us.
+        lanes: get every message first.
     """
 
     def __init__(
@@ -78,7 +80,9 @@ class LiveConnections:
         headers: Mapping[str, str] | None = None,
         proxy_url: str = "",
         setting: str = "",
+        lanes: ExchangeLanes | None = None,
     ) -> None:
+        self.lanes = lanes
         self._exchange, self._base_url, self._clock = exchange, base_url.rstrip("/"), clock
         self._counters, self._deliver, self._fetch_latest = counters, deliver, fetch_latest
         self._bounds, self._headers = bounds or SocketBounds(), headers
@@ -92,7 +96,7 @@ class LiveConnections:
         self._consumers: dict[str, EventConsumer | None] = {}
         self._backlog = FrameBacklog(bytes_max=self._bounds.backlog_bytes_max, set_reading=self._set_reading)
         # Bound once, because every waiting frame refers to it.
-        self._message_handler = self._on_message
+        self._message_handler = self._on_messages
         self._poll_budget = HostBudget(
             BudgetLimits(make_protocol().limits.polls_per_minute, _POLL_BURST), jitter=jitter
         )
@@ -144,31 +148,42 @@ class LiveConnections:
         self._counters.add(f"{self._prefix}.connects")
         self._execute(self._plan.on_opened(number, self._clock.wall_ns(), self._clock.monotonic_ns()))
 
-    def socket_message(self, number: int, data: bytes, received_ns: int) -> None:
-        self._backlog.put(self._message_handler, number, data, received_ns)
+    def socket_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
+        self._backlog.put(self._message_handler, number, messages, received_ns)
 
     def socket_alive(self, number: int, received_ns: int) -> None:
-        self._backlog.put(self._on_alive, number, b"", received_ns)
+        self._backlog.put(self._on_alive, number, [], received_ns)
 
     def socket_ended(self, number: int, text: str) -> None:
         if self._sockets.pop(number, None) is None:
             return
         self._counters.add(f"{self._prefix}.disconnects")
         _LOG.info("socket_lost", exchange=self._exchange, connection=number, reason=text)
-        self._backlog.put(self._on_ended, number, b"", self._clock.wall_ns())
+        self._backlog.put(self._on_ended, number, [], self._clock.wall_ns())
+
+    def _on_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
+        start = end = 0
+        while start < len(messages):
+            if self.lanes is not None:
+                end, time_ns = self.lanes.publish(messages, start, received_ns, self._clock.wall_ns())
+                if end > start:
+                    self._plan.on_alive(number, received_ns, self._clock.monotonic_ns(), trade_ns=time_ns)
+            if end < len(messages):
+                self._on_message(number, messages[end], received_ns)
+            start = end = end + 1
+        self._counters.add(self._messages_name, len(messages))
 
     def _on_message(self, number: int, data: bytes, received_ns: int) -> None:
-        self._counters.add(self._messages_name)
         try:
             self._execute(self._plan.on_message(number, data, received_ns, self._clock.monotonic_ns()))
         except Exception:  # noqa: BLE001 - one event that breaks its consumer must not end the others' connection
             self._counters.add(f"{self._prefix}.messages.failed")
             _LOG.exception("live_message_failed", exchange=self._exchange)
 
-    def _on_alive(self, number: int, _data: bytes, received_ns: int) -> None:
+    def _on_alive(self, number: int, _data: list[bytes], received_ns: int) -> None:
         self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
 
-    def _on_ended(self, number: int, _data: bytes, _received_ns: int) -> None:
+    def _on_ended(self, number: int, _data: list[bytes], _received_ns: int) -> None:
         self._execute(self._plan.on_closed(number, self._clock.monotonic_ns()))
 
     def _set_reading(self, is_on: bool) -> None:
@@ -179,6 +194,8 @@ class LiveConnections:
     async def _turn(self) -> None:
         while True:
             try:
+                while self.lanes is not None and self.lanes.newest:
+                    self._plan.on_delivered(*self.lanes.newest.popitem(), self._clock.monotonic_ns())
                 is_behind = self._backlog.is_full or self._backlog.age_ns(self._clock.wall_ns()) > _BEHIND_NS
                 self._execute(self._plan.on_tick(self._clock.monotonic_ns(), is_behind=is_behind))
                 self._counters.set(f"{self._prefix}.backlog.bytes", self._backlog.size_bytes)

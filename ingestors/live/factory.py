@@ -80,9 +80,10 @@ def open_live_service(
             monotonic_ns=clock.monotonic_ns,
             counters=counters,
             lagging_after_ns=settings.lagging_after_ms * 1_000_000,
+            is_batched=settings.tick_records == "batched",
         )
         markets = {
-            name: open_live(name, settings, exchange, clock=clock, counters=counters, jitter=jitter)
+            name: open_live(name, settings, exchange, clock=clock, counters=counters, jitter=jitter, shared=shared)
             for name, exchange in exchanges.items()
             if live_slots(settings, name)
         }

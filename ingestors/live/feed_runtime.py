@@ -17,18 +17,20 @@ from ingestors.engine.feed_values import (
     Connected,
     Disconnected,
     LatestTrade,
-    LiveTrade,
     LostCause,
     Refused,
     SocketEvent,
     Stalled,
+    TradeMark,
     Trades,
 )
 from ingestors.engine.log_watermark import Logged, LogWatermark
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
+from ingestors.engine.tick_batcher import TickBatcher, TradeRecord
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.live.forwarder import LogForwarder
+from ingestors.live.lanes import TickerLane
 from ingestors.live.spill import LogEntry
 from relay.observability import Counters
 from relay.protocol.envelope import VERSION_FRAME
@@ -54,6 +56,7 @@ class FeedDependencies:
         wall_ns, monotonic_ns: time.
         counters: of the process.
         lagging_after_ns: a feed that is further behind reports it in its heartbeats.
+        is_batched: the log gets tick batches instead of one record for each tick.
     """
 
     sink: TickSink
@@ -64,6 +67,7 @@ class FeedDependencies:
     monotonic_ns: Callable[[], int]
     counters: Counters
     lagging_after_ns: int = 5_000_000_000
+    is_batched: bool = False
 
 
 class FeedRuntime:
@@ -77,6 +81,7 @@ class FeedRuntime:
         filler: REST side of its exchange.
         watermark: begins where the engine resumed; without a number for a first attempt.
         settling_ns: how long REST may lack a trade that it will show later.
+        lane: publishes in-order trades natively. It is closed before every call of the engine, and reopened after.
     """
 
     def __init__(
@@ -89,7 +94,11 @@ class FeedRuntime:
         filler: LiveFiller,
         watermark: LogWatermark,
         settling_ns: int = 0,
+        lane: TickerLane | None = None,
     ) -> None:
+        self._lane = lane
+        self._open_lane: TickerLane | None = None
+        self._batcher = TickBatcher(shared.stamper.epoch) if shared.is_batched else None
         self._settling_ns = settling_ns
         self._listing, self._engine, self._records = listing, engine, records
         self._shared, self._filler = shared, filler
@@ -98,7 +107,7 @@ class FeedRuntime:
         self._tick_topic, self._gap_topic, self._heartbeat_topic = (
             market_topic(records.ticker, kind).encode() for kind in ("tick", "gap", "heartbeat")
         )
-        self._dropped: tuple[LiveTrade, LiveTrade] | None = None
+        self._dropped: tuple[TradeMark, TradeMark] | None = None
         self._fills: set[asyncio.Task[None]] = set()
         self._current_ns = shared.monotonic_ns()
         self._is_lagging = False
@@ -114,25 +123,25 @@ class FeedRuntime:
 
     def start(self) -> None:
         """Begin, before the first heartbeat."""
-        self._execute(self._engine.start())
+        self._execute(self._current().start())
 
     def on_event(self, event: SocketEvent) -> None:
         """Take what the ticker's socket delivered."""
         now_ns = self._shared.monotonic_ns()
         if isinstance(event, Trades):
-            self._execute(self._engine.on_trades(event.trades, now_ns, is_snapshot=event.is_snapshot))
+            self._execute(self._current().on_trades(event.trades, now_ns, is_snapshot=event.is_snapshot))
             return
         match event:
             case LatestTrade():
-                self._execute(self._engine.on_latest(event, now_ns))
+                self._execute(self._current().on_latest(event, now_ns))
             case Refused() if not self.refused.done():
                 self.refused.set_result(event)
             case Connected():
-                self._execute(self._engine.on_connected(now_ns))
+                self._execute(self._current().on_connected(now_ns))
             case Disconnected(_, cause):
-                self._execute(self._engine.on_interrupted(cause, now_ns))
+                self._execute(self._current().on_interrupted(cause, now_ns))
             case Stalled():
-                self._execute(self._engine.on_interrupted(LostCause.SILENCE, now_ns))
+                self._execute(self._current().on_interrupted(LostCause.SILENCE, now_ns))
             case BadTrade(_, text):
                 self._shared.counters.add("live.trades.bad")
                 _LOG.warning("trade_refused", ticker=self._records.ticker, reason=text)
@@ -140,6 +149,7 @@ class FeedRuntime:
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         """Take how far the ticker's connection has been processed (0 without one), and how far behind it is."""
         now_ns = self._shared.monotonic_ns()
+        self._drain_lane()
         self._engine.on_alive(wall_ns, now_ns)
         if wall_ns:
             self._current_ns = now_ns - lag_ns
@@ -164,10 +174,14 @@ class FeedRuntime:
 
     def on_tick(self, now_ns: int) -> None:
         """Do what is due."""
-        if self._engine.state is FeedPhase.DOWN:
+        if not (self._engine.has_deadline or self._dropped) or self._engine.state is FeedPhase.DOWN:
             return
         self._declare_dropped(now_ns)
-        self._execute(self._engine.on_tick(now_ns))
+        self._execute(self._current().on_tick(now_ns))
+
+    def flush(self) -> bool:
+        """Append the published trades that wait for the log; return whether there were any."""
+        return self._drain_lane() or self._flush_batcher()
 
     def on_acknowledged(self, entry: LogEntry) -> None:
         """The log has a record of this ticker."""
@@ -175,6 +189,7 @@ class FeedRuntime:
 
     def heartbeat(self) -> None:
         """Publish and log the ticker's heartbeat; not into the log while trades of it are missing there undeclared."""
+        self.flush()
         body = self._records.heartbeat(
             self._engine.state,
             reached_ns=self._engine.exchange_time_reached_ns,
@@ -190,8 +205,39 @@ class FeedRuntime:
         """End: no more fetching, a gap from here on, and a last heartbeat that says DOWN."""
         for task in self._fills:
             task.cancel()
-        self._execute(self._engine.stop(self._shared.monotonic_ns()))
+        self._execute(self._current().stop(self._shared.monotonic_ns()))
         self.heartbeat()
+
+    def _current(self) -> FeedEngine:
+        """Return the engine, brought up to date and in charge of the next trade."""
+        if self._open_lane is not None:
+            self._drain_lane()
+            self._open_lane.close()
+            self._open_lane = None
+        return self._engine
+
+    def _drain_lane(self) -> bool:
+        records = self._open_lane.drain(is_batched=self._shared.is_batched) if self._open_lane else None
+        if not records:
+            return False
+        # The batcher's trades were published before the lane opened.
+        self._flush_batcher()
+        for record in records:
+            self._engine.advance(record.last[0], record.newest_ns)
+            self._watermark.saw(*record.last)
+            self._log_trades(record)
+        count = record.last[0] - records[0].first[0] + 1
+        self._shared.stamper.skip(self._tick_topic, count)
+        self._shared.counters.add("live.ticks.native", count)
+        self.emitted += count
+        self.newest_ns = max(self.newest_ns, record.newest_ns)
+        return True
+
+    def _flush_batcher(self) -> bool:
+        record = self._batcher.take() if self._batcher else None
+        if record is not None:
+            self._log_trades(record)
+        return record is not None
 
     def _execute(self, commands: Iterable[FeedCommand]) -> None:
         for command in commands:
@@ -203,23 +249,31 @@ class FeedRuntime:
                 task = asyncio.get_running_loop().create_task(self._fill(command))
                 self._fills.add(task)
                 task.add_done_callback(self._fills.discard)
+        if self._lane is not None and self._engine.state is FeedPhase.UP and (number := self._engine.expected):
+            is_open = self._lane.open(number, self._shared.stamper.sequence(self._tick_topic) + 1)
+            self._open_lane = self._lane if is_open else None
 
     def _emit(self, command: Emit) -> None:
         if self._watermark.number is None:
             self._watermark.begin(command.trades[0].number - 1)
-        records, topic = self._records, self._tick_topic
+        shared, topic, is_backfill = self._shared, self._tick_topic, command.is_backfill
+        now_ns = shared.wall_ns()
         for trade in command.trades:
-            number = trade.number
-            stamped = self._publish(topic, records.tick(trade, is_backfill=command.is_backfill))
-            if not command.is_backfill:
-                self._watermark.saw(number, trade.time_ns)
-            if not self._log(stamped, number, number):
-                self._drop(trade)
+            stamped = shared.stamper.stamp(topic, self._records.tick(trade, is_backfill=is_backfill), now_ns=now_ns)
+            shared.sink.publish(topic, stamped)
+            mark = trade.number, trade.time_ns
+            if not is_backfill:
+                self._watermark.saw(*mark)
+            if self._batcher is None:
+                self._log_trades(TradeRecord(VERSION_FRAME + stamped, mark, mark, trade.time_ns))
+            elif full := self._batcher.add(trade, shared.stamper.sequence(topic), now_ns, is_backfill=is_backfill):
+                self._log_trades(full)
         self.emitted += len(command.trades)
         self.newest_ns = max(self.newest_ns, command.trades[-1].time_ns)
         self._shared.counters.add("live.ticks", len(command.trades))
 
     def _emit_gap(self, gap: EmitGap) -> None:
+        self._flush_batcher()
         stamped = self._publish(self._gap_topic, self._records.gap(gap))
         is_given_up = gap.state is GapPhase.UNFILLABLE and gap.first is not None and gap.last is not None
         first, last = (gap.first or 0, gap.last or 0) if is_given_up else (0, -1)
@@ -235,41 +289,39 @@ class FeedRuntime:
         entry = LogEntry(self._shared.topic, self._key, VERSION_FRAME + body, first, last)
         return self._shared.forwarder.append(entry, is_kept=is_kept)
 
-    def _drop(self, trade: LiveTrade) -> None:
-        """Remember what is missing in the log, by its lowest and highest id."""
-        self._shared.counters.add("live.ticks.dropped")
-        low, high = self._dropped or (trade, trade)
-        self._dropped = (min(low, trade, key=_number), max(high, trade, key=_number))
+    def _log_trades(self, record: TradeRecord) -> None:
+        """Append trades, or remember them as missing in the log."""
+        value, first, last, _ = record
+        if not self._shared.forwarder.append(LogEntry(self._shared.topic, self._key, value, first[0], last[0])):
+            self._shared.counters.add("live.ticks.dropped", last[0] - first[0] + 1)
+            low, high = self._dropped or (first, last)
+            self._dropped = min(low, first), max(high, last)
 
     def _declare_dropped(self, now_ns: int) -> None:
         """Say which trades the log lacks as soon as it takes records again, and fetch them."""
         if self._dropped is None or not self._shared.forwarder.is_straight:
             return
         dropped, self._dropped = self._dropped, None
-        self._execute(self._engine.on_dropped(*dropped, now_ns))
+        self._execute(self._current().on_dropped(*dropped, now_ns))
 
     async def _fill(self, fill: Fill) -> None:
         monotonic_ns = self._shared.monotonic_ns
         try:
             pages = self._filler.fill(self._listing, first=fill.first, last=fill.last, after_time_ns=fill.after_ns)
             async for page in pages:
-                self._execute(self._engine.on_filled(page))
+                self._execute(self._current().on_filled(page))
         except ExchangeError as error:
             self._shared.counters.add("live.fills.failed")
             is_final = error.outcome.kind in _FINAL
             if is_final:
                 _LOG.warning("fill_refused", ticker=self._records.ticker, code=error.code, reason=str(error))
-            self._execute(self._engine.on_fill_failed(fill, monotonic_ns(), is_final=is_final))
+            self._execute(self._current().on_fill_failed(fill, monotonic_ns(), is_final=is_final))
         except Exception:  # noqa: BLE001 - one broken fetch must not end the feed
             _LOG.exception("fill_broke", ticker=self._records.ticker, first=fill.first, last=fill.last)
-            self._execute(self._engine.on_fill_failed(fill, monotonic_ns(), is_final=False))
+            self._execute(self._current().on_fill_failed(fill, monotonic_ns(), is_final=False))
         else:
             # Trades within the settling time may still appear, so their absence proves nothing yet.
             if fill.gap is not None and abs(self._shared.wall_ns() - fill.gap.to_ns) < self._settling_ns:
-                self._execute(self._engine.on_fill_failed(fill, monotonic_ns(), is_final=False))
+                self._execute(self._current().on_fill_failed(fill, monotonic_ns(), is_final=False))
             else:
-                self._execute(self._engine.on_fill_done(fill))
-
-
-def _number(trade: LiveTrade) -> int:
-    return trade.number
+                self._execute(self._current().on_fill_done(fill))

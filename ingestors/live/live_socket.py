@@ -18,6 +18,7 @@ __all__ = ["LiveSocket", "SocketBounds", "SocketOwner", "open_socket"]
 
 _OPEN_SECONDS = 15
 _CLOSE_SECONDS = 1
+_BATCH_MAX = 128
 _WHOLE = (WSMsgType.TEXT, WSMsgType.BINARY)
 _GOING = (WSMsgType.TEXT, WSMsgType.BINARY, WSMsgType.CONTINUATION)
 _QUIET = logging.getLogger(f"{__name__}.frames")
@@ -44,8 +45,8 @@ class SocketOwner(Protocol):
     def socket_opened(self, number: int, socket: LiveSocket) -> None:
         """It is up."""
 
-    def socket_message(self, number: int, data: bytes, received_ns: int) -> None:
-        """A whole message came."""
+    def socket_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
+        """Whole messages came with one read."""
 
     def socket_alive(self, number: int, received_ns: int) -> None:
         """A frame without a message came."""
@@ -68,7 +69,8 @@ class LiveSocket(WSListener):
         self._number, self._owner, self._wall_ns, self._bounds = number, owner, wall_ns, bounds
         self._transport: WSTransport | None = None
         self._parts: list[bytes] = []
-        self._size = 0
+        self._size = self._received_ns = 0
+        self._messages: list[bytes] = []
         self._ending = ""
         self._end: asyncio.Task[None] | None = None
 
@@ -78,13 +80,22 @@ class LiveSocket(WSListener):
         self._owner.socket_opened(self._number, self)
 
     def on_ws_frame(self, transport: WSTransport, frame: WSFrame) -> None:
-        received_ns = self._wall_ns()
-        kind = frame.msg_type
+        kind, messages = frame.msg_type, self._messages
         is_whole = frame.fin and not self._parts and not frame.rsv1
         # The library lets a frame over the bound pass when it is in its buffer already.
         if kind in _WHOLE and is_whole and frame.payload_size <= self._bounds.message_bytes_max:
-            self._owner.socket_message(self._number, frame.get_payload_as_bytes(), received_ns)
-        elif kind in _GOING:
+            if not messages:
+                self._received_ns = self._wall_ns()
+            messages.append(frame.get_payload_as_bytes())
+            if not frame.tail_size or len(messages) == _BATCH_MAX:
+                self._deliver()
+            elif len(messages) == 1:
+                # The read may end inside a frame, and the messages before it must not wait for its rest.
+                asyncio.get_running_loop().call_soon(self._deliver)
+            return
+        self._deliver()
+        received_ns = self._wall_ns()
+        if kind in _GOING:
             self._take_part(transport, frame, received_ns)
         elif kind == WSMsgType.CLOSE:
             code = frame.get_close_code()
@@ -95,6 +106,7 @@ class LiveSocket(WSListener):
             self._owner.socket_alive(self._number, received_ns)
 
     def on_ws_disconnected(self, transport: WSTransport) -> None:  # noqa: ARG002 - the library's signature
+        self._deliver()
         self._owner.socket_ended(self._number, self._ending[:200] or "ended without a close frame (1006)")
 
     def send_text(self, data: bytes) -> None:
@@ -128,6 +140,11 @@ class LiveSocket(WSListener):
             self._transport.disconnect(graceful=False)
             await asyncio.wait([self._end], timeout=_CLOSE_SECONDS)
 
+    def _deliver(self) -> None:
+        if messages := self._messages:
+            self._messages = []
+            self._owner.socket_messages(self._number, messages, self._received_ns)
+
     def _take_part(self, transport: WSTransport, frame: WSFrame, received_ns: int) -> None:
         """Put a message of several frames together, within the bound."""
         self._size += frame.payload_size
@@ -139,7 +156,7 @@ class LiveSocket(WSListener):
         self._parts.append(frame.get_payload_as_bytes())
         if frame.fin:
             data, self._parts, self._size = b"".join(self._parts), [], 0
-            self._owner.socket_message(self._number, data, received_ns)
+            self._owner.socket_messages(self._number, [data], received_ns)
         else:
             self._owner.socket_alive(self._number, received_ns)
 

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.connection_commands import PlanRules
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
 from ingestors.live.connections import EventConsumer, LiveConnections
+from ingestors.live.feed_runtime import FeedDependencies
+from ingestors.live.lanes import ExchangeLanes
 from ingestors.live.live_socket import SocketBounds
 from ingestors.live.service import LiveMarket
 from ingestors.settings import IngestorSettings
@@ -30,6 +34,7 @@ def open_live(
     jitter: Jitter,
     deliver: EventConsumer | None = None,
     rules: PlanRules | None = None,
+    shared: FeedDependencies | None = None,
 ) -> LiveMarket:
     """Return the live side of an exchange; it connects when the first market is added.
 
@@ -42,6 +47,7 @@ def open_live(
         jitter: returns a whole number of [0, n).
         deliver: gets the events of markets that are added without a consumer of their own.
         rules: bounds of the connection plan; those of the settings by default.
+        shared: lets the accelerator publish in-order trades.
 
     Raises:
         SettingsError: UNKNOWN_EXCHANGE, the exchange has no live feed here; or its settings do not fit together.
@@ -53,6 +59,12 @@ def open_live(
             code=ErrorCode.UNKNOWN_EXCHANGE,
         )
     parts = open_side(settings, exchange.host, clock)
+    lanes = None
+    if shared is not None and parts.dialect and settings.native_ticks:
+        with suppress(ImportError):
+            lanes = ExchangeLanes(
+                parts.dialect, parts.symbol_of, epoch=shared.stamper.epoch, sink=shared.sink, counters=counters
+            )
     connections = LiveConnections(
         name,
         parts.make_protocol,
@@ -67,6 +79,7 @@ def open_live(
         rules=rules or PlanRules(tickers_max=settings.socket_tickers_max),
         bounds=SocketBounds(settings.socket_message_bytes_max, settings.socket_backlog_bytes_max),
         headers=parts.headers,
+        lanes=lanes,
     )
     return LiveMarket(
         connections, parts.filler, exchange.markets.find, parts.feed, exchange.settling.trades_seconds * NANOSECONDS

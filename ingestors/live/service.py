@@ -29,10 +29,17 @@ from relay.protocol.v1 import work_pb2
 __all__ = ["LiveMarket", "LiveProgress", "LiveService"]
 
 _LOG = structlog.get_logger(__name__)
-_TURN_NS = 10_000_000
+_TURN_NS = 50_000_000
+_BUSY_TURN_NS = 10_000_000
+_FLUSH_EVERY_NS, _FLUSH_PHASE_NS = 250_000_000, 200_000_000
+"""Tick batches reach the log just before the micro-batches of bars and triggers, which start on the quarter second."""
+_FLUSHED_TICKERS_MAX = 250
+"""With more busy tickers, flushes are skipped, so that the log gets about a thousand part-filled records a second."""
 _HEARTBEAT_NS = 1_000_000_000
 _HEARTBEAT_PHASE_NS = 100_000_000
 """Offset of heartbeats from the full second: a bar is finalised by the first heartbeat after its end."""
+_HEARTBEATS_AT_ONCE = 32
+_EARLY_NS = 5_000_000
 _FLUSH_NS = 2_000_000_000
 
 LiveProgress = Callable[[int, int, Logged], None]
@@ -81,6 +88,8 @@ class LiveService:
         self._source_id, self._rules, self._clock = source_id, rules, clock
         self._feeds: dict[str, FeedRuntime] = {}
         self._attempts: dict[str, asyncio.Task[Any]] = {}
+        self._heartbeats: dict[str, Callable[[], None]] = {}
+        self._flush_due_ns = 0
         self._pump: asyncio.Task[None] | None = None
 
     @property
@@ -130,16 +139,21 @@ class LiveService:
     ) -> JobResult:
         ticker, connections = request.ticker, market.connections
         feed = self._feeds[ticker] = self._new_feed(listing, market, request)
+
+        def heartbeat() -> None:
+            feed.on_alive(connections.alive_ns(ticker), lag_ns=connections.lag_ns(ticker))
+            feed.heartbeat()
+            progress(feed.emitted, feed.newest_ns, feed.logged)
+
         try:
             feed.start()
             connections.add(listing, feed.on_event)
-            while not feed.refused.done():
-                progress(feed.emitted, feed.newest_ns, feed.logged)
-                feed.on_alive(connections.alive_ns(ticker), lag_ns=connections.lag_ns(ticker))
-                feed.heartbeat()
-                await asyncio.wait([feed.refused], timeout=_until_heartbeat_ns(self._clock.wall_ns()) / 1e9)
+            heartbeat()
+            self._heartbeats[ticker] = heartbeat
+            await asyncio.wait([feed.refused])
             return JobResult(False, feed.emitted, feed.refused.result().code, feed.refused.result().text)
         finally:
+            self._heartbeats.pop(ticker, None)
             connections.remove(ticker)
             feed.stop()
             await self._settle(feed, progress)
@@ -168,6 +182,7 @@ class LiveService:
             shared=self._shared,
             filler=market.filler,
             settling_ns=market.settling_ns,
+            lane=market.connections.lanes.of(listing) if market.connections.lanes else None,
             watermark=LogWatermark(resume_after, resumed_ns),
         )
 
@@ -178,12 +193,13 @@ class LiveService:
             self._shared.forwarder.turn()
             if not self._shared.forwarder.outstanding:
                 break
-            await self._clock.sleep_ns(_TURN_NS)
+            await self._clock.sleep_ns(_BUSY_TURN_NS)
         progress(feed.emitted, feed.newest_ns, feed.logged)
 
     async def _turns(self) -> None:
         """Every few milliseconds: acknowledgements, what waits for the log, and what is due in feeds."""
         preparing = asyncio.create_task(self._prepare())
+        heartbeats = asyncio.create_task(self._send_heartbeats())
         try:
             while True:
                 try:
@@ -192,15 +208,42 @@ class LiveService:
                     self._shared.counters.add("live.turns.failed")
                     _LOG.exception("live_turn_failed")
                     await self._clock.sleep_ns(_HEARTBEAT_NS)
-                await self._clock.sleep_ns(_TURN_NS)
+                await self._clock.sleep_ns(
+                    self._until_ns(_TURN_NS) if self._shared.forwarder.is_straight else _BUSY_TURN_NS
+                )
         finally:
             preparing.cancel()
+            heartbeats.cancel()
+
+    async def _send_heartbeats(self) -> None:
+        while True:
+            await asyncio.sleep(self._until_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) / 1e9)
+            tickers = list(self._heartbeats)
+            for start in range(0, len(tickers), _HEARTBEATS_AT_ONCE):
+                with self._shared.sink.batched():
+                    for heartbeat in filter(
+                        None, map(self._heartbeats.get, tickers[start : start + _HEARTBEATS_AT_ONCE])
+                    ):
+                        try:
+                            heartbeat()
+                        except Exception:  # noqa: BLE001 - the other tickers need theirs
+                            self._shared.counters.add("live.turns.failed")
+                            _LOG.exception("live_turn_failed")
+                await asyncio.sleep(0)
+
+    def _until_ns(self, period_ns: int, phase_ns: int = 0) -> int:
+        """Return the time to the next point of a grid on the wall clock. Timers may fire a little early."""
+        return period_ns + _EARLY_NS - (self._clock.wall_ns() + _EARLY_NS - phase_ns) % period_ns
 
     def _turn(self, now_ns: int) -> None:
         self._shared.sink.turn(now_ns)
         feeds = tuple(self._feeds.values())
         for feed in feeds:
             feed.on_tick(now_ns)
+        if now_ns >= self._flush_due_ns or not self._shared.is_batched:
+            flushed = sum(feed.flush() for feed in feeds)
+            self._flush_due_ns = now_ns + flushed // _FLUSHED_TICKERS_MAX * _FLUSH_EVERY_NS
+            self._flush_due_ns += self._until_ns(_FLUSH_EVERY_NS, _FLUSH_PHASE_NS) - _BUSY_TURN_NS
         self._shared.counters.set("live.tickers", len(feeds))
         self._shared.counters.set("live.data_age_ms.max", max((feed.age_ms for feed in feeds), default=0))
         self._shared.forwarder.turn()
@@ -215,7 +258,3 @@ class LiveService:
             else:
                 self._shared.forwarder.is_prepared = True
                 return
-
-
-def _until_heartbeat_ns(wall_ns: int) -> int:
-    return _HEARTBEAT_NS - (wall_ns - _HEARTBEAT_PHASE_NS) % _HEARTBEAT_NS

@@ -194,8 +194,8 @@ class KafkaEventLog:
         finally:
             consumer.close()
 
-    def follow(self, starts: Mapping[str, Mapping[int, int]]) -> KafkaFollower:
-        return KafkaFollower(self._connection, starts)
+    def follow(self, starts: Mapping[str, Mapping[int, int]], *, is_patient: bool = False) -> KafkaFollower:
+        return KafkaFollower(self._connection | {"fetch.min.bytes": 512 * 1024 if is_patient else 1}, starts)
 
     def start_offsets(self, topic: str) -> Sequence[int]:
         return self._list_offsets(topic, OFFSET_BEGINNING)

@@ -29,7 +29,7 @@ _AHEAD = {
     "queued.max.messages.kbytes": 16 * 1024,
     "queued.min.messages": 30_000,
     "fetch.queue.backoff.ms": 20,
-    "fetch.wait.max.ms": 100,
+    "fetch.wait.max.ms": 500,
 }
 """Bounds of the read-ahead: a few seconds at thousands of ticks a second."""
 
@@ -77,6 +77,11 @@ class KafkaFollower:
                 text = f"following the log: no answer within {_ANSWER_S:.0f} s, {sum(left.values())} records missing"
                 raise RetryableError(text, code=ErrorCode.UNAVAILABLE)
         return found
+
+    def has_news(self, timeout_s: float) -> bool:
+        if not self._ahead and (message := self._consumer.poll(timeout_s)) is not None:
+            self._ahead.append(message)
+        return bool(self._ahead)
 
     def close(self) -> None:
         self._consumer.close()

@@ -113,7 +113,7 @@ class MemoryEventLog:
             and (from_time_ns is None or record.timestamp_ns >= from_time_ns)
         ][:limit]
 
-    def follow(self, starts: Mapping[str, Mapping[int, int]]) -> MemoryFollower:
+    def follow(self, starts: Mapping[str, Mapping[int, int]], *, is_patient: bool = False) -> MemoryFollower:  # noqa: ARG002
         return MemoryFollower(self, starts)
 
     def start_offsets(self, topic: str) -> Sequence[int]:
@@ -165,6 +165,12 @@ class MemoryFollower:
                     found.values.append(record.value)
                 self._reached[topic][partition] = max(end, first)
         return found
+
+    def has_news(self, timeout_s: float) -> bool:
+        if any(dict(enumerate(self._log.end_offsets(topic))) != at for topic, at in self._reached.items()):
+            return True
+        time.sleep(timeout_s)
+        return False
 
     def close(self) -> None:
         pass

@@ -114,6 +114,9 @@ class LogFollower(Protocol):
             RetryableError: the log is unavailable or has removed a record; the follower must be closed.
         """
 
+    def has_news(self, timeout_s: float) -> bool:
+        """Return whether a record or an error waits for :meth:`take`. May wait this long, and asks the log nothing."""
+
     def close(self) -> None:
         """Close the connection."""
 
@@ -182,11 +185,12 @@ class EventLog(Protocol):
             RetryableError: the log is unavailable.
         """
 
-    def follow(self, starts: Mapping[str, Mapping[int, int]]) -> LogFollower:
+    def follow(self, starts: Mapping[str, Mapping[int, int]], *, is_patient: bool = False) -> LogFollower:
         """Return a reader of several topics that keeps its connection and reads ahead.
 
         Args:
             starts: first offset by topic and partition.
+            is_patient: records may come half a second late, which takes far fewer requests.
         """
 
     def start_offsets(self, topic: str) -> Sequence[int]:

@@ -191,12 +191,7 @@ class GatewayLoop:
             send(self.fast_path, [b"\x01" + self._rings.topic])
         drain_until: float | None = None
         while drain_until is None or (self._engine.in_flight and time.monotonic() < drain_until):
-            ready = poller.wait(self._sleep_ms())
-            if self._rings is not None:
-                self._counters.add("fast_path.by_ring", self._rings.turn_all(_BURST))
-            if self.fast_path in ready:
-                _, sent = self._turn_fast_path(_BURST)
-                self._counters.add("fast_path.forwarded", sent)
+            ready = self._forward_ticks(poller)
             if self.published in ready:
                 self._forward_published()
             for socket, handle in handlers:
@@ -208,6 +203,21 @@ class GatewayLoop:
                 drain_until = time.monotonic() + self._settings.drain_ms / 1000
                 handlers.pop()
                 poller.remove(self.router)
+
+    def _forward_ticks(self, poller: Poller) -> set[Socket | int]:
+        """Serve the fast path alone until something else has input or is due; return what has input."""
+        rings, count = self._rings, self._counters.add
+        own = {self.fast_path, *(reader.descriptor for reader in (rings.readers if rings else ()))}
+        used: tuple[Socket, ...] | None = None
+        while True:
+            ready, used = poller.wait(self._sleep_ms(), used), (self.xpub,)
+            if rings is not None:
+                count("fast_path.by_ring", rings.turn_all(_BURST))
+            if self.fast_path in ready:
+                used = self.xpub, self.fast_path
+                count("fast_path.forwarded", self._turn_fast_path(_BURST)[1])
+            if not ready <= own or time.monotonic_ns() >= self._poll_due_ns:
+                return ready
 
     def _sleep_ms(self) -> int:
         """Return how long the poller may sleep, and signal the rings' writers to wake it."""

@@ -13,6 +13,7 @@ from relay.manager.engine.replay import ReplayCollector, ReplayWanted
 from relay.manager.workers import WorkerPool
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.tick_batch import BATCH_PREFIX, ROWS_MAX
 from relay.protocol.v1 import request_pb2
 
 __all__ = ["ReplayService", "replay", "unavailable"]
@@ -26,6 +27,7 @@ _CLOCK_SLACK_NS = 60 * NANOSECONDS
 """An exchange's clock may run ahead of ours by less than this, so a record may be older than its trade."""
 _STEP_RECORDS = 20_000
 """Each step connects to the log again, which takes as long as reading thousands of records."""
+_BATCH_STEP_RECORDS = 2_000
 _SCAN_RECORDS_MAX = 500_000
 
 
@@ -74,7 +76,7 @@ def replay(log: EventLog, topic: str, wanted: ReplayWanted) -> request_pb2.Repla
     if wanted.by == "time":
         collector = ReplayCollector(wanted)
         from_ns = None if wanted.cursor else max(0, wanted.first - _CLOCK_SLACK_NS)
-        _scan(log, topic, wanted, collector, from_offset=wanted.cursor or None, from_time_ns=from_ns)
+        _scan(log, topic, wanted, collector, from_offset=wanted.cursor // ROWS_MAX or None, from_time_ns=from_ns)
         return collector.answer()
     # One for all steps: what a short one has found, a long one that is cut off must not lose again.
     collector = ReplayCollector(wanted)
@@ -95,13 +97,16 @@ def _scan(
     from_offset: int | None,
     from_time_ns: int | None,
 ) -> None:
-    key, scanned = wanted.key, 0
+    key, scanned, step = wanted.key, 0, min(_STEP_RECORDS, _BATCH_STEP_RECORDS)
     while not (collector.is_full or collector.is_complete) and scanned < _SCAN_RECORDS_MAX:
-        records = log.read(topic, key=key, from_offset=from_offset, from_time_ns=from_time_ns, limit=_STEP_RECORDS)
+        records = log.read(topic, key=key, from_offset=from_offset, from_time_ns=from_time_ns, limit=step)
         collector.take((record.position.offset, record.value) for record in records)
-        scanned += len(records)
-        if len(records) < _STEP_RECORDS:
+        if len(records) < step:
             return
+        has_batches = any(record.value.startswith(BATCH_PREFIX) for record in records)
+        scanned, step = (
+            (scanned + _STEP_RECORDS, _BATCH_STEP_RECORDS) if has_batches else (scanned + step, _STEP_RECORDS)
+        )
         from_offset, from_time_ns = records[-1].position.offset + 1, None
     if scanned >= _SCAN_RECORDS_MAX and from_offset is not None:
         collector.pause(from_offset)

@@ -35,6 +35,14 @@ class Stamper:
         self._sequences: dict[bytes, int] = {}
         self._stamp = common_pb2.PublishStamp(publisher_epoch=epoch)
 
+    def sequence(self, topic: bytes) -> int:
+        """Return the sequence number of a topic's last stamp."""
+        return self._sequences.get(topic, 0)
+
+    def skip(self, topic: bytes, count: int) -> None:
+        """Account for messages that the accelerator has stamped."""
+        self._sequences[topic] = self.sequence(topic) + count
+
     def stamp(self, topic: bytes, body: bytes, *, now_ns: int) -> bytes:
         """Return the body with the next stamp of its topic; topics without stamps stay as they are.
 

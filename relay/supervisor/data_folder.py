@@ -22,10 +22,11 @@ import psutil
 
 from relay.errors import SettingsError
 
-__all__ = ["DataFolder", "check_data_folder", "read_state"]
+__all__ = ["DataFolder", "check_data_folder", "read_state", "tick_records_of"]
 
 STATE_FILE, _LOCK_FILE = Path("run") / "state.json", Path("run") / "lock"
 _FOLDERS = ("logs", "run", "lake", "manager")
+_TICK_RECORDS_FILE = "tick-records"
 _LOCK_S = 1.0
 """Readers hold the lock for an instant, shared; a start tries as long as that can take."""
 _SAME_START_S = 2
@@ -68,6 +69,8 @@ class DataFolder:
             for name in _FOLDERS:
                 (self.path / name).mkdir(parents=True, exist_ok=True)
             self._lock = _lock(self.path)
+            if not any((self.path / name).exists() for name in ("lake/catalog.db", "kafka", _TICK_RECORDS_FILE)):
+                (self.path / _TICK_RECORDS_FILE).write_text("batched\n")
         except OSError as error:
             raise SettingsError(
                 f"expected a data folder at {self.path} that can be written, but {error.filename or self.path}: "
@@ -112,6 +115,12 @@ class DataFolder:
             (self.path / STATE_FILE).unlink(missing_ok=True)
             self._lock.truncate(0)
         self._lock.close()
+
+
+def tick_records_of(folder: Path) -> str:
+    """Return the folder's default for ``ingestor.tick_records``: only a new folder starts with batches."""
+    marker = folder / _TICK_RECORDS_FILE
+    return (marker.read_text().strip() if marker.exists() else "") or "single"
 
 
 def read_state(data_folder: Path) -> dict[str, Any] | None:

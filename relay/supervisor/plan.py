@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from relay.supervisor.data_folder import tick_records_of
 from relay.supervisor.java import Java, cache_folder
 from relay.supervisor.kafka_server import JAVA_ENVIRONMENT, KafkaServer
 from relay.supervisor.managers import cluster_environment, local_managers
@@ -19,7 +20,7 @@ from relay.supervisor.spark_cluster import LocalSparkCluster
 __all__ = ["archive_part", "class_archive", "part_settings", "platform_parts"]
 
 RELAY = (sys.executable, "-c", "from relay.cli import main; main()")
-_BATCH_RECORDS_PER_CORE = 100_000
+_BATCH_RECORDS_PER_CORE = 15_000
 
 
 def platform_parts(
@@ -131,6 +132,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "exchanges": list(settings.exchanges),
             "broker_endpoint": managers("work"),
             "relay_endpoints": [at(ports.fast_path)],
+            "tick_records": tick_records_of(data),
             "spill_path": str(data / "ingestor" / "spill"),
             "log_bootstrap_servers": bootstrap,
             "status_address": host,

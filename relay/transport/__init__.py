@@ -5,12 +5,12 @@ from relay.transport.canary import SubscriptionCanary
 from relay.transport.connection_watch import ConnectionWatch
 from relay.transport.cpu_affinity import pin_loop
 from relay.transport.forwarder import SocketForwarder
+from relay.transport.poller import Poller
 from relay.transport.sockets import (
     MANUAL_SUBSCRIPTIONS,
     VERBOSE_SUBSCRIPTIONS,
     AsyncSocket,
     Context,
-    Poller,
     SendOutcome,
     Socket,
     SocketKind,

@@ -185,10 +185,14 @@ class BroadcastReader:
         self.is_lapped = self.is_corrupt = False
 
     def take(self) -> list[bytes]:
+        """Return :meth:`take_batch` as a list."""
+        return self.take_batch().payloads()
+
+    def take_batch(self) -> relay_accel.Batch:
         """Return a bounded batch of records; :attr:`is_lapped` and :attr:`is_corrupt` describe this call."""
         batch = self._receiver.poll_batch(_RECEIVE_MAX)
         self.is_lapped, self.is_corrupt = batch.lapped, batch.stop == "corrupt"
-        return batch.payloads()
+        return batch
 
     def arm(self, sleep_ms: int) -> int:
         """Say that the reader will sleep in a poller; return for how long at most, 0 when something is there (ms)."""

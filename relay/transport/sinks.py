@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Protocol
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from typing import TYPE_CHECKING, Protocol
 
 import structlog
 
@@ -20,7 +21,13 @@ from relay.transport import (
     open_socket,
     receive,
     send,
+    split_record,
 )
+from relay.transport.broadcast import record_of
+from relay.transport.forwarder import open_forwarder
+
+if TYPE_CHECKING:
+    from relay_accel import Batch
 
 __all__ = ["PublisherSink", "TickSink"]
 
@@ -35,6 +42,12 @@ class TickSink(Protocol):
 
     def publish(self, topic: bytes, body: bytes) -> None:
         """Publish a stamped message: type id and serialised protobuf."""
+
+    def publish_records(self, records: Batch) -> None:
+        """Publish stamped messages that are encoded as ring records."""
+
+    def batched(self) -> AbstractContextManager[None]:
+        """Publish the messages of a block together at its end, which wakes each reader once. Not nested."""
 
     def turn(self, now_ns: int) -> None:
         """Look after the transport; called every few milliseconds with the monotonic time."""
@@ -75,6 +88,7 @@ class PublisherSink:
         self._counters = counters
         self._links: list[_Link] = []
         self._poll_due_ns = 0
+        self._batch: list[bytes] | None = None
         limits = SocketLimits(send_queue_max=queue_max, receive_queue_max=queue_max)
         try:
             for number, endpoint in enumerate(endpoints):
@@ -86,8 +100,24 @@ class PublisherSink:
             raise
 
     def publish(self, topic: bytes, body: bytes) -> None:
+        if self._batch is not None:
+            self._batch.append(record_of(topic, body))
+            return
         for link in self._links:
             link.publish(topic, body)
+
+    @contextmanager
+    def batched(self) -> Iterator[None]:
+        self._batch = records = list[bytes]()
+        try:
+            yield
+        finally:
+            self._batch = None
+            self.publish_records(records)
+
+    def publish_records(self, records: Batch | list[bytes]) -> None:
+        for link in self._links:
+            link.publish_records(records)
 
     def turn(self, now_ns: int) -> None:
         is_due = now_ns >= self._poll_due_ns
@@ -118,6 +148,7 @@ class _Link:
         self._counters, self._epoch, self._shared_memory = counters, epoch, shared_memory
         self._ring: RingWriter | None = None
         self._ring_topic = b""
+        self._native = open_forwarder()
         self._offered: list[bytes] = []
         self._socket = open_socket(context, SocketKind.XPUB, limits=limits, server="gateway")
         try:
@@ -137,6 +168,20 @@ class _Link:
             self._counters.add("live.publish.by_ring")
         elif send(self._socket, (topic, VERSION_FRAME, body)) is not SendOutcome.SENT:
             self._counters.add("live.publish.dropped")
+
+    def publish_records(self, records: Batch | list[bytes]) -> None:
+        """As :meth:`publish`, for a batch."""
+        sent = 0 if self._ring is None else self._ring.offer_records(records)
+        if sent:
+            self._counters.add("live.publish.by_ring", sent)
+        if sent == len(records):
+            return
+        if self._native is None or isinstance(records, list):
+            for index in range(sent, len(records)):
+                topic, _, body = split_record(records[index])
+                self.publish(topic, body)
+        elif dropped := len(records) - sent - self._native.send_records(self._socket.underlying, records, sent):
+            self._counters.add("live.publish.dropped", dropped)
 
     def turn(self, now_ns: int, *, is_due: bool) -> None:
         """Take what the relay subscribes, and look after both ways."""

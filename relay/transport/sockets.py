@@ -21,7 +21,6 @@ __all__ = [
     "VERBOSE_SUBSCRIPTIONS",
     "AsyncSocket",
     "Context",
-    "Poller",
     "SendOutcome",
     "Socket",
     "SocketKind",
@@ -298,27 +297,6 @@ def accept_subscription(socket: Socket, topic: bytes, *, on: bool) -> None:
     Must be called before the next receive: the socket option acts on the pipe that was read last.
     """
     socket.setsockopt(zmq.SUBSCRIBE if on else zmq.UNSUBSCRIBE, topic)
-
-
-class Poller:
-    """Waits for input on sockets and file descriptors."""
-
-    def __init__(self, sources: Sequence[Socket | int] = ()) -> None:
-        self._poller = zmq.Poller()
-        for source in sources:
-            self.add(source)
-
-    def add(self, source: Socket | int) -> None:
-        """Watch a socket or a file descriptor for input."""
-        self._poller.register(source, zmq.POLLIN)
-
-    def remove(self, source: Socket | int) -> None:
-        """Stop watching."""
-        self._poller.unregister(source)
-
-    def wait(self, timeout_ms: int) -> set[Socket | int]:
-        """Return what has input, at the latest after ``timeout_ms``."""
-        return {source for source, _ in self._poller.poll(timeout_ms)}
 
 
 def _configure(

@@ -6,9 +6,12 @@ The others are :class:`~relay.transport.broadcast.BroadcastReader` and :class:`~
 from __future__ import annotations
 
 from enum import Enum
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from relay.transport.sockets import Socket, receive
+
+if TYPE_CHECKING:
+    from relay_accel import Batch, Forwarder
 
 __all__ = ["RecordSource", "SocketReader", "SourceState"]
 
@@ -28,7 +31,7 @@ class RecordSource(Protocol):
     """Records (topic length, topic, version, body) in the order of publication, each at most once. One thread.
 
     Attributes:
-        is_lapped: the last :meth:`take` found that records were lost.
+        is_lapped: the last :meth:`take_batch` found that records were lost.
         is_corrupt: it found the source unusable.
     """
 
@@ -39,7 +42,7 @@ class RecordSource(Protocol):
     def descriptor(self) -> Socket | int | None:
         """What a poller watches; None when the reader spins."""
 
-    def take(self) -> list[bytes]:
+    def take_batch(self) -> list[bytes] | Batch:
         """Return a bounded number of records without waiting."""
 
     def arm(self, sleep_ms: int) -> int:
@@ -58,12 +61,14 @@ class RecordSource(Protocol):
 class SocketReader:
     """A SUB socket as a :class:`RecordSource`. ZeroMQ hides loss and reconnects; stamps and heartbeats reveal them."""
 
-    def __init__(self, socket: Socket) -> None:
-        self.descriptor = socket
+    def __init__(self, socket: Socket, native: Forwarder | None = None) -> None:
+        self.descriptor, self._native = socket, native
         self.is_lapped = self.is_corrupt = False
 
-    def take(self) -> list[bytes]:
+    def take_batch(self) -> list[bytes] | Batch:
         """Return a burst of records. A malformed message keeps only its topic, so that its reader rejects it."""
+        if self._native is not None:
+            return self._native.receive_records(self.descriptor.underlying, _RECEIVE_MAX)
         records, socket = [], self.descriptor
         for _ in range(_RECEIVE_MAX):
             frames = receive(socket)

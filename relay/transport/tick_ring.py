@@ -73,6 +73,10 @@ class RingWriter:
         """Write a message; False when the relay does not read yet, or is too far behind."""
         return self._is_read and self._producer.offer(record_of(topic, body)) == 0
 
+    def offer_records(self, records: relay_accel.Batch | list[bytes]) -> int:
+        """Write records while there is room; return how many."""
+        return self._producer.offer_batch(records)[0] if self._is_read else 0
+
     def poll(self) -> bool:
         """Note that this side lives, and look at the other; False when the ring is of no use any more."""
         self._producer.beat()

@@ -13,12 +13,15 @@ from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from relay.errors import SettingsError
 from relay.transport.broadcast import ClientBroadcast, record_of
 from relay.transport.source import SourceState
+
+if TYPE_CHECKING:
+    import relay_accel
 
 __all__ = ["JOIN_SECONDS", "UdpPublisher", "UdpReader", "host_of"]
 
@@ -197,10 +200,10 @@ class UdpReader:
         self.descriptor = self._subscription.fileno()
         self.is_lapped = self.is_corrupt = self._was_live = False
 
-    def take(self) -> list[bytes]:
+    def take_batch(self) -> list[bytes] | relay_accel.Batch:
         """Return records that have arrived. An empty message is the gateway's notice that it skipped some."""
         batch = self._subscription.poll_batch()
-        records = list(filter(None, batch.payloads()))
+        records = list(filter(None, batch.payloads())) if b"" in batch else batch
         self.is_lapped = batch.lapped or len(records) < len(batch)
         return records
 

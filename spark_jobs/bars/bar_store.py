@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Protocol
 
@@ -16,6 +17,7 @@ from relay.observability import Counters
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
+from relay.tables.catalog import ticker_bucket
 from relay.tables.offsets import HISTORY_JOB, SourceOffsets
 from relay.tables.schema import GAPS_TABLE, STORED_TIME, TICK_BARS_TABLE, TICKS_TABLE
 from spark_jobs.bars.engine.gaps import GapTimeline
@@ -31,6 +33,7 @@ _LOG = structlog.get_logger(__name__)
 _ARCHIVE_JOB = "ticks"
 _POLL_S = 1.0
 _TURN_MAX = 256
+_TOGETHER_TICKERS_MAX = 64
 _TOGETHER_SECONDS_MAX = 300
 _PART_NS = 6 * 3_600 * NANOSECONDS
 """A bucket's ticks are read by parts of so much time: a week of them need not fit the memory."""
@@ -261,7 +264,13 @@ def _groups(ready: Iterable[PendingBucket]) -> list[list[Recompute]]:
     for bucket, _ in ready:
         alone = bucket.ticker if bucket.period_seconds > _TOGETHER_SECONDS_MAX else ""
         groups.setdefault((bucket.period_seconds, bucket.start_ns, alone), []).append(bucket)
-    return list(groups.values())
+    # Many tickers are split as the table's files are, which bounds memory and still reads each file once.
+    split: dict[tuple[object, ...], list[Recompute]] = {}
+    for key, group in groups.items():
+        for bucket in group:
+            part = ticker_bucket(bucket.ticker) if len(group) > _TOGETHER_TICKERS_MAX else 0
+            split.setdefault((key, part), []).append(bucket)
+    return list(split.values())
 
 
 def _part_of(bucket: Recompute, ticker: str, of: pa.Table | MadeBar, gaps: GapTimeline) -> MadeBar | None:
@@ -272,7 +281,8 @@ def _part_of(bucket: Recompute, ticker: str, of: pa.Table | MadeBar, gaps: GapTi
         return of._replace(
             period_seconds=period_seconds, start_ns=start_ns, incomplete=is_incomplete, is_final=True, revision=0
         )
-    return bar_of_ticks(_of_ticker(of, ticker), gaps, ticker=ticker, period_seconds=period_seconds, start_ns=start_ns)
+    first, end = (search(of["ticker"], ticker, key=str) for search in (bisect_left, bisect_right))
+    return bar_of_ticks(of[first:end], gaps, ticker=ticker, period_seconds=period_seconds, start_ns=start_ns)
 
 
 def _of_ticker(rows: pa.Table, ticker: str) -> pa.Table:

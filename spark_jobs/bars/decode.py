@@ -6,17 +6,18 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import pyarrow as pa
+from google.protobuf.message import Message
 
 from relay.errors import PeerError
-from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.periods import check_period
 from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1 import market_pb2, work_pb2
+from spark_jobs.bars.engine.accumulator import TradeRun
 from spark_jobs.bars.engine.values import BarHeartbeat, BarTrade, GapNotice, GapStatus
 from spark_jobs.runtime.records import RawRecord, in_log_order, records_of
-from spark_jobs.ticks.decode import AHEAD_NS_MAX, check_tick, check_ticker, quote_of, trade_number
+from spark_jobs.ticks.checks import AHEAD_NS_MAX, check_tick, check_ticker, messages_of, quote_of, trade_number
 
-__all__ = ["FeedRecord", "PeriodsWanted", "bar_event", "bar_events"]
+__all__ = ["FeedRecord", "PeriodsWanted", "bar_events", "record_events"]
 
 
 class PeriodsWanted(NamedTuple):
@@ -32,7 +33,7 @@ class FeedRecord(NamedTuple):
     ticker: str
     partition: int
     offset: int
-    payload: BarTrade | GapNotice | BarHeartbeat | PeriodsWanted
+    payload: BarTrade | TradeRun | GapNotice | BarHeartbeat | PeriodsWanted
 
 
 def bar_events(records: pa.Table) -> Iterator[FeedRecord]:
@@ -42,21 +43,25 @@ def bar_events(records: pa.Table) -> Iterator[FeedRecord]:
         records: columns :data:`~spark_jobs.runtime.records.RECORD_COLUMNS`, and ``time_ms`` where it is known.
     """
     for record in records_of(in_log_order(records)):
-        event = bar_event(record)
-        if event is not None:
-            yield event
+        yield from record_events(record)
 
 
-def bar_event(record: RawRecord) -> FeedRecord | None:
-    """Decode a record; return None if it is invalid or irrelevant for bars."""
+def record_events(record: RawRecord) -> list[FeedRecord]:
+    """Decode a record, without what is invalid or irrelevant for bars."""
+    events = []
     try:
-        return _event(record)
-    except (EnvelopeError, ValueError, PeerError):
-        return None
+        for message in messages_of(record):
+            try:
+                if (event := _event(message, record)) is not None:
+                    events.append(event)
+            except (ValueError, PeerError):
+                continue
+    except (ValueError, PeerError):
+        pass
+    return events
 
 
-def _event(record: RawRecord) -> FeedRecord | None:
-    _, message = decode_record(record.value or b"")
+def _event(message: Message, record: RawRecord) -> FeedRecord | None:
     if isinstance(message, market_pb2.Tick):
         number = check_tick(message, record.key or b"")
         return FeedRecord(message.ticker, record.partition, record.offset, _trade(message, number, record.offset))

@@ -11,10 +11,12 @@ import pyarrow as pa
 
 from relay.eventlog import partition_of
 from relay.protocol.v1 import market_pb2
-from spark_jobs.bars.decode import bar_events
+from spark_jobs.bars.decode import PeriodsWanted
+from spark_jobs.bars.engine.accumulator import TradeRun
 from spark_jobs.bars.engine.builder import BarBuilder
 from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, MadeBar, PendingBucket, Recompute
 from spark_jobs.bars.messages import FinalBar, message_of_bar
+from spark_jobs.bars.runs import summed_events
 from spark_jobs.bars.wanted import TickerPeriods
 
 __all__ = ["BarGauges", "BarOrders", "BarResult", "BarShard", "bars_step", "resharded"]
@@ -119,10 +121,12 @@ class BarShard:
 
     def _fold(self, records: pa.Table, result: BarResult) -> list[tuple[MadeBar | Recompute, int, int]]:
         builder, closed = self.builder, []
-        for ticker, partition, offset, payload in bar_events(records):
-            if self.partitions.get(ticker) != partition and isinstance(payload, BarTrade | GapNotice | BarHeartbeat):
+        for ticker, partition, offset, payload in summed_events(records):
+            if self.partitions.get(ticker) != partition and not isinstance(payload, PeriodsWanted):
                 self._move(ticker, partition, result)
-            if isinstance(payload, BarTrade):
+            if isinstance(payload, TradeRun):
+                builder.on_run(ticker, payload)
+            elif isinstance(payload, BarTrade):
                 builder.on_trade(ticker, payload)
             elif isinstance(payload, GapNotice):
                 builder.on_gap(ticker, payload, offset=offset)

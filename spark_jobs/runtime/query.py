@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import threading
+import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from functools import partial
@@ -18,7 +19,8 @@ from relay.errors import RelayError, RetryableError
 from relay.eventlog.cursor import LogCursor
 from spark_jobs.runtime.checkpoints import new_checkpoint
 from spark_jobs.runtime.executors import SparkBatch
-from spark_jobs.runtime.runner import StreamRunner
+from spark_jobs.runtime.progress import QueryProgress
+from spark_jobs.runtime.runner import OpenBatch, StreamRunner
 from spark_jobs.runtime.session import projections
 from spark_jobs.runtime.stream_job import JobContext, StreamJob, StreamSpec
 from spark_jobs.runtime.topic_reader import LogChangedError
@@ -28,6 +30,9 @@ __all__ = ["JobQuery", "start_query"]
 _LOG = structlog.get_logger(__name__)
 _TIMER_S = 0.5
 _VERIFY_EVERY = 10
+_WAIT_S = 0.2
+_AHEAD_SHARE = 4
+"""Spark rereads what the driver has read ahead when a backlog starts, so that is kept to a part of a micro-batch."""
 _TIMER_FAILED = {"history": "held_bars_not_committed", "bars": "bars_not_given"}
 _KAFKA_OPTIONS = {
     # The job notices lost records by its own offsets, reports them, and continues.
@@ -50,7 +55,8 @@ class JobQuery:
     def __init__(self, session: SparkSession, job: StreamJob[Any, Any]) -> None:
         self._runner, self._name = StreamRunner(job), job.spec.name
         self.error: Exception | None = None
-        self._closing = threading.Event()
+        self._closing, self._is_behind, self._waiting = threading.Event(), threading.Event(), threading.Lock()
+        self._spec, self._batch_ids, self._planned, self._due_s = job.spec, count(), 0, 0.0
         with ExitStack() as opened:
             opened.callback(self._runner.close)
             self._runner.restore()
@@ -60,20 +66,56 @@ class JobQuery:
             self._opened = opened.pop_all()
         threading.Thread(target=self._run_timer, name=f"{self._name}-timer", daemon=True).start()
 
+    @property
+    def progress(self) -> QueryProgress | None:
+        """The last micro-batch."""
+        return self._runner.progress
+
     def close(self) -> None:
         """Stop the query and save the job."""
         self._closing.set()
+        # A consumer must not be closed while it is polled.
+        with self._waiting:
+            pass
         self._opened.close()
 
-    def _process(self, frame: DataFrame, batch_id: int) -> None:
+    def _process(self, frame: DataFrame, _: int) -> None:
         try:
-            self._runner.process(batch_id, partial(SparkBatch, frame))
+            self._run_batch(partial(SparkBatch, frame))
+            self._follow_log()
         except Exception as error:  # noqa: BLE001 - whatever it is, the query ends
             self.error = self.error or error
             if not (isinstance(error, RelayError) or self._closing.is_set()):
                 _LOG.exception("micro_batch_failed", job=self._name)
             # Kept short: Spark matches the text against a pattern that overflows its stack on a long traceback.
             raise RetryableError(str(error)[:200]) from None
+
+    def _run_batch(self, open_batch: OpenBatch | None) -> bool:
+        interval_s = self._spec.trigger_ms / 1000
+        self._due_s = time.monotonic() + (interval_s - time.time() % interval_s if interval_s else 0)
+        self._is_behind.clear()
+        return self._runner.process(next(self._batch_ids), open_batch)
+
+    def _follow_log(self) -> None:
+        """Run small micro-batches until Spark is needed: its planning costs more than they do (decision 0024)."""
+        runner, limit = self._runner, self._spec.batch_records_max
+        self._planned = min(self._planned + limit, runner.records)
+        while not runner.has_backlog and not self._closing.wait(max(0.0, self._due_s - time.monotonic())):
+            if not self._spec.driver_records_max or not self._await_records():
+                return
+            before = runner.records
+            if (before - self._planned) * _AHEAD_SHARE >= limit or not self._run_batch(None):
+                return
+            if runner.records == before:
+                # The news may be an error of the consumer, which stays until the next read.
+                self._closing.wait(_WAIT_S / 10)
+
+    def _await_records(self) -> bool:
+        with self._waiting:
+            while not self._closing.is_set():
+                if self._is_behind.is_set() or self._runner.has_news(_WAIT_S):
+                    return True
+        return False
 
     def _run_timer(self) -> None:
         try:
@@ -91,9 +133,11 @@ class JobQuery:
                 _LOG.exception(_TIMER_FAILED.get(self._name, "timer_failed"))
 
     def _verify(self) -> None:
-        """Spark starts no micro-batch for a topic that was replaced by one of the same length."""
+        """Neither a topic that was replaced nor a consumer that is stuck shows as news."""
         try:
             self._runner.verify()
+            if self._runner.is_behind() and time.monotonic() > self._due_s + _TIMER_S:
+                self._is_behind.set()
         except LogChangedError:
             raise
         except RetryableError as error:
@@ -125,7 +169,8 @@ def start_query(
     writer = (
         records.writeStream.foreachBatch(process)
         .queryName(spec.name)
-        .trigger(processingTime=f"{spec.trigger_ms} milliseconds")
+        # The callback keeps the job's interval, so that a backlog is worked off without pauses.
+        .trigger(processingTime="0 seconds")
         .option("checkpointLocation", f"file://{checkpoint}")
     )
     # A query runs in a copy of the session as it is at this moment.

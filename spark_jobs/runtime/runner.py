@@ -16,6 +16,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from datetime import UTC, datetime
 from typing import Any
 
 import pyarrow as pa
@@ -25,22 +26,27 @@ from relay.errors import RetryableError
 from relay.eventlog.access import read_range
 from relay.eventlog.cursor import LogCursor
 from spark_jobs.runtime.executors import SparkBatch
+from spark_jobs.runtime.progress import QueryProgress
 from spark_jobs.runtime.records import NO_RECORDS, offset_ranges, record_tables
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob
-from spark_jobs.runtime.topic_reader import TopicReader
+from spark_jobs.runtime.topic_reader import BROKER_RESTART_S, TopicReader
 
 __all__ = ["StreamRunner"]
 
 _LOG = structlog.get_logger(__name__)
-_BROKER_RESTART_S = 1.0
-"""A broker cannot come back with other records in less time."""
+_PATIENT_MS = 2_000
 
 OpenBatch = Callable[[Mapping[str, Mapping[int, int]]], SparkBatch]
 """Returns Spark's micro-batch from the given offsets on. Not called for small ones, which need nothing of the JVM."""
 
 
 class StreamRunner:
-    """Runs one job from its restore to its first failure. Thread-safe."""
+    """Runs one job from its restore to its first failure. Thread-safe.
+
+    Attributes:
+        progress: of the last micro-batch.
+        records: how many it has processed, those of the control topic included.
+    """
 
     def __init__(self, job: StreamJob[Any, Any]) -> None:
         self.job, self._spec, self._counters = job, job.spec, job.context.counters
@@ -48,7 +54,9 @@ class StreamRunner:
         self._inputs: list[TopicReader] = []
         self._lock = threading.Lock()
         self._is_consistent, self._is_closed, self._is_saved = False, False, True
-        self._saved_at = time.monotonic()
+        self._saved_at = self._processed_at = time.monotonic()
+        self.progress: QueryProgress | None = None
+        self.records = 0
 
     @property
     def cursors(self) -> dict[str, LogCursor]:
@@ -74,8 +82,30 @@ class StreamRunner:
                 self._catch_up(reader)
         self._is_consistent = True
 
-    def process(self, batch_id: int, open_batch: OpenBatch) -> None:
-        """Process one micro-batch.
+    @property
+    def has_backlog(self) -> bool:
+        """Whether the last micro-batch has left records."""
+        return any(reader.pending for reader in self._inputs)
+
+    def has_news(self, timeout_s: float) -> bool:
+        """Wait for records without asking the log. Not concurrently with :meth:`process` or :meth:`close`."""
+        is_patient = self.job.is_idle or self._spec.trigger_ms >= _PATIENT_MS
+        for reader in self._inputs:
+            if reader.is_patient != is_patient:
+                reader.is_patient = is_patient
+                reader.close()
+        if self.job.is_idle and self._spec.control_topic:
+            is_due = time.monotonic() - self._processed_at > _PATIENT_MS / 1000 and self._inputs[0].has_news()
+            return is_due or self._readers[self._spec.control_topic].has_news(timeout_s)
+        return any(reader.has_news() for reader in self._readers.values()) or self._inputs[0].has_news(timeout_s)
+
+    def is_behind(self) -> bool:
+        """Ask the log whether it has unprocessed records."""
+        ends = self.job.context.log.end_offsets
+        return any(dict(enumerate(ends(topic))) != cursor.offsets for topic, cursor in self.cursors.items())
+
+    def process(self, batch_id: int, open_batch: OpenBatch | None) -> bool:
+        """Process one micro-batch. Without ``open_batch``, return False and do nothing if it needs Spark.
 
         Raises:
             RetryableError: the job has to be restored.
@@ -83,16 +113,21 @@ class StreamRunner:
         started, name = time.monotonic(), self._spec.name
         # The control topic comes last, so that it holds every order that was given before these records.
         for reader in self._readers.values():
-            reader.refresh()
+            reader.refresh(is_following=open_batch is None)
         if not any(reader.pending for reader in self._readers.values()):
             # Spark has seen something: records that the driver has read ahead, or a change of the topic.
             self.verify()
-            return
+            if self.progress is None:
+                self._report(batch_id, 0, started, started)
+            return True
         with self._changing(), ExitStack() as running:
+            refreshed, pending = time.monotonic(), sum(reader.pending for reader in self._readers.values())
             self._counters.set(f"{name}.batch.running", 1)
             running.callback(self._counters.set, f"{name}.batch.running", 0)
-            results, end = self._step(batch_id, open_batch)
-            if time.monotonic() - started > _BROKER_RESTART_S:
+            if (stepped := self._step(batch_id, open_batch)) is None:
+                return False
+            results, end = stepped
+            if time.monotonic() - started > BROKER_RESTART_S:
                 self.verify()
             self.job.publish(results, end)
             for reader in self._inputs:
@@ -101,6 +136,8 @@ class StreamRunner:
             self._is_saved = False
         self._counters.add(f"{name}.batches.{'in_driver' if end.frame is None else 'in_executors'}")
         self._counters.set(f"{name}.batch.last_ms", round((time.monotonic() - started) * 1000))
+        self._report(batch_id, pending - sum(reader.pending for reader in self._inputs), started, refreshed)
+        return True
 
     def verify(self) -> None:
         """Check all topics; see :meth:`TopicReader.verify`."""
@@ -140,14 +177,31 @@ class StreamRunner:
                 self.job.save(self.cursors)
                 self._saved_at, self._is_saved = time.monotonic(), True
 
-    def _step(self, batch_id: int, open_batch: OpenBatch) -> tuple[Sequence[Any], BatchEnd]:
-        job, spec, control = self.job, self._spec, self._read_control()
+    def _report(self, batch_id: int, rows: int, started: float, refreshed: float) -> None:
+        now = self._processed_at = time.monotonic()
+        self.records += rows
+        self.progress = QueryProgress(
+            batch_id=batch_id,
+            rows=rows,
+            rows_per_second=round(rows / max(now - started, 0.001)),
+            batch_ms=round((now - started) * 1000),
+            process_ms=round((now - refreshed) * 1000),
+            lag={topic: reader.pending for topic, reader in self._readers.items()},
+            at=datetime.fromtimestamp(time.time() - now + started, UTC).isoformat(timespec="milliseconds")[:-6] + "Z",
+        )
+        self.progress.count(self._counters, job=self._spec.name)
+
+    def _step(self, batch_id: int, open_batch: OpenBatch | None) -> tuple[Sequence[Any], BatchEnd] | None:
+        job, spec = self.job, self._spec
         pending = sum(reader.pending for reader in self._inputs)
         if spec.driver_records_max and (records := self._follow(pending)) is not None:
-            results = job.step_in_driver(job.orders(control, 0), records)
+            results = job.step_in_driver(job.orders(self._read_control(), 0), records)
             return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
         for reader in self._inputs:
             reader.close()
+        if open_batch is None:
+            return None
+        control = self._read_control()
         batch = open_batch({reader.topic: reader.cursor.offsets for reader in self._inputs})
         if self._fits_driver(min(pending, spec.batch_records_max), batch):
             records = batch.collect()

@@ -44,6 +44,9 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
         SettingsError: no usable Java, or another Spark than the connectors are made for.
     """
     check_spark(pyspark.__version__)
+    if not settings.master and "PYSPARK_GATEWAY_PORT" not in os.environ and "PYSPARK_SUBMIT_ARGS" not in os.environ:
+        # Outside spark-submit the master is local, and Spark would listen on the host's network address.
+        os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
     java = find_java()
     os.environ["JAVA_HOME"] = str(java.home)
     os.environ.setdefault("PYSPARK_PYTHON", sys.executable)

@@ -77,7 +77,7 @@ class JobSettings(PartSettings):
         ge=0,
         le=10_000_000,
         description="ticks, bars and triggers run larger micro-batches on executors; 0 runs all there; "
-        "unset: 50,000 on a local master, 20,000 on a cluster",
+        "unset: 25,000 records on a local master, 20,000 on a cluster",
     )
     tick_bars_wait_seconds: int = Field(
         10, ge=0, le=600, description="how long bars made from ticks are collected for one commit; 0 commits at once"
@@ -89,10 +89,10 @@ class JobSettings(PartSettings):
         5, ge=1, le=600, description="how long ticks are collected for one commit; fewer commits are fewer files"
     )
     ticks_per_batch_max: int = Field(
-        200_000,
+        30_000,
         ge=1,
         le=10_000_000,
-        description="size limit of a micro-batch of the tick archive; about 100,000 for each executor core",
+        description="log records in a micro-batch of the tick archive; a record holds up to 100 ticks",
     )
     bars_periods: tuple[int, ...] = Field(
         (60,), description="periods in seconds that are made for every live ticker, besides the subscribed ones"
@@ -102,7 +102,7 @@ class JobSettings(PartSettings):
     )
     bars_trigger_ms: int = Field(250, ge=1, le=60_000, description="how often bars are brought up to date")
     bars_records_per_batch_max: int = Field(
-        200_000, ge=1, le=10_000_000, description="size limit of a micro-batch of the bars job"
+        30_000, ge=1, le=10_000_000, description="size limit of a micro-batch of the bars job"
     )
     bars_keep_seconds: int = Field(
         600, ge=0, le=86_400, description="final bars older than this are revised from stored ticks"
@@ -116,7 +116,7 @@ class JobSettings(PartSettings):
     )
     triggers_trigger_ms: int = Field(250, ge=1, le=60_000, description="how often triggers are brought up to date")
     triggers_records_per_batch_max: int = Field(
-        200_000, ge=1, le=10_000_000, description="size limit of a micro-batch of the triggers job"
+        30_000, ge=1, le=10_000_000, description="size limit of a micro-batch of the triggers job"
     )
     triggers_shards: int = Field(
         0,

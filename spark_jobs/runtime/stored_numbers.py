@@ -33,7 +33,7 @@ def stored_numbers_of_units(units: Sequence[int | None], decimals: Sequence[int]
     whole = numbers.fill_null(0).to_numpy()
     scales = np.asarray(decimals, dtype=np.int64)
     result = pa.nulls(len(numbers), STORED_NUMBER)
-    for scale in np.unique(scales[is_there]).tolist():
+    for scale in pc.unique(scales[is_there]).to_pylist():
         if scale > _UNITS_DECIMALS_MAX:
             raise ValueError(f"expected 0 to {_UNITS_DECIMALS_MAX} decimals, got {scale}")
         chosen = is_there & (scales == scale)
@@ -42,7 +42,9 @@ def stored_numbers_of_units(units: Sequence[int | None], decimals: Sequence[int]
         words[:, 0] = np.where(chosen, whole, 0)
         words[:, 1] = words[:, 0] >> 63
         widened = pa.Array.from_buffers(pa.decimal128(38, scale), len(numbers), [None, pa.py_buffer(words)])
-        result = pc.if_else(pa.array(chosen), widened.cast(STORED_NUMBER), result)
+        # Nineteen digits and eighteen zeros always fit, so only dropping decimals needs Arrow's slow check.
+        stored = widened.cast(STORED_NUMBER, safe=scale > STORED_NUMBER.scale)
+        result = stored if chosen.all() else pc.if_else(pa.array(chosen), stored, result)
     return result
 
 

@@ -63,7 +63,7 @@ class JobContext:
     def driver_ticks_max(self) -> int:
         """The largest micro-batch of the tick topic that stays in the driver."""
         chosen = self.settings.driver_ticks_max
-        return chosen if chosen is not None else 20_000 if self.is_cluster else 50_000
+        return chosen if chosen is not None else 20_000 if self.is_cluster else 25_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +110,11 @@ class StreamJob(ABC, Generic[Orders, Result]):
     def __init__(self, context: JobContext, spec: StreamSpec, step: StepFunction[Orders, Result]) -> None:
         self.context, self.spec, self.step = context, spec, step
         self.states: list[ShardState | bytes] = [b""]
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether it only skips records until new orders come, so that nobody waits for a micro-batch."""
+        return False
 
     @abstractmethod
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Callable
 
@@ -13,7 +12,7 @@ from relay.errors import RelayError, RetryableError, StorageError
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 from relay.tables.catalog import DamagedTableError
-from spark_jobs.runtime.progress import QueryProgress, progress_of
+from spark_jobs.runtime.progress import QueryProgress
 from spark_jobs.runtime.query import JobQuery
 
 __all__ = ["SupervisedQuery"]
@@ -22,7 +21,7 @@ _LOG = structlog.get_logger(__name__)
 _RETRY_S = (0.2, 1.0, 2.0, 5.0)
 _FAILURES_MAX = 20
 _FIRST_START_FAILURES_MAX = 4
-_PROGRESS_S = 1.0
+_ASK_SPARK_S = 1.0
 _ERROR_CHARACTERS_MAX = 2_000
 
 
@@ -77,11 +76,11 @@ class SupervisedQuery:
             SettingsError: the job cannot run with its settings.
         """
         if (running := self._running) is not None:
-            if running.error is None and running.query.isActive:
-                self._read_progress(running)
+            if running.error is None and self._is_active(running):
+                self._progress = running.progress or self._progress
                 return
             error = running.error or running.query.exception() or RetryableError("the query was stopped")
-            if running.query.lastProgress:
+            if running.progress is not None:
                 self._failures = 0
             self.stop()
             self._failed(error)
@@ -104,13 +103,11 @@ class SupervisedQuery:
             except RelayError as error:
                 _LOG.error("job_not_closed", job=self.name, error=str(error))
 
-    def _read_progress(self, running: JobQuery) -> None:
-        if time.monotonic() - self._polled_at < _PROGRESS_S:
-            return
+    def _is_active(self, running: JobQuery) -> bool:
+        if time.monotonic() - self._polled_at < _ASK_SPARK_S:
+            return True
         self._polled_at = time.monotonic()
-        if (report := running.query.lastProgress) is not None:
-            self._progress = progress_of(json.loads(report.json))
-            self._progress.count(self._counters, job=self.name)
+        return bool(running.query.isActive)
 
     def _failed(self, error: Exception) -> None:
         self.error = error

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Iterable, Mapping
 
 import pyarrow as pa
@@ -13,9 +14,11 @@ from relay.eventlog.cursor import LogCursor, end_cursor, surviving_offsets
 from relay.observability import Counters
 from spark_jobs.runtime.records import NO_RECORDS, RECORD_SCHEMA, OffsetRange
 
-__all__ = ["LogChangedError", "TopicReader", "resume_offsets"]
+__all__ = ["BROKER_RESTART_S", "LogChangedError", "TopicReader", "resume_offsets"]
 
 _LOG = logging.getLogger(__name__)
+BROKER_RESTART_S = 1.0
+"""A broker cannot come back with other records in less time."""
 
 
 class LogChangedError(RetryableError):
@@ -33,6 +36,7 @@ class TopicReader:
     Attributes:
         cursor: after the last processed record.
         end: of the topic, at the last :meth:`refresh`.
+        is_patient: see :meth:`~relay.eventlog.EventLog.follow`.
     """
 
     def __init__(
@@ -40,6 +44,7 @@ class TopicReader:
     ) -> None:
         self._log, self.topic, self._identity, self._counters, self._job = log, topic, identity, counters, job
         self._follower: LogFollower | None = None
+        self._trusted_at, self.is_patient = 0.0, False
         offsets = {}
         for partition, oldest in enumerate(log.start_offsets(topic)):
             start = starts.get(partition, 0)
@@ -54,15 +59,27 @@ class TopicReader:
         """Records between the cursor and the end."""
         return sum(self.end.offsets[p] - offset for p, offset in self.cursor.offsets.items())
 
-    def refresh(self) -> None:
-        """Find the end of the topic, and :meth:`verify` the cursor if there is something to read."""
+    def has_news(self, timeout_s: float = 0.0) -> bool:
+        """Return whether the read-ahead holds something, waiting at most this long."""
+        return self._following().has_news(timeout_s)
+
+    def refresh(self, *, is_following: bool = False) -> None:
+        """Find the end of the topic, and :meth:`verify` the cursor if there is something to read.
+
+        Args:
+            is_following: skip that while calls follow each other too closely for a restart of the broker.
+        """
+        asked_at = time.monotonic()
         ends = dict(enumerate(self._log.end_offsets(self.topic)))
-        if ends != self.cursor.offsets:
-            self.end = end_cursor(self._log, self.topic, ends)
-            self._check_tail(self.cursor, ends)
+        is_trusted = is_following and time.monotonic() - self._trusted_at < BROKER_RESTART_S
+        if ends == self.cursor.offsets:
+            self.end, self._trusted_at = self.cursor, asked_at if is_trusted else 0.0
+            return
+        self.end = end_cursor(self._log, self.topic, ends)
+        self._check_tail(self.cursor, ends)
+        if not is_trusted or ends.keys() != self.cursor.offsets.keys():
             self.verify()
-        else:
-            self.end = self.cursor
+        self._trusted_at = asked_at
 
     def verify(self) -> None:
         """Check that the topic still holds what was processed. May be called from any thread.
@@ -85,8 +102,7 @@ class TopicReader:
         """
         if not self.pending:
             return NO_RECORDS
-        follower = self._follower = self._follower or self._log.follow({self.topic: self.cursor.offsets})
-        found = follower.take({self.topic: self.end.offsets})
+        found = self._following().take({self.topic: self.end.offsets})
         self._counters.add(f"{self._job}.records.followed", len(found))
         columns = [found.topics, found.partitions, found.offsets, found.keys, found.values, found.times_ms]
         return pa.table(list(map(pa.array, columns, RECORD_SCHEMA.types)), schema=RECORD_SCHEMA)
@@ -115,6 +131,12 @@ class TopicReader:
         follower, self._follower = self._follower, None
         if follower is not None:
             follower.close()
+
+    def _following(self) -> LogFollower:
+        self._follower = self._follower or self._log.follow(
+            {self.topic: self.cursor.offsets}, is_patient=self.is_patient
+        )
+        return self._follower
 
     def _check_tail(self, cursor: LogCursor, limits: Mapping[int, int]) -> None:
         if any(limits.get(p, offset) < offset for p, offset in cursor.offsets.items()):

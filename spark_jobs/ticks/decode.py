@@ -3,31 +3,26 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
+from google.protobuf.message import Message
 
 from relay.errors import PeerError
 from relay.protocol.codes import RejectReason
-from relay.protocol.envelope import EnvelopeError, decode_record
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS
-from relay.protocol.tickers import parse_ticker
+from relay.protocol.envelope import EnvelopeError
+from relay.protocol.scaled import STORED_DECIMALS
+from relay.protocol.tick_batch import BACKFILL, TAKER_BUY
 from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1 import market_pb2
 from relay.tables.schema import GAPS_COLUMNS, QUARANTINE_COLUMNS, TICKS_COLUMNS
 from spark_jobs.runtime.records import RawRecord, quarantine_row, records_of
 from spark_jobs.runtime.stored_numbers import stored_numbers_of_units
+from spark_jobs.ticks.batch_columns import BatchColumns, batch_columns, slices
+from spark_jobs.ticks.checks import check_tick, check_ticker, messages_of, quote_of, trade_number
 
-__all__ = ["AHEAD_NS_MAX", "DecodedTicks", "check_tick", "check_ticker", "decode_ticks", "quote_of", "trade_number"]
-
-_TIME_NS_MIN = 473_385_600_000_000_000
-"""1985: nothing was traded on any exchange we know before."""
-AHEAD_NS_MAX = 600 * NANOSECONDS
-"""So far an exchange's clock may be ahead of an ingestor's; a trade of far ahead would hold up all bars before it."""
-_TICKERS_MAX = 65_536
+__all__ = ["DecodedTicks", "decode_ticks"]
 
 _TICK_NAMES = (
     "ticker",
@@ -64,87 +59,66 @@ def decode_ticks(records: pa.Table, *, seen_at_us: int) -> DecodedTicks:
         records: columns :data:`~spark_jobs.runtime.records.RECORD_COLUMNS`.
         seen_at_us: time for quarantine rows, microseconds since the epoch.
     """
-    ticks: list[tuple[Any, ...]] = []
-    gaps, quarantine = [], []
-    for record in records_of(records):
-        try:
-            _, message = decode_record(record.value or b"")
-            if isinstance(message, market_pb2.Tick):
-                ticks.append(_tick(message, record, check_tick(message, record.key or b"")))
-            elif isinstance(message, market_pb2.Gap):
-                gaps.append(_gap(message, record))
-            elif not isinstance(message, market_pb2.Heartbeat):
-                raise EnvelopeError(RejectReason.WRONG_TOPIC, f"expected Tick or Gap, got {type(message).__name__}")
-        except EnvelopeError as error:
-            quarantine.append(quarantine_row(record, str(error.reason), error, seen_at_us=seen_at_us))
-        except (ValueError, PeerError) as error:
-            quarantine.append(quarantine_row(record, str(RejectReason.INVALID_FIELD), error, seen_at_us=seen_at_us))
+    tables, rows = [], _Rows([], [])
+    quarantine = []
+    for part in slices(records):
+        columns = batch_columns(part)
+        if len(columns.rows):
+            tables.append(_table(_batch_values(part, columns)))
+        for record in records_of(part.filter(~columns.is_decoded)):
+            if (error := rows.add(record)) is not None:
+                reason = error.reason if isinstance(error, EnvelopeError) else RejectReason.INVALID_FIELD
+                quarantine.append(quarantine_row(record, str(reason), error, seen_at_us=seen_at_us))
+    values = zip(*rows.ticks, strict=True) if rows.ticks else ((),) * len(_TICK_NAMES)
     return DecodedTicks(
-        ticks=_table(ticks),
-        gaps=pa.Table.from_pylist(gaps, schema=GAPS_COLUMNS),
+        ticks=pa.concat_tables([_table(dict(zip(_TICK_NAMES, values, strict=True))), *tables]),
+        gaps=pa.Table.from_pylist(rows.gaps, schema=GAPS_COLUMNS),
         quarantine=pa.Table.from_pylist(quarantine, schema=QUARANTINE_COLUMNS),
     )
 
 
-def check_tick(tick: market_pb2.Tick, key: bytes) -> int:
-    """Return a tick's trade number.
+@dataclass(slots=True)
+class _Rows:
+    ticks: list[tuple[Any, ...]]
+    gaps: list[dict[str, Any]]
 
-    Raises:
-        ValueError, PeerError: it cannot be true; with what was expected and what it was.
-    """
-    check_ticker(tick.ticker, key)
-    if tick.price <= 0 or tick.amount <= 0:
-        raise ValueError(f"expected price and amount above zero, got {tick.price} and {tick.amount}")
-    if tick.quote_amount < 0:
-        raise ValueError(f"expected a quote amount of zero or more, got {tick.quote_amount}")
-    if not _TIME_NS_MIN <= tick.timestamp <= TIME_NS_MAX:
-        raise ValueError(f"expected a time between 1985 and 2100, got {tick.timestamp} ns")
-    published_ns = tick.stamp.published_at
-    if published_ns and tick.timestamp > published_ns + AHEAD_NS_MAX:
-        raise ValueError(f"expected a trade before it was published at {published_ns} ns, got {tick.timestamp} ns")
-    if tick.price_decimals > STORED_DECIMALS or tick.amount_decimals > STORED_DECIMALS:
-        raise ValueError(
-            f"expected at most {STORED_DECIMALS} decimals, got {tick.price_decimals} {tick.amount_decimals}"
-        )
-    if tick.received_at > INT64_MAX or tick.sequence > INT64_MAX:
-        raise ValueError("expected received_at and sequence within 63 bits")
-    number = trade_number(tick.trade_id)
-    if number < 0:
-        raise ValueError(f"expected a numeric trade id, got {tick.trade_id[:40]!r}")
-    return number
+    def add(self, record: RawRecord) -> Exception | None:
+        """Return what is wrong with a record. The valid ticks of a batch are added despite an invalid one."""
+        found: Exception | None = None
+        try:
+            for message in messages_of(record):
+                try:
+                    self._add(message, record)
+                except (ValueError, PeerError) as error:
+                    found = found or error
+        except (ValueError, PeerError) as error:
+            return error
+        return found
 
-
-def check_ticker(ticker: str, key: bytes) -> None:
-    """Check that a record is of the ticker that its key is: by the key it was placed, and so it stays in order.
-
-    Raises:
-        ValueError, PeerError: it is no ticker in its one form, or another than the key.
-    """
-    # Cached by key: protobuf creates the ticker string at each access, so its hash is never reused.
-    if _ticker_of(key) != ticker:
-        parse_ticker(ticker)
-        raise ValueError(f"expected the ticker as the record's key, got {ticker!r} under {key[:80]!r}")
+    def _add(self, message: Message, record: RawRecord) -> None:
+        if isinstance(message, market_pb2.Tick):
+            self.ticks.append(_tick(message, record, check_tick(message, record.key or b"")))
+        elif isinstance(message, market_pb2.Gap):
+            self.gaps.append(_gap(message, record))
+        elif not isinstance(message, market_pb2.Heartbeat):
+            raise EnvelopeError(RejectReason.WRONG_TOPIC, f"expected Tick or Gap, got {type(message).__name__}")
 
 
-def quote_of(tick: market_pb2.Tick) -> tuple[int | None, int]:
-    """Return a tick's quote amount and its decimals; None where price and amount have to stand for it.
-
-    That is where it was not sent, or without its decimals, or with more than a stored number can hold.
-    """
-    is_there = tick.HasField("quote_amount") and tick.HasField("quote_decimals")
-    return (
-        (tick.quote_amount, tick.quote_decimals) if is_there and tick.quote_decimals <= STORED_DECIMALS else (None, 0)
-    )
-
-
-@lru_cache(_TICKERS_MAX)
-def _ticker_of(key: bytes) -> str | None:
-    """Return the ticker that a key is; None when it is none in its one form. Remembered: keys come again and again."""
-    try:
-        text = key.decode()
-        return text if str(parse_ticker(text)) == text else None
-    except (UnicodeDecodeError, PeerError):
-        return None
+def _batch_values(records: pa.Table, columns: BatchColumns) -> dict[str, Any]:
+    rows, (quote, fits) = columns.rows, columns.quotes()
+    quote_decimals = rows["price_decimals"] + rows["amount_decimals"]
+    places = records.select(["key", "partition", "offset"]).take(columns.record)
+    return {name: np.ascontiguousarray(rows[name]) for name in (*_TICK_NAMES[2:7], "received_ns")} | {
+        "ticker": places["key"].cast(pa.string()),
+        "trade_number": rows["number"].copy(),
+        "quote_amount": pa.array(quote, mask=~fits | (quote_decimals > STORED_DECIMALS)),
+        "quote_decimals": quote_decimals,
+        "taker_buy": rows["flags"] & TAKER_BUY != 0,
+        "backfill": rows["flags"] & BACKFILL != 0,
+        "sequence": pa.array(rows["sequence"].copy(), mask=rows["sequence"] < 0),
+        "log_partition": places["partition"],
+        "log_offset": places["offset"],
+    }
 
 
 def _tick(tick: market_pb2.Tick, record: RawRecord, number: int) -> tuple[Any, ...]:
@@ -167,12 +141,6 @@ def _tick(tick: market_pb2.Tick, record: RawRecord, number: int) -> tuple[Any, .
     )
 
 
-def trade_number(trade_id: str) -> int:
-    """Return the id as a number, -1 when it is none."""
-    is_number = trade_id.isascii() and trade_id.isdigit() and len(trade_id) <= 18
-    return int(trade_id) if is_number else -1
-
-
 def _gap(gap: market_pb2.Gap, record: RawRecord) -> dict[str, Any]:
     check_ticker(gap.ticker, record.key or b"")
     if max(gap.from_time, gap.to_time, gap.stamp.published_at) > TIME_NS_MAX:
@@ -192,9 +160,7 @@ def _gap(gap: market_pb2.Gap, record: RawRecord) -> dict[str, Any]:
     }
 
 
-def _table(ticks: list[tuple[Any, ...]]) -> pa.Table:
-    columns = zip(*ticks, strict=True) if ticks else ((),) * len(_TICK_NAMES)
-    values = dict(zip(_TICK_NAMES, columns, strict=True))
+def _table(values: dict[str, Any]) -> pa.Table:
     times = pa.array(values["time_ns"], pa.int64())
     made: dict[str, Any] = {
         "time": pa.array(np.asarray(values["time_ns"], dtype=np.int64) // 1000, pa.timestamp("us", tz="UTC")),

@@ -18,6 +18,7 @@ import msgspec
 from relay.patterns.values import Source
 from relay.protocol.v1 import trigger_pb2
 from spark_jobs.bars.decode import FeedRecord
+from spark_jobs.bars.engine.accumulator import TradeRun
 from spark_jobs.bars.engine.builder import BarBuilder
 from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, MadeBar
 from spark_jobs.triggers.engine.matcher import Matcher
@@ -128,7 +129,11 @@ class TriggerEvaluator:
             ticker, payload = event.ticker, event.payload
             if ticker not in self._named:
                 continue
-            if isinstance(payload, BarTrade):
+            if isinstance(payload, TradeRun):
+                self._bars.on_run(ticker, payload)
+                for trade in payload.trades():
+                    self._note(self.matcher.on_tick(_tick(ticker, trade)), fired)
+            elif isinstance(payload, BarTrade):
                 self._bars.on_trade(ticker, payload)
                 self._note(self.matcher.on_tick(_tick(ticker, payload)), fired)
             elif isinstance(payload, GapNotice):

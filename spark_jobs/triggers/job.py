@@ -63,6 +63,10 @@ class TriggersJob(StreamJob[TriggerOrders, TriggerResult]):
         self._losses: Counter[str] = Counter()
         self._is_expiry_due = False
 
+    @property
+    def is_idle(self) -> bool:
+        return not any(self._routes.tickers)
+
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         context, log = self.context, self.context.log
         ticks, control = context.topic(TICK_TOPIC), context.topic(CONTROL_TOPIC)

@@ -10,7 +10,7 @@ import pyarrow as pa
 from relay.eventlog import partition_of
 from relay.patterns.values import Source
 from relay.protocol.v1 import trigger_pb2
-from spark_jobs.bars.decode import bar_events
+from spark_jobs.bars.runs import summed_events
 from spark_jobs.runtime.records import with_keys
 from spark_jobs.triggers.engine.state import compile_trigger
 from spark_jobs.triggers.evaluator import OwnedMatch, TriggerEvaluator
@@ -61,7 +61,8 @@ def triggers_step(
             shard.cancel(request.trigger_id)
         else:
             shard.register(request, since_ns=since_ns)
-    matches = shard.take(bar_events(with_keys(records, [ticker.encode() for ticker in shard.tickers])))
+    keys = [ticker.encode() for ticker in shard.tickers]
+    matches = shard.take(summed_events(with_keys(records, keys))) if keys else []
     expired = shard.expire(orders.expired_ns) if orders.expired_ns else 0
     matcher = shard.matcher
     counts = dict(matcher.counts)

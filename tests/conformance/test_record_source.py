@@ -31,7 +31,7 @@ class Link:
         found = []
         while len(found) < count:
             assert self.source.spin(60)
-            found += self.source.take()
+            found += self.source.take_batch()
             assert not self.source.is_lapped
         return found
 
@@ -76,7 +76,7 @@ def test_records_arrive_whole_and_in_order(link):
     for record in records:
         link.publish(record)
     assert link.take(len(records)) == records
-    assert (link.source.take(), link.source.spin(0)) == ([], False)
+    assert (list(link.source.take_batch()), link.source.spin(0)) == ([], False)
 
 
 def test_a_record_wakes_a_poller(link):
@@ -95,9 +95,9 @@ def test_a_reader_that_is_overtaken_is_told_and_continues(link):
             lambda: link.publish(record_of(TOPIC, bytes(500_000))) or link.sender.poll(0)["bytes_sent"] > 20 << 20,
             what="more than the reader can hold",
         )
-    wait_until(lambda: link.source.take() is not None and link.source.is_lapped, what="the notice")
+    wait_until(lambda: link.source.take_batch() is not None and link.source.is_lapped, what="the notice")
     last = record_of(TOPIC, b"last")
-    wait_until(lambda: link.publish(last) or last in link.source.take(), what="the stream to continue")
+    wait_until(lambda: link.publish(last) or last in link.source.take_batch(), what="the stream to continue")
 
 
 @pytest.mark.parametrize("link", BROADCASTS, indirect=True)

@@ -8,7 +8,7 @@ from typing import Any
 from ingestors.clock import Clock, system_clock
 from tests.support.processes import eventually
 
-_TURN_NS = 20_000_000
+_TURN_NS = 60_000_000
 
 
 class ManualClock:
@@ -30,6 +30,6 @@ class ManualClock:
 
     async def _sleep_ns(self, duration_ns: int) -> None:
         due_ns = self.now_ns + (duration_ns if duration_ns > _TURN_NS else 0)
-        await self._real.sleep_ns(_TURN_NS // 4)
+        await self._real.sleep_ns(_TURN_NS // 12)
         while self.now_ns < due_ns:
-            await self._real.sleep_ns(_TURN_NS // 4)
+            await self._real.sleep_ns(_TURN_NS // 12)

@@ -19,7 +19,7 @@ from relay.observability import Counters
 from relay.protocol.envelope import decode_record, encode_record
 from relay.protocol.v1 import market_pb2, trigger_pb2
 from relay.tables.reader import open_tables
-from spark_jobs.bars.decode import bar_event
+from spark_jobs.bars.decode import record_events
 from spark_jobs.bars.engine.builder import BarBuilder
 from spark_jobs.bars.engine.values import BarRules, BarTrade, GapNotice, Recompute
 from spark_jobs.bars.job import BarsJob
@@ -61,7 +61,7 @@ class FeedLog:
         for ticker, feed in self._feeds.items():
             for value in map(encode_record, next(feed)):
                 at = self.log.append(TICK_TOPIC, key=ticker.encode(), value=value).result()
-                appended.append(bar_event(RawRecord(TICK_TOPIC, at.partition, at.offset, ticker.encode(), value)))
+                appended.extend(record_events(RawRecord(TICK_TOPIC, at.partition, at.offset, ticker.encode(), value)))
         return appended
 
     def published(self, topic: str) -> Iterator[Any]:

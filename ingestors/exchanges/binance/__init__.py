@@ -32,7 +32,13 @@ def _open_live(settings: IngestorSettings, host: HostClient, clock: Clock) -> Li
     stream = settings.binance_stream
     filler = BinanceFiller(host, clock=clock, stream=stream)
     if settings.binance_transport == "json":
-        return LiveSide("binance_socket_url", lambda: BinanceProtocol(stream=stream), filler, f"json {stream}")
+        return LiveSide(
+            "binance_socket_url",
+            lambda: BinanceProtocol(stream=stream),
+            filler,
+            f"json {stream}",
+            dialect=f"binance {stream}",
+        )
     make, headers = sbe_protocol(stream), api_key_headers(settings)
     return LiveSide("binance_sbe_socket_url", make, filler, f"sbe {stream}", headers)
 

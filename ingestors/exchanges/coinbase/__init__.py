@@ -20,7 +20,7 @@ def _open_rest(context: AdapterContext) -> RestSide:
 
 
 def _open_live(_settings: IngestorSettings, host: HostClient, clock: Clock) -> LiveSide:
-    return LiveSide("coinbase_socket_url", CoinbaseProtocol, CoinbaseFiller(host, clock=clock))
+    return LiveSide("coinbase_socket_url", CoinbaseProtocol, CoinbaseFiller(host, clock=clock), dialect="coinbase")
 
 
 DEFINITION = ExchangeDefinition(_open_rest, _open_live)

@@ -32,7 +32,7 @@ from ingestors.exchanges.trade_parsing import (
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["LIMITS", "KrakenProtocol"]
+__all__ = ["LIMITS", "KrakenProtocol", "socket_symbol"]
 
 LIMITS = LiveLimits(
     tickers_max=200,
@@ -118,12 +118,12 @@ class KrakenProtocol:
         return ""
 
     def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        self._scales.update((_symbol(listing), Scale.of(listing)) for listing in listings)
+        self._scales.update((socket_symbol(listing), Scale.of(listing)) for listing in listings)
         return self._requests("subscribe", listings, {"snapshot": True})
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
-            self._scales.pop(_symbol(listing), None)
+            self._scales.pop(socket_symbol(listing), None)
         return self._requests("unsubscribe", listings, {})
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
@@ -155,7 +155,7 @@ class KrakenProtocol:
     def _requests(self, method: str, listings: Sequence[Listing], more: dict[str, object]) -> list[bytes]:
         texts = []
         for begin in range(0, len(listings), _SYMBOLS_PER_MESSAGE):
-            symbols = [_symbol(listing) for listing in listings[begin : begin + _SYMBOLS_PER_MESSAGE]]
+            symbols = [socket_symbol(listing) for listing in listings[begin : begin + _SYMBOLS_PER_MESSAGE]]
             self._number += 1
             params = {"channel": "trade", "symbol": symbols, **more}
             texts.append(msgspec.json.encode({"method": method, "params": params, "req_id": self._number}))
@@ -216,5 +216,6 @@ class KrakenProtocol:
         )
 
 
-def _symbol(listing: Listing) -> str:
+def socket_symbol(listing: Listing) -> str:
+    """Return a market's name in socket messages."""
     return listing.socket_symbol or listing.ticker.symbol

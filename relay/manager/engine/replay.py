@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 
 from google.protobuf.message import DecodeError
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.envelope import VERSION
+from relay.protocol.envelope import VERSION, encode_record
 from relay.protocol.registry import MessageType
+from relay.protocol.tick_batch import BATCH_PREFIX, ROWS_MAX, TickRow, batch_epoch, batch_rows, tick_of_row
 from relay.protocol.topics import MarketTopic, TriggerTopic, is_uuid_text, parse_market_topic
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
 
@@ -44,7 +46,7 @@ class ReplayWanted:
     Attributes:
         first, last: sequences or trade ids, inclusive; times in nanoseconds, the end exclusive: of ticks and gaps the
             exchange's, of firings ``fired_at``, of bars when they were made (a revision is long after its bucket).
-        cursor: of a replay by time, the log offset where the last answer ended; 0 for the beginning.
+        cursor: of a replay by time, where the last answer ended (log offset x ROWS_MAX + row); 0 for the beginning.
     """
 
     topic: MarketTopic | TriggerTopic
@@ -135,7 +137,7 @@ class ReplayCollector:
         self._bytes = 0
         self.lowest: int | None = None
         self.is_full = False
-        self._next_from = 0
+        self._next_from = self._highest = 0
 
     @property
     def is_complete(self) -> bool:
@@ -146,22 +148,23 @@ class ReplayCollector:
 
     def take(self, records: Iterable[tuple[int, bytes]]) -> None:
         """Take (offset, value) of the ticker's records in log order; stop when :attr:`is_full`."""
-        for offset, value in records:
+        for offset, row, value in self._messages(records):
             number = self._number(offset, value)
             if number is None or number in self._found:
                 continue
             is_over = len(self._found) >= self._wanted.limit or self._bytes + len(value) > REPLAY_BYTES_MAX
             # A page holds one record at least, however long, or the next question would be the same.
             if is_over and self._found and self._wanted.by == "time":
-                self.pause(offset)
+                self.pause(offset, row)
                 return
             self._found[number] = value
             self._bytes += len(value)
+            self._highest = max(self._highest, number)
 
-    def pause(self, offset: int) -> None:
+    def pause(self, offset: int, row: int = 0) -> None:
         """Say that the log was not read to its end; the answer to a replay by time tells where to go on."""
         if self._wanted.by == "time" and not self.is_full:
-            self.is_full, self._next_from = True, offset
+            self.is_full, self._next_from = True, offset * ROWS_MAX + row
 
     def answer(self) -> request_pb2.ReplayResponse:
         """Return what was found: by number ascending, by time in the order of the log."""
@@ -187,6 +190,29 @@ class ReplayCollector:
             )
         status = _STATUS.OK if self.is_complete and not next_from else _STATUS.PARTIAL
         return request_pb2.ReplayResponse(status=status, records=records, next_from=next_from)
+
+    def _messages(self, records: Iterable[tuple[int, bytes]]) -> Iterator[tuple[int, int, bytes]]:
+        """Yield offset, row and value. Of a tick batch only the wanted rows are encoded."""
+        wanted, ticker = self._wanted, self._wanted.key.decode()
+        for offset, value in records:
+            if wanted.topic.kind != "tick" or not value.startswith(BATCH_PREFIX):
+                yield offset, 0, value
+                continue
+            with suppress(PeerError, ValueError):
+                rows, epoch = batch_rows(value), batch_epoch(value)
+                for index, row in enumerate(rows):
+                    if offset * ROWS_MAX + index >= wanted.cursor and self._is_row_asked(row, epoch):
+                        yield offset, index, encode_record(tick_of_row(ticker, epoch, row))
+
+    def _is_row_asked(self, row: TickRow, epoch: int) -> bool:
+        wanted = self._wanted
+        if wanted.by == "time":
+            return wanted.first <= row.time_ns < wanted.last
+        if wanted.by == "sequence" and epoch != wanted.epoch:
+            return False
+        number = self._in_range(row.number if wanted.by == "trade_id" else row.topic_sequence)
+        # One more than a page, so that the answer can say where the next page starts.
+        return number is not None and (len(self._found) <= wanted.limit or number < self._highest)
 
     def _number(self, offset: int, value: bytes) -> int | None:
         """Return what identifies a wanted record, None for any other."""

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
 import msgspec
 
 from spark_jobs.bars.engine.values import BarTrade, MadeBar
 
-__all__ = ["Accumulator"]
+__all__ = ["Accumulator", "TradeRun"]
 
 _Key = tuple[int, int, int]
 
@@ -32,42 +35,33 @@ class Accumulator(msgspec.Struct):
     def of(cls, trade: BarTrade) -> Accumulator:
         """Return the bucket of one trade."""
         key, price = (trade.time_ns, trade.number, trade.offset), trade.price
-        decimals = trade.price_decimals + trade.amount_decimals if trade.quote is None else trade.quote_decimals
-        made = cls(trade.price_decimals, trade.amount_decimals, decimals, key, key, price, price, price, price)
-        made.add(trade)
-        return made
+        quote, quote_decimals = trade.quote, trade.quote_decimals
+        if quote is None:
+            quote, quote_decimals = price * trade.amount, trade.price_decimals + trade.amount_decimals
+        buy = trade.amount if trade.taker_buy else 0
+        decimals = trade.price_decimals, trade.amount_decimals, quote_decimals
+        return cls(*decimals, key, key, price, price, price, price, buy, trade.amount - buy, quote, 1)
 
     def add(self, trade: BarTrade) -> None:
         """Add a trade that was not added before."""
-        price, amount = trade.price, trade.amount
-        quote, quote_decimals = trade.quote, trade.quote_decimals
-        if quote is None:
-            quote, quote_decimals = price * amount, trade.price_decimals + trade.amount_decimals
-        if (trade.price_decimals, trade.amount_decimals, quote_decimals) != (
-            self.price_decimals,
-            self.amount_decimals,
-            self.quote_decimals,
-        ):
-            self._refine(trade.price_decimals, trade.amount_decimals, quote_decimals)
-            price *= 10 ** (self.price_decimals - trade.price_decimals)
-            amount *= 10 ** (self.amount_decimals - trade.amount_decimals)
-            quote *= 10 ** (self.quote_decimals - quote_decimals)
-        key = (trade.time_ns, trade.number, trade.offset)
-        if key > self.last:
-            self.last, self.close = key, price
-        elif key < self.first:
-            self.first, self.open = key, price
-        # Comparisons, not max and min: this is done for each trade at each period.
-        if price > self.high:
-            self.high = price
-        elif price < self.low:
-            self.low = price
-        if trade.taker_buy:
-            self.buy += amount
-        else:
-            self.sell += amount
-        self.quote += quote
-        self.trades += 1
+        self.merge(Accumulator.of(trade))
+
+    def merge(self, other: Accumulator) -> None:
+        """Add trades that were not added before."""
+        decimals = other.price_decimals, other.amount_decimals, other.quote_decimals
+        if decimals != (self.price_decimals, self.amount_decimals, self.quote_decimals):
+            self._refine(*decimals)
+            other = msgspec.structs.replace(other)
+            Accumulator._refine(other, self.price_decimals, self.amount_decimals, self.quote_decimals)
+        if other.last > self.last:
+            self.last, self.close = other.last, other.close
+        if other.first < self.first:
+            self.first, self.open = other.first, other.open
+        self.high, self.low = max(self.high, other.high), min(self.low, other.low)
+        self.buy += other.buy
+        self.sell += other.sell
+        self.quote += other.quote
+        self.trades += other.trades
 
     def bar(
         self, ticker: str, period_seconds: int, start_ns: int, *, incomplete: bool, is_final: bool, revision: int
@@ -110,3 +104,10 @@ class Accumulator(msgspec.Struct):
         if quote_decimals > self.quote_decimals:
             self.quote *= 10 ** (quote_decimals - self.quote_decimals)
             self.quote_decimals = quote_decimals
+
+
+class TradeRun(NamedTuple):
+    """Trades of one second with consecutive ids and ascending times: their sums, and a way to get them one by one."""
+
+    sums: Accumulator
+    trades: Callable[[], Iterable[BarTrade]]

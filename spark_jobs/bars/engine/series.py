@@ -10,7 +10,7 @@ import msgspec
 from relay.protocol.periods import NANOSECONDS, origin_seconds
 from spark_jobs.bars.engine.accumulator import Accumulator
 from spark_jobs.bars.engine.gaps import ENDLESS_NS, GapTimeline
-from spark_jobs.bars.engine.values import BarTrade, MadeBar, Recompute
+from spark_jobs.bars.engine.values import MadeBar, Recompute
 
 __all__ = ["Series"]
 
@@ -81,18 +81,18 @@ class Series(msgspec.Struct):
             start += self.period_ns
         return start
 
-    def add(self, trade: BarTrade, *, limit_ns: int) -> None:
-        """Add a trade; buckets that end after ``limit_ns`` are still going on."""
-        start = self.start_of(trade.time_ns)
+    def add(self, sums: Accumulator, *, limit_ns: int) -> None:
+        """Add trades of one bucket; buckets that end after ``limit_ns`` are still going on."""
+        start = self.start_of(sums.first[0])
         bucket = self.open.get(start)
         if bucket is not None:
-            bucket.sums.add(trade)
+            bucket.sums.merge(sums)
             self.moving.add(start)
             return
         packed = self.closed.get(start)
         if packed is not None:
             bucket = _UNPACKED.decode(packed)
-            bucket.sums.add(trade)
+            bucket.sums.merge(sums)
             if start + self.period_ns > limit_ns:
                 del self.closed[start]
                 self.open[start] = bucket
@@ -104,7 +104,7 @@ class Series(msgspec.Struct):
         elif start + self.period_ns <= self.floor_ns:
             self.stored.add(start)
         else:
-            self.open[start] = _BarBucket(Accumulator.of(trade))
+            self.open[start] = _BarBucket(msgspec.structs.replace(sums))
             self.moving.add(start)
 
     def reconsider(self, from_ns: int, to_ns: int) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 import msgspec
 
 from relay.protocol.periods import NANOSECONDS
+from spark_jobs.bars.engine.accumulator import Accumulator, TradeRun
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.series import Series
 from spark_jobs.bars.engine.trade_numbers import TradeNumbers
@@ -50,12 +51,24 @@ class TickerBars(msgspec.Struct):
         if not self.numbers.take(trade.number, spans_max=rules.spans_max):
             self.repeats += 1
             return
-        time_ns = trade.time_ns
-        self.gaps.begin(time_ns)
-        self.newest_ns = max(self.newest_ns, time_ns)
+        self._add(Accumulator.of(trade), rules)
+
+    def on_run(self, run: TradeRun, rules: BarRules) -> None:
+        """Take several trades: at once if they follow the highest id, else one by one."""
+        _, last, self.trade_offset = run.sums.last
+        if self.numbers.extend(run.sums.first[1], last):
+            self._add(run.sums, rules)
+        else:
+            for trade in run.trades():
+                self.on_trade(trade, rules)
+
+    def _add(self, sums: Accumulator, rules: BarRules) -> None:
+        self.gaps.begin(sums.first[0])
+        self.gaps.begin(sums.last[0])
+        self.newest_ns = max(self.newest_ns, sums.last[0])
         limit_ns = self.reached_ns - rules.lateness_ns
         for series in self.series.values():
-            series.add(trade, limit_ns=limit_ns)
+            series.add(sums, limit_ns=limit_ns)
 
     def on_gap(self, gap: GapNotice, *, offset: int) -> None:
         """Apply a gap message."""

@@ -20,6 +20,13 @@ class TradeNumbers(IntervalSet):
 
     forgotten = 0
 
+    def extend(self, first: int, last: int) -> bool:
+        """Add numbers if they follow the highest; return whether they do."""
+        follows = bool(self._lasts) and self._lasts[-1] + 1 == first
+        if follows:
+            self._lasts[-1] = last
+        return follows
+
     def take(self, number: int, *, spans_max: int) -> bool:
         """Add a number; return whether it is new."""
         is_new = self.add(number)

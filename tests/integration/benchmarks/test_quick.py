@@ -26,13 +26,13 @@ needs_cargo = pytest.mark.skipif(not shutil.which("cargo"), reason="no cargo: th
         ("fan_out", 8, "cpu_fast_path_1_subscribers_to_proxy"),
         pytest.param("fan_out_local", 8, "relay sleeps, p50 of shared memory, asleep to tcp", marks=pytest.mark.soak),
         pytest.param("churn", 10, "proxy_rate_to_relay_subscribing_200_topics", marks=pytest.mark.soak),
-        ("web", 2, "http_to_sdk_1440_bars"),
-        ("import_files", 4, "read_to_pyarrow"),
+        pytest.param("web", 2, "http_to_sdk_1440_bars", marks=pytest.mark.soak),
+        pytest.param("import_files", 4, "read_to_pyarrow", marks=pytest.mark.soak),
         ("decode_merge", 2, "decode_to_parquet_write"),
         ("live_parse", 16, "time_Binance_to_plain"),
         pytest.param("rings", 42, "in_turn_ours_to_ceiling", marks=needs_accelerator),
         pytest.param("udp", 8, "pyzmq_to_python_rate", marks=[needs_accelerator, needs_cargo, pytest.mark.soak]),
-        pytest.param("codecs", 23, "python_decode_to_struct", marks=[needs_accelerator, needs_cargo]),
+        pytest.param("codecs", 23, "python_decode_to_struct", marks=[needs_accelerator, needs_cargo, pytest.mark.soak]),
     ],
 )
 def test_a_quick_run_writes_every_case_and_a_ratio_to_its_baseline(name, cases, ratio, tmp_path):

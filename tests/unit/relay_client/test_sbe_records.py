@@ -55,7 +55,7 @@ class World:
         self.counts[name] += 1
 
     def take(self, *records: bytes) -> list[Any]:
-        self.feeds.take_records(records, 0)
+        self.feeds.take_records(list(records), 0)
         heard = list(self.group.heard)
         self.group.heard.clear()
         return heard

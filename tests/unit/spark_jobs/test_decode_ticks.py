@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import common_pb2, market_pb2
-from spark_jobs.bars.decode import bar_event
+from spark_jobs.bars.decode import record_events
 from spark_jobs.bars.engine.values import BarTrade
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.decode import decode_ticks
@@ -64,7 +64,7 @@ def test_numbers_are_exact_at_any_scale_and_what_was_not_sent_is_null() -> None:
 def test_the_archive_and_the_engine_take_the_same_quote_amount(decimals: int | None) -> None:
     value = encode_record(tick(quote_amount=777, quote_decimals=decimals))
     (row,) = decode_ticks(records(value), seen_at_us=1).ticks.to_pylist()
-    event = bar_event(RawRecord("market-tick", 0, 5, BTC.encode(), value))
+    event = next(iter(record_events(RawRecord("market-tick", 0, 5, BTC.encode(), value))), None)
     assert event is not None
     assert isinstance(event.payload, BarTrade)
     quote = None if event.payload.quote is None else Decimal(event.payload.quote).scaleb(-event.payload.quote_decimals)

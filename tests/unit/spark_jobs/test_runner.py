@@ -57,7 +57,7 @@ def test_a_backlog_goes_to_executors_and_its_rest_returns_to_the_driver(driven):
 
 
 def test_spark_reads_a_small_micro_batch_that_the_driver_cannot(driven, monkeypatch):
-    def refuse(_):
+    def refuse(_, **_options):
         raise RetryableError("the log is unavailable")
 
     append(driven, 5)

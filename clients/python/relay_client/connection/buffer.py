@@ -11,7 +11,7 @@ from typing import Any
 
 from relay.errors import RelayError, RetryableError
 from relay.protocol.codes import ErrorCode
-from relay_client.engine.items import Tick
+from relay_client.engine.items import Tick, TickRun
 from relay_client.engine.live_values import CallbackFailed, Overrun
 from relay_client.values.bar import Bar
 
@@ -33,7 +33,7 @@ class BufferPolicy(StrEnum):
 
 
 class ItemBuffer:
-    """Items in order, at most ``items_max`` of them.
+    """Items in order, at most ``items_max`` of them; a :class:`TickRun` counts as its ticks.
 
     Args:
         items_max: bound.
@@ -45,7 +45,8 @@ class ItemBuffer:
         self._items_max, self._policy, self._is_conflating = items_max, policy, is_conflating
         self._items: deque[Any] = deque()
         self._newest: dict[object, Any] = {}
-        self._dropped = 0
+        self._dropped = self._size = 0
+        self._wanted = 1
         self._error: RelayError | None = None
         self._is_closed = False
         self._changed = threading.Condition()
@@ -56,32 +57,38 @@ class ItemBuffer:
         self.conflated_total = 0
 
     def __len__(self) -> int:
-        return len(self._items) + len(self._newest)
+        return self._size + len(self._newest)
 
     @property
     def is_exhausted(self) -> bool:
         """Whether it is closed and empty."""
         return self._is_closed and not self._items and not self._newest
 
-    def push(self, items: Iterable[Any]) -> None:
+    def push(self, items: Sequence[Any]) -> None:
         """Append items; never waits for a reader."""
         with self._changed:
             if self._is_closed:
                 return
             if self._direct is not None:
-                self._direct(list(items))
+                self._direct(_expanded(items))
                 return
             if self._is_conflating:
-                self._conflate(items)
+                self._conflate(_expanded(items))
+                self._size = len(self._items)
             else:
                 self._items.extend(items)
-            over = len(self._items) - self._items_max
+                self._size += sum(map(_size, items))
+            over = self._size - self._items_max
             if over > 0:
                 self._drop(over)
             self._emit()
 
-    def take(self, *, timeout_s: float | None = None, items_max: int = _CHUNK) -> Sequence[Any] | None:
+    def take(
+        self, *, timeout_s: float | None = None, items_max: int = _CHUNK, keeps_runs: bool = False, items_min: int = 1
+    ) -> Sequence[Any] | None:
         """Return the next items, waiting for the first; empty after the time, None when closed and empty.
+
+        With ``items_min``, the reader sleeps until so many have come, or the buffer is half full.
 
         Raises:
             RelayError: what ended the subscription, once everything before it has been taken; or this process was
@@ -94,9 +101,12 @@ class ItemBuffer:
                 "arrives only in the first; create a new client in each process"
             )
         with self._changed:
-            if not (self._items or self._newest or self._dropped or self._is_closed):
+            self._wanted = min(items_min, self._items_max // 2 or 1)
+            if not self._is_ready():
                 self._changed.wait(timeout_s)
-            return self._take(items_max)
+            self._wanted = 1
+            taken = self._take(items_max)
+        return taken if keeps_runs or not taken else _expanded(taken)
 
     def on_change(self, call: Callable[[], None] | None) -> None:
         """Have something called, in the client's thread, whenever items have come or the end."""
@@ -109,7 +119,7 @@ class ItemBuffer:
         """
         with self._changed:
             while taken := self._take(_CHUNK):
-                call(taken)
+                call(_expanded(taken))
             self._direct = call
 
     def close(self, error: RelayError | None = None) -> None:
@@ -128,14 +138,13 @@ class ItemBuffer:
         with self._changed:
             self._items.clear()
             self._newest.clear()
-            self._dropped = 0
+            self._dropped = self._size = 0
 
     def _take(self, items_max: int) -> Sequence[Any] | None:
         taken: list[Any] = []
         if self._dropped and self._policy is BufferPolicy.DROP_OLDEST:
             taken.append(self._overrun())
-        while self._items and len(taken) < items_max:
-            taken.append(self._items.popleft())
+        taken += self._pop(items_max - len(taken))
         if self._dropped and not self._items:
             taken.append(self._overrun())
         if self._newest:
@@ -146,6 +155,26 @@ class ItemBuffer:
         if self._error is not None:
             raise self._error
         return None
+
+    def _pop(self, count: int, *, is_newest: bool = False) -> list[Any]:
+        items = self._items
+        if count >= self._size:
+            popped, self._size = list(items), 0
+            items.clear()
+            return popped
+        popped, self._size = [], self._size - count
+        while count > 0:
+            item = items.pop() if is_newest else items.popleft()
+            size = _size(item)
+            if size > count and is_newest:
+                items.append(item.part(0, size - count))
+                item = item.part(size - count, size)
+            elif size > count:
+                items.appendleft(item.part(count, size))
+                item = item.part(0, count)
+            popped.append(item)
+            count -= size
+        return popped
 
     def _overrun(self) -> Overrun:
         count, self._dropped = self._dropped, 0
@@ -159,8 +188,7 @@ class ItemBuffer:
                 "read faster, raise buffer_max, or choose another policy",
                 code=ErrorCode.OVERLOADED,
             )
-        for _ in range(count):
-            self._items.popleft() if self._policy is BufferPolicy.DROP_OLDEST else self._items.pop()
+        self._pop(count, is_newest=self._policy is not BufferPolicy.DROP_OLDEST)
         self._dropped += count
         self.dropped_total += count
 
@@ -178,7 +206,22 @@ class ItemBuffer:
             else:
                 self._items.append(item)
 
+    def _is_ready(self) -> bool:
+        return self._size >= self._wanted or bool(self._newest or self._dropped) or self._is_closed
+
     def _emit(self) -> None:
-        self._changed.notify_all()
+        if self._is_ready():
+            self._changed.notify_all()
         if self._on_change is not None:
             self._on_change()
+
+
+def _size(item: object) -> int:
+    return len(item.bodies) if type(item) is TickRun else 1
+
+
+def _expanded(items: Iterable[Any]) -> list[Any]:
+    expanded: list[Any] = []
+    for item in items:
+        expanded += item.ticks() if type(item) is TickRun else (item,)
+    return expanded

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
@@ -16,9 +16,11 @@ from relay.protocol.registry import MessageType
 from relay.protocol.topics import MarketTopic, StatisticsTopic, TriggerTopic, is_broadcast_topic, is_whole_in_sbe
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
 from relay_client.connection.buffer import ItemBuffer
+from relay_client.connection.lanes import open_lanes
 from relay_client.engine.live_values import ReplayQuestion
 
 if TYPE_CHECKING:
+    from relay_accel import Batch
     from relay_client.connection.sbe_decoder import SbeReader
 
 __all__ = ["LiveFeed", "LiveFeeds", "Topic"]
@@ -44,6 +46,7 @@ _TYPE_OF = {
 _NONSENSE = (DecodeError, ValueError, ArithmeticError, LookupError)
 """What bytes that decode badly, or decode to nonsense (an unknown state, a volume that is no number), raise."""
 _TICK_NS = 20_000_000
+_IDLE_TICK_NS = 500_000_000
 _TICK_SHARE = 20
 """Ticks take at most one part in so many of the thread's time, however many topics there are."""
 _REPLAYS_MAX = 16
@@ -68,6 +71,7 @@ class Group(Protocol):
     """The engine of one subscription: a :class:`~relay_client.engine.feed_group.FeedGroup` or its like."""
 
     out: list[Any]
+    is_busy: bool
     handlers: dict[bytes, Callable[[Any, int], None]]
 
     def add(self, topic: Any, *, start_ns: int | None, now_ns: int) -> list[bytes]:
@@ -143,6 +147,7 @@ class LiveFeeds:
         self._tick_due_ns = _NEVER_NS
         self._replays = 0
         self._doubles: set[bytes] | None = None
+        self._lanes, self._has_broadcast, self._pause_ns = open_lanes(), False, _TICK_NS
 
     def due_ns(self) -> int:
         """Return when the next tick matters."""
@@ -162,11 +167,24 @@ class LiveFeeds:
             self._feeds.remove(feed)
         return gone
 
+    def declined(self, records: list[bytes] | Batch, *, is_broadcast: bool = False) -> Iterator[bytes]:
+        """Yield the records that no lane delivers. Each has to be handled before the next is asked for."""
+        index = 0
+        while index < len(records):
+            # While the transport changes, Python has to see every record to drop those that come twice.
+            is_steady = self._doubles is None and self._sbe is None if is_broadcast else not self._has_broadcast
+            if is_steady and self._lanes is not None and not isinstance(records, list):
+                index = self._lanes.deliver(records, index, skips_foreign=is_broadcast)
+            if index < len(records):
+                yield records[index]
+            index += 1
+
     def take(self, frames: Sequence[bytes], now_ns: int) -> bool:
         """Take a published message; return whether it was of a live topic (which is matched exactly)."""
         route = self._routes.get(frames[0])
         if route is None:
             return False
+        self._tick_due_ns = min(self._tick_due_ns, now_ns + self._pause_ns)
         if len(frames) != 3 or frames[1] != VERSION_FRAME or frames[2][:1] != bytes((route.type_id,)):
             self._count("rejected.wrong_type")
             return True
@@ -197,18 +215,19 @@ class LiveFeeds:
 
     def expect_doubles(self, *, on: bool) -> None:
         """From now on messages of the socket will come by the broadcast again, once that is read; or no longer."""
-        self._doubles = set() if on else None
+        self._doubles, self._has_broadcast = set() if on else None, on
 
-    def take_records(self, records: Iterable[bytes], now_ns: int) -> None:
+    def take_records(self, records: list[bytes] | Batch, now_ns: int) -> None:
         """Take records of the relay's broadcast (proto/spec/0013), in which other clients' topics are, too."""
         routes = self._routes
         if self._doubles is not None:
-            records = self._without_doubles(records)
-        for record in records:
+            records = self._without_doubles(records if isinstance(records, list) else records.payloads())
+        for record in self.declined(records, is_broadcast=True):
             body_at = 2 + int.from_bytes(record[:2], "little")
             route = routes.get(record[2:body_at])
             if route is None:
                 continue
+            self._tick_due_ns = min(self._tick_due_ns, now_ns + self._pause_ns)
             try:
                 if route.is_sbe or record[body_at : body_at + 2] != route.head:
                     message = self._converted(route, record, body_at)
@@ -254,12 +273,13 @@ class LiveFeeds:
             return
         for feed in self._feeds:
             feed.group.on_tick(now_ns)
-            if self._replays < _REPLAYS_MAX:
+            if feed.group.is_busy and self._replays < _REPLAYS_MAX:
                 for asking, question in list(feed.group.questions(now_ns)):
                     self._replay(asking, question)
         self.flush()
-        taken_ns = time.monotonic_ns() - now_ns
-        self._tick_due_ns = now_ns + max(_TICK_NS, _TICK_SHARE * taken_ns) if self._feeds else _NEVER_NS
+        self._pause_ns = max(_TICK_NS, _TICK_SHARE * (time.monotonic_ns() - now_ns))
+        idle_ns = 0 if any(feed.group.is_busy for feed in self._feeds) else _IDLE_TICK_NS
+        self._tick_due_ns = now_ns + max(self._pause_ns, idle_ns) if self._feeds else _NEVER_NS
 
     def on_replayed(self, feed: Feed, question: ReplayQuestion, answer: Future[Message], now_ns: int) -> None:
         """Take the answer to a replay."""
@@ -343,6 +363,7 @@ class LiveFeeds:
             is_sbe = self._sbe is not None and is_whole_in_sbe(name)
             self._routes[name] = _Route(type_id, _PARSERS[type_id], [], VERSION_FRAME + bytes((type_id,)), is_sbe)
         self._routes[name].handlers.append((feed, feed.group.handlers[name]))
+        self._update_lane(name)
         if error := self._routes[name].refusal:
             feed.end(error)
         return is_new
@@ -350,10 +371,15 @@ class LiveFeeds:
     def _unroute(self, name: bytes, feed: LiveFeed) -> bool:
         route = self._routes[name]
         route.handlers[:] = [handler for handler in route.handlers if handler[0] is not feed]
+        self._update_lane(name)
         if route.handlers:
             return False
         del self._routes[name]
         return True
+
+    def _update_lane(self, name: bytes) -> None:
+        if self._lanes is not None:
+            self._lanes.route(name, [feed.group for feed, _ in self._routes[name].handlers])
 
 
 def _type_of(topic: bytes) -> MessageType:

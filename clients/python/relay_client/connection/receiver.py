@@ -9,7 +9,7 @@ from enum import Enum
 from typing import TYPE_CHECKING
 
 from relay.observability.shared_counters import SHARED_MEMORY_OFF
-from relay.transport import BroadcastReader, Poller
+from relay.transport import BroadcastReader, Poller, Socket
 from relay.transport.source import RecordSource, SourceState
 from relay.transport.udp import JOIN_SECONDS, UdpReader, host_of
 from relay_client.common.settings import ClientSettings
@@ -26,7 +26,7 @@ _LOG = logging.getLogger(__name__)
 _MS = 1_000_000
 _OPENING_POLL_MS = 5
 _SOCKETS_NS = 1_000_000
-"""While records come without a pause, or it spins, the thread looks at its sockets so often."""
+"""While it spins, the thread looks at its sockets so often."""
 _POLL_NS = 1_000_000_000
 _LEFT_MAX = 1_000
 """Turns at most that reading what is left takes: a relay that writes all the time must not hold up the end."""
@@ -148,23 +148,21 @@ class Receiver:
         reader.close()
         self._reader, self._is_reading, self._opening_until_ns = None, False, None
 
-    def wait(self, wait_ns: int) -> bool:
-        """Wait until there is something, at most so long; return whether it is time to look at the sockets."""
+    def wait(self, wait_ns: int, used: tuple[Socket, ...] | None = None) -> set[Socket | int]:
+        """Wait until there is something, at most so long; return what has input, apart from the broadcast."""
         # Rounded up: a wait cut to whole milliseconds would spin until the due time.
         wait_ms = max(0, -(-wait_ns // _MS))
         reader = self._reader
         if reader is None or not self._is_reading:
-            self.poller.wait(min(wait_ms, _OPENING_POLL_MS) if self.is_opening else wait_ms)
-            return True
-        if reader.descriptor is None:
-            reader.spin(max(0, min(wait_ns, _SOCKETS_NS)) / 1e9)
-        elif not reader.spin(0) and self.poller.wait(reader.arm(wait_ms)) != {reader.descriptor}:
-            self._sockets_due_ns = 0
+            return self.poller.wait(min(wait_ms, _OPENING_POLL_MS) if self.is_opening else wait_ms, used)
+        if reader.descriptor is not None:
+            return self.poller.wait(reader.arm(wait_ms), used) - {reader.descriptor}
+        reader.spin(max(0, min(wait_ns, _SOCKETS_NS)) / 1e9)
         now_ns = time.monotonic_ns()
         if now_ns < self._sockets_due_ns:
-            return False
+            return set()
         self._sockets_due_ns = now_ns + _SOCKETS_NS
-        return True
+        return self.poller.wait(0)
 
     def receive(self) -> Received:
         """Pass on what the broadcast holds, up to a bound."""
@@ -173,7 +171,7 @@ class Receiver:
             return self._await_stream(reader, is_overdue=now_ns >= self._opening_until_ns)
         if reader is None or not self._is_reading:
             return Received.FINE
-        records = reader.take()
+        records = reader.take_batch()
         self._received_count = len(records)
         if records:
             self._live.take_records(records, now_ns)
@@ -188,7 +186,7 @@ class Receiver:
 
     def _await_stream(self, reader: RecordSource, *, is_overdue: bool) -> Received:
         if reader.state() is SourceState.LIVE:
-            reader.take()  # TCP has delivered these
+            reader.take_batch()  # TCP has delivered these
             self._opening_until_ns = None
             return Received.OPENED
         if is_overdue:

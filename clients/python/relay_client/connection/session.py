@@ -262,16 +262,10 @@ class Session:
             poller.add(source)
         self._execute(self._engine.start(time.monotonic_ns()))
         while not self._closed:
-            due_ns = min(self._engine.due_ns(), self._live.due_ns())
-            is_due = self._receiver.wait(min(due_ns - time.monotonic_ns(), _IDLE_NS))
-            if self._receiver.is_reading or self._receiver.is_opening:
-                self._receive_broadcast()
-            if not is_due:
-                continue
+            self._receive_until(min(self._engine.due_ns(), time.monotonic_ns() + _IDLE_NS))
             self._waker.drain()
             while self._tasks:
                 self._execute(self._tasks.popleft()(time.monotonic_ns()))
-            self._receive_all()
             for _ in range(_BURST):
                 frames = receive(self._dealer)
                 if frames is None:
@@ -279,6 +273,21 @@ class Session:
                 self._execute(self._engine.on_reply(frames, time.monotonic_ns()))
             self._execute(self._engine.on_tick(time.monotonic_ns()))
             self._live.on_tick(time.monotonic_ns())
+
+    def _receive_until(self, due_ns: int) -> None:
+        """Serve market data alone, until something else needs the thread."""
+        receiver, sub = self._receiver, self._sub.descriptor
+        used: tuple[Socket, ...] | None = None
+        self._has_engine_run = False
+        while not self._has_engine_run:
+            wait_ns = min(due_ns, self._live.due_ns()) - time.monotonic_ns()
+            ready, used = receiver.wait(wait_ns, used), ()
+            self._receive_broadcast()
+            if sub in ready:
+                used = (sub,)
+                self._receive_all()
+            if len(ready) > len(used) or wait_ns <= 0:
+                return
 
     def _receive_broadcast(self) -> None:
         received = self._receiver.receive()
@@ -298,17 +307,17 @@ class Session:
     def _receive_all(self) -> None:
         """Take a burst of published messages; those of live feeds, which may be many, by the shortest way."""
         live, now_ns, is_muted = self._live, time.monotonic_ns(), self._engine.route.is_muted
-        is_live = False
-        for frames in map(split_record, self._sub.take()):
-            if is_muted(frames[0]) or live.take(frames, now_ns):
-                is_live = True
-            else:
+        live_count = len(records := self._sub.take_batch())
+        for frames in map(split_record, live.declined(records)):
+            if not (is_muted(frames[0]) or live.take(frames, now_ns)):
+                live_count -= 1
                 self._execute(self._engine.on_published(frames, time.monotonic_ns()))
-        if is_live:
+        if live_count:
             self._engine.on_received(now_ns)
             live.flush()
 
     def _execute(self, commands: Iterable[Command]) -> None:
+        self._has_engine_run = True
         for command in commands:
             match command:
                 case Send(correlation, message):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from relay.transport import Context, Socket, SocketKind, SocketLimits, open_socket
+from relay.transport.forwarder import open_forwarder
 from relay.transport.source import SocketReader
 from relay_client.common.settings import ClientSettings
 
@@ -26,4 +27,4 @@ def open_sockets(context: Context, settings: ClientSettings) -> tuple[Socket, So
     except BaseException:
         dealer.close(0)
         raise
-    return dealer, SocketReader(sub)
+    return dealer, SocketReader(sub, open_forwarder())

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from relay.protocol.topics import MarketTopic, StatisticsTopic, market_topic
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.bar_feed import BarFeed
-from relay_client.engine.items import bar_of
+from relay_client.engine.items import TickRun, bar_of
 from relay_client.engine.live_values import FeedEvent, FeedRules, Gap, ReplayQuestion, StateChanged
 from relay_client.engine.liveness import Liveness
 from relay_client.engine.loss_tracker import FeedCounters
 from relay_client.engine.plain_feed import PlainFeed
-from relay_client.engine.tick_feed import TickFeed
+from relay_client.engine.tick_feed import TickFeed, TopicLane
 from relay_client.values.statistics import ExchangeStatistics, statistics_of
 from relay_client.values.symbols import Symbol
+
+if TYPE_CHECKING:
+    from relay_accel import Batch
 
 __all__ = ["Feed", "FeedGroup"]
 
@@ -33,10 +36,7 @@ class _Line:
     gaps: PlainFeed
     feeds: dict[str, Feed] = field(default_factory=dict)
     received: int = 0
-
-    @property
-    def ticks(self) -> TickFeed | None:
-        return next((feed for feed in self.feeds.values() if isinstance(feed, TickFeed)), None)
+    ticks: TickFeed | None = None
 
 
 class FeedGroup:
@@ -50,6 +50,8 @@ class FeedGroup:
     Attributes:
         out: data and events, in order; the caller clears the list.
         handlers: what to call with a message of a wire topic, and the time.
+        lane_ticks: ticks that came by lanes, which :meth:`counters` does not include.
+        is_busy: whether a feed waited for something at the last :meth:`on_tick`.
     """
 
     def __init__(self, rules: FeedRules, *, is_scaled: bool = False, is_strict: bool = False) -> None:
@@ -60,6 +62,8 @@ class FeedGroup:
         self._statistics: dict[str, PlainFeed] = {}
         self.out: list[Any] = []
         self.handlers: dict[bytes, Handler] = {}
+        self.lane_ticks = 0
+        self.is_busy = True
 
     @property
     def topics(self) -> list[str]:
@@ -94,7 +98,7 @@ class FeedGroup:
                 is_strict=self._is_strict,
                 start_ns=start_ns,
             )
-            line.feeds[text] = feed
+            line.feeds[text] = line.ticks = feed
             self.handlers[text.encode()] = feed.take
         elif topic.kind == "ohlc":
             line.feeds[text] = bars = BarFeed(
@@ -128,6 +132,8 @@ class FeedGroup:
         if line is None:
             return []
         self._gap_topics.discard(text)
+        if topic.kind == "tick":
+            line.ticks = None
         if line.feeds.pop(text, None) is not None:
             self.handlers.pop(text.encode(), None)
         if not line.feeds and market_topic(ticker, "gap") not in self._gap_topics:
@@ -135,6 +141,16 @@ class FeedGroup:
             for kind in ("gap", "heartbeat"):
                 self.handlers.pop(market_topic(ticker, kind).encode(), None)
         return sorted(before - set(self.handlers))
+
+    def use_lane(self, topic: bytes, lane: TopicLane | None) -> None:
+        """Set or remove the lane of a tick topic."""
+        if (ticks := self._lines[topic.decode().removesuffix("|tick")].ticks) is not None:
+            ticks.use_lane(lane)
+
+    def take_run(self, bodies: Batch) -> None:
+        """Deliver ticks that lanes have accepted."""
+        self.lane_ticks += len(bodies)
+        self.out.append(TickRun(bodies, self._is_scaled))
 
     def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
         """The subscriptions are in force; after a cut, what was published meanwhile is looked for."""
@@ -156,17 +172,21 @@ class FeedGroup:
 
     def on_tick(self, now_ns: int) -> None:
         """Do what is due."""
+        self.is_busy = False
         for line in self._lines.values():
             received = sum(self._counters[topic].received for topic in line.feeds)
+            received += line.ticks.lane_ticks() if line.ticks else 0
             if received != line.received:
                 line.received = received
                 line.liveness.on_data(now_ns)
             self._emit(line.liveness.on_tick(now_ns))
             for feed in (line.gaps, *line.feeds.values()):
                 if feed.is_busy:
+                    self.is_busy = True
                     feed.on_tick(now_ns)
         for feed in self._statistics.values():
             if feed.is_busy:
+                self.is_busy = True
                 feed.on_tick(now_ns)
 
     def questions(self, now_ns: int) -> Iterable[tuple[Feed, ReplayQuestion]]:

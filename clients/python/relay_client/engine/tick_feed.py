@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Protocol
 
+from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.history_join import Join, JoinPhase
 from relay_client.engine.items import Origin, Tick
@@ -13,7 +15,17 @@ from relay_client.engine.reorder_buffer import StrictOrder
 from relay_client.engine.sequences import Arrival, SequenceLedger, Stream
 from relay_client.engine.trade_ids import TradeIds, number_of
 
-__all__ = ["TickFeed"]
+__all__ = ["TickFeed", "TopicLane"]
+
+
+class TopicLane(Protocol):
+    """Delivers a topic's ticks past its feed, for as long as each is the next by stamp and by id."""
+
+    def open(self, epoch: int, sequence: int, number: int) -> None:
+        """Deliver from this tick on."""
+
+    def close(self) -> int:
+        """Stop; return how many ticks were delivered."""
 
 
 class TickFeed:
@@ -56,20 +68,36 @@ class TickFeed:
         self._tail: tuple[int, int] | None = None
         self._is_direct = self._order is None and self._join is None
         self._is_rejoining = False
+        self._lane: TopicLane | None = None
+        self._lane_start: tuple[Stream, int] | None = None
+        self._lane_ticks = 0
 
     @property
     def is_busy(self) -> bool:
         """Whether ticks of the clock matter now."""
         return bool(self._losses or self._tail or self._join or self._order)
 
+    def use_lane(self, lane: TopicLane | None) -> None:
+        """Set or remove the lane."""
+        self._close_lane()
+        self._lane = lane
+
+    def lane_ticks(self) -> int:
+        """Return how many ticks the lane has delivered; the counters do not include them."""
+        self._close_lane()
+        self._open_lane()
+        return self._lane_ticks
+
     def take(self, message: market_pb2.Tick, now_ns: int) -> None:
         """Take a published message; the common case costs two comparisons and one look at the ids."""
+        self._close_lane()
         stamp, stream = message.stamp, self._stream
         if stream is not None and stamp.topic_sequence == stream.next and stamp.publisher_epoch == stream.epoch:
             stream.next += 1
         elif stamp.publisher_epoch:
             self._on_stamp(message, Origin.LIVE, now_ns)
         self._admit(message, Origin.LIVE, now_ns)
+        self._open_lane()
 
     def on_gap(self, gap: market_pb2.Gap, now_ns: int) -> None:
         """Note what the ingestor declares: its ids come as backfill or never, so they are no loss of the way."""
@@ -85,6 +113,7 @@ class TickFeed:
         number = number_of(heartbeat.last_trade_id)
         if number is None:
             return
+        self._close_lane()
         if self._join is not None:
             self._join.heartbeat = number if self._join.heartbeat is None else max(number, self._join.heartbeat)
         elif self._ids.newest is None:
@@ -92,9 +121,11 @@ class TickFeed:
             self._ids.newest = number
         elif number > max(self._ids.newest, self._claimed or 0):
             self._tail = (number, now_ns) if self._tail is None else (max(number, self._tail[0]), self._tail[1])
+        self._open_lane()
 
     def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
         """The subscription is in force (again); what was published meanwhile is looked for."""
+        self._close_lane()
         if was_cut:
             self._losses.on_resync(now_ns)
         if self._join is not None:
@@ -118,6 +149,7 @@ class TickFeed:
         self, question: ReplayQuestion, messages: Sequence[market_pb2.Tick], next_from: int, now_ns: int
     ) -> None:
         """Take the answer to a question."""
+        self._close_lane()
         if question.by == "time" and self._join is not None:
             numbers = [n for n in (number_of(m.trade_id) for m in messages) if n is not None]
             # In the log's order, a trade that came late may follow those after it.
@@ -138,6 +170,7 @@ class TickFeed:
 
     def on_failed(self, question: ReplayQuestion, text: str, now_ns: int, *, is_final: bool) -> None:
         """A question was refused for good, or not answered in time."""
+        self._close_lane()
         if question.by == "time" and self._join is not None:
             self._join.on_failed(text, now_ns, is_final=is_final)
         else:
@@ -157,6 +190,24 @@ class TickFeed:
             for first, last in lost:
                 self._order.skip(self._ids.wanted(first, last), now_ns)
             self._order.on_tick(now_ns)
+
+    def _open_lane(self) -> None:
+        """Open it if the next ticks can have no other effect than to be delivered."""
+        stream, newest = self._stream, self._ids.newest
+        if self._lane is None or stream is None or newest is None or stream.next > INT64_MAX:
+            return
+        if self._is_direct and not (self.is_busy or self._is_rejoining or self._ids.lost.present(newest, INT64_MAX)):
+            self._lane.open(stream.epoch, stream.next, newest + 1)
+            self._lane_start = stream, newest + 1
+
+    def _close_lane(self) -> None:
+        if self._lane is None or self._lane_start is None:
+            return
+        (stream, first), self._lane_start = self._lane_start, None
+        if count := self._lane.close():
+            stream.next += count
+            self._ids.take_span(first, first + count - 1)
+            self._lane_ticks += count
 
     def _on_stamp(self, message: market_pb2.Tick, origin: Origin, now_ns: int) -> None:
         epoch, sequence = message.stamp.publisher_epoch, message.stamp.topic_sequence

@@ -47,6 +47,11 @@ class TradeIds:
             self.newest = number
         return True
 
+    def take_span(self, first: int, last: int) -> None:
+        """Note the trades that follow the newest."""
+        self._seen.add_span(first, last)
+        self.newest = last
+
     def declare(self, first: int, last: int) -> None:
         """Note a gap that the ingestor declares; what came from it and was forgotten has been published after all."""
         self.declared.add_span(first, last)

@@ -185,6 +185,7 @@ class TriggerGroup:
         self._feeds: dict[bytes, TriggerFeed] = {}
         self.out: list[Any] = []
         self.handlers: dict[bytes, Callable[[Any, int], None]] = {}
+        self.is_busy = True
 
     def add(self, topic: TriggerTopic, *, start_ns: int | None, now_ns: int) -> list[bytes]:
         """Begin a trigger; return the wire topics to subscribe."""

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Iterator
+from decimal import Decimal
+from itertools import groupby
+from typing import Any
 
 import pyarrow as pa
 
 from relay.errors import SettingsError
 from relay.protocol.scaled import STORED_DECIMALS, from_scaled
-from relay_client.engine.items import Tick
+from relay.protocol.v1 import market_pb2
+from relay_client.engine.items import Origin, Tick, TickRun
 
 __all__ = ["DECIMAL_COLUMNS", "SCALED_COLUMNS", "batches", "record_batch"]
 
@@ -46,18 +50,19 @@ def batches(
     """Yield the ticks from ``take(timeout_s, items_max)`` in batches until it returns None; other items are skipped."""
     if max_rows < 1 or max_seconds <= 0:
         raise SettingsError(f"expected max_rows and max_seconds above zero, got {max_rows} and {max_seconds}")
-    ticks: list[Tick] = []
-    due = 0.0
+    ticks: list[Tick | TickRun] = []
+    due, rows = 0.0, 0
     while True:
         left_s = max(0.0, due - time.monotonic()) if ticks else None
-        taken = take(left_s, max_rows - len(ticks))
-        fresh = [item for item in taken or () if isinstance(item, Tick)]
+        taken = take(left_s, max_rows - rows)
+        fresh = [item for item in taken or () if isinstance(item, Tick | TickRun)]
         if fresh and not ticks:
             due = time.monotonic() + max_seconds
         ticks += fresh
-        if ticks and (len(ticks) >= max_rows or taken is None or time.monotonic() >= due):
-            yield record_batch(ticks, is_scaled=is_scaled)
-            ticks = []
+        rows += sum(1 if isinstance(item, Tick) else len(item.bodies) for item in fresh)
+        if ticks and (rows >= max_rows or taken is None or time.monotonic() >= due):
+            yield _mixed_batch(ticks, is_scaled=is_scaled)
+            ticks, rows = [], 0
         if taken is None:
             return
 
@@ -85,8 +90,36 @@ def record_batch(ticks: list[Tick], *, is_scaled: bool) -> pa.RecordBatch:
     columns |= {
         "price": [from_scaled(m.price, m.price_decimals) for m in messages],
         "amount": [from_scaled(m.amount, m.amount_decimals) for m in messages],
-        "quote_amount": [
-            from_scaled(m.quote_amount, m.quote_decimals) if m.HasField("quote_amount") else None for m in messages
-        ],
+        "quote_amount": [_stored_quote(m) for m in messages],
     }
     return pa.RecordBatch.from_pydict(columns, schema=DECIMAL_COLUMNS)
+
+
+def _stored_quote(tick: market_pb2.Tick) -> Decimal | None:
+    """Return the quote amount if it is exact at the column's decimals."""
+    excess = min(max(tick.quote_decimals - STORED_DECIMALS, 0), STORED_DECIMALS + 1)
+    units, rest = divmod(tick.quote_amount, 10**excess)
+    is_exact = tick.HasField("quote_amount") and not rest
+    return from_scaled(units, min(tick.quote_decimals, STORED_DECIMALS)) if is_exact else None
+
+
+def _mixed_batch(items: list[Any], *, is_scaled: bool) -> pa.RecordBatch:
+    parts = [
+        _run_batch(list(alike), is_scaled=is_scaled)
+        if kind is TickRun
+        else record_batch(list(alike), is_scaled=is_scaled)
+        for kind, alike in groupby(items, type)
+    ]
+    return parts[0] if len(parts) == 1 else pa.concat_batches(parts)
+
+
+def _run_batch(runs: list[TickRun], *, is_scaled: bool) -> pa.RecordBatch:
+    from relay_accel._native import _ticks
+
+    schema, bodies = SCALED_COLUMNS if is_scaled else DECIMAL_COLUMNS, [run.bodies for run in runs]
+    rows = sum(map(len, bodies))
+    columns = {"backfill": pa.repeat(False, rows), "origin": pa.repeat(str(Origin.LIVE), rows)}
+    for name, buffers in _ticks.columns(bodies, is_scaled):
+        wrapped = [None if one is None else pa.py_buffer(one) for one in buffers]
+        columns[name] = pa.Array.from_buffers(schema.field(name).type, rows, wrapped)
+    return pa.RecordBatch.from_pydict(columns, schema=schema)

@@ -20,7 +20,7 @@ from relay_client.connection.buffer import ItemBuffer
 from relay_client.connection.dispatcher import LiveFeed
 from relay_client.connection.session import Session
 from relay_client.engine.feed_group import FeedGroup
-from relay_client.engine.items import Tick
+from relay_client.engine.items import Tick, TickRun
 from relay_client.engine.live_values import CallbackFailed, FeedEvent, Gap
 from relay_client.engine.loss_tracker import FeedCounters
 from relay_client.live.options import Plan, TopicsLike, plan_of, topics_of
@@ -40,7 +40,7 @@ FeedItem = Tick | Bar | Gap | Symbol | ExchangeStatistics
 
 _LOG = logging.getLogger(__name__)
 _EVENTS_MAX = 10_000
-_DATA = (Tick, Bar, Symbol, ExchangeStatistics)
+_DATA = (Tick, TickRun, Bar, Symbol, ExchangeStatistics)
 
 
 class SubscriptionCore:
@@ -96,8 +96,6 @@ class SubscriptionCore:
 
     def sort(self, items: Sequence[Any]) -> list[Any]:
         """Return the data among items; note the events."""
-        if all(type(item) is Tick for item in items):
-            return list(items)
         data = []
         for item in items:
             if isinstance(item, _DATA) or (isinstance(item, Gap) and f"{item.ticker}|gap" in self._topics):
@@ -122,6 +120,7 @@ class SubscriptionCore:
         """Return totals over all topics, also those removed since."""
         counted = self._group.counters().values()
         totals = {f.name: sum(getattr(c, f.name) for c in counted) for f in fields(FeedCounters)}
+        totals["received"] += self._group.lane_ticks
         buffer = self.buffer
         own = {"overrun": buffer.dropped_total, "conflated": buffer.conflated_total, "lapped": self._feed.laps}
         return {**totals, **own}
@@ -299,7 +298,12 @@ class Subscription:
         core = self._core
 
         def take(timeout_s: float | None, items_max: int) -> Iterable[object] | None:
-            taken = core.buffer.take(timeout_s=timeout_s, items_max=items_max)
+            taken = core.buffer.take(
+                timeout_s=timeout_s,
+                items_max=items_max,
+                keeps_runs=True,
+                items_min=1 if timeout_s is None else items_max,
+            )
             return None if taken is None else core.sort(taken)
 
         return batches(take, is_scaled=core.plan.is_scaled, max_rows=max_rows, max_seconds=max_seconds)

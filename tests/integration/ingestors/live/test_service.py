@@ -25,10 +25,12 @@ from relay.errors import RetryableError
 from relay.eventlog import TICK_TOPIC, LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
-from relay.protocol.envelope import decode, decode_record, encode_record
+from relay.protocol.envelope import decode, encode_record
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import market_pb2, work_pb2
 from relay.transport import SocketKind, new_context, open_socket
+from spark_jobs.runtime.records import RawRecord
+from spark_jobs.ticks.checks import messages_of
 from tests.support.ingestors import no_jitter
 from tests.support.live import lift_budget
 from tests.support.processes import eventually
@@ -70,7 +72,7 @@ class RunningService:
             spill_path=folder / "spill",
             **urls,
             **sockets,
-            **changes,  # type: ignore[arg-type]
+            **{"tick_records": "batched", **changes},
         )
         clock = system_clock()
         self.exchanges = {
@@ -129,7 +131,7 @@ class RunningService:
 
     def logged(self, ticker: str) -> list[object]:
         records = self.log.read(TICK_TOPIC, key=ticker.encode(), limit=1_000_000)
-        return [decode_record(record.value)[1] for record in records]
+        return [message for one in records for message in messages_of(RawRecord("", 0, 0, one.key, one.value))]
 
     def logged_ids(self, ticker: str) -> list[int]:
         return [int(m.trade_id) for m in self.logged(ticker) if isinstance(m, market_pb2.Tick)]

@@ -220,7 +220,7 @@ def test_an_end_lets_out_what_was_held_and_opens_a_gap() -> None:
 
 def test_trades_dropped_on_the_way_to_the_log_are_fetched_again() -> None:
     feed, _ = begun(*range(1, 10))
-    commands = feed.on_dropped(trade(4), trade(6), SECOND)
+    commands = feed.on_dropped((4, trade(4).time_ns), (6, trade(6).time_ns), SECOND)
     assert gaps(commands) == [(GapPhase.OPEN, 4, 6)]
     filled = feed.on_filled(trades([4, 5, 6]))
     assert emitted(filled) == [4, 5, 6]
@@ -232,7 +232,7 @@ def test_a_hole_inside_dropped_trades_is_closed_by_its_own_fetch_only() -> None:
     feed.on_trades(trades([13]), 0)
     (inner,) = fills(feed.on_tick(50 * MS))
     feed.on_trades(trades(range(14, 20)), SECOND)
-    (outer,) = fills(feed.on_dropped(trade(8), trade(18), SECOND))
+    (outer,) = fills(feed.on_dropped((8, trade(8).time_ns), (18, trade(18).time_ns), SECOND))
     assert gaps(feed.on_fill_done(inner)) == [(GapPhase.UNFILLABLE, 10, 12)]
     assert len(feed._gaps) == 1
     closed = gaps(feed.on_filled(trades(range(8, 19))))

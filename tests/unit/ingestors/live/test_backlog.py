@@ -13,7 +13,7 @@ async def test_a_burst_leaves_the_loop_its_turns_and_pauses_reading_above_the_bo
     seen, reading = [], []
     backlog = FrameBacklog(bytes_max=100_000, set_reading=reading.append)
     for n in range(5_000):
-        backlog.put(lambda number, *_: seen.append(number), n, b"x" * 200, n)
+        backlog.put(lambda number, *_: seen.append(number), n, [b"x" * 200] * 4, n)
     assert 0 < len(seen) <= 100
     assert (reading, backlog.age_ns(10_000)) == ([False], 10_000 - len(seen))
     while (before := len(seen)) < 5_000:

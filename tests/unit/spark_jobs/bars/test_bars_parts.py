@@ -18,7 +18,7 @@ from relay.eventlog.cursor import LogCursor
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2, work_pb2
 from relay.tables.schema import GAPS_COLUMNS, TICKS_COLUMNS
-from spark_jobs.bars.decode import PeriodsWanted, bar_event, bar_events
+from spark_jobs.bars.decode import PeriodsWanted, bar_events, record_events
 from spark_jobs.bars.engine.accumulator import Accumulator
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import BarHeartbeat, BarTrade, GapNotice, MadeBar
@@ -204,10 +204,10 @@ def test_sums_of_stored_ticks_do_not_wrap_around() -> None:
 def test_what_is_no_ticker_or_lies_under_another_key_is_nothing(message: Message) -> None:
     for ticker, key in (("", ""), ("not a ticker", "not a ticker"), ("BINANCE:BTC/USDT", "BINANCE:BTC/USDT")):
         message.ticker = ticker  # type: ignore[attr-defined]
-        assert bar_event(RawRecord("t", 0, 5, key.encode(), encode_record(message))) is None
+        assert record_events(RawRecord("t", 0, 5, key.encode(), encode_record(message))) == []
     message.ticker = TICKER  # type: ignore[attr-defined]
     for key, is_good in ((b"ETH/USDT.BINANCE", False), (b"", False), (None, False), (TICKER.encode(), True)):
-        assert (bar_event(RawRecord("t", 0, 5, key, encode_record(message))) is not None) == is_good
+        assert bool(record_events(RawRecord("t", 0, 5, key, encode_record(message)))) == is_good
 
 
 def test_wanted_periods_are_checked() -> None:

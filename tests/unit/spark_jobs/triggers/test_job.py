@@ -14,7 +14,7 @@ from relay.eventlog import CONTROL_TOPIC, TICK_TOPIC, partition_of
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import trigger_pb2, work_pb2
 from relay_client.pattern_builder import CLOSE, when
-from spark_jobs.bars import decode
+from spark_jobs.bars import runs
 from spark_jobs.runtime.state_store import StateStore
 from spark_jobs.triggers.definitions import definition_of
 from tests.unit.spark_jobs.triggers.job_world import BTC, CLIENT, ETH, IDS, JobWorld, S, at
@@ -85,12 +85,12 @@ def test_bad_definitions_are_counted_and_stop_nothing(world: JobWorld) -> None:
 def test_only_records_of_named_tickers_are_decoded(world: JobWorld, monkeypatch: pytest.MonkeyPatch) -> None:
     decoded: list[bytes | None] = []
 
-    def counted(record: decode.RawRecord) -> decode.FeedRecord | None:
+    def counted(record):
         decoded.append(record.key)
-        return bar_event(record)
+        return record_events(record)
 
-    bar_event = decode.bar_event
-    monkeypatch.setattr(decode, "bar_event", counted)
+    record_events = runs.record_events
+    monkeypatch.setattr(runs, "record_events", counted)
     world.define(CROSSES).start().tick(0, 49).tick(0, 49, ticker=ETH).heartbeat(1).heartbeat(1, ticker=ETH).turn()
     assert set(decoded) == {BTC.encode()}
 

@@ -1,0 +1,59 @@
+"""Lets the accelerator deliver in-order ticks, without a Python object for each (decision 0070)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, NamedTuple
+from weakref import WeakValueDictionary
+
+from relay_client.engine.feed_group import FeedGroup
+
+if TYPE_CHECKING:
+    from relay_accel import Batch
+    from relay_accel._ticks import ReceiveLanes
+
+__all__ = ["ClientLanes", "open_lanes"]
+
+
+class _Lane(NamedTuple):
+    native: ReceiveLanes
+    topic: bytes
+    owner: int
+
+    def open(self, epoch: int, sequence: int, number: int) -> None:
+        self.native.open(self.topic, self.owner, epoch, sequence, number)
+
+    def close(self) -> int:
+        return self.native.close(self.topic)
+
+
+class ClientLanes:
+    """The lanes of one client's tick topics."""
+
+    def __init__(self, native: ReceiveLanes) -> None:
+        self._native = native
+        self._owners: WeakValueDictionary[int, FeedGroup] = WeakValueDictionary()
+
+    def route(self, topic: bytes, groups: Sequence[object]) -> None:
+        """Set who subscribes to a topic. Two subscriptions may expect different ticks, so they get no lane."""
+        (self._native.subscribe if groups else self._native.unsubscribe)(topic)
+        for group in groups:
+            if topic.endswith(b"|tick") and isinstance(group, FeedGroup):
+                self._owners[id(group)] = group
+                group.use_lane(topic, _Lane(self._native, topic, id(group)) if len(groups) == 1 else None)
+
+    def deliver(self, records: Batch, start: int, *, skips_foreign: bool) -> int:
+        """Deliver records up to the first that needs Python; return its index."""
+        end, runs = self._native.take(records, start, skips_foreign)
+        for owner, bodies in runs:
+            self._owners[owner].take_run(bodies)
+        return end
+
+
+def open_lanes() -> ClientLanes | None:
+    """Return lanes, or None without the accelerator."""
+    try:
+        from relay_accel._ticks import ReceiveLanes
+    except ImportError:
+        return None
+    return ClientLanes(ReceiveLanes())

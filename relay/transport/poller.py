@@ -1,0 +1,59 @@
+"""Waits for input on ZeroMQ sockets and file descriptors."""
+
+from __future__ import annotations
+
+import select
+from collections.abc import Iterable, Sequence
+
+import zmq
+from zmq.backend import Socket as _Raw
+
+from relay.transport.sockets import Socket
+
+__all__ = ["Poller"]
+
+_EVENTS, _INPUT = int(zmq.EVENTS), int(zmq.POLLIN)
+
+
+class Poller:
+    """A set of sources. One thread."""
+
+    def __init__(self, sources: Sequence[Socket | int] = ()) -> None:
+        self._poller, self._descriptors = zmq.Poller(), select.poll()
+        self._sources: dict[int, Socket | int] = {}
+        for source in sources:
+            self.add(source)
+
+    def add(self, source: Socket | int) -> None:
+        """Watch a socket or a file descriptor for input."""
+        self._poller.register(source, zmq.POLLIN)
+        descriptor = source if isinstance(source, int) else source.fileno()
+        self._descriptors.register(descriptor, select.POLLIN)
+        self._sources[descriptor] = source
+
+    def remove(self, source: Socket | int) -> None:
+        """Stop watching."""
+        self._poller.unregister(source)
+        for descriptor in [key for key, known in self._sources.items() if known == source]:
+            self._descriptors.unregister(descriptor)
+            del self._sources[descriptor]
+
+    def wait(self, timeout_ms: int, used: Iterable[Socket] | None = None) -> set[Socket | int]:
+        """Return what has input, at the latest after ``timeout_ms``.
+
+        Args:
+            used: all sockets that the last wait returned or that were used since. The others show new input on their
+                descriptors, which saves two system calls each; the result may then be empty before the timeout.
+        """
+        if used is None:
+            return {source for source, _ in self._poller.poll(timeout_ms)}
+        ready: set[Socket | int] = {socket for socket in used if _has_input(socket)}
+        for descriptor, _ in self._descriptors.poll(0 if ready else timeout_ms):
+            source = self._sources[descriptor]
+            if isinstance(source, int) or _has_input(source):
+                ready.add(source)
+        return ready
+
+
+def _has_input(socket: Socket) -> bool:
+    return bool(int(_Raw.get(socket, _EVENTS)) & _INPUT)

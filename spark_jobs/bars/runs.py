@@ -1,0 +1,89 @@
+"""Adds up tick batches by column, so that the bar engine takes a second of a ticker's trades in one call."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from operator import itemgetter
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.tick_batch import TAKER_BUY, TickRow
+from spark_jobs.bars.decode import FeedRecord, record_events
+from spark_jobs.bars.engine.accumulator import Accumulator, TradeRun
+from spark_jobs.bars.engine.values import BarTrade
+from spark_jobs.runtime.records import in_log_order, records_of
+from spark_jobs.ticks.batch_columns import BatchColumns, batch_columns, slices
+
+__all__ = ["summed_events"]
+
+
+def summed_events(records: pa.Table) -> Iterator[FeedRecord]:
+    """As :func:`~spark_jobs.bars.decode.bar_events`, with the trades of batches as runs."""
+    for part in slices(in_log_order(records)):
+        columns = batch_columns(part)
+        others = np.flatnonzero(~columns.is_decoded)
+        placed = zip(others.tolist(), records_of(part.take(others)), strict=True)
+        events = [(index, event) for index, record in placed for event in record_events(record)]
+        if len(columns.rows):
+            events += _runs(part, columns)
+        yield from map(itemgetter(1), sorted(events, key=itemgetter(0)))
+
+
+def _runs(records: pa.Table, columns: BatchColumns) -> Iterator[tuple[int, FeedRecord]]:
+    """Every bucket starts at a whole second, so a run lies in one bucket of each period."""
+    rows, record = columns.rows, columns.record
+    number, time_ns, price, amount = (np.ascontiguousarray(rows[name]) for name in TickRow._fields[:4])
+    is_cut = (np.diff(number) != 1) | (np.diff(time_ns) < 0)
+    for constant in (record, time_ns // NANOSECONDS, rows["price_decimals"], rows["amount_decimals"]):
+        is_cut |= constant[1:] != constant[:-1]
+    firsts = np.flatnonzero(np.append(True, is_cut))
+    lasts = np.append(firsts[1:], len(rows)) - 1
+    bought, (quote, fits) = amount * (rows["flags"] & TAKER_BUY), columns.quotes()
+    numbers = (
+        *(price[firsts], np.maximum.reduceat(price, firsts), np.minimum.reduceat(price, firsts), price[lasts]),
+        _sums(bought, firsts),
+        _sums(amount - bought, firsts),
+        _sums(quote, firsts) if fits.all() else np.add.reduceat(price.astype(object) * amount, firsts),
+        lasts - firsts + 1,
+    )
+    keys, partitions, offsets = (
+        records["key"].to_pylist(),
+        records["partition"].to_numpy(),
+        records["offset"].to_numpy(),
+    )
+    indexes, price_decimals, amount_decimals = (
+        record[firsts],
+        rows["price_decimals"][firsts],
+        rows["amount_decimals"][firsts],
+    )
+    for (index, partition, start), decimals, first, last, sums in zip(
+        _tuples(indexes, partitions[indexes], firsts),
+        _tuples(price_decimals, amount_decimals, price_decimals + amount_decimals),
+        _tuples(time_ns[firsts], number[firsts], offsets[indexes]),
+        _tuples(time_ns[lasts], number[lasts], offsets[indexes]),
+        _tuples(*numbers),
+        strict=True,
+    ):
+        run = TradeRun(Accumulator(*decimals, *(first, last, *sums)), partial(_trades, rows, start, sums[-1], first[2]))
+        yield index, FeedRecord(keys[index].decode(), partition, first[2], run)
+
+
+def _tuples(*columns: NDArray[Any]) -> Iterator[Any]:
+    return zip(*(column.tolist() for column in columns), strict=True)
+
+
+def _sums(values: NDArray[np.int64], firsts: NDArray[np.int64]) -> NDArray[Any]:
+    """Return exact sums: the halves cannot overflow, and Python's integers join them."""
+    high, low = (np.add.reduceat(half, firsts).astype(object) for half in (values >> 32, values & 0xFFFF_FFFF))
+    return np.asarray(high * 2**32 + low)
+
+
+def _trades(rows: NDArray[Any], start: int, count: int, offset: int) -> Iterator[BarTrade]:
+    for row in map(TickRow._make, rows[start : start + count].tolist()):
+        numbers = row.price, row.price_decimals, row.amount, row.amount_decimals
+        yield BarTrade(row.number, row.time_ns, *numbers, None, 0, bool(row.flags & TAKER_BUY), offset)

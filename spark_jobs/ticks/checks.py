@@ -1,0 +1,116 @@
+"""What makes a tick in the log valid, for the archive, bars and triggers alike."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import lru_cache
+
+from google.protobuf.message import Message
+
+from relay.errors import PeerError
+from relay.protocol.envelope import decode_record
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS
+from relay.protocol.tick_batch import BATCH_PREFIX, batch_epoch, batch_rows, tick_of_row
+from relay.protocol.tickers import parse_ticker
+from relay.protocol.times import TIME_NS_MAX
+from relay.protocol.v1 import market_pb2
+from spark_jobs.runtime.records import RawRecord
+
+__all__ = [
+    "AHEAD_NS_MAX",
+    "TICK_TIME_NS_MIN",
+    "check_tick",
+    "check_ticker",
+    "messages_of",
+    "quote_of",
+    "ticker_of",
+    "trade_number",
+]
+
+TICK_TIME_NS_MIN = 473_385_600_000_000_000
+"""1985: nothing was traded on any exchange we know before."""
+AHEAD_NS_MAX = 600 * NANOSECONDS
+"""So far an exchange's clock may be ahead of an ingestor's; a trade of far ahead would hold up all bars before it."""
+_TICKERS_MAX = 65_536
+
+
+def check_tick(tick: market_pb2.Tick, key: bytes) -> int:
+    """Return a tick's trade number.
+
+    Raises:
+        ValueError, PeerError: it cannot be true; with what was expected and what it was.
+    """
+    check_ticker(tick.ticker, key)
+    if tick.price <= 0 or tick.amount <= 0:
+        raise ValueError(f"expected price and amount above zero, got {tick.price} and {tick.amount}")
+    if tick.quote_amount < 0:
+        raise ValueError(f"expected a quote amount of zero or more, got {tick.quote_amount}")
+    if not TICK_TIME_NS_MIN <= tick.timestamp <= TIME_NS_MAX:
+        raise ValueError(f"expected a time between 1985 and 2100, got {tick.timestamp} ns")
+    published_ns = tick.stamp.published_at
+    if published_ns and tick.timestamp > published_ns + AHEAD_NS_MAX:
+        raise ValueError(f"expected a trade before it was published at {published_ns} ns, got {tick.timestamp} ns")
+    if tick.price_decimals > STORED_DECIMALS or tick.amount_decimals > STORED_DECIMALS:
+        raise ValueError(
+            f"expected at most {STORED_DECIMALS} decimals, got {tick.price_decimals} {tick.amount_decimals}"
+        )
+    if tick.received_at > INT64_MAX or tick.sequence > INT64_MAX:
+        raise ValueError("expected received_at and sequence within 63 bits")
+    number = trade_number(tick.trade_id)
+    if number < 0:
+        raise ValueError(f"expected a numeric trade id, got {tick.trade_id[:40]!r}")
+    return number
+
+
+def check_ticker(ticker: str, key: bytes) -> None:
+    """Check that a record is of the ticker that its key is: by the key it was placed, and so it stays in order.
+
+    Raises:
+        ValueError, PeerError: it is no ticker in its one form, or another than the key.
+    """
+    # Cached by key: protobuf creates the ticker string at each access, so its hash is never reused.
+    if ticker_of(key) != ticker:
+        parse_ticker(ticker)
+        raise ValueError(f"expected the ticker as the record's key, got {ticker!r} under {key[:80]!r}")
+
+
+def quote_of(tick: market_pb2.Tick) -> tuple[int | None, int]:
+    """Return a tick's quote amount and its decimals; None where price and amount have to stand for it.
+
+    That is where it was not sent, or without its decimals, or with more than a stored number can hold.
+    """
+    is_there = tick.HasField("quote_amount") and tick.HasField("quote_decimals")
+    return (
+        (tick.quote_amount, tick.quote_decimals) if is_there and tick.quote_decimals <= STORED_DECIMALS else (None, 0)
+    )
+
+
+@lru_cache(_TICKERS_MAX)
+def ticker_of(key: bytes) -> str | None:
+    """Return the ticker that a key is; None when it is none in its one form. Remembered: keys come again and again."""
+    try:
+        text = key.decode()
+        return text if str(parse_ticker(text)) == text else None
+    except (UnicodeDecodeError, PeerError):
+        return None
+
+
+def trade_number(trade_id: str) -> int:
+    """Return the id as a number, -1 when it is none."""
+    is_number = trade_id.isascii() and trade_id.isdigit() and len(trade_id) <= 18
+    return int(trade_id) if is_number else -1
+
+
+def messages_of(record: RawRecord) -> Iterator[Message]:
+    """Yield a record's message, or the ticks of a batch.
+
+    Raises:
+        EnvelopeError, ValueError: it cannot be decoded.
+    """
+    value = record.value or b""
+    if not value.startswith(BATCH_PREFIX):
+        yield decode_record(value)[1]
+        return
+    for row in batch_rows(value):
+        yield tick_of_row((record.key or b"").decode(), batch_epoch(value), row)

@@ -1,0 +1,91 @@
+"""With the accelerator's lanes and without: the same records give a subscription the same items and batches."""
+
+import random
+from concurrent.futures import Future
+
+import pyarrow as pa
+import pytest
+
+from relay.protocol.envelope import encode
+from relay.protocol.topics import parse_market_topic
+from relay.protocol.v1 import market_pb2
+from relay.transport.broadcast import record_of
+from relay_client.connection.buffer import BufferPolicy, ItemBuffer
+from relay_client.connection.dispatcher import LiveFeed, LiveFeeds
+from relay_client.engine.feed_group import FeedGroup
+from relay_client.engine.live_values import FeedRules
+from relay_client.live.batches import batches
+
+accelerator = pytest.importorskip("relay_accel")
+TICKERS = ("BTC/USDT.BINANCE", "ETH/USDT.BINANCE", "SOL/USDT.BINANCE")
+
+
+def records(chance):
+    counts, epoch = dict.fromkeys(TICKERS, 5), 7
+    while True:
+        ticker = chance.choice(TICKERS)
+        counts[ticker] += chance.choice([1] * 400 + [0, 3])
+        epoch += chance.random() < 0.001
+        tick = market_pb2.Tick(
+            trade_id=str(counts[ticker] + 1_000),
+            ticker=ticker,
+            timestamp=chance.getrandbits(60),
+            price=chance.getrandbits(chance.choice([20, 63])),
+            price_decimals=chance.randrange(19),
+            amount=chance.getrandbits(30),
+            quote_amount=chance.choice([None, 0, 12_000, 123]),
+            quote_decimals=chance.choice([0, 18, 20, 36]),
+            taker_buy=chance.random() < 0.5,
+            backfill=chance.random() < 0.01,
+            stamp={"publisher_epoch": epoch, "topic_sequence": counts[ticker]},
+        )
+        body = encode(tick)[1]
+        yield record_of(f"{ticker}|tick".encode(), body[: chance.randrange(60)] if chance.random() < 0.002 else body)
+        if chance.random() < 0.03:
+            heartbeat = market_pb2.Heartbeat(source="INGESTOR", ticker=ticker, last_trade_id=tick.trade_id)
+            yield record_of(f"{ticker}|heartbeat".encode(), encode(heartbeat)[1])
+
+
+def play(seed, *, is_native, items_max=10**6, policy=BufferPolicy.DROP_OLDEST):
+    chance, live = random.Random(seed), LiveFeeds(lambda _: Future(), lambda _: None)
+    source, (transmitter, receiver) = records(chance), accelerator.Broadcast.heap(1 << 16)
+    first, second = (LiveFeed(FeedGroup(FeedRules(is_repairing=False)), ItemBuffer(items_max, policy)) for _ in "12")
+    topics = [parse_market_topic(f"{ticker}|tick") for ticker in TICKERS[:2]]
+    for topic in topics:
+        live.add(first, topic, None, 0)
+    for step in range(200):
+        if step == 100:
+            live.add(second, topics[0], None, step * 10**8)
+        if step == 120:
+            live.remove(second, topics[:1])
+        transmitter.offer_batch([next(source) for _ in range(chance.randint(1, 30))])
+        batch = receiver.poll_batch()
+        live.take_records(batch if is_native else batch.payloads(), step * 10**8)
+        first.group.on_tick(step * 10**8)
+        live.flush()
+    assert (first.group.lane_ticks > 1_000) == is_native
+    first.end(None)
+    return first.buffer
+
+
+@pytest.mark.parametrize("policy", [BufferPolicy.DROP_OLDEST, BufferPolicy.DROP_NEWEST])
+@pytest.mark.parametrize("items_max", [77, 10**6])
+@pytest.mark.parametrize("seed", range(3))
+def test_items_and_overruns_are_the_same(seed, items_max, policy):
+    def chunks(**how):
+        buffer = play(seed, items_max=items_max, policy=policy, **how)
+        return list(iter(lambda: buffer.take(items_max=13), None))
+
+    assert chunks(is_native=True) == chunks(is_native=False)
+
+
+@pytest.mark.parametrize("is_scaled", [False, True])
+def test_batches_are_the_same(is_scaled):
+    def read(**how):
+        buffer = play(1, **how)
+        options = {"is_scaled": is_scaled, "max_rows": 101, "max_seconds": 1e6}
+        return list(batches(lambda _, count: buffer.take(items_max=count, keeps_runs=True), **options))
+
+    found = read(is_native=True)
+    pa.Table.from_batches(found).validate(full=True)
+    assert found == read(is_native=False)

@@ -1,0 +1,128 @@
+"""Every reader of the log gets from tick batches what it gets from one record for each tick."""
+
+import random
+from dataclasses import replace
+
+import pyarrow as pa
+import pytest
+
+from relay.eventlog import TICK_TOPIC, platform_topics
+from relay.eventlog.memory import MemoryEventLog
+from relay.manager.engine.replay import ReplayWanted
+from relay.manager.replays import replay
+from relay.protocol.envelope import encode_record
+from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW, TickRow, batch_rows, tick_of_row
+from relay.protocol.topics import parse_market_topic
+from relay.protocol.v1 import market_pb2
+from spark_jobs.bars.engine.values import BarRules
+from spark_jobs.bars.step import BarOrders, bars_step
+from spark_jobs.bars.wanted import WantedPeriods
+from spark_jobs.runtime.records import RECORD_SCHEMA
+from spark_jobs.ticks.decode import decode_ticks
+
+TICKERS = ("BTC/USDT.BINANCE", "ETH/USDT.BINANCE")
+START_NS, EPOCH = 1_700_000_000 * 10**9, 9
+
+
+def batch(rows):
+    return HEADER.pack(BATCH_PREFIX, EPOCH) + b"".join(ROW.pack(*row) for row in rows)
+
+
+def logs(seed):
+    """Return (key, value, offset) in both formats: with repeats, late trades, huge sums and invalid rows."""
+    chance, numbers, now_ns, batched, single = random.Random(seed), dict.fromkeys(TICKERS, 500), START_NS, [], []
+    for offset in range(80):
+        ticker, rows = chance.choice(TICKERS), []
+        numbers[ticker] += chance.choice([0] * 8 + [-20, 30])
+        for _ in range(chance.choice([0, 1, 7, 100])):
+            now_ns, numbers[ticker] = now_ns + chance.randrange(3) * 10**7, numbers[ticker] + 1
+            time_ns = now_ns - chance.choice([0] * 50 + [10**7, 3 * 10**9])
+            price = chance.randrange(1, 10**7) * (chance.random() > 0.002)
+            amount = chance.getrandbits(63 if seed % 2 else 20) + 1
+            stamp, decimals = (now_ns, numbers[ticker]), (chance.choice([2] * 40 + [3, 12]), 8)
+            rows.append(
+                TickRow(
+                    numbers[ticker],
+                    time_ns,
+                    price,
+                    amount,
+                    now_ns,
+                    *stamp,
+                    chance.choice([-1, 0, 5]),
+                    *decimals,
+                    chance.randrange(4),
+                )
+            )
+        heartbeat = encode_record(market_pb2.Heartbeat(source="INGESTOR", ticker=ticker, exchange_time_reached=now_ns))
+        batched.append((ticker.encode(), batch(rows) if rows else heartbeat, offset))
+        values = [encode_record(tick_of_row(ticker, EPOCH, row)) for row in rows] or [heartbeat]
+        single += [(ticker.encode(), value, offset) for value in values]
+    return batched, single
+
+
+def table(records):
+    rows = [(TICK_TOPIC, 0, offset, key, value, 0) for key, value, offset in records]
+    return pa.table(list(zip(*rows, strict=True)), schema=RECORD_SCHEMA)
+
+
+def archived(records):
+    rows = decode_ticks(table(records), seen_at_us=0)
+    order = [("log_offset", "ascending"), ("trade_number", "ascending")]
+    return rows.ticks.sort_by(order), set(rows.quarantine["offset"].to_pylist())
+
+
+def folded(records):
+    shard, result = bars_step(b"", BarOrders(BarRules(), WantedPeriods((1, 5)).current(), 0), table(records))
+    return shard.encode(), result
+
+
+def test_the_layout_is_pinned():
+    row = TickRow(1, 2, 3, 4, 5, 6, 7, -1, 8, 9, 3)
+    words = "".join(f"{n:02x}" + "00" * 7 for n in (9, 1, 2, 3, 4, 5, 6, 7))
+    assert batch([row]).hex() == f"0304{words}{'ff' * 8}080903"
+    assert list(batch_rows(batch([row]))) == [row]
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_archive_and_bars_are_the_same(seed):
+    batched, single = logs(seed)
+    assert archived(batched) == archived(single)
+    assert folded(batched) == folded(single)
+    assert len(folded(batched)[1].final) > 10
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_damaged_batch_is_stored_whole_or_quarantined(seed):
+    chance, records = random.Random(seed), []
+    value = batch(TickRow(n, START_NS, 5, 5, START_NS, START_NS, n, -1, 2, 2, 0) for n in range(3))
+    for offset in range(500):
+        at = chance.randrange(len(value))
+        key = chance.choice([TICKERS[0].encode()] * 20 + [None, b"\xff", b"btc"])
+        records.append((key, value[:at] + chance.randbytes(chance.choice([1] * 8 + [0, 2])) + value[at + 1 :], offset))
+    ticks, quarantined = archived([*records, (None, None, 500), (TICKERS[0].encode(), BATCH_PREFIX, 501)])
+    whole = {one["values"] for one in ticks["log_offset"].value_counts().to_pylist() if one["counts"] == 3}
+    assert whole ^ quarantined == set(range(502))
+    assert folded(records)[1].gauges.tickers == 1
+
+
+@pytest.mark.parametrize("limit", [33, 5_000])
+@pytest.mark.parametrize(
+    ("by", "first", "last"), [("time", START_NS, 2**62), ("trade_id", 520, 800), ("sequence", 520, 800)]
+)
+def test_replays_have_the_same_pages(by, first, last, limit):
+    def pages(records):
+        log = MemoryEventLog()
+        log.ensure_topics(platform_topics(prefix="", partitions=1, retention_hours=1))
+        for key, value, _ in records:
+            log.append(TICK_TOPIC, key=key, value=value)
+        wanted = ReplayWanted(parse_market_topic(f"{TICKERS[0]}|tick"), by, first, last, EPOCH, limit=limit)
+        while True:
+            answer = replay(log, TICK_TOPIC, wanted)
+            yield answer.status, list(answer.records)
+            if not answer.next_from:
+                return
+            wanted = replace(wanted, **{"cursor" if by == "time" else "first": answer.next_from})
+
+    batched, single = (list(pages(records)) for records in logs(0))
+    assert batched == single
+    assert sum(len(records) for _, records in batched) > 200
