@@ -23,6 +23,7 @@ NAMES = (
     "live_parse",
     "websocket_library",
     "live_latency",
+    "capacity",
     "sdk_ticks",
     "triggers",
     "live_bars",

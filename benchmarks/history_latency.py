@@ -75,6 +75,10 @@ def run(*, quick: bool) -> Report:
                 client.together(4)
             for together, rounds in ((1, 3),) if quick else ((1, 30), (10, 5), (100, 3)):
                 _measure(report, platform, client, together, rounds)
+            if not quick:
+                report.ratio(
+                    "p50_of_100_at_once_to_one", report.rows[-1]["p50_us"] / report.rows[0]["p50_us"], goal_max=5
+                )
             report.notes["counters of the history job"] = _picked(platform.counters("history"), "history.b")
             report.notes["requests served by the simulated exchange"] = _served(platform)
         finally:

@@ -1,11 +1,10 @@
-"""The plain consumer: ``python -m benchmarks.plain_feed URL PUBLISH_TO`` publishes each frame with its receive time."""
+"""The plain consumer: ``python -m benchmarks.plain_feed URL PUBLISH_TO`` publishes each frame with its trade's time."""
 
 from __future__ import annotations
 
 import asyncio
 import sys
 import threading
-import time
 
 import msgspec
 import zmq
@@ -16,6 +15,7 @@ __all__ = ["main"]
 
 class _Data(msgspec.Struct):
     s: str
+    T: int
 
 
 class _Message(msgspec.Struct):
@@ -27,13 +27,12 @@ class _Forward(WSListener):
         self._publisher, self._read = publisher, msgspec.json.Decoder(_Message).decode
 
     def on_ws_frame(self, transport: WSTransport, frame: WSFrame) -> None:
-        received_ns = time.time_ns()
         del transport
         if frame.msg_type != WSMsgType.TEXT:
             return
         body = frame.get_payload_as_bytes()
-        symbol = self._read(body).data.s
-        self._publisher.send_multipart((symbol.encode(), received_ns.to_bytes(8, "big"), body))
+        trade = self._read(body).data
+        self._publisher.send_multipart((trade.s.encode(), (trade.T * 1000).to_bytes(8), body))
 
 
 async def _run(url: str, publish_to: str) -> None:

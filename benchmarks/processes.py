@@ -56,7 +56,7 @@ def running(command: list[str], *, log: Path, environment: Mapping[str, str] | N
     finally:
         child.terminate()
         try:
-            child.wait(10)
+            child.wait(60)
         except subprocess.TimeoutExpired:
             child.kill()
             child.wait()

@@ -84,7 +84,7 @@ def measure_managers(report: Report, folder: Path, *, requests: int, failovers: 
     for count in (1, 3):
         with ExitStack() as stack:
             managers = _Managers(count, folder / f"managers-{count}", stack)
-            # A new leader imports its table reader in the background.
+            # A single manager imports its table reader in the background.
             time.sleep(3)
             latency = submit_many(managers.address, requests, in_flight=1)
             medians[count] = latency.p_us(50)

@@ -5,13 +5,8 @@
 
 from __future__ import annotations
 
-import io
 import os
-import shutil
 import statistics
-import subprocess
-import sys
-import tarfile
 import tempfile
 import threading
 import time
@@ -27,7 +22,8 @@ from pyspark.sql import functions as f
 from benchmarks.job_costs import threshold_triggers
 from benchmarks.job_world import JobWorld, pulling
 from benchmarks.live_bars import pulled_bar
-from benchmarks.processes import RELAY, ROOT
+from benchmarks.processes import RELAY
+from benchmarks.release import RELEASE, install_release
 from benchmarks.report import Latency, Report
 from benchmarks.spark_batches import BatchTiming, TimedJob
 from benchmarks.tick_log import TickLog
@@ -47,7 +43,6 @@ from tests.support.spark import session_on
 
 __all__ = ["run"]
 
-_RELEASE = "bbf3c65"
 _SECOND_NS = 10**9
 _TICKERS, _RATE, _PERIODS = 200, 5_000, (1, 60)
 _Start = Callable[..., TimedJob]
@@ -179,8 +174,8 @@ def _rebuild(report: Report, session: SparkSession, archive: JobSettings, ticks:
 
 def _latency(report: Report, kafka: RunningKafka, folder: Path, *, quick: bool) -> None:
     programs, p95 = {"current": RELAY}, {}
-    if (released := _released_program(folder / "release")) is not None:
-        programs["0.1.0"] = released
+    if (released := install_release(folder / "release")) is not None:
+        programs["0.1.0"] = ["env", *map("=".join, released.items()), *RELAY]
     for version, program in programs.items():
         world = JobWorld(kafka, folder / version, bars_periods=_PERIODS)
         with closing(world.log), world.driver("history", "ticks", "bars", "triggers", program=program):
@@ -190,7 +185,7 @@ def _latency(report: Report, kafka: RunningKafka, folder: Path, *, quick: bool) 
     if p95.get("0.1.0") and p95["current"]:
         report.ratio("final_p95_to_0.1.0", p95["current"] / p95["0.1.0"], goal_max=1.1)
     else:
-        report.notes["latency"] = f"not compared; that needs final bars from both, and a clone with commit {_RELEASE}"
+        report.notes["latency"] = f"not compared; that needs final bars from both, and a clone with commit {RELEASE}"
 
 
 def _final_bars(world: JobWorld, *, rate: int, seconds: int) -> Latency:
@@ -207,17 +202,3 @@ def _final_bars(world: JobWorld, *, rate: int, seconds: int) -> Latency:
         stopping.set()
         thread.join()
     return latency
-
-
-def _released_program(folder: Path) -> list[str] | None:
-    """Unpack the released jobs from the repository's history; return the command line that stands for ``relay``."""
-    archive = subprocess.run(
-        ["git", "archive", _RELEASE, "relay", "spark_jobs"], cwd=ROOT, capture_output=True, check=False
-    )
-    if archive.returncode:
-        return None
-    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
-        files.extractall(folder, filter="data")
-    shutil.copytree(ROOT / "relay" / "protocol" / "v1", folder / "relay" / "protocol" / "v1", dirs_exist_ok=True)
-    code = "import sys; sys.path.insert(0, sys.argv[1]); from spark_jobs.cli import command; command(sys.argv[3:])"
-    return [sys.executable, "-c", code, str(folder)]

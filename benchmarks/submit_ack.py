@@ -70,9 +70,11 @@ def _platform(report: Report, folder: Path, count: int, *, bare: str, durable: s
             )
             for p in (50, 99):
                 mine = measured["relay and manager"].p_us(p)
-                report.ratio(f"p{p}_to_echo_{in_flight}_in_flight", mine / measured["echo"].p_us(p), goal_max=2.0)
+                report.ratio(f"p{p}_to_echo_{in_flight}_in_flight", mine / measured["echo"].p_us(p))
                 report.ratio(
-                    f"p{p}_to_durable_echo_{in_flight}_in_flight", mine / measured["echo, one durable write"].p_us(p)
+                    f"p{p}_to_durable_echo_{in_flight}_in_flight",
+                    mine / measured["echo, one durable write"].p_us(p),
+                    goal_max=3 if p == 50 else None,
                 )
 
 

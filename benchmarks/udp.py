@@ -126,7 +126,7 @@ def _subscriber(opened: ExitStack, address: str, group: str, epoch: int) -> UdpR
     demand.connect(address)
     demand.subscribe(f"@{TICKER}|tick")
     reader = opened.enter_context(closing(UdpReader(group, relay_epoch=epoch, relay_host="127.0.0.1")))
-    wait_for(lambda: reader.state() is SourceState.LIVE and reader.take(), what="the first tick")
+    wait_for(lambda: reader.state() is SourceState.LIVE and reader.take_batch(), what="the first tick")
     return reader
 
 
@@ -134,7 +134,7 @@ def _read(readers: Sequence[UdpReader], seconds: float) -> float:
     """Return the ticks that each received."""
     ticks, end = 0, time.monotonic() + seconds
     while time.monotonic() < end:
-        ticks += sum(len(reader.take()) for reader in readers)
+        ticks += sum(len(reader.take_batch()) for reader in readers)
         time.sleep(0.001)
     return ticks / len(readers)
 

@@ -1,0 +1,42 @@
+"""Version 0.1.0 from the repository's history, as a baseline."""
+
+from __future__ import annotations
+
+import io
+import os
+import subprocess
+import sys
+import tarfile
+from pathlib import Path
+
+from benchmarks.processes import ROOT
+
+__all__ = ["RELEASE", "install_release"]
+
+RELEASE = "bbf3c65"
+
+
+def install_release(folder: Path) -> dict[str, str] | None:
+    """Install its Python packages; return the environment that selects them, or None if the clone lacks the commit.
+
+    It shares this checkout's dependencies and accelerator.
+    """
+    archive = subprocess.run(["git", "archive", RELEASE], cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        return None
+    source, site, tools = folder / "source", folder / "site", Path(sys.executable).parent
+    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
+        files.extractall(source, filter="data")
+    options = [
+        "-q",
+        "--no-deps",
+        "--no-sources",
+        "--no-build-isolation",
+        f"--python={sys.executable}",
+        f"--target={site}",
+    ]
+    path = {"PATH": f"{tools}{os.pathsep}{os.environ['PATH']}"}
+    subprocess.run(
+        [tools / "uv", "pip", "install", *options, source, source / "clients/python"], env=os.environ | path, check=True
+    )
+    return {"PYTHONPATH": str(site), "PYTHONSAFEPATH": "1"}

@@ -1,0 +1,100 @@
+"""Consumers of the rendered exchange, each a process: ``tick_consumers.py KIND ADDRESS SYMBOL...``.
+
+For each line of input, one prints the ticks that it has received and their latency since the last line, counted from
+the time at which each was scheduled. It imports nothing of this folder, because it also runs on version 0.1.0.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import sys
+import threading
+import time
+from collections.abc import Callable, Sequence
+
+__all__: list[str] = []
+
+
+class _Tally:
+    def __init__(self) -> None:
+        self.ticks = 0
+        self.ages_ns: list[int] = []
+        self.is_ready: Callable[[], bool] = lambda: False
+
+    def add(self, scheduled_ns: int, count: int = 1) -> None:
+        self.ages_ns.append(time.time_ns() - scheduled_ns)
+        self.ticks += count
+
+    def answer(self) -> None:
+        for _ in sys.stdin:
+            ages, self.ages_ns = self.ages_ns or [0], []
+            ages = sorted(ages[:: len(ages) // 20_000 + 1])
+            latency = {f"p{p}_us": ages[len(ages) * p // 100] // 1000 for p in (50, 99)}
+            sys.stdout.write(json.dumps({"ticks": self.ticks, "is_ready": self.is_ready(), **latency}) + "\n")
+            sys.stdout.flush()
+        os._exit(0)
+
+
+def _sdk(tally: _Tally, address: str, symbols: Sequence[str], *, transport: str, in_batches: bool) -> None:
+    from relay_client import Client, ClientSettings, Tick
+
+    ports = dict(zip(("request_port", "subscribe_port"), address.split(","), strict=True))
+    with Client(settings=ClientSettings.model_validate(ports | {"transport": transport})) as client:
+        feed = client.subscribe([f"{symbol}.BINANCE" for symbol in symbols], timeout=300, numbers="scaled")
+        tally.is_ready = lambda: feed.transport == transport and {*map(str.upper, feed.states.values())} == {"UP"}
+        for batch in feed.batches(max_seconds=0.1) if in_batches else ():
+            tally.add(batch["time"][-1].value, len(batch))
+        for tick in feed:
+            if isinstance(tick, Tick):
+                tally.add(tick.time_ns)
+
+
+def _plain(tally: _Tally, address: str) -> None:
+    import zmq
+
+    socket = zmq.Context().socket(zmq.SUB)
+    socket.rcvhwm = 1_000_000
+    socket.subscribe(b"")
+    socket.connect(address)
+    tally.is_ready = lambda: True
+    while True:
+        tally.add(int.from_bytes(socket.recv_multipart()[1]))
+
+
+async def _ccxt(tally: _Tally, address: str, symbols: Sequence[str]) -> None:
+    import ccxt.pro
+
+    exchange = ccxt.pro.binance({"enableRateLimit": False, "options": {"streamLimits": {"spot": 1}}})
+    # With these as its only addresses and markets, it contacts nothing else.
+    exchange.urls["api"] = {"ws": {"spot": address}}
+    exchange.streaming = exchange.streaming | {"keepAlive": 10**9}
+    kind = {"type": "spot", "spot": True, "quote": "USDT", "contract": False, "option": False}
+    ids = {symbol: symbol.replace("/", "") for symbol in symbols}
+    exchange.set_markets(
+        [{"id": i, "lowercaseId": i.lower(), "symbol": s, "base": s[:5], **kind} for s, i in ids.items()]
+    )
+
+    async def watch(symbol: str) -> None:
+        while True:
+            if trades := await exchange.watch_trades(symbol):
+                tally.add(trades[-1]["timestamp"] * 1000, len(trades))
+
+    tally.is_ready = lambda: any(len(one.subscriptions) >= len(symbols) for one in [*exchange.clients.values()])
+    await asyncio.gather(*map(watch, symbols))
+
+
+def _main(kind: str, address: str, *symbols: str) -> None:
+    tally = _Tally()
+    threading.Thread(target=tally.answer, daemon=True).start()
+    if kind == "plain":
+        _plain(tally, address)
+    elif kind == "ccxt":
+        asyncio.run(_ccxt(tally, address, symbols))
+    else:
+        _sdk(tally, address, symbols, transport=kind[:3], in_batches=kind.endswith("batches"))
+
+
+if __name__ == "__main__":
+    _main(*sys.argv[1:])

@@ -1,0 +1,126 @@
+"""The paths from the rendered exchange to a consumer that ``capacity`` and ``live_latency`` compare."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import psutil
+
+from benchmarks.processes import RELAY, cpu_seconds, endpoint, peer, running, wait_for
+from benchmarks.rendered_exchange import rendered_exchange
+from relay.supervisor.data_folder import read_state
+from relay.supervisor.settings import Ports
+
+__all__ = ["TickPath"]
+
+_RELEASED_PORTS = (
+    "request subscribe fast_path manager_publish manager_request notification work kafka kafka_controller simulation "
+    "gateway_status manager_status ingestor_status history_status"
+)
+
+
+class TickPath(ExitStack):
+    """An exchange of its own, and the processes behind it.
+
+    Attributes:
+        processes: by name; each counts with its children.
+    """
+
+    def __init__(self, tickers: int) -> None:
+        super().__init__()
+        self._folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
+        self.exchange = self.enter_context(rendered_exchange(tickers, self._folder))
+        self.processes: dict[str, psutil.Process] = {}
+        self._url = f"ws://127.0.0.1:{self.exchange.port}"
+        self._address, self._jobs_url, self._release = f"{self._url}/ws", "", dict[str, str]()
+
+    def start_platform(self, release: Mapping[str, str] | None = None) -> None:
+        """Run ``relay up``: this checkout's, or that which an environment selects."""
+        self._release = dict(release or {})
+        names = _RELEASED_PORTS.split() if release else Ports.model_fields
+        ports = {name: endpoint().rpartition(":")[2] for name in names}
+        environment = {f"RELAY_UP_PORTS__{name.upper()}": port for name, port in ports.items()} | {
+            "RELAY_UP_DATA_FOLDER": str(self._folder / "data"),
+            "RELAY_UP_EXCHANGES": '["BINANCE"]',
+            "RELAY_INGESTOR_BINANCE_BASE_URL": f"http://127.0.0.1:{self.exchange.port}",
+            "RELAY_INGESTOR_BINANCE_SOCKET_URL": self._url,
+            "RELAY_INGESTOR_OTHER_REALTIME_SLOTS": str(len(self.exchange.symbols)),
+        }
+        command = [*RELAY, "up", "--no-first-request"]
+        self.enter_context(running(command, log=self._folder / "up.log", environment=environment | self._release))
+        self._address = f"{ports['request']},{ports['subscribe']}"
+        self._jobs_url = f"http://127.0.0.1:{ports['history_status']}/status"
+        wait_for(lambda: self._jobs().get("ready"), what="the platform", within_s=300)
+        parts = (read_state(self._folder / "data") or {})["parts"]
+        self.processes |= {p["name"]: psutil.Process(p["pid"]) for p in parts if p["pid"] and p["name"] != "simulation"}
+
+    def start_proxy(self) -> None:
+        """Run a plain consumer that publishes through libzmq's proxy."""
+        incoming, self._address = endpoint(), endpoint()
+        streams = "/".join(f"{symbol.replace('/', '').lower()}@trade" for symbol in self.exchange.symbols)
+        feed = [sys.executable, "-m", "benchmarks.plain_feed", f"{self._url}/stream?streams={streams}", incoming]
+        self.processes["gateway"] = self.enter_context(peer("proxy", incoming, self._address, folder=self._folder))
+        self.processes["ingestor"] = self.enter_context(running(feed, log=self._folder / "feed.log"))
+
+    @contextmanager
+    def consumer(self, kind: str) -> Iterator[None]:
+        """Run one of :mod:`benchmarks.tick_consumers`."""
+        script = Path(__file__).with_name("tick_consumers.py")
+        with subprocess.Popen(
+            [sys.executable, "-P", script, kind, self._address, *self.exchange.symbols],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            env=os.environ | self._release,
+        ) as self._consumer:
+            self.processes["client"] = psutil.Process(self._consumer.pid)
+            wait_for(lambda: self.received()["is_ready"], what=f"the {kind} consumer", within_s=300)
+            # Plain sockets and ccxt do not tell when their subscriptions are in effect.
+            time.sleep(1)
+            yield
+            self.exchange.set_rate(0)
+
+    def received(self) -> dict[str, int]:
+        """Return the consumer's tick count, and its latency since the last call."""
+        print(file=self._consumer.stdin, flush=True)
+        return dict(json.loads(next(iter(self._consumer.stdout or ()))))
+
+    def job_counters(self) -> Mapping[str, int] | None:
+        """Return the counters of the Spark jobs; None on a path that stores nothing."""
+        return self._jobs().get("counters", {}) if self._jobs_url else None
+
+    def cpu_seconds(self) -> dict[str, float]:
+        """Return the CPU time of each process."""
+        used = dict.fromkeys(self.processes, 0.0)
+        for name, process in self._trees():
+            with suppress(psutil.Error):
+                used[name] += cpu_seconds(process)
+        return used
+
+    def memory_mib(self) -> dict[str, int]:
+        """Return the proportional set size of each process."""
+        used = dict.fromkeys(self.processes, 0)
+        for name, process in self._trees():
+            with suppress(psutil.Error):
+                used[name] += process.memory_full_info().pss >> 20
+        return used
+
+    def _trees(self) -> list[tuple[str, psutil.Process]]:
+        return [(name, one) for name, top in self.processes.items() for one in (top, *top.children(recursive=True))]
+
+    def _jobs(self) -> dict[str, Any]:
+        try:
+            with urllib.request.urlopen(self._jobs_url, timeout=30) as answer:
+                return dict(json.load(answer))
+        except OSError:
+            return {}
