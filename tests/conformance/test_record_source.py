@@ -12,6 +12,7 @@ import zmq
 
 from relay.transport import BroadcastReader, ClientBroadcast, Poller
 from relay.transport.broadcast import record_of, split_record
+from relay.transport.forwarder import open_forwarder
 from relay.transport.source import RecordSource, SocketReader, SourceState
 from relay.transport.udp import UdpPublisher, UdpReader
 from tests.support.accelerator import accelerator
@@ -36,7 +37,7 @@ class Link:
         return found
 
 
-def over_tcp(opened):
+def over_tcp(opened, native=None):
     context, address = zmq.Context(), f"tcp://{HOST}:{free_port()}"
     opened.callback(context.destroy, 0)
     publisher, subscriber = context.socket(zmq.XPUB), context.socket(zmq.SUB)
@@ -45,7 +46,9 @@ def over_tcp(opened):
     subscriber.connect(address)
     subscriber.subscribe(TOPIC)
     publisher.recv()
-    return Link(SocketReader(subscriber), lambda record: publisher.send_multipart(split_record(record)), publisher)
+    return Link(
+        SocketReader(subscriber, native), lambda record: publisher.send_multipart(split_record(record)), publisher
+    )
 
 
 def over_broadcast(opened, kind, folder):
@@ -62,10 +65,13 @@ def over_broadcast(opened, kind, folder):
     return Link(reader, broadcast.transmitter.offer, udp)
 
 
-@pytest.fixture(params=["tcp", *BROADCASTS])
+@pytest.fixture(params=["tcp", "native tcp", *BROADCASTS])
 def link(request, tmp_path):
     with ExitStack() as opened:
-        made = over_tcp(opened) if request.param == "tcp" else over_broadcast(opened, request.param, str(tmp_path))
+        native = open_forwarder() if request.param == "native tcp" else None
+        made = (
+            over_tcp(opened, native) if "tcp" in request.param else over_broadcast(opened, request.param, str(tmp_path))
+        )
         opened.callback(made.source.close)
         wait_until(lambda: made.source.state() is SourceState.LIVE, what="the source to be live")
         yield made
