@@ -24,6 +24,7 @@ from relay.protocol.envelope import encode
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.transport import (
     SendOutcome,
+    Socket,
     Waker,
     new_context,
     pin_loop,
