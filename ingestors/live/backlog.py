@@ -15,6 +15,8 @@ __all__ = ["FrameBacklog", "FrameHandler"]
 
 _SLICE_BYTES = 128 * 1024
 """Processed in one turn of the loop: about four hundred JSON trades."""
+_DISCOUNT_BYTES = 280
+"""Most of what the shortest real trade message is charged."""
 _OVERHEAD_BYTES = 144
 """Memory of a waiting frame beside its payload."""
 
@@ -55,6 +57,10 @@ class FrameBacklog:
         if self.size_bytes > self._bytes_max and not self.is_full:
             self.is_full = True
             self._set_reading(False)
+
+    def discount(self, frames: int) -> None:
+        """Lengthen the slice for frames that took little time."""
+        self._credit = min(self._credit + frames * _DISCOUNT_BYTES, _SLICE_BYTES)
 
     def clear(self) -> None:
         """Drop what waits."""

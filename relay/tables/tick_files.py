@@ -87,8 +87,9 @@ class TickFileWriter:
         locations = load_location_provider(self.metadata.location, properties)
         output = io.new_output(locations.new_data_location(f"{uuid.uuid4()}.parquet", partition))
         options, footers = iceberg._get_parquet_writer_kwargs(properties), list[pq.FileMetaData]()
+        fields = iceberg.schema_to_pyarrow(schema)
+        rows = fitted(rows, pa.schema(f.with_type(pa.string()) if f.type == pa.large_string() else f for f in fields))
         with output.create() as stream:
-            rows = fitted(rows, iceberg.schema_to_pyarrow(schema))
             pq.write_table(rows, stream, use_dictionary=_FEW_VALUES, metadata_collector=footers, **options)
         statistics = iceberg.data_file_statistics_from_parquet_metadata(
             footers[0], iceberg.compute_statistics_plan(schema, properties), iceberg.parquet_path_to_id_mapping(schema)
