@@ -278,6 +278,31 @@ services:
       resources:
         limits: {cpus: "1", memory: 512M}
 
+  reader:
+    <<: *platform
+    command: [reader]
+    environment:
+      RELAY_READER_ENDPOINT: tcp://0.0.0.0:5562
+      # Safe only while the port is published on 127.0.0.1.
+      RELAY_READER_TRUSTED_NETWORK: "true"
+      RELAY_READER_STATUS_ADDRESS: 0.0.0.0
+      RELAY_READER_CATALOG_URI: postgresql+psycopg2://reader:${CATALOG_READER_PASSWORD:-local-only-reader}@catalog:5432/lake
+      RELAY_READER_CATALOG_PROPERTIES: *reader-properties
+      RELAY_READER_WAREHOUSE: s3://lake/warehouse
+      RELAY_READER_SHARED_MEMORY: /run/market-relay
+    volumes: [*memory]
+    networks: [inside, edge]
+    ports: ["127.0.0.1:${READER_PORT:-5562}:5562"]
+    depends_on:
+      history: {condition: service_healthy}
+      reader-account: {condition: service_completed_successfully}
+    healthcheck:
+      <<: *healthy
+      test: [CMD, healthy, "http://127.0.0.1:9562/health"]
+    deploy:
+      resources:
+        limits: {cpus: "2", memory: 1G}
+
   gateway:
     <<: *platform
     command: [gateway]
@@ -285,11 +310,15 @@ services:
       RELAY_GATEWAY_REQUEST_ENDPOINT: tcp://0.0.0.0:5559
       RELAY_GATEWAY_SUBSCRIBE_ENDPOINT: tcp://0.0.0.0:5558
       RELAY_GATEWAY_FAST_PATH_ENDPOINT: tcp://0.0.0.0:5556
+      # The same number inside and outside, because the gateway announces the port that it binds.
+      RELAY_GATEWAY_EVENTS_ENDPOINT: tcp://0.0.0.0:${EVENTS_PORT:-5571}
+      RELAY_GATEWAY_TRUSTED_NETWORK: "true"
       RELAY_GATEWAY_MANAGER_PUBLISH_ENDPOINT: tcp://manager:5557
       RELAY_GATEWAY_MANAGER_REQUEST_ENDPOINT: tcp://manager:5560
       RELAY_GATEWAY_STATUS_ADDRESS: 0.0.0.0
       # What clients are told: addresses as they are reached from outside, never a secret.
       RELAY_GATEWAY_CATALOG_URI: postgresql+psycopg2://${PUBLIC_HOST:-127.0.0.1}:${CATALOG_PORT:-5432}/lake
+      RELAY_GATEWAY_READERS: '["tcp://*:${READER_PORT:-5562}"]'
       RELAY_GATEWAY_WAREHOUSE: s3://lake/warehouse
       RELAY_GATEWAY_OBJECT_STORE_ENDPOINT: http://${PUBLIC_HOST:-127.0.0.1}:${S3_PORT:-7070}
       RELAY_GATEWAY_SHARED_MEMORY: /run/market-relay
@@ -298,6 +327,7 @@ services:
     ports:
       - "127.0.0.1:${SUBSCRIBE_PORT:-5558}:5558"
       - "127.0.0.1:${REQUEST_PORT:-5559}:5559"
+      - "127.0.0.1:${EVENTS_PORT:-5571}:${EVENTS_PORT:-5571}"
     depends_on:
       manager: {condition: service_healthy}
     healthcheck:
@@ -318,12 +348,10 @@ services:
       RELAY_WEB_STATUS_URLS: >-
         {"kafka": "tcp://kafka:9092", "catalog": "tcp://catalog:5432", "objects": "tcp://objects:7070",
         "history": "http://history:9105/status", "manager": "http://manager:9560/status",
-        "gateway": "http://gateway:9101/status", "ingestor": "http://ingestor:9567/status"}
+        "gateway": "http://gateway:9101/status", "ingestor": "http://ingestor:9567/status",
+        "reader": "http://reader:9562/status"}
       RELAY_CLIENT_HOST: gateway
-      RELAY_CLIENT_CATALOG_URI: postgresql+psycopg2://catalog:5432/lake
-      RELAY_CLIENT_CATALOG_USER: reader
-      RELAY_CLIENT_CATALOG_PASSWORD: ${CATALOG_READER_PASSWORD:-local-only-reader}
-      RELAY_CLIENT_CATALOG_PROPERTIES: *reader-properties
+      RELAY_CLIENT_READER_ENDPOINT: tcp://reader:5562
       RELAY_CLIENT_SHARED_MEMORY: /run/market-relay
     volumes: [*memory]
     networks: [inside, edge]

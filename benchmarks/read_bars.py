@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import os
+import socket
+import subprocess
 import tempfile
 import time
 from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
@@ -16,6 +21,7 @@ from benchmarks.bars import BASE_NS, MINUTE_NS, TICKER, bar_rows
 from benchmarks.report import Report
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import request_pb2
+from relay.supervisor.plan import RELAY
 from relay.tables import TableSettings
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import NAMESPACE, OHLC_TABLE
@@ -33,13 +39,14 @@ def run(*, quick: bool) -> Report:
     report = Report(
         "read_bars",
         "How long does reading a million bars through the SDK take, against pyarrow on the same Parquet files?",
-        layout="one process: relay_client's tables and result, PyIceberg and pyarrow within; a warm page cache",
+        layout="the SDK with PyIceberg and pyarrow within; `relay reader` over loopback; a warm page cache",
         durability="nothing is written while it is measured",
     )
     with tempfile.TemporaryDirectory() as folder:
         where = TableSettings(f"sqlite:///{folder}/catalog.db", f"file://{folder}/warehouse")
         store_bars(where, count)
         _measure(report, where, count, rounds=1 if quick else 7)
+        _measure_reader(report, where, count, rounds=1 if quick else 7)
     return report
 
 
@@ -94,6 +101,43 @@ def _measure(report: Report, where: TableSettings, count: int, *, rounds: int) -
     ):
         report.ratio(f"{kind}_to_pyarrow", taken[mine] / taken[theirs], goal_max=1.5)
     report.notes["files"] = f"{len(paths)} Parquet files"
+
+
+def _measure_reader(report: Report, where: TableSettings, count: int, *, rounds: int) -> None:
+    from relay.tables.reader import open_tables
+    from relay_client.common.remote_tables import RemoteTables
+    from relay_client.common.settings import ClientSettings
+
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        endpoint = f"tcp://127.0.0.1:{free.getsockname()[1]}"
+    given = {"ENDPOINT": endpoint, "CATALOG_URI": where.catalog_uri, "WAREHOUSE": where.warehouse, "STATUS_PORT": "0"}
+    environment = os.environ | {f"RELAY_READER_{name}": value for name, value in given.items()}
+
+    def read(tables: Any) -> pa.Table:
+        return tables.read_bars_since(TICKER, 60, within=Range(BASE_NS, BASE_NS + count * MINUTE_NS))[0]
+
+    with (
+        subprocess.Popen([*RELAY, "reader"], env=environment, stderr=subprocess.DEVNULL) as reader,
+        closing(RemoteTables([endpoint], ClientSettings())) as remote,
+        closing(open_tables(where)) as direct,
+    ):
+        try:
+            if not read(remote).equals(read(direct)):
+                raise RuntimeError("the reader returned other bars than a direct read")
+            pairs = [(_median(lambda: read(remote), 1), _median(lambda: read(direct), 1)) for _ in range(rounds)]
+            status = Path(f"/proc/{reader.pid}/status").read_text()
+        finally:
+            reader.terminate()
+    remote_s, direct_s = (sorted(side)[rounds // 2] for side in zip(*pairs, strict=True))
+    peak_mib = int(status.partition("VmHWM:")[2].split()[0]) // 1024
+    report.add(
+        "SDK to Arrow, through the reader",
+        seconds=round(remote_s, 3),
+        rows_per_second=int(count / remote_s),
+        peak_mib=peak_mib,
+    )
+    report.ratio("reader_to_direct", remote_s / direct_s, goal_max=1.5)
+    report.ratio("reader_peak_to_1_gib", peak_mib / 1024, goal_max=1.0)
 
 
 def _paths(where: TableSettings) -> list[str]:

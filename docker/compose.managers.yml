@@ -45,7 +45,8 @@ services:
         {"kafka": "tcp://kafka:9092", "catalog": "tcp://catalog:5432", "objects": "tcp://objects:7070",
         "history": "http://history:9105/status", "manager": "http://manager:9560/status",
         "manager-2": "http://manager-2:9560/status", "manager-3": "http://manager-3:9560/status",
-        "gateway": "http://gateway:9101/status", "ingestor": "http://ingestor:9567/status"}
+        "gateway": "http://gateway:9101/status", "ingestor": "http://ingestor:9567/status",
+        "reader": "http://reader:9562/status"}
 
   ingestor: *ingestor
   ingestor-live: *ingestor

@@ -1,4 +1,4 @@
-# Scrapes `relay up`. In containers the targets are gateway:9101, manager:9560, ingestor:9567 and history:9105.
+# Scrapes `relay up`. In containers the targets are gateway:9101, manager:9560, ingestor:9567, reader:9562 and history:9105.
 global: {scrape_interval: 15s, evaluation_interval: 15s}
 rule_files: [alerts.yml]
 scrape_configs:
@@ -8,3 +8,4 @@ scrape_configs:
       - {targets: ["127.0.0.1:5591"], labels: {process: manager}}
       - {targets: ["127.0.0.1:5592"], labels: {process: ingestor}}
       - {targets: ["127.0.0.1:5593"], labels: {process: history}}
+      - {targets: ["127.0.0.1:5594"], labels: {process: reader}}

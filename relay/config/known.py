@@ -18,6 +18,7 @@ APPLICATIONS = {
     "gateway": "relay.gateway.settings:GatewaySettings",
     "up": "relay.supervisor.settings:UpSettings",
     "manager": "relay.manager.settings:ManagerSettings",
+    "reader": "relay.reader.settings:ReaderSettings",
     "ingestor": "ingestors.settings:IngestorSettings",
     "job": "spark_jobs.runtime.settings:JobSettings",
     "client": "relay_client.common.settings:ClientSettings",

@@ -13,6 +13,7 @@ import structlog
 from relay.errors import SettingsError
 from relay.gateway.descriptors import OWN_DESCRIPTORS, allow_descriptors
 from relay.gateway.engine.router import GatewayEngine, GatewayFacts
+from relay.gateway.events import EventPort
 from relay.gateway.loop import GatewayLoop
 from relay.gateway.settings import GatewaySettings
 from relay.observability import StatusServer, new_counters, watch_parent
@@ -58,9 +59,13 @@ def _run(settings: GatewaySettings, parent_pid: int | None, opened: ExitStack) -
     udp = _open_udp(settings, relay_epoch, broadcast)
     if udp is not None:
         opened.callback(udp.close)
+    events = EventPort(settings, counters, stopping.set)
+    opened.callback(events.close)
     facts = GatewayFacts(
         relay_epoch=relay_epoch,
         source_id=settings.source_id,
+        events_port=events.port,
+        readers=settings.readers,
         catalog_uri=settings.catalog_uri,
         catalog_name=settings.catalog_name,
         warehouse=settings.warehouse,

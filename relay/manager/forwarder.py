@@ -28,6 +28,7 @@ class NotificationForwarder:
         publisher: where messages go.
         mark: called with the job id of each hint.
         fired: called with the trigger id of each firing and when it was made, nanoseconds; None when it does not say.
+        notify: called with each firing.
         limits: bounds of a message.
         counters: of the process.
     """
@@ -38,11 +39,12 @@ class NotificationForwarder:
         publisher: Publisher,
         mark: Callable[[str], None],
         fired: Callable[[str, int | None], None],
+        notify: Callable[[trigger_pb2.CEPTriggerEvent], None] = lambda _: None,
         limits: EnvelopeLimits,
         counters: Counters,
     ) -> None:
         self._publisher = publisher
-        self._mark, self._fired = mark, fired
+        self._mark, self._fired, self._notify = mark, fired, notify
         self._limits = limits
         self._counters = counters
 
@@ -61,6 +63,7 @@ class NotificationForwarder:
         if isinstance(envelope.message, trigger_pb2.CEPTriggerEvent):
             self._counters.add("manager.triggers.events")
             self._fired(envelope.message.trigger_id, envelope.message.stamp.published_at or None)
+            self._notify(envelope.message)
         self._counters.add("manager.notifications.forwarded")
         self._publisher.publish(topic, envelope.body, now_ns=now_ns)
 

@@ -7,12 +7,17 @@ from typing import Protocol
 
 from relay.manager.engine.commands import Change
 from relay.manager.engine.model import StoredOutcome, StoredRequest, StoredState
+from relay.manager.inbox_table import InboxTable
 
 __all__ = ["JobStore"]
 
 
 class JobStore(Protocol):
     """Jobs, requests and outcomes. One thread at a time; every method raises ``StorageError`` when the disk fails."""
+
+    @property
+    def inbox(self) -> InboxTable:
+        """Reads of the user events; they are changed through :meth:`commit`."""
 
     def load(self) -> StoredState:
         """Return what is unfinished, and the exchanges that were ever offered."""

@@ -25,8 +25,10 @@ from relay.manager.engine.triggers import TriggerRegistry
 from relay.manager.engine.work import WorkEngine, is_sound
 from relay.manager.executor import CommandExecutor
 from relay.manager.forwarder import NotificationForwarder
+from relay.manager.inbox import Inbox
 from relay.manager.log_watch import LogWatch
 from relay.manager.lookups import Answered, Failed, JobsQuestion, Result, TableLookups
+from relay.manager.notifier import TriggerNotifier
 from relay.manager.ports import JobStore
 from relay.manager.publisher import Publisher
 from relay.manager.replays import ReplayService
@@ -123,6 +125,8 @@ class ManagerService:
             confirm=leadership.confirm if leadership else None,
             counters=counters,
         )
+        self._inbox = Inbox(settings, store, self._executor.answer, counters)
+        self._notifier = TriggerNotifier(settings, pool, self._inbox, now_ns)
         self._is_reading_tables = False
         self._next_reconcile_ns = self._next_heartbeat_ns = self._next_prune_ns = 0
         self._exchanges = set(settings.exchanges)
@@ -189,6 +193,7 @@ class ManagerService:
             publisher=self._publisher,
             mark=self._table.mark,
             fired=self._triggers.mark_fired,
+            notify=self._notifier.on_firing,
             limits=self._limits,
             counters=self._counters,
         )
@@ -201,6 +206,7 @@ class ManagerService:
 
     def on_requests(self, messages: Sequence[Sequence[bytes]], *, now_ns: int) -> None:
         """Handle messages of relays; all of them are stored by one commit."""
+        messages = self._inbox.serve(messages, now_ns)
         self._execute([c for frames in messages for c in self._handler.handle(frames, now_ns=now_ns)], now_ns=now_ns)
 
     def on_work(self, messages: Sequence[Sequence[bytes]], *, now_ns: int) -> None:
@@ -286,6 +292,8 @@ class ManagerService:
             self._lookups.ask(JobsQuestion(tuple(jobs), self._log_watch.latest))
         self._run_periodic(now_ns=now_ns)
         self._control.tick(now_ns)
+        self._inbox.tick(now_ns)
+        self._notifier.tick(self._triggers.notified, now_ns)
         for read in self._startup_reads.values():
             read.tick(now_ns)
 

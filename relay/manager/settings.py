@@ -126,10 +126,16 @@ class ManagerSettings(PartSettings):
     """Alias of ``triggers_republish_seconds``."""
     trigger_expiry_grace_seconds: int = Field(default=600, ge=0, le=7 * 86_400)
     """How long an expired trigger still receives late ticks from before its expiry."""
+    inbox_events_max: int = Field(default=100_000, ge=1)
+    """Most stored events of one user; acknowledged ones make room for new ones."""
+    inbox_bytes_max: int = Field(default=32 * 1024 * 1024, ge=128 * 1024)
+    """Most bytes of one user's stored events."""
+    inbox_total_bytes_max: int = Field(default=96 * 1024 * 1024, ge=128 * 1024)
+    """Most bytes of all users' events; a cluster holds them in memory while it takes a snapshot."""
     repair_jobs_max: int = Field(default=1_000, ge=0, le=100_000)
     """Most jobs, of up to 1,000 bars each, that a start schedules for bars that format version 1 stored too early."""
     retention_days: int = Field(default=7, ge=1, le=3650)
-    """How long finished requests and triggers are kept."""
+    """How long finished requests, ended triggers and user events are kept."""
     request_rows_max: int = Field(default=REQUEST_ROWS_MAX, ge=1, le=10_000_000)
     """Most bars in one request."""
     unfinished_jobs_max: int = Field(default=100_000, ge=1)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sqlite3
+import weakref
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
@@ -13,6 +15,7 @@ from relay.manager.engine.commands import (
     DropRealtime,
     DropTrigger,
     EndJob,
+    InboxChange,
     MarkPublished,
     RealtimeChange,
     RememberExchange,
@@ -31,6 +34,7 @@ from relay.manager.engine.model import (
     StoredState,
     StoredTrigger,
 )
+from relay.manager.inbox_table import INBOX_SCHEMA, InboxTable
 
 __all__ = ["MemoryJobStore"]
 
@@ -62,6 +66,10 @@ class MemoryJobStore:
 
     def __init__(self) -> None:
         self._tables = _Tables()
+        connection = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
+        connection.executescript(INBOX_SCHEMA)
+        weakref.finalize(self, connection.close)
+        self.inbox = InboxTable(connection)
 
     def load(self) -> StoredState:
         tables = self._tables
@@ -84,6 +92,9 @@ class MemoryJobStore:
         tables = self._tables.copy()
         for change in changes:
             _apply(tables, change)
+        for change in changes:
+            if isinstance(change, InboxChange):
+                self.inbox.apply(change)
         self._tables = tables
 
     def outbox(self, *, published_since_ns: int) -> Sequence[StoredOutcome]:

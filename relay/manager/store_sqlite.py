@@ -18,6 +18,7 @@ from relay.manager.engine.commands import (
     DropRealtime,
     DropTrigger,
     EndJob,
+    InboxChange,
     MarkPublished,
     RememberExchange,
     SaveJob,
@@ -25,6 +26,7 @@ from relay.manager.engine.commands import (
     SaveTrigger,
 )
 from relay.manager.engine.model import Job, JobState, StoredOutcome, StoredRequest, StoredState
+from relay.manager.inbox_table import INBOX_SCHEMA, InboxTable
 from relay.manager.job_codec import (
     decode_job,
     decode_realtime,
@@ -37,7 +39,7 @@ from relay.manager.job_codec import (
 
 __all__ = ["SCHEMA_VERSION", "ConflictError", "SqliteJobStore"]
 
-SCHEMA_VERSION = 4
+SCHEMA_VERSION = 5
 _SCHEMA = """
 CREATE TABLE jobs (
   job_id TEXT PRIMARY KEY, is_ended INTEGER NOT NULL, ended_ns INTEGER NOT NULL, body TEXT NOT NULL
@@ -63,7 +65,7 @@ CREATE TABLE triggers (
 """
 _SCHEMA_4 = ""
 """No new table: jobs and requests have fields for refreshes and refetches, which an older manager cannot read."""
-_SCHEMAS = (_SCHEMA, _SCHEMA_2, _SCHEMA_3, _SCHEMA_4)
+_SCHEMAS = (_SCHEMA, _SCHEMA_2, _SCHEMA_3, _SCHEMA_4, INBOX_SCHEMA)
 """What each version adds to the one before it."""
 
 
@@ -97,6 +99,7 @@ class SqliteJobStore:
             except BaseException:
                 self._connection.close()
                 raise
+        self.inbox = InboxTable(self._connection)
 
     def _prepare(self) -> None:
         run = self._connection.execute
@@ -186,7 +189,10 @@ class SqliteJobStore:
             self._connection.execute("BEGIN IMMEDIATE")
             try:
                 for change in changes:
-                    self._apply(change)
+                    if isinstance(change, InboxChange):
+                        self.inbox.apply(change)
+                    else:
+                        self._apply(change)
                 self._connection.execute("COMMIT")
             except BaseException:
                 if self._connection.in_transaction:

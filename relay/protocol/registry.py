@@ -8,7 +8,7 @@ from types import MappingProxyType
 
 from google.protobuf.message import Message
 
-from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2, user_event_pb2, work_pb2
+from relay.protocol.v1 import market_pb2, read_pb2, request_pb2, trigger_pb2, user_event_pb2, work_pb2
 
 __all__ = [
     "RETIRED_IDS",
@@ -57,6 +57,9 @@ class MessageType(IntEnum):
     WORK_STOP = 0x25
     LEADER_QUERY = 0x26
     LEADER_REPLY = 0x27
+    READ_REQUEST = 0x2C
+    READ_PART = 0x2D
+    READ_MORE = 0x2E
     REFUSAL = 0x30
 
 
@@ -65,6 +68,9 @@ class UserEventId(IntEnum):
 
     USER_EVENT = 0x20
     EVENT_ACK = 0x21
+    INBOX_QUERY = 0x28
+    INBOX_PAGE = 0x29
+    PRODUCER_HELLO = 0x2A
 
 
 RETIRED_IDS = frozenset({0x02, 0x07, 0x08})
@@ -90,6 +96,8 @@ class Channel(StrEnum):
     MANAGER_REQUEST = "manager_request"
     MANAGER_REPLY = "manager_reply"
     USER_EVENT = "user_event"
+    READER_REQUEST = "reader_request"
+    READER_REPLY = "reader_reply"
 
 
 _T = MessageType
@@ -120,6 +128,9 @@ _CLASSES: Mapping[int, type[Message]] = MappingProxyType(
         _T.SYMBOL_REPLY: request_pb2.SymbolReply,
         _T.STATS_QUERY: request_pb2.StatsQuery,
         _T.HEARTBEAT: market_pb2.Heartbeat,
+        _T.READ_REQUEST: read_pb2.ReadRequest,
+        _T.READ_PART: read_pb2.ReadPart,
+        _T.READ_MORE: read_pb2.ReadMore,
         _T.WORKER_READY: work_pb2.WorkerReady,
         _T.WORK_COMPLETE: work_pb2.WorkComplete,
         _T.WORK_HEARTBEAT: work_pb2.WorkHeartbeat,
@@ -161,11 +172,19 @@ _IDS: Mapping[Channel, tuple[int, ...]] = MappingProxyType(
         Channel.NOTIFICATION: _PUBLISHED,
         Channel.WORK_TO_INGESTOR: (_T.DATA_REQUEST, _T.INGESTOR_CONTROL, _T.BROKER_PING, _T.WORK_STOP),
         Channel.WORK_TO_BROKER: (_T.WORKER_READY, _T.WORK_COMPLETE, _T.WORK_HEARTBEAT, _T.WORK_REJECT),
+        Channel.READER_REQUEST: (_T.READ_REQUEST, _T.READ_MORE),
+        Channel.READER_REPLY: (_T.READ_PART,),
         Channel.EVENT_LOG: (*_LOG_AND_MARKET, _T.OHLC_BATCH, _T.DATA_REQUEST, _T.CEP_TRIGGER_REQUEST),
     }
 )
 _USER_EVENTS: Mapping[int, type[Message]] = MappingProxyType(
-    {UserEventId.USER_EVENT: user_event_pb2.UserEvent, UserEventId.EVENT_ACK: user_event_pb2.EventAck}
+    {
+        UserEventId.USER_EVENT: user_event_pb2.UserEvent,
+        UserEventId.EVENT_ACK: user_event_pb2.EventAck,
+        UserEventId.INBOX_QUERY: user_event_pb2.InboxQuery,
+        UserEventId.INBOX_PAGE: user_event_pb2.InboxPage,
+        UserEventId.PRODUCER_HELLO: user_event_pb2.ProducerHello,
+    }
 )
 _BY_CHANNEL: Mapping[Channel, Mapping[int, type[Message]]] = MappingProxyType(
     {channel: MappingProxyType({int(i): _CLASSES[i] for i in ids}) for channel, ids in _IDS.items()}

@@ -21,6 +21,8 @@ __all__ = ["archive_part", "class_archive", "part_settings", "platform_parts"]
 
 RELAY = (sys.executable, "-c", "from relay.cli import main; main()")
 _BATCH_RECORDS_PER_CORE = 15_000
+_READER_BUFFER_BYTES = 64 * 1024 * 1024
+"""With smaller pages than a reader of its own, so that the whole platform stays within 2 GiB."""
 
 
 def platform_parts(
@@ -65,6 +67,8 @@ def platform_parts(
         ),
         process("ingestor", "ingestor", status_port=ports.ingestor_status),
     ]
+    if settings.reader:
+        parts.append(process("reader", "reader", status_port=ports.reader_status, stop_rank=1))
     if not settings.live:
         simulation = ["simulation", "--host", host, "--port", str(ports.simulation), "--seed", str(settings.seed)]
         if settings.replay_file is not None:
@@ -106,6 +110,9 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "request_endpoint": at(ports.request),
             "subscribe_endpoint": at(ports.subscribe),
             "fast_path_endpoint": at(ports.fast_path),
+            # Without keys, this port and the reader's refuse any other address.
+            "events_endpoint": f"tcp://127.0.0.1:{ports.events}",
+            "readers": [f"tcp://127.0.0.1:{ports.reader}"] if settings.reader else [],
             "manager_publish_endpoint": managers("publish"),
             "manager_request_endpoint": managers("request"),
             "catalog_uri": catalog_uri,
@@ -125,6 +132,16 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "warehouse": warehouse,
             "status_address": host,
             "status_port": ports.manager_status,
+        },
+        "reader": {
+            "log_level": settings.log_level,
+            "endpoint": f"tcp://127.0.0.1:{ports.reader}",
+            "catalog_uri": catalog_uri,
+            "warehouse": warehouse,
+            "buffer_bytes_max": _READER_BUFFER_BYTES,
+            "page_rows": 100_000,
+            "status_address": host,
+            "status_port": ports.reader_status,
         },
         "ingestor": {
             "log_level": settings.log_level,

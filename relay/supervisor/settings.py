@@ -33,6 +33,9 @@ class Ports(BaseModel):
     manager_request: int = Field(default=5560, ge=1, le=65_535, description="manager: requests from gateways")
     notification: int = Field(default=5561, ge=1, le=65_535, description="manager: notifications from the jobs")
     work: int = Field(default=5567, ge=1, le=65_535, description="manager: ingestors' slots")
+    reader: int = Field(default=5562, ge=1, le=65_535, description="reader: clients' table reads")
+    events: int = Field(default=5571, ge=1, le=65_535, description="gateway: user events")
+    reader_status: int = Field(default=5594, ge=1, le=65_535, description="the reader's status page")
     kafka: int = Field(default=9092, ge=1, le=65_535, description="Kafka's broker")
     kafka_controller: int = Field(default=9093, ge=1, le=65_535, description="Kafka's controller")
     simulation: int = Field(default=5580, ge=1, le=65_535, description="the simulated exchange")
@@ -77,6 +80,7 @@ class UpSettings(ApplicationSettings):
     spark_workers: int = Field(0, ge=0, le=100, description="start a Spark cluster with this many one-core workers")
     spark_worker_mebibytes: int = Field(640, ge=512, le=262_144, description="Java heap of each worker's executor")
     maintenance: bool = Field(default=True, description="maintain the tables: compaction, snapshots, orphans")
+    reader: bool = Field(default=True, description="run a reader; without one, clients open the tables themselves")
     web: bool = Field(default=True, description="serve the web page on 127.0.0.1")
     log_level: str = Field("INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="lowest level that is logged")
 

@@ -21,6 +21,7 @@ from relay.supervisor.java import find_java
 from relay.supervisor.kafka_server import KafkaServer
 from relay.supervisor.managers import check_manager_count, cluster_ports
 from relay.supervisor.moved_tables import adopt_moved_tables
+from relay.supervisor.optional_ports import OPTIONAL_PORTS, with_free_ports
 from relay.supervisor.plan import archive_part, class_archive, part_settings, platform_parts
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.spark_cluster import LocalSparkCluster
@@ -66,13 +67,15 @@ class Supervisor:
         deadline_s = time.monotonic() + (0.0 if self._data.was_stopped_cleanly else _LEFTOVERS_S)
         check_manager_count(settings)
         needed = ports.model_dump(exclude=None if settings.spark_workers else {"spark_master"})
-        del needed["manager_cluster"], needed["web"]
+        for name in ("manager_cluster", "web", *OPTIONAL_PORTS):
+            del needed[name]
         for name, port in [*needed.items(), *(("manager_cluster", port) for port in cluster_ports(settings))]:
             holder = self._port_holder(port, until_s=deadline_s)
             if holder:
                 raise SettingsError(
                     f"port {port} ({name}) is taken{holder}; stop it, or set RELAY_UP_PORTS__{name.upper()}"
                 )
+        settings = with_free_ports(settings, self._report)
         self._data.claim(is_live=settings.live)
         adopt_moved_tables(settings.tables(), report=self._report)
         java = find_java()

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import psutil
-
 __all__ = ["port_holder"]
 
 
 def port_holder(endpoint: str) -> str:
     """Return ``"; held by NAME (pid N)"`` for the listener on an endpoint's port, or empty text when unseen."""
+    import psutil
+
     port_text = endpoint.rpartition(":")[2]
     if not port_text.isdigit():
         return ""

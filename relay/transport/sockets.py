@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum, IntEnum
@@ -27,12 +28,14 @@ __all__ = [
     "SocketLimits",
     "accept_subscription",
     "bind_socket",
+    "bound_port",
     "connect_socket",
     "key_of",
     "library_version",
     "new_context",
     "open_async_socket",
     "open_socket",
+    "random_routing_id",
     "receive",
     "receive_with_peer",
     "reconnect",
@@ -256,6 +259,16 @@ def bind_socket(socket: zmq.Socket[bytes] | AsyncSocket, endpoint: str) -> None:
         socket.bind(endpoint)
     except zmq.ZMQError as error:
         raise SettingsError(f"cannot bind {endpoint}: {error}{port_holder(endpoint)}") from error
+
+
+def random_routing_id() -> tuple[int, bytes]:
+    """Return the option for a DEALER. libzmq's own ids count up, so another peer could claim one after its end."""
+    return zmq.ROUTING_ID, secrets.token_hex(16).encode()
+
+
+def bound_port(socket: Socket) -> int:
+    """Return the TCP port that a socket was last bound to."""
+    return int(socket.getsockopt_string(zmq.LAST_ENDPOINT).rpartition(":")[2])
 
 
 def connect_socket(socket: zmq.Socket[bytes] | AsyncSocket, endpoint: str) -> None:

@@ -8,15 +8,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from pydantic import SecretStr
-
 from relay_client import ClientSettings
 from tests.compose.shell import Shell
 from tests.support.processes import free_port
 
 __all__ = ["Stack"]
 
-_PORTS = ("REQUEST_PORT", "SUBSCRIBE_PORT", "CATALOG_PORT", "S3_PORT", "WEB_PORT")
+_PORTS = ("REQUEST_PORT", "SUBSCRIBE_PORT", "CATALOG_PORT", "S3_PORT", "WEB_PORT", "READER_PORT", "EVENTS_PORT")
 _SECRETS = {
     "CATALOG_PASSWORD": "writer-of-a-test",
     "CATALOG_READER_PASSWORD": "reader-of-a-test",
@@ -57,17 +55,10 @@ class Stack:
         self.shell.run(*self._command(), *arguments)
 
     def client_settings(self) -> ClientSettings:
-        """Return what a user of the SDK sets: the relay's ports and the credentials, no address of the tables."""
+        """Return what a user of the SDK sets: the relay's ports, and no credentials."""
         return ClientSettings(
             request_port=self.ports["REQUEST_PORT"],
             subscribe_port=self.ports["SUBSCRIBE_PORT"],
-            catalog_user="reader",
-            catalog_password=SecretStr(_SECRETS["CATALOG_READER_PASSWORD"]),
-            catalog_properties={
-                "s3.access-key-id": SecretStr(_SECRETS["S3_READER_ACCESS_KEY"]),
-                "s3.secret-access-key": SecretStr(_SECRETS["S3_READER_SECRET_KEY"]),
-                "s3.region": SecretStr("us-east-1"),
-            },
         )
 
     def containers(self) -> list[dict[str, Any]]:

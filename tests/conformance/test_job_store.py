@@ -12,8 +12,11 @@ import pytest
 
 from relay.errors import SettingsError, StorageError
 from relay.manager.engine.commands import (
+    AcknowledgeEvents,
+    AddEvent,
     AddJob,
     AddRequest,
+    DropEvents,
     DropTrigger,
     EndJob,
     MarkPublished,
@@ -36,6 +39,7 @@ from relay.manager.store_memory import MemoryJobStore
 from relay.manager.store_sqlite import SCHEMA_VERSION, SqliteJobStore
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import trigger_pb2
+from relay.protocol.v1.user_event_pb2 import InboxQuery
 from tests.support.accelerator import accelerator
 from tests.support.processes import free_port
 
@@ -201,7 +205,7 @@ def test_a_database_of_the_version_before_triggers_is_opened_and_keeps_its_jobs(
     store.commit([AddJob(JOB)])
     store.close()
     connection = sqlite3.connect(path)
-    connection.execute("DROP TABLE triggers")
+    connection.executescript("DROP TABLE triggers; DROP TABLE events")
     connection.execute("PRAGMA user_version=2")
     connection.close()
     store = SqliteJobStore(path)
@@ -316,3 +320,32 @@ def test_a_replica_applies_a_long_batch_whole_or_not_at_all(tmp_path: Path) -> N
         for newer in (b"\2\3", b"\1\3Unknown []"):
             with pytest.raises(ValueError, match="upgrade this manager"):
                 replica.apply(newer)
+
+
+def test_the_inbox_keeps_one_row_for_each_user_and_id(store: JobStore) -> None:
+    def times(**fields) -> list[int]:
+        return [entry.stored_at for entry in store.inbox.page(InboxQuery(user_id="a", limit=2, **fields))]
+
+    store.commit([AddEvent(n, *key, b"") for n, key in enumerate(["ax", "ax", "bx", "ay", "az"], 1)])
+    with pytest.raises(StorageError):
+        store.commit([AddEvent(9, "a", "lost", b""), end()])
+    store.commit([AcknowledgeEvents("a", ("x", "unknown"))])
+    assert (times(), times(after=4), times(acknowledged_after=0), times(newest_first=True)) == (
+        [4, 5],
+        [5],
+        [1, 4],
+        [5, 4],
+    )
+    store.commit([DropEvents("a", 4, only_acknowledged=True)])
+    assert store.inbox.usage() == [("a", 2, 0, 4), ("b", 1, 0, 3)]
+
+
+def test_a_table_of_version_4_gains_an_inbox_and_keeps_its_jobs(tmp_path: Path) -> None:
+    path = tmp_path / "jobs.sqlite"
+    with closing(SqliteJobStore(path)) as old:
+        old.commit([AddJob(JOB)])
+    with closing(sqlite3.connect(path)) as connection:
+        connection.executescript("DROP TABLE events; PRAGMA user_version=4")
+    with closing(SqliteJobStore(path)) as migrated:
+        migrated.commit([AddEvent(1, "a", "x", b"")])
+        assert (migrated.load().jobs, migrated.inbox.head_ns()) == ((JOB,), 1)

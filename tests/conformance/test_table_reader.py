@@ -1,8 +1,8 @@
-"""One behaviour over the Iceberg reader and its in-memory twin."""
+"""One behaviour over the Iceberg reader, the remote reader and the in-memory twin."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pyarrow as pa
@@ -17,6 +17,8 @@ from relay.tables.port import CoverageRow, SeriesRange, TableReader
 from relay.tables.reader import open_tables
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_COLUMNS
 from relay.tables.writer import open_writable_tables
+from tests.support.lake import lake_in
+from tests.support.reader import remote_tables, running_reader
 from tests.support.tables import MemoryTables, coverage_row
 
 BTC = "BTC/USDT.BINANCE"
@@ -44,12 +46,16 @@ def lake(path: Path) -> tuple[TableReader, Show]:
     return open_tables(settings), show
 
 
-@pytest.fixture(params=["memory", "iceberg"])
-def tables(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[TableReader, Show]:
+@pytest.fixture(params=["memory", "iceberg", "remote"])
+def tables(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[TableReader, Show]]:
     if request.param == "iceberg":
-        return lake(tmp_path)
-    memory = MemoryTables()
-    return memory, memory.commit
+        yield lake(tmp_path)
+    elif request.param == "remote":
+        with running_reader(lake_in(tmp_path), page_rows=3) as endpoint, remote_tables(endpoint) as remote:
+            yield remote, lake(tmp_path)[1]
+    else:
+        memory = MemoryTables()
+        yield memory, memory.commit
 
 
 def test_what_one_reader_shows_the_other_shows_too(tables: tuple[TableReader, Show]) -> None:

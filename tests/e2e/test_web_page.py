@@ -7,7 +7,7 @@ from decimal import Decimal
 import pytest
 from playwright.sync_api import expect
 
-from relay_client import when
+from relay_client import ClientSettings, EventType, UserEvents, when
 from tests.e2e.conftest import BUSY_TICKERS
 from tests.support.processes import wait_until
 from tests.support.web import chromium, web_server
@@ -92,7 +92,7 @@ def test_a_live_bar_moves_firings_are_marked_and_ticks_are_served(page, platform
     expect(page.locator("#values")).not_to_have_text(page.locator("#values").text_content())
     expect(page.locator("#tape tr")).to_have_count(40)
     with platform.client() as client:
-        trigger = client.triggers.register(when(LIVE).moves("0.0001", in_last="10m"), cooldown="1h")
+        trigger = client.triggers.register(when(LIVE).moves("0.0001", in_last="10m"), cooldown="1h", notify=True)
         until(page, lambda: of_chart(page, "markers.markers()"), "a marker")
         client.triggers.cancel(trigger)
         rows = until(page, lambda: page.request.get(f"/api/ticks?ticker={LIVE}&last=5m").json()["rows"], "stored ticks")
@@ -100,10 +100,22 @@ def test_a_live_bar_moves_firings_are_marked_and_ticks_are_served(page, platform
     assert {row["trade_id"]: Decimal(row["price"]) for row in rows}.items() <= stored.items()
     page.get_by_role("link", name="Triggers").click()
     expect(page.locator("#firing-list")).to_contain_text(trigger.trigger_id[:8])
+    expect(page.locator("#event-list")).to_contain_text(trigger.trigger_id)
     page.get_by_label("Price").fill("123456.5")
     page.keyboard.press("Enter")
     page.get_by_role("button", name="123456.5").click()
     expect(page.locator("#trigger-list")).not_to_contain_text("123456.5")
+
+
+def test_user_events_are_listed_as_text(page, platform):
+    markup = "<img src=x><b>filled</b>"
+    with UserEvents(
+        settings=ClientSettings(request_port=platform.ports["request"], subscribe_port=platform.ports["subscribe"])
+    ) as events:
+        events.send(EventType.ORDER_FILLED, markup.encode())
+    page.goto("/triggers")
+    expect(page.locator("#event-list")).to_contain_text(f"ORDER_FILLEDnew{markup}")
+    expect(page.locator("#event-list img, #event-list b")).to_have_count(0)
 
 
 def test_a_killed_gateway_and_web_server_are_shown_and_leave_no_gap(page, platform):

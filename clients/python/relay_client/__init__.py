@@ -31,6 +31,9 @@ from relay_client.engine.live_values import (
     StateChanged,
 )
 from relay_client.engine.trigger_feed import MatchedEvent, TriggerEvent, TriggerLoss
+from relay_client.events.producer import UserEvents
+from relay_client.events.stream import AsyncEventStream, EventStream
+from relay_client.events.values import EventType, Priority, UserEvent
 from relay_client.history.checks import Disagreement
 from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
 from relay_client.history.result import Bar, Histories, History
@@ -66,6 +69,7 @@ __all__ = [
     "TRADES",
     "VOLUME",
     "AsyncClient",
+    "AsyncEventStream",
     "AsyncSubscription",
     "AsyncTickPlayer",
     "AsyncTriggerEvents",
@@ -77,6 +81,8 @@ __all__ = [
     "ClientSettings",
     "Completeness",
     "Disagreement",
+    "EventStream",
+    "EventType",
     "ExchangeStatistics",
     "FeedEvent",
     "FeedItem",
@@ -95,6 +101,7 @@ __all__ = [
     "Overrun",
     "PatternBuilder",
     "PatternError",
+    "Priority",
     "Progress",
     "RelayInfo",
     "Repaired",
@@ -116,6 +123,8 @@ __all__ = [
     "TriggerLoss",
     "Triggers",
     "UsdRate",
+    "UserEvent",
+    "UserEvents",
     "n_of",
     "when",
 ]

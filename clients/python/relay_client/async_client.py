@@ -18,6 +18,7 @@ from relay_client.common.settings import ClientSettings, Encoding, Idle, Transpo
 from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
 from relay_client.engine.completeness import Completeness, KnownGap
+from relay_client.events.stream import AsyncEventCalls
 from relay_client.history.flows import (
     OnProgress,
     histories,
@@ -42,7 +43,7 @@ from relay_client.values.symbols import SymbolList, SymbolState
 __all__ = ["AsyncClient"]
 
 
-class AsyncClient:
+class AsyncClient(AsyncEventCalls):
     """A client of one relay whose calls are awaited; see :class:`relay_client.Client` for arguments and errors.
 
     Cancelling a call stops the waiting only: a submitted request continues, and asking again fetches nothing twice.

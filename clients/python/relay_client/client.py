@@ -16,6 +16,7 @@ from relay_client.common.settings import ClientSettings, Encoding, Idle, Transpo
 from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
 from relay_client.engine.completeness import Completeness, KnownGap
+from relay_client.events.stream import EventCalls
 from relay_client.history.checks import BarChecks
 from relay_client.history.flows import (
     OnProgress,
@@ -43,7 +44,7 @@ __all__ = ["SYMBOLS_MAX", "Client"]
 SYMBOLS_MAX = 1_000
 
 
-class Client:
+class Client(EventCalls):
     """A client of one relay.
 
     Use it as a context manager, or call :meth:`close`; a client that is dropped closes itself. One background thread

@@ -6,7 +6,7 @@ from google.protobuf.message import Message
 
 from relay.access.rates import TokenBucket
 from relay.access.table import Caller, Limits, Role
-from relay.errors import PeerError, RetryableError
+from relay.errors import AccessError, PeerError, RetryableError
 from relay.patterns.compile import check_registration
 from relay.protocol.codes import ErrorCode
 from relay.protocol.tickers import parse_ticker
@@ -107,6 +107,8 @@ def _authorize_trigger(caller: Caller, message: trigger_pb2.CEPTriggerRequest) -
     if message.action == message.LIST or (message.action == message.CANCEL and manages_all):
         return
     caller.require_own(message.trigger_id)
+    if message.notify_user not in ("", caller.name) and not caller.may_notify(message.notify_user):
+        raise AccessError(f"a trigger of {caller.name} may not notify {message.notify_user[:128]!r}")
     if message.client_id:
         caller.require_own(message.client_id)
     if message.action == message.REGISTER and not caller.has_all_tickers:

@@ -75,6 +75,8 @@ class GatewayFacts:
     udp_source: str = ""
     has_udp_unicast: bool = False
     udp_topics: tuple[str, ...] = ()
+    events_port: int = 0
+    readers: tuple[str, ...] = ()
 
     def transports(self) -> list[common_pb2.Transport]:
         """Return the ways to market data, the one that is always there first."""
@@ -293,6 +295,8 @@ class GatewayEngine:
             relay_epoch=facts.relay_epoch,
             protocol_versions=[VERSION],
             manager_available=self.manager_available(now_ns),
+            events_port=facts.events_port,
+            readers=facts.readers,
             catalog_uri=facts.catalog_uri,
             catalog_name=facts.catalog_name,
             warehouse=facts.warehouse,

@@ -12,6 +12,7 @@ from relay.errors import StorageError
 from relay.manager.cluster.codec import FIRST, LAST, VERSION, Prune, check_version, decode_batch, encode_batch
 from relay.manager.engine.commands import Change
 from relay.manager.engine.model import StoredOutcome, StoredRequest, StoredState
+from relay.manager.inbox_table import InboxTable
 from relay.manager.store_sqlite import ConflictError, SqliteJobStore
 from relay_accel.raft import Node, NotLeaderError
 
@@ -90,6 +91,10 @@ class ReplicatedJobStore:
             if term != self.term:
                 raise NotLeaderError(None)
         self.confirmed_ns = started_ns
+
+    @property
+    def inbox(self) -> InboxTable:
+        return self._replica.table.inbox
 
     def load(self) -> StoredState:
         return self._replica.table.load()

@@ -9,13 +9,17 @@ from google.protobuf.message import Message
 from relay.manager.engine.model import HistoryRequest, Job, RealtimeJob, Route, StoredOutcome, StoredTrigger
 
 __all__ = [
+    "AcknowledgeEvents",
+    "AddEvent",
     "AddJob",
     "AddRequest",
     "Change",
     "Command",
+    "DropEvents",
     "DropRealtime",
     "DropTrigger",
     "EndJob",
+    "InboxChange",
     "MarkPublished",
     "PublishMarket",
     "PublishOutcome",
@@ -104,9 +108,47 @@ class DropTrigger:
     trigger_id: str
 
 
+@dataclass(frozen=True, slots=True)
+class AddEvent:
+    """A user event for the inbox; ``body`` is the serialized message."""
+
+    stored_ns: int
+    user_id: str
+    event_id: str
+    body: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class AcknowledgeEvents:
+    """A session has handled these events."""
+
+    user_id: str
+    event_ids: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class DropEvents:
+    """Remove a user's events that were stored up to a time."""
+
+    user_id: str
+    through_ns: int
+    only_acknowledged: bool
+
+
+InboxChange = AddEvent | AcknowledgeEvents | DropEvents
 RealtimeChange = SaveRealtime | DropRealtime
 TriggerChange = SaveTrigger | DropTrigger
-Change = AddJob | AddRequest | SaveJob | EndJob | MarkPublished | RememberExchange | RealtimeChange | TriggerChange
+Change = (
+    AddJob
+    | AddRequest
+    | SaveJob
+    | EndJob
+    | MarkPublished
+    | RememberExchange
+    | RealtimeChange
+    | TriggerChange
+    | InboxChange
+)
 
 
 @dataclass(frozen=True, slots=True)

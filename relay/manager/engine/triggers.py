@@ -31,6 +31,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.topics import is_uuid_text, trigger_topic
+from relay.protocol.user_events import check_user
 from relay.protocol.v1 import trigger_pb2
 
 __all__ = ["LIST_MAX", "TRIGGERS_MAX", "TriggerRegistry", "TriggerRules"]
@@ -42,7 +43,7 @@ _LIST_BYTES_MAX = 800_000
 _EXPIRIES_SPARE = 1_000
 _Request, _Ack = trigger_pb2.CEPTriggerRequest, trigger_pb2.CEPTriggerAck
 _State = TriggerState
-_COMPARED = ("client_id", "pattern", "cooldown_ms", "one_shot", "expires_at")
+_COMPARED = ("client_id", "pattern", "cooldown_ms", "one_shot", "expires_at", "notify_user")
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +92,8 @@ class TriggerRegistry:
         self._tickers: frozenset[str] | None = frozenset()
         self._expiries: list[tuple[int, str]] = []
         self._fired: set[str] = set()
+        self.notified: dict[str, tuple[str, int]] = {}
+        """By trigger id, the user to notify and the registration time. Firings may arrive after a trigger's end."""
         self._republish_due_ns = 0
         self._has_demand_changed = False
 
@@ -116,6 +119,7 @@ class TriggerRegistry:
                 self._activate(trigger, _Request.FromString(trigger.definition))
             else:
                 self._ended[trigger.trigger_id] = trigger
+                self._note_user(trigger, _Request.FromString(trigger.definition).notify_user)
 
     def handle(self, message: trigger_pb2.CEPTriggerRequest, routing: Route, *, now_ns: int) -> list[Command]:
         """Return the commands for one request; whatever it was, there is one CEPTriggerAck."""
@@ -172,6 +176,8 @@ class TriggerRegistry:
         trigger_id = _checked_id("trigger_id", message.trigger_id, ErrorCode.INVALID_REQUEST_ID)
         if message.client_id:
             _checked_id("client_id", message.client_id, ErrorCode.INVALID_CLIENT_ID)
+        if message.notify_user:
+            check_user(message.notify_user)
         definition = _definition(message)
         registered = SendReply(
             routing, _Ack(trigger_id=trigger_id, status=_Ack.REGISTERED, topic=trigger_topic(trigger_id))
@@ -249,10 +255,17 @@ class TriggerRegistry:
             tickers = ()
         self._active[trigger_id] = _Active(trigger, message.client_id, message.one_shot, message.expires_at, tickers)
         insort(self._ids, trigger_id)
+        self._note_user(trigger, message.notify_user)
         if message.expires_at:
             heapq.heappush(self._expiries, (message.expires_at + self._rules.grace_ns, trigger_id))
             self._drop_expiries()
         self._hold(tickers, +1)
+
+    def _note_user(self, trigger: StoredTrigger, user: str) -> None:
+        if user:
+            self.notified[trigger.trigger_id] = user, trigger.registered_ns
+        else:
+            self.notified.pop(trigger.trigger_id, None)
 
     def _drop_expiries(self) -> None:
         """Forget those of triggers that were cancelled, before they are more than the others."""
@@ -278,6 +291,7 @@ class TriggerRegistry:
         if len(self._ended) > self._rules.triggers_max:
             oldest = next(iter(self._ended))
             del self._ended[oldest]
+            self.notified.pop(oldest, None)
             commands.append(DropTrigger(oldest))
         return commands
 
@@ -285,6 +299,7 @@ class TriggerRegistry:
         old = [t for t, trigger in self._ended.items() if now_ns - trigger.ended_ns > self._rules.keep_ns]
         for trigger_id in old:
             del self._ended[trigger_id]
+            self.notified.pop(trigger_id, None)
         return [DropTrigger(trigger_id) for trigger_id in old]
 
     def _hold(self, tickers: Iterable[str], count: int) -> None:

@@ -17,6 +17,7 @@ from ingestors.settings import IngestorSettings
 from relay.config import load_settings
 from relay.gateway.settings import GatewaySettings
 from relay.manager.settings import ManagerSettings
+from relay.reader.settings import ReaderSettings
 from relay.supervisor.jars_store import pinned_sums
 from relay_client import ClientSettings
 from relay_client.web.settings import WebSettings
@@ -27,8 +28,25 @@ ROOT = Path(__file__).resolve().parents[3]
 SECRETS = ("CATALOG_PASSWORD", "CATALOG_READER_PASSWORD", "S3_ACCESS_KEY", "S3_SECRET_KEY", "S3_READER_SECRET_KEY")
 ONE_SHOT = ("bucket", "reader-account")
 CLUSTER = ("spark-master", "spark-worker")
-OURS = (*ONE_SHOT, *CLUSTER, "simulation", "history", "manager", "gateway", "ingestor", "ingestor-live", "web")
-PUBLISHED = {"gateway": {"5558", "5559"}, "catalog": {"5432"}, "objects": {"7070"}, "web": {"5500"}}
+OURS = (
+    *ONE_SHOT,
+    *CLUSTER,
+    "simulation",
+    "history",
+    "manager",
+    "gateway",
+    "ingestor",
+    "ingestor-live",
+    "web",
+    "reader",
+)
+PUBLISHED = {
+    "gateway": {"5558", "5559", "5571"},
+    "reader": {"5562"},
+    "catalog": {"5432"},
+    "objects": {"7070"},
+    "web": {"5500"},
+}
 
 
 def compose(**variables: str) -> dict[str, Any]:
@@ -127,6 +145,7 @@ def test_the_default_is_the_simulated_exchange_and_live_is_a_project_of_its_own(
         ("history", JobSettings),
         ("ingestor", IngestorSettings),
         ("ingestor-live", IngestorSettings),
+        ("reader", ReaderSettings),
         ("web", WebSettings),
         ("web", ClientSettings),
     ],

@@ -1,5 +1,6 @@
 """The SDK's subcommands of ``relay``."""
 
+from relay_client.cli.events import command as events
 from relay_client.cli.history import command as history
 from relay_client.cli.repair import command as repair
 from relay_client.cli.report import command as report
@@ -9,4 +10,15 @@ from relay_client.cli.symbols import command as symbols
 from relay_client.cli.triggers import command as triggers
 from relay_client.cli.watch import command as watch
 
-__all__ = ["history", "repair", "report", "request_status", "statistics", "submit", "symbols", "triggers", "watch"]
+__all__ = [
+    "events",
+    "history",
+    "repair",
+    "report",
+    "request_status",
+    "statistics",
+    "submit",
+    "symbols",
+    "triggers",
+    "watch",
+]

@@ -5,19 +5,24 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from importlib import import_module
 from typing import TYPE_CHECKING
 
-from relay.errors import RelayError, SettingsError
+from relay.errors import SettingsError
 from relay.protocol.v1 import request_pb2
 from relay.tables import TableSettings
 from relay_client.common.settings import ClientSettings
 
 if TYPE_CHECKING:
     from relay.tables.reader import LakeTables
+    from relay_client.common.remote_tables import RemoteTables
 
-__all__ = ["Lake", "load_readers", "table_settings"]
+    Tables = LakeTables | RemoteTables
+
+__all__ = ["Lake", "load_readers", "reader_endpoints", "table_settings"]
 
 _IDLE_MAX = 4
+_Location = TableSettings | tuple[str, ...]
 
 
 def table_settings(reply: request_pb2.ProbeReply, settings: ClientSettings) -> TableSettings:
@@ -41,10 +46,22 @@ def table_settings(reply: request_pb2.ProbeReply, settings: ClientSettings) -> T
     return TableSettings(_with_user(uri, settings), warehouse, name, properties)
 
 
-def load_readers() -> None:
+def reader_endpoints(reply: request_pb2.ProbeReply, settings: ClientSettings) -> tuple[str, ...]:
+    """Return the readers to use; none if the client reads Iceberg itself."""
+    if settings.reader_endpoint:
+        return () if settings.reader_endpoint == "off" else (settings.reader_endpoint,)
+    own = settings.catalog_uri, settings.catalog_name, settings.warehouse, settings.object_store_endpoint
+    if any(own) or settings.catalog_user or settings.catalog_properties:
+        return ()
+    return tuple(endpoint.replace("//*:", f"//{settings.gateway_host}:") for endpoint in reply.readers)
+
+
+def load_readers(reply: request_pb2.ProbeReply, settings: ClientSettings) -> None:
     """Import what reads the tables, so that no deadline pays for it later."""
     with suppress(ImportError):
-        import relay.tables.reader  # noqa: F401
+        import_module(
+            "relay_client.common.remote_tables" if reader_endpoints(reply, settings) else "relay.tables.reader"
+        )
 
 
 class Lake:
@@ -53,21 +70,21 @@ class Lake:
     def __init__(self, settings: ClientSettings) -> None:
         self._settings = settings
         self._lock = threading.Lock()
-        self._idle: list[tuple[TableSettings, LakeTables]] = []
+        self._idle: list[tuple[_Location, Tables]] = []
 
     @contextmanager
-    def reader(self, reply: request_pb2.ProbeReply) -> Iterator[LakeTables]:
+    def reader(self, reply: request_pb2.ProbeReply) -> Iterator[Tables]:
         """Lend a reader of the tables that the relay's answer names.
 
         Raises:
             SettingsError: nobody says where the tables are, or the address is of no known kind.
             RetryableError: catalog or store are away.
         """
-        where = table_settings(reply, self._settings)
+        where = reader_endpoints(reply, self._settings) or table_settings(reply, self._settings)
         tables = self._take(where)
         try:
             yield tables
-        except RelayError:
+        except BaseException:
             tables.close()
             raise
         self._give_back(where, tables)
@@ -79,17 +96,21 @@ class Lake:
         for _, tables in idle:
             tables.close()
 
-    def _take(self, where: TableSettings) -> LakeTables:
+    def _take(self, where: _Location) -> Tables:
         with self._lock:
             for index, (known, tables) in enumerate(self._idle):
                 if known == where:
                     del self._idle[index]
                     return tables
+        if isinstance(where, tuple):
+            from relay_client.common.remote_tables import RemoteTables
+
+            return RemoteTables(where, self._settings)
         from relay.tables.reader import open_tables
 
         return open_tables(where)
 
-    def _give_back(self, where: TableSettings, tables: LakeTables) -> None:
+    def _give_back(self, where: _Location, tables: Tables) -> None:
         with self._lock:
             if len(self._idle) < _IDLE_MAX:
                 self._idle.append((where, tables))

@@ -83,6 +83,10 @@ class ClientSettings(ApplicationSettings):
     rows_per_request_max: int = Field(1_000_000, ge=1, le=10_000_000)
     """Longer histories are split into several requests."""
 
+    reader_endpoint: str = ""
+    """tcp://HOST:PORT of a ``relay reader``; empty: the gateway's, unless a catalog setting is given; off: none."""
+    events_port: int = Field(default=0, ge=0, le=65_535)
+    """The gateway's port for user events; 0: the one that it announces."""
     catalog_uri: str = Field("", repr=False, description="empty: the gateway's value; may hold a password")
     catalog_name: str = Field("", description="empty: the gateway's value")
     warehouse: str = Field("", description="empty: the gateway's value")
@@ -113,6 +117,12 @@ class ClientSettings(ApplicationSettings):
     def requests_at(self) -> str:
         """Endpoint of the relay's ROUTER."""
         return self.request_endpoint or f"tcp://{self.host}:{self.request_port}"
+
+    @property
+    def gateway_host(self) -> str:
+        """Host of the gateway's other ports."""
+        scheme, _, address = self.requests_at.partition("://")
+        return address.rpartition(":")[0] if scheme == "tcp" else "127.0.0.1"
 
     @property
     def published_at(self) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 import uuid
+import weakref
 from pathlib import Path
 from typing import Any, get_args
 
@@ -30,11 +31,14 @@ class ClientContext:
         self.settings = settings
         self.session = Session(settings)
         self.lake = Lake(settings)
+        self.event_sessions: weakref.WeakSet[Any] = weakref.WeakSet()
         self.trigger_streams: dict[str, Any] = {}
         """By trigger id, the stream that buffers events from its registration until the user asks for them."""
 
     def close(self) -> None:
         """Stop the thread, close sockets and catalogs."""
+        for session in list(self.event_sessions):
+            session.close()
         self.session.close()
         self.lake.close()
 
@@ -48,8 +52,8 @@ class ClientContext:
     def located(self, *, timeout_s: float | None) -> Flow[request_pb2.ProbeReply]:
         """Await the relay's probe reply: where the tables are."""
         wait_s = seconds("timeout", timeout_s, self.settings.request_timeout_seconds)
-        yield from call(load_readers)
         reply: request_pb2.ProbeReply = yield from answer_of(self.session.locate(timeout_s=wait_s), self.session)
+        yield from call(lambda: load_readers(reply, self.settings))
         return reply
 
     def ask(self, message: Message, timeout_s: float | None) -> Pending[Message]:
@@ -63,6 +67,9 @@ class Deadline:
     def __init__(self, timeout_s: float) -> None:
         self._began = time.monotonic()
         self._timeout_s = timeout_s
+
+    def reset(self, left_s: float) -> None:
+        self._began = time.monotonic() + left_s - self._timeout_s
 
     def left_s(self) -> float:
         return max(0.0, self._began + self._timeout_s - time.monotonic())

@@ -6,32 +6,15 @@ from enum import Enum
 
 from google.protobuf.message import Message
 
-from relay.errors import AccessError, PeerError, RelayError, RetryableError, StorageError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import request_pb2
+from relay_client.common.errors import error_for
 
 __all__ = ["StatusVerdict", "SubmitVerdict", "error_for", "is_away", "judge_status", "judge_submit"]
 
 _Submit = request_pb2.SubmitResponse
 _Ready = request_pb2.HistoryReadyNotification
 _AWAY = frozenset({ErrorCode.UNAVAILABLE, ErrorCode.OVERLOADED, ErrorCode.STORAGE})
-_PASSING = frozenset(
-    {
-        ErrorCode.UNAVAILABLE,
-        ErrorCode.TIMEOUT,
-        ErrorCode.OVERLOADED,
-        ErrorCode.RATE_LIMITED,
-        ErrorCode.BANNED,
-        ErrorCode.MAINTENANCE,
-        ErrorCode.EXCHANGE_ERROR,
-        ErrorCode.BAD_ANSWER,
-        ErrorCode.NO_PROGRESS,
-        ErrorCode.ATTEMPTS_EXHAUSTED,
-        ErrorCode.DEADLINE,
-        ErrorCode.CANCELLED,
-        ErrorCode.LEASE_LOST,
-    }
-)
 
 
 class SubmitVerdict(Enum):
@@ -87,16 +70,3 @@ def is_away(answer: Message) -> bool:
     if isinstance(answer, request_pb2.ReplayResponse):
         return answer.status == request_pb2.ReplayResponse.UNAVAILABLE
     return False
-
-
-def error_for(code: str, text: str) -> RelayError:
-    """Return the error of a code: the branch says what the caller can do."""
-    if code in _PASSING:
-        return RetryableError(text or "try again", code=code)
-    if code == ErrorCode.STORAGE:
-        return StorageError(text or "the tables or the job store failed", code=code)
-    if code in (ErrorCode.DENIED, ErrorCode.QUOTA):
-        return AccessError(text or "not allowed", code=code)
-    if code in (ErrorCode.INTERNAL, ""):
-        return RelayError(text or "failed without a reason; see the logs of the relay and the manager", code=code)
-    return PeerError(text or f"refused: {code}", code=code)

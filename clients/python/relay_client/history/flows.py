@@ -85,13 +85,14 @@ def history(
     callback("on_progress", on_progress)
     settings = context.settings
     wait_s = seconds("timeout", timeout_s, settings.history_timeout_seconds)
-    # Importing the table libraries takes seconds on a cold machine, so the deadline starts afterwards.
-    yield from call(load_readers)
     deadline = Deadline(wait_s)
     # An absent gateway should show sooner than a slow request.
     locate_s = min(deadline.left_s(), settings.request_timeout_seconds)
     reply = yield from answer_of(context.session.locate(timeout_s=locate_s), context.session)
-    located_ns = time.monotonic_ns()
+    located_ns, left_s = time.monotonic_ns(), deadline.left_s()
+    # Importing the table libraries takes seconds on a cold machine, which the deadline does not count.
+    yield from call(lambda: load_readers(reply, settings))
+    deadline.reset(left_s)
 
     def read(outcomes: Sequence[Outcome] = ()) -> History:
         with context.lake.reader(reply) as tables:

@@ -18,7 +18,7 @@ from relay_client.history.rollup import starts_inside
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay.tables.reader import LakeTables
+    from relay_client.common.lake import Tables
 
 __all__ = ["StoredCoverage", "count_changes", "read_history", "stored_state"]
 
@@ -46,7 +46,7 @@ class StoredCoverage:
     bars_reusable: int = 0
 
 
-def stored_state(tables: LakeTables, query: HistoryQuery, *, now_ns: int, reuse_s: int) -> StoredCoverage:
+def stored_state(tables: Tables, query: HistoryQuery, *, now_ns: int, reuse_s: int) -> StoredCoverage:
     """Read the coverage of a query."""
     found = tables.series_coverage(query.ticker, query.period_seconds, within=query.wanted)
     recent = []
@@ -71,14 +71,14 @@ def count_changes(before: History, after: History) -> int:
     return len(new) - kept + len(differing_bars(old, new))
 
 
-def _bars_before_gap(tables: LakeTables, query: HistoryQuery, covered: Sequence[Range]) -> int:
+def _bars_before_gap(tables: Tables, query: HistoryQuery, covered: Sequence[Range]) -> int:
     """Return how many bars lie between the start and the first gap."""
     if query.limit is None or not covered or covered[0].start_ns > query.wanted.start_ns:
         return 0
     return tables.count_bars(query.ticker, query.period_seconds, within=covered[0])
 
 
-def read_history(tables: LakeTables, query: HistoryQuery, outcomes: Sequence[Outcome]) -> History:
+def read_history(tables: Tables, query: HistoryQuery, outcomes: Sequence[Outcome]) -> History:
     """Read bars at a head that descends from every snapshot that was reported."""
     found = tables.series_coverage(query.ticker, query.period_seconds, within=query.wanted)
     covered = found.covered
@@ -119,9 +119,7 @@ def _without_withdrawn(bars: pa.Table, covered: Sequence[Range]) -> pa.Table:
     return bars.filter(pc.invert(withdrawn)) if pc.any(withdrawn).as_py() else bars
 
 
-def _bars_at_head(
-    tables: LakeTables, query: HistoryQuery, reported: Sequence[int]
-) -> tuple[pa.Table, int, Sequence[int]]:
+def _bars_at_head(tables: Tables, query: HistoryQuery, reported: Sequence[int]) -> tuple[pa.Table, int, Sequence[int]]:
     """A catalog that is a replica may lag behind the notification: look again a few times."""
     for attempt in range(_SNAPSHOT_TRIES):
         bars, snapshot_id, unseen = tables.read_bars_since(

@@ -19,7 +19,7 @@ from relay_client.market_flows import check_tickers
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay.tables.reader import LakeTables
+    from relay_client.common.lake import Tables
     from relay_client.connection.context import ClientContext
 
 __all__ = ["read_completeness", "read_filled_gaps", "read_ticks", "runs_of"]
@@ -116,7 +116,7 @@ def _span(*, start: TimeLike | None, end: TimeLike | None, last: str | None, uni
     return Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
 
 
-def _gaps(tables: LakeTables, ticker: str) -> list[KnownGap]:
+def _gaps(tables: Tables, ticker: str) -> list[KnownGap]:
     """Return the gaps as they stand.
 
     They are read before the ticks: a gap that is filled between the two reads is then reported as open, never as

@@ -29,6 +29,7 @@ from relay_client.common.flow import run, run_async
 from relay_client.common.times import TimeLike
 from relay_client.engine.live_values import Overrun
 from relay_client.engine.trigger_feed import TriggerEvent, TriggerLoss
+from relay_client.events.link import user_of
 from relay_client.live.async_subscription import take
 from relay_client.pattern_builder import Duration
 from relay_client.triggers.flows import (
@@ -159,6 +160,7 @@ class Triggers:
         unit: TimeUnit | None = None,
         trigger_id: str | None = None,
         listen: bool = True,
+        notify: bool = False,
         timeout: float | None = None,
     ) -> Trigger:
         """Register a trigger; when this returns it is durable, and survives every restart.
@@ -172,6 +174,7 @@ class Triggers:
             trigger_id: lower-case UUID text, such as ``str(uuid.uuid5(uuid.NAMESPACE_URL, "my-program/btc"))``, so that
                 a program that starts again registers the same trigger, not a second one.
             listen: subscribe its firings first, and buffer them (10,000) until :meth:`events` is called.
+            notify: also store each firing as a user event, which waits in ``client.events()`` while you are away.
             timeout: seconds; else ``request_timeout_seconds``.
 
         Raises:
@@ -184,6 +187,7 @@ class Triggers:
         request = new_registration(
             pattern, cooldown=cooldown, one_shot=one_shot, expires=expires, unit=unit, trigger_id=trigger_id
         )
+        request.notify_user = user_of(self._context) if flag("notify", notify) else ""
         return run(register(self._context, request, listen=flag("listen", listen), timeout_s=timeout))
 
     def cancel(self, trigger: str | Trigger, *, timeout: float | None = None) -> bool:
@@ -247,12 +251,14 @@ class AsyncTriggers:
         unit: TimeUnit | None = None,
         trigger_id: str | None = None,
         listen: bool = True,
+        notify: bool = False,
         timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, enforced by the engine
     ) -> Trigger:
         """Register a trigger; see :meth:`Triggers.register`."""
         request = new_registration(
             pattern, cooldown=cooldown, one_shot=one_shot, expires=expires, unit=unit, trigger_id=trigger_id
         )
+        request.notify_user = user_of(self._context) if flag("notify", notify) else ""
         return await run_async(register(self._context, request, listen=flag("listen", listen), timeout_s=timeout))
 
     async def cancel(self, trigger: str | Trigger, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109

@@ -36,6 +36,8 @@ class RelayInfo:
     server_time_ns: int
     transports: tuple[str, ...] = ("tcp",)
     encodings: tuple[str, ...] = ("protobuf",)
+    events_port: int = 0
+    readers: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, reply: request_pb2.ProbeReply) -> RelayInfo:
@@ -51,6 +53,8 @@ class RelayInfo:
             server_time_ns=reply.server_time,
             transports=tuple(dict.fromkeys(_NAMES[one.kind] for one in reply.transports if one.kind in _NAMES)),
             encodings=_encodings(reply),
+            events_port=reply.events_port,
+            readers=tuple(reply.readers),
         )
 
 

@@ -1,4 +1,4 @@
-"""Endpoints for triggers and their firings."""
+"""Endpoints for triggers, their firings, and user events."""
 
 from datetime import datetime, timedelta
 from typing import Literal
@@ -44,6 +44,18 @@ class TriggerSummary(BaseModel):
     expires_at: datetime | None
 
 
+class EventSummary(BaseModel):
+    """A user event; `payload` is the text that its producer sent."""
+
+    event_id: str
+    user: str
+    time: datetime
+    type: str
+    priority: str
+    payload: str
+    acknowledged: bool
+
+
 def trigger_routes(client: AsyncClient) -> APIRouter:
     router, recent = APIRouter(tags=["triggers"]), RecentFirings(client)
 
@@ -79,6 +91,12 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
             wanted = ticker and checked_ticker(ticker)
         recent.follow_only(trigger.trigger_id for trigger in await client.triggers.list())
         return JSONResponse(plain([event for event in recent.newest() if wanted in ("", event.ticker)]))
+
+    @router.get("/events")
+    async def user_events() -> list[EventSummary]:
+        """The newest stored user events, newest first. Listing them acknowledges nothing."""
+        async with client.events(newest=100, follow=False, acknowledge=False) as events:
+            return [EventSummary(**event.to_dict()) async for event in events][::-1]
 
     return router
 

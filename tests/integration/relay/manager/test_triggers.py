@@ -16,6 +16,7 @@ from relay.manager.engine.commands import SaveTrigger
 from relay.manager.store_sqlite import SqliteJobStore
 from relay.protocol.envelope import decode_record, encode, encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2, work_pb2
+from relay.protocol.v1.user_event_pb2 import InboxPage, InboxQuery
 from relay_client import when
 from tests.support.manager import BTC, Ingestor, ManagerThread, Pusher, Relay
 from tests.support.processes import wait_until
@@ -244,3 +245,27 @@ def test_hundreds_of_registrations_in_one_go_are_all_answered(relay: Relay) -> N
     for n in range(300):
         assert relay.answer(Ack, (str(n).encode(), b"")).status == Ack.REGISTERED
     assert listed(relay) == sorted(r.trigger_id for r in requests)
+
+
+def test_each_firing_notifies_once_even_if_the_manager_missed_it(
+    relay: Relay, manager: ManagerThread, log: FlakyLog, open_peer: Callable[..., Pusher]
+) -> None:
+    def inbox() -> list[int]:
+        relay.send_frames(b"session", *encode(InboxQuery(user_id="alice", limit=10)))
+        assert relay.socket.poll(60_000)
+        return [entry.event.timestamp for entry in InboxPage.FromString(relay.socket.recv_multipart()[-1][1:]).entries]
+
+    def fire(trigger: Request, n: int) -> Event:
+        event = Event(trigger_id=trigger.trigger_id, match_id=str(n), fired_at=n * 10**6)
+        log.append(TRIGGER_TOPIC, key=trigger.trigger_id.encode(), value=encode_record(event))
+        return event
+
+    loud, quiet = registration(notify_user="alice"), registration()
+    for asked in (loud, quiet):
+        relay.ask(asked, Ack)
+    open_peer(Pusher(manager.endpoints)).push(f"CEP:{loud.trigger_id}".encode(), fire(loud, 1))
+    wait_until(lambda: inbox() == [1], what="the published firing")
+    manager.stop()
+    fire(quiet, 2), fire(loud, 3)
+    manager.start()
+    wait_until(lambda: inbox() == [1, 3], what="the missed firing")

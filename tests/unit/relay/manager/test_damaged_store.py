@@ -70,7 +70,7 @@ def test_a_request_and_a_live_job_that_cannot_be_understood_are_told_as_well(pat
 @pytest.mark.parametrize("version", [0, -5, -1])
 def test_a_file_with_tables_of_another_origin_is_refused_and_left_as_it_is(path, version):
     change(path, f"PRAGMA user_version={version}")
-    with pytest.raises(SettingsError, match=f"got version {version} with the tables exchanges, jobs"):
+    with pytest.raises(SettingsError, match=f"got version {version} with the tables events, exchanges, jobs"):
         SqliteJobStore(path)
     change(path, f"PRAGMA user_version={SCHEMA_VERSION}")
     store = SqliteJobStore(path)
@@ -102,9 +102,10 @@ def test_an_empty_file_and_a_file_of_the_first_version_are_taken(tmp_path):
     (tmp_path / "empty").write_bytes(b"")
     SqliteJobStore(tmp_path / "empty").close()
     change(tmp_path / "empty", "DROP TABLE triggers")
+    change(tmp_path / "empty", "DROP TABLE events")
     change(tmp_path / "empty", "PRAGMA user_version=2")
     SqliteJobStore(tmp_path / "empty").close()
-    for table in ("triggers", "realtime"):
+    for table in ("events", "triggers", "realtime"):
         change(tmp_path / "empty", f"DROP TABLE {table}")
     change(tmp_path / "empty", "PRAGMA user_version=1")
     SqliteJobStore(tmp_path / "empty").close()

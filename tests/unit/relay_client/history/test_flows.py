@@ -65,7 +65,7 @@ def test_loading_the_table_libraries_is_not_paid_by_the_deadline_and_a_slow_tabl
     now = [100.0]
     monkeypatch.setattr("relay_client.history.flows.time.monotonic", lambda: now[0])
 
-    def load() -> None:
+    def load(*_) -> None:
         now[0] += 60
 
     monkeypatch.setattr("relay_client.history.flows.load_readers", load)

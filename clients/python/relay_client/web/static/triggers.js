@@ -21,6 +21,7 @@ export function show() {
     await refresh();
   });
   poll("triggers", 2, refresh);
+  poll("events", 2, async () => fillTable("event-list", (await get("events")).map(eventRow), "No events are stored."));
 }
 
 async function refresh() {
@@ -41,4 +42,9 @@ function triggerRow({ trigger_id, pattern, one_shot, cooldown_ms, expires_at }) 
 function firingRow({ trigger_id, ticker, fired_at, matched }) {
   const market = link(ticker, urlWith({ ticker, end: "" }, "/markets"));
   return [shortId(trigger_id), local(seconds(fired_at)), market, matched.at(-1)?.price ?? "–"];
+}
+
+/** @param {UserEvent} event */
+function eventRow({ time, type, acknowledged, payload }) {
+  return [local(seconds(time)), type, acknowledged ? "read" : "new", element("code", { class: "payload" }, payload)];
 }

@@ -1,0 +1,120 @@
+"""The tables, read through ``relay reader`` (spec 0029)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import pyarrow as pa
+
+from relay.protocol.ranges import Range
+from relay.protocol.v1.market_pb2 import Market
+from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
+from relay.tables.coverage import ProvisionalFetch, SeriesCoverage, coverage_row
+from relay.tables.port import CoverageRow, PrematureRange, TableReader
+from relay.tables.schema import OHLC_KEY
+from relay_client.common.reader_link import ReaderLink
+from relay_client.common.settings import ClientSettings
+
+__all__ = ["RemoteTables"]
+
+
+class RemoteTables(TableReader):
+    """A :class:`~relay.tables.port.TableReader` with the SDK's other reads of ``LakeTables``. One thread at a time."""
+
+    catalog_changes = 0
+
+    def __init__(self, endpoints: Sequence[str], settings: ClientSettings) -> None:
+        self._link = ReaderLink(endpoints, settings)
+
+    def close(self) -> None:
+        self._link.close()
+
+    def coverage(self, ticker: str, period_seconds: int, *, within: Range) -> Sequence[Range]:
+        return list(self.series_coverage(ticker, period_seconds, within=within).covered)
+
+    def series_coverage(self, ticker: str, period_seconds: int, *, within: Range) -> SeriesCoverage:
+        [row] = self._read("COVERAGE", ticker, within, period_seconds=period_seconds)[0].to_pylist()
+        fetches = tuple(ProvisionalFetch(**_with_span(fetch)) for fetch in row["provisional"])
+        return SeriesCoverage(tuple(Range(**span) for span in row["covered"]), fetches)
+
+    def job_coverage(self, job_ids: Sequence[str]) -> Sequence[CoverageRow]:
+        return [coverage_row(row) for row in self._read("JOB_COVERAGE", job_ids=job_ids)[0].to_pylist()]
+
+    def premature_ranges(self, *, settling_seconds: int | None = None) -> Sequence[PrematureRange]:
+        rows, _ = self._read("PREMATURE_RANGES", settling_seconds=settling_seconds)
+        return [PrematureRange(**_with_span(row)) for row in rows.to_pylist()]
+
+    def log_reached(self, cluster_id: str, topic_id: str) -> Mapping[int, int]:
+        rows, _ = self._read("LOG_REACHED", cluster_id=cluster_id, topic_id=topic_id)
+        return {row["partition"]: row["offset"] for row in rows.to_pylist()}
+
+    def bars_snapshot_id(self) -> int:
+        return self._read("SNAPSHOT")[1].snapshot_id
+
+    def count_bars(self, ticker: str, period_seconds: int, *, within: Range) -> int:
+        return sum(self._read("BAR_COUNT", ticker, within, period_seconds=period_seconds)[0]["count"].to_pylist())
+
+    def nth_bar_start_ns(self, ticker: str, period_seconds: int, *, within: Range, n: int) -> int | None:
+        bars = self.read_bars(ticker, period_seconds, within=within, limit=n)
+        return int(bars["start"][n - 1].value) * 1000 if len(bars) == n else None
+
+    def read_bars(
+        self,
+        ticker: str,
+        period_seconds: int,
+        *,
+        within: Range,
+        limit: int | None = None,
+        snapshot_id: int | None = None,
+    ) -> pa.Table:
+        bars, _ = self._read(
+            "BARS", ticker, within, period_seconds=period_seconds, limit=limit, at_snapshot_id=snapshot_id
+        )
+        return bars
+
+    def read_bars_since(
+        self,
+        ticker: str,
+        period_seconds: int,
+        *,
+        within: Range,
+        limit: int | None = None,
+        snapshot_ids: Sequence[int] = (),
+    ) -> tuple[pa.Table, int, Sequence[int]]:
+        bars, first = self._read(
+            "BARS", ticker, within, period_seconds=period_seconds, limit=limit, snapshot_ids=snapshot_ids
+        )
+        return bars, first.snapshot_id, list(first.unseen_snapshot_ids)
+
+    def read_ticks(self, ticker: str, *, within: Range, limit: int | None = None) -> pa.Table:
+        return self._read("TICKS", ticker, within, limit=limit)[0]
+
+    def read_tick_numbers(self, ticker: str, *, within: Range) -> pa.ChunkedArray:
+        return self._read("TICK_NUMBERS", ticker, within)[0].sort_by("trade_number")["trade_number"]
+
+    def read_gaps(self, ticker: str) -> pa.Table:
+        return self._read("GAPS", ticker)[0]
+
+    def disagreements(self, ticker: str, *, within: Range) -> pa.Table:
+        return self._read("DISAGREEMENTS", ticker, within)[0].sort_by([(name, "ascending") for name in OHLC_KEY])
+
+    def markets(
+        self, *, ticker: str = "", exchange: str = "", text: str = "", limit: int = 100
+    ) -> tuple[Sequence[Market], int]:
+        rows, first = self._read("MARKETS", ticker, exchange=exchange, text=text, limit=limit)
+        return [Market.FromString(one) for one in rows["market"].to_pylist()], first.snapshot_id
+
+    def market_changes(self, ticker: str) -> Sequence[Market]:
+        return [Market.FromString(one) for one in self._read("MARKET_CHANGES", ticker)[0]["market"].to_pylist()]
+
+    def _read(
+        self, kind: str, ticker: str = "", within: Range | None = None, **fields: Any
+    ) -> tuple[pa.Table, ReadPart]:
+        if within is not None:
+            fields |= {"start": max(0, within.start_ns), "end": max(0, within.start_ns, within.end_ns)}
+        return self._link.read(ReadRequest(kind=kind, ticker=ticker, **fields))
+
+
+def _with_span(row: dict[str, Any]) -> dict[str, Any]:
+    return row | {"span": Range(**row["span"])}

@@ -1,0 +1,1 @@
+"""User events: sending them from a strategy, and receiving them."""

@@ -1,0 +1,168 @@
+"""Sends events from a strategy to its user."""
+
+from __future__ import annotations
+
+import atexit
+import json
+import os
+import time
+import uuid
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, closing, suppress
+from datetime import date
+from decimal import Decimal
+from pathlib import Path
+from typing import Self
+
+from relay.config import load_settings
+from relay.errors import PeerError, RetryableError, SettingsError
+from relay.protocol.user_events import checked
+from relay.protocol.v1.user_event_pb2 import DeliverySpec, UserEvent
+from relay_client.common.arguments import items, seconds, text, whole
+from relay_client.common.settings import ClientSettings
+from relay_client.connection.context import ClientContext
+from relay_client.events.delivery import Delivery
+from relay_client.events.link import user_of
+from relay_client.events.outbox import Outbox
+from relay_client.events.values import EventType, Priority
+
+__all__ = ["UserEvents"]
+
+_CLOSE_S = 5.0
+
+
+class UserEvents:
+    """A producer of user events; safe to share between threads. It works while the relay is down.
+
+    Args:
+        gateways: ``HOST`` or ``HOST:REQUEST_PORT``, or several to fail over between; else the client's settings.
+        user: who gets the events; else the key's user, or ``local``.
+        outbox: SQLite file that keeps events across restarts until the manager has them; None keeps them in memory.
+        trusted_network: without a key, still let a gateway on another host subscribe to the fast path.
+        key, settings: as for :class:`Client`.
+    """
+
+    def __init__(
+        self,
+        gateways: str | Sequence[str] = (),
+        *,
+        key: str | Path | None = None,
+        user: str | None = None,
+        outbox: str | Path | None = None,
+        trusted_network: bool = False,
+        settings: ClientSettings | None = None,
+    ) -> None:
+        self._is_durable, self._is_closed, self._pid = bool(outbox), False, os.getpid()
+        addresses = [gateways] if isinstance(gateways, str) else items("gateways", gateways)
+        each = [_settings_for(address, key, settings) for address in addresses or [""]]
+        self._settings = each[0]
+        with ExitStack() as opened:
+            self._outbox = opened.enter_context(closing(Outbox(outbox)))
+            self._gateways = [opened.enter_context(closing(ClientContext(one))) for one in each]
+            self.user = user_of(self._gateways[0], user)
+            self._delivery = opened.enter_context(
+                closing(Delivery(self._gateways, self.user, self._outbox, trusted_network=trusted_network))
+            )
+            self._opened = opened.pop_all()
+        atexit.register(self.close)
+
+    @property
+    def has_session(self) -> bool:
+        """Whether the user is listening, and a gateway can reach this producer."""
+        return self._delivery.has_session
+
+    @property
+    def pending(self) -> int:
+        """Events in the outbox."""
+        return len(self._outbox)
+
+    def counters(self) -> Mapping[str, int]:
+        """Return how many events were ``stored``, ``published`` on the fast path, and ``dropped``."""
+        return {name: self._delivery.counters[name] for name in ("stored", "published", "dropped")}
+
+    def send(
+        self,
+        event_type: EventType,
+        payload: object = None,
+        *,
+        priority: Priority = Priority.NORMAL,
+        event_id: str | None = None,
+    ) -> str:
+        """Queue an event and return its id, without waiting for the network.
+
+        Args:
+            event_type: what happened.
+            payload: bytes, or a JSON value in which decimals and times become strings; at most 64 KiB.
+            priority: see :class:`Priority`.
+            event_id: the inbox stores each id once, so an id such as ``fill-1042`` makes a repeat harmless.
+
+        Raises:
+            SettingsError: an argument is wrong.
+            RetryableError: the outbox is full.
+            StorageError: the outbox cannot be written.
+        """
+        self._gateways[0].session.check_usable()
+        try:
+            if not isinstance(payload, bytes):
+                payload = json.dumps(payload, default=_as_text, ensure_ascii=False, allow_nan=False).encode()
+            event = UserEvent(
+                user_id=self.user,
+                event_id=str(uuid.uuid4()) if event_id is None else text("event_id", event_id),
+                timestamp=time.time_ns() // 1_000_000,
+                event_type=EventType(event_type).name,
+                payload=payload,
+                delivery=DeliverySpec(priority=Priority(priority).name),
+            )
+            checked(event)
+        except (PeerError, TypeError, ValueError, RecursionError) as error:
+            raise SettingsError(f"invalid event: {error}") from error
+        self._delivery.submit(event)
+        return event.event_id
+
+    def flush(self, *, timeout: float | None = None) -> None:
+        """Wait until the outbox is empty, or raise why it is not; the events stay in it."""
+        self._gateways[0].session.check_usable()
+        self._delivery.flush(seconds("timeout", timeout, self._settings.request_timeout_seconds))
+
+    def close(self, *, timeout: float | None = None) -> None:
+        """Flush and close. Raises if events are refused, or are lost because the outbox is in memory.
+
+        Args:
+            timeout: seconds; 5 with an outbox file, else ``request_timeout_seconds``.
+        """
+        if self._is_closed or self._pid != os.getpid():
+            return
+        self._is_closed = True
+        atexit.unregister(self.close)
+        with self._opened:
+            if self._is_durable:
+                with suppress(RetryableError):
+                    self.flush(timeout=_CLOSE_S if timeout is None else timeout)
+            else:
+                self.flush(timeout=timeout)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+def _settings_for(address: str, key: str | Path | None, settings: ClientSettings | None) -> ClientSettings:
+    host, colon, port = text("gateway", address).partition(":")
+    changes: dict[str, object] = {"transport": "tcp"}
+    if host:
+        changes |= {"host": host, "request_endpoint": "", "subscribe_endpoint": ""}
+    if colon:
+        changes["request_port"] = whole("port", int(port) if port.isdecimal() else port, low=1, high=65_535)
+    if key is not None:
+        changes["key"] = Path(key)
+    return settings.model_copy(update=changes) if settings else load_settings(ClientSettings, overrides=changes)
+
+
+def _as_text(value: object) -> str:
+    if isinstance(value, Decimal):
+        return format(value, "f")
+    if isinstance(value, date):
+        return value.isoformat()
+    raise TypeError(f"expected JSON values, decimals or times in the payload, got {type(value).__name__}")

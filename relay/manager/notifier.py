@@ -1,0 +1,96 @@
+"""Turns the firings of triggers with ``notify_user`` into user events."""
+
+from __future__ import annotations
+
+import json
+import uuid
+from collections import deque
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from functools import partial
+
+import structlog
+
+from relay.errors import RelayError, StorageError
+from relay.eventlog import TRIGGER_TOPIC
+from relay.eventlog.access import offsets_since, read_range
+from relay.manager.inbox import Inbox
+from relay.manager.settings import ManagerSettings
+from relay.manager.workers import WorkerPool
+from relay.protocol.envelope import EnvelopeError, decode_record
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.times import format_ns
+from relay.protocol.v1.trigger_pb2 import CEPTriggerEvent
+from relay.protocol.v1.user_event_pb2 import ALERT_TRIGGERED, DeliverySpec, UserEvent
+
+__all__ = ["TriggerNotifier"]
+
+_log = structlog.get_logger(__name__)
+_READ_EVERY_NS = 30 * NANOSECONDS
+_OVERLAP_NS = 60 * NANOSECONDS
+_FIRINGS_MAX, _BATCH = 100_000, 500
+
+
+class TriggerNotifier:
+    """Stores firings as they are published, and reads the log for those whose publication was lost."""
+
+    def __init__(self, settings: ManagerSettings, pool: WorkerPool, inbox: Inbox, now_ns: int) -> None:
+        self._pool, self._inbox, self._topic = pool, inbox, settings.topic_prefix + TRIGGER_TOPIC
+        self._lane = pool.lane("firings_reader_failed")
+        self._firings: deque[CEPTriggerEvent] = deque(maxlen=_FIRINGS_MAX)
+        # Older firings may have left the inbox, and would be stored a second time.
+        self._since_ns = now_ns - settings.retention_days * 86_400 * NANOSECONDS + _OVERLAP_NS
+        self._due_ns = 0
+
+    def on_firing(self, firing: CEPTriggerEvent) -> None:
+        self._firings.append(firing)
+
+    def tick(self, notified: Mapping[str, tuple[str, int]], now_ns: int) -> None:
+        """Store a batch of firings. ``notified`` has the user and the registration time of each trigger."""
+        batch = [self._firings.popleft() for _ in range(min(_BATCH, len(self._firings)))]
+        if events := [_event(one, notified[one.trigger_id][0]) for one in batch if one.trigger_id in notified]:
+            try:
+                self._inbox.add(events, now_ns)
+            except StorageError:
+                self._firings.extendleft(reversed(batch))
+        if notified and self._pool.has_log and now_ns >= self._due_ns and not self._lane.tasks:
+            self._due_ns = now_ns + _READ_EVERY_NS
+            starts = {key.encode(): max(at_ns, self._since_ns) for key, (_, at_ns) in notified.items()}
+            self._lane.submit(partial(self._read, starts), partial(self._on_read, now_ns))
+
+    def _read(self, starts: Mapping[bytes, int]) -> Collection[CEPTriggerEvent]:
+        log, found = self._pool.log(), deque[CEPTriggerEvent](maxlen=_FIRINGS_MAX)
+        ends = dict(enumerate(log.end_offsets(self._topic)))
+        for record in read_range(
+            log, self._topic, starts=offsets_since(log, self._topic, min(starts.values())), ends=ends
+        ):
+            if record.key in starts and record.timestamp_ns >= starts[record.key]:
+                with suppress(EnvelopeError):
+                    if isinstance(firing := decode_record(record.value)[1], CEPTriggerEvent):
+                        found.append(firing)
+        return found
+
+    def _on_read(self, started_ns: int, result: Collection[CEPTriggerEvent] | RelayError, _now_ns: int) -> None:
+        if isinstance(result, RelayError):
+            _log.warning("firings_not_read", error_code=result.code, error=str(result))
+        else:
+            self._firings.extend(result)
+            self._since_ns = started_ns - _OVERLAP_NS
+
+
+def _event(firing: CEPTriggerEvent, user: str) -> UserEvent:
+    price = firing.matched[-1].price if firing.matched else ""
+    payload = {
+        "trigger_id": firing.trigger_id,
+        "ticker": firing.ticker,
+        "price": price or None,
+        "fired_at": format_ns(firing.fired_at),
+    }
+    return UserEvent(
+        user_id=user,
+        event_id=str(uuid.uuid5(uuid.UUID(firing.trigger_id), firing.match_id)),
+        timestamp=firing.fired_at // 1_000_000,
+        event_type=ALERT_TRIGGERED,
+        payload=json.dumps(payload).encode(),
+        delivery=DeliverySpec(priority=DeliverySpec.CRITICAL),
+    )

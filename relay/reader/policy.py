@@ -1,0 +1,33 @@
+"""Who may read what, and how much. No I/O."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from relay.access.table import Caller, Role
+from relay.protocol.times import format_ns
+from relay.protocol.v1.read_pb2 import ReadRequest
+
+__all__ = ["ReadPolicy"]
+
+_DAY_NS = 86_400 * 10**9
+
+
+class ReadPolicy:
+    """Checks role, ticker list and the bytes that this reader has sent to a user in the UTC day."""
+
+    def __init__(self) -> None:
+        self._day = 0
+        self.sent = Counter[str]()
+
+    def check(self, caller: Caller, request: ReadRequest, now_ns: int) -> None:
+        """Raise ``AccessError`` unless the caller may start this read."""
+        caller.require(Role.READ)
+        if request.kind <= ReadRequest.MARKETS and request.ticker:
+            caller.require_ticker(request.ticker)
+        elif request.kind != ReadRequest.SNAPSHOT and not caller.has_all_tickers:
+            raise caller.outside_list("a read across all tickers")
+        if (day := now_ns // _DAY_NS) != self._day:
+            self._day, self.sent = day, Counter()
+        if self.sent[caller.name] >= caller.user.limits.read_bytes_per_day:
+            raise caller.over_limit("read_bytes_per_day", f"wait until {format_ns((day + 1) * _DAY_NS)}")

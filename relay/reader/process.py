@@ -1,0 +1,142 @@
+"""The reader's socket, loop and scan threads."""
+
+from __future__ import annotations
+
+import signal
+import threading
+import time
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, closing
+
+import structlog
+
+from relay.access.table import CLIENT_ROLES
+from relay.errors import RelayError
+from relay.observability import StatusServer, is_orphaned, new_counters
+from relay.protocol.envelope import EnvelopeLimits, decode, encode
+from relay.protocol.registry import Channel
+from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
+from relay.reader.policy import ReadPolicy
+from relay.reader.reads import Read, ReadQueue, check_read
+from relay.reader.settings import ReaderSettings
+from relay.transport import Poller, SocketKind, SocketLimits, Waker, new_context
+from relay.transport.authenticator import Authenticator, PortRules, Received
+from relay.transport.bulk import send_bulk
+
+__all__ = ["ReaderServer", "run_reader"]
+
+_log = structlog.get_logger(__name__)
+_LIMITS = EnvelopeLimits(frames_max=3)
+_RULES = PortRules("reader", CLIENT_ROLES)
+"""Any client may connect, so that one without the role `read` can be told so."""
+_Page = tuple[ReadPart, list[memoryview]]
+
+
+class ReaderServer:
+    """Binds when it is created, and serves in the thread that calls :meth:`run`."""
+
+    def __init__(self, settings: ReaderSettings) -> None:
+        self._settings, self._where = settings, settings.tables()
+        self.stopping = threading.Event()
+        self._queue, self._policy = ReadQueue(settings.buffer_bytes_max), ReadPolicy()
+        self._scans: dict[Future[_Page], Read] = {}
+        with ExitStack() as opened:
+            self.counters, shared = new_counters("reader", shared_memory=settings.shared_memory)
+            if shared is not None:
+                opened.callback(shared.close)
+            context = new_context(key=settings.own_key())
+            opened.callback(context.term)
+            self._authenticator = Authenticator(context, settings.open_keys(), trusted_network=settings.trusted_network)
+            limits = SocketLimits(64, 64, 2 * _LIMITS.message_bytes_max)
+            self._socket = opened.enter_context(
+                self._authenticator.bind(SocketKind.ROUTER, settings.endpoint, _RULES, limits=limits)
+            )
+            self._waker = opened.enter_context(closing(Waker()))
+            self._pool = opened.enter_context(ThreadPoolExecutor(settings.scans_max, "scan"))
+            self.close = opened.pop_all().close
+
+    def run(self, parent_pid: int | None = None) -> None:
+        poller = Poller([self._socket, self._waker.fileno()])
+        while not self.stopping.is_set() and not is_orphaned(parent_pid):
+            poller.wait(200)
+            self._waker.drain()
+            for _ in range(256):
+                if (received := self._authenticator.receive(self._socket)) is None:
+                    break
+                self._on_message(received)
+            self._advance()
+
+    def status(self) -> dict[str, object]:
+        return {"ready": True, "part": "reader", **self._authenticator.status()}
+
+    def _on_message(self, received: Received) -> None:
+        if (caller := received.caller) is None:
+            return
+        peer, message, now_ns = received.frames[0], None, time.monotonic_ns()
+        try:
+            match message := decode(received.frames, Channel.READER_REQUEST, limits=_LIMITS).message:
+                case ReadRequest():
+                    check_read(message)
+                    self._policy.check(caller, message, time.time_ns())
+                    self._queue.add(Read(peer, caller.name, message, now_ns, caller.user.limits.reads))
+                    self.counters.add("reader.reads")
+                case ReadMore(read_id=read_id):
+                    if self._queue.credit(peer, caller.name, message, now_ns).header is None:
+                        send_bulk(self._socket, [peer, b"", *encode(ReadPart(read_id=read_id))])
+        except RelayError as error:
+            self._authenticator.refused(self._socket, received, error)
+            self._refuse(peer, getattr(message, "read_id", 0), error)
+
+    def _advance(self) -> None:
+        for scan in [scan for scan in self._scans if scan.done()]:
+            read = self._scans.pop(scan)
+            try:
+                self._queue.finish(read, *scan.result(), time.monotonic_ns())
+            except Exception as error:  # noqa: BLE001 - one failed scan must not end the other clients' reads
+                _log.exception("scan_failed")
+                self._queue.drop(read)
+                # The cause may name accounts and addresses of the storage, which users with keys must not see.
+                code = error.code if isinstance(error, RelayError) else None
+                refusal = RelayError("the reader could not read the tables; its log has the cause", code=code)
+                if isinstance(error, RelayError) and not self._authenticator.has_keys:
+                    refusal = error
+                self._refuse(read.peer, read.request.read_id, refusal)
+        for read, header, data in self._queue.sendable(time.monotonic_ns()):
+            if send_bulk(self._socket, [read.peer, data, *encode(header)]):
+                self.counters.add("reader.bytes_sent", len(data))
+                self._policy.sent[read.user] += len(data)
+            else:
+                self._queue.drop(read)
+        while len(self._scans) < self._settings.scans_max and (due := self._queue.start_next()):
+            scan = self._pool.submit(self._scan, due.request)
+            self._scans[scan] = due
+            scan.add_done_callback(lambda _: self._waker.wake())
+        self.counters.set("reader.reads_open", len(self._queue))
+
+    def _scan(self, request: ReadRequest) -> _Page:
+        # Imported on first use: a reader that nobody asks stays small and does not slow the platform's start.
+        from relay.reader.scans import scan
+
+        return scan(self._where, request, self._settings.page_rows)
+
+    def _refuse(self, peer: bytes, read_id: int, error: RelayError) -> None:
+        self.counters.add(f"reader.refused.{error.code.lower()}")
+        refusal = ReadPart(read_id=read_id, error_code=error.code, error_message=str(error))
+        send_bulk(self._socket, [peer, b"", *encode(refusal)])
+
+
+def run_reader(settings: ReaderSettings, *, parent_pid: int | None = None) -> None:
+    """Serve until SIGTERM, SIGINT or the parent's end."""
+    with closing(ReaderServer(settings)) as server:
+        for number in (signal.SIGTERM, signal.SIGINT):
+            signal.signal(number, lambda *_: server.stopping.set())
+        status = StatusServer(
+            address=settings.status_address,
+            hosts=settings.status_hosts,
+            port=settings.status_port,
+            counters=server.counters,
+            status=server.status,
+        )
+        _log.info("reader_started", endpoint=settings.endpoint)
+        with closing(status):
+            server.run(parent_pid)

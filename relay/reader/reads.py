@@ -1,0 +1,115 @@
+"""The reads in progress: admission, fair scheduling and flow control. No I/O."""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from relay.errors import PeerError, RetryableError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.periods import check_period
+from relay.protocol.tickers import parse_ticker
+from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
+
+__all__ = ["SILENCE_NS", "WINDOW", "Read", "ReadQueue", "check_read"]
+
+WINDOW = 8
+SILENCE_NS = 15_000_000_000
+_STALL_NS = 120_000_000_000
+_READS_MAX, _USER_READS_MAX = 1024, 64
+
+
+def check_read(request: ReadRequest) -> None:
+    """Raise ``PeerError`` for a request that makes no sense."""
+    if request.kind not in ReadRequest.Kind.values():
+        raise PeerError(f"unknown kind of read {request.kind}; upgrade the reader", code=ErrorCode.NOT_IMPLEMENTED)
+    if request.kind <= ReadRequest.MARKET_CHANGES:
+        request.ticker = str(parse_ticker(request.ticker))
+    if request.kind in (ReadRequest.BARS, ReadRequest.BAR_COUNT, ReadRequest.COVERAGE):
+        check_period(request.period_seconds)
+    if not request.start <= request.end < 2**63:
+        raise PeerError(
+            f"expected start <= end < 2^63, got [{request.start}, {request.end})", code=ErrorCode.INVALID_RANGE
+        )
+    if request.limit >= 2**63:
+        raise PeerError(f"expected a limit below 2^63, got {request.limit}", code=ErrorCode.INVALID_LIMIT)
+
+
+@dataclass(slots=True, eq=False)
+class Read:
+    """One page for one connection. ``header`` is set when its scan has finished."""
+
+    peer: bytes
+    user: str
+    request: ReadRequest
+    heard_ns: int
+    user_pages_max: int
+    progress_ns: int = 0
+    is_started: bool = False
+    header: ReadPart | None = None
+    parts: deque[memoryview] = field(default_factory=deque)
+    size: int = 0
+    sent: int = 0
+    received: int = 0
+
+
+class ReadQueue:
+    """Decides which read is scanned next, and which parts may be sent."""
+
+    def __init__(self, buffer_bytes_max: int) -> None:
+        self._buffer_bytes_max = buffer_bytes_max
+        self._reads: dict[tuple[bytes, int], Read] = {}
+
+    def __len__(self) -> int:
+        return len(self._reads)
+
+    def add(self, read: Read) -> None:
+        """Queue a read; a repeated id is ignored."""
+        own = sum(one.user == read.user for one in self._reads.values())
+        if own >= _USER_READS_MAX or len(self._reads) >= _READS_MAX:
+            raise RetryableError(
+                f"{own} of {_USER_READS_MAX} reads of this user and {len(self._reads)} of {_READS_MAX} in all are "
+                "waiting; read less at once, or start another reader",
+                code=ErrorCode.OVERLOADED,
+            )
+        self._reads.setdefault((read.peer, read.request.read_id), read)
+
+    def credit(self, peer: bytes, user: str, more: ReadMore, now_ns: int) -> Read:
+        """Note a client's progress; the read ends when it has every part."""
+        # Peers can choose their routing ids, so the id alone does not prove whose read it is.
+        if (read := self._reads.get((peer, more.read_id))) is None or read.user != user:
+            raise RetryableError("the reader restarted or dropped this read; read again")
+        read.heard_ns = now_ns
+        if read.received < more.received <= read.sent:
+            read.received, read.progress_ns = more.received, now_ns
+        if read.header is not None and read.received == read.header.parts:
+            self.drop(read)
+        return read
+
+    def start_next(self) -> Read | None:
+        """Return the oldest read of the user with the fewest pages in progress, if memory allows."""
+        busy = Counter(read.user for read in self._reads.values() if read.is_started)
+        waiting = [one for one in self._reads.values() if not one.is_started and busy[one.user] < one.user_pages_max]
+        if not waiting or sum(read.size for read in self._reads.values()) >= self._buffer_bytes_max:
+            return None
+        chosen = min(waiting, key=lambda read: busy[read.user])
+        chosen.is_started = True
+        return chosen
+
+    def finish(self, read: Read, header: ReadPart, parts: list[memoryview], now_ns: int) -> None:
+        read.header, read.parts, read.size, read.progress_ns = header, deque(parts), sum(map(len, parts)), now_ns
+
+    def sendable(self, now_ns: int) -> Iterator[tuple[Read, ReadPart, memoryview]]:
+        """Yield the parts that clients have credit for, and drop the reads of silent or stalled clients."""
+        for read in list(self._reads.values()):
+            if now_ns - read.heard_ns > SILENCE_NS or (read.header and now_ns - read.progress_ns > _STALL_NS):
+                self.drop(read)
+            while read.header is not None and read.parts and read.sent < read.received + WINDOW:
+                read.header.index = read.sent
+                read.sent += 1
+                yield read, read.header, read.parts.popleft()
+
+    def drop(self, read: Read) -> None:
+        read.parts.clear()
+        self._reads.pop((read.peer, read.request.read_id), None)

@@ -1,0 +1,122 @@
+"""Executes one read request against the tables."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterable
+from dataclasses import asdict
+from typing import Any
+
+import pyarrow as pa
+
+from relay.errors import RelayError
+from relay.protocol.ranges import Range
+from relay.protocol.v1.market_pb2 import Market
+from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
+from relay.tables import TableSettings
+from relay.tables.catalog_file import FollowedCatalog
+from relay.tables.pages import PagedTables
+
+__all__ = ["scan"]
+
+_PART_BYTES = 1024 * 1024
+_opened = threading.local()
+
+
+def scan(where: TableSettings, request: ReadRequest, page_rows: int) -> tuple[ReadPart, list[memoryview]]:
+    """Return the header and the parts of one page. Each thread keeps its own catalog open."""
+    if not hasattr(_opened, "tables"):
+        _opened.tables = PagedTables(FollowedCatalog(where))
+    header = ReadPart(read_id=request.read_id)
+    try:
+        rows = _read_page(_opened.tables, request, header, page_rows)
+    except RelayError:
+        vars(_opened).pop("tables").close()
+        raise
+    step = max(1, _PART_BYTES * len(rows) // max(1, rows.nbytes))
+    options = pa.ipc.IpcWriteOptions(compression="lz4" if request.compress else None, use_threads=False)
+    # Not Table.slice, which gives a table without columns as many rows as it is asked for.
+    if request.HasField("limit"):
+        rows = rows[: request.limit]
+    parts = [_serialize(rows[at : at + step], options) for at in range(0, max(1, len(rows)), step)]
+    header.parts = len(parts)
+    return header, parts
+
+
+def _serialize(rows: pa.Table, options: pa.ipc.IpcWriteOptions) -> memoryview:
+    def write(sink: pa.NativeFile) -> pa.NativeFile:
+        with pa.ipc.new_stream(sink, rows.schema, options=options) as writer:
+            writer.write_table(rows)
+        return sink
+
+    if options.compression:
+        return memoryview(write(pa.BufferOutputStream()).getvalue())
+    # A growing buffer would copy the rows again and reserve up to twice their size.
+    buffer = pa.allocate_buffer(write(pa.MockOutputStream()).size())
+    write(pa.FixedSizeBufferWriter(buffer))
+    return memoryview(buffer)
+
+
+def _read_page(tables: PagedTables, request: ReadRequest, header: ReadPart, page_rows: int) -> pa.Table:
+    ticker, period, span = request.ticker, request.period_seconds, Range(request.start, request.end)
+    match request.kind:
+        case ReadRequest.BARS if request.at_snapshot_id:
+            span = tables.bars_page(ticker, period, span, page_rows)
+            rows = tables.read_bars(ticker, period, within=span, snapshot_id=request.at_snapshot_id)
+        case ReadRequest.BARS:
+            span = tables.bars_page(ticker, period, span, page_rows)
+            rows, header.snapshot_id, unseen = tables.read_bars_since(
+                ticker, period, within=span, snapshot_ids=request.snapshot_ids
+            )
+            header.unseen_snapshot_ids.extend(unseen)
+        case ReadRequest.BAR_COUNT:
+            span = tables.bars_page(ticker, period, span, 16 * page_rows)
+            rows = pa.table({"count": [tables.count_bars(ticker, period, within=span)]})
+        case ReadRequest.TICKS:
+            span = tables.ticks_page(ticker, span, page_rows)
+            rows = tables.read_ticks(ticker, within=span)
+        case ReadRequest.TICK_NUMBERS:
+            span = tables.ticks_page(ticker, span, 16 * page_rows)
+            rows = pa.table({"trade_number": tables.read_tick_numbers(ticker, within=span)})
+        case ReadRequest.DISAGREEMENTS:
+            span = tables.all_periods_page(ticker, span, page_rows // 2)
+            rows = tables.disagreements(ticker, within=span)
+        case ReadRequest.COVERAGE:
+            rows = _records([tables.series_coverage(ticker, period, within=span)])
+        case _:
+            rows = _read_whole(tables, request, header)
+    if span.end_ns < request.end and not (request.HasField("limit") and len(rows) >= request.limit):
+        header.next_start = span.end_ns
+    return rows
+
+
+def _read_whole(tables: PagedTables, request: ReadRequest, header: ReadPart) -> pa.Table:
+    match request.kind:
+        case ReadRequest.GAPS:
+            rows = tables.read_gaps(request.ticker)
+        case ReadRequest.MARKET_CHANGES:
+            rows = _markets(tables.market_changes(request.ticker))
+        case ReadRequest.MARKETS:
+            found, header.snapshot_id = tables.markets(
+                ticker=request.ticker, exchange=request.exchange, text=request.text, limit=request.limit
+            )
+            rows = _markets(found)
+        case ReadRequest.PREMATURE_RANGES:
+            seconds = request.settling_seconds if request.HasField("settling_seconds") else None
+            rows = _records(tables.premature_ranges(settling_seconds=seconds))
+        case ReadRequest.JOB_COVERAGE:
+            rows = _records(tables.job_coverage(list(request.job_ids)))
+        case ReadRequest.LOG_REACHED:
+            reached = tables.log_reached(request.cluster_id, request.topic_id)
+            rows = pa.table({"partition": list(reached), "offset": list(reached.values())})
+        case _:
+            rows, header.snapshot_id = _records([]), tables.bars_snapshot_id()
+    return rows
+
+
+def _records(values: Iterable[Any]) -> pa.Table:
+    return pa.Table.from_pylist([asdict(value) for value in values])
+
+
+def _markets(markets: Iterable[Market]) -> pa.Table:
+    return pa.table({"market": pa.array([market.SerializeToString() for market in markets], pa.binary())})

@@ -1,0 +1,53 @@
+"""Splits a time range into pages with a bounded number of rows."""
+
+from __future__ import annotations
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyiceberg.expressions import BooleanExpression
+
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range
+from relay.tables.catalog import open_table, storage_errors
+from relay.tables.filters import bars_filter, ticker_bars_filter, ticks_filter
+from relay.tables.reader import LakeTables
+from relay.tables.schema import OHLC_TABLE, TICKS_TABLE
+
+__all__ = ["PagedTables"]
+
+_BLIND_PAGES_MAX = 16
+"""A range of up to this many full pages is cut by arithmetic. A longer one is probably mostly empty."""
+
+
+class PagedTables(LakeTables):
+    """Each method returns the first page of a range. Rows with the same time stay in one page."""
+
+    def bars_page(self, ticker: str, period_seconds: int, within: Range, rows: int) -> Range:
+        page_ns = rows * period_seconds * NANOSECONDS
+        if within.end_ns - within.start_ns <= _BLIND_PAGES_MAX * page_ns:
+            return Range(within.start_ns, min(within.end_ns, within.start_ns + page_ns))
+        return self._page(OHLC_TABLE, bars_filter(ticker, period_seconds, within), within, rows)
+
+    def all_periods_page(self, ticker: str, within: Range, rows: int) -> Range:
+        return self._page(OHLC_TABLE, ticker_bars_filter(ticker, within), within, rows)
+
+    def ticks_page(self, ticker: str, within: Range, rows: int) -> Range:
+        return self._page(TICKS_TABLE, ticks_filter([ticker], within), within, rows)
+
+    def _page(self, name: str, matching: BooleanExpression, within: Range, rows: int) -> Range:
+        column, unit_ns = ("time_ns", 1) if name == TICKS_TABLE else ("start", 1_000)
+        earliest = pa.array([], pa.int64())
+        with storage_errors(f"reading market.{name}"):
+            table = open_table(self._catalog.current(), name)
+            if table is None or not within:
+                return within
+            scan = table.scan(row_filter=matching, selected_fields=(column,))
+            if sum(task.file.record_count for task in scan.plan_files()) <= rows:
+                return within
+            for batch in scan.to_arrow_batch_reader():
+                earliest = pa.concat_arrays([earliest, batch[column].cast(pa.int64())])
+                if len(earliest) > rows:
+                    earliest = earliest.take(pc.partition_nth_indices(earliest, pivot=rows)[:rows])
+        if len(earliest) < rows:
+            return within
+        return Range(within.start_ns, min(within.end_ns, (pc.max(earliest).as_py() + 1) * unit_ns))

@@ -1,0 +1,100 @@
+"""Reads through the reader equal direct ones."""
+
+import json
+import random
+import subprocess
+import sys
+from contextlib import ExitStack, closing
+
+import pytest
+import zmq
+
+from relay.errors import RetryableError
+from relay.protocol.envelope import encode
+from relay.protocol.ranges import Range
+from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
+from relay.tables.offsets import SourceOffsets
+from relay.tables.reader import open_tables
+from relay.tables.writer import open_writable_tables
+from relay_client.common import reader_link
+from tests.support.client_world import ready_world
+from tests.support.lake import DAY_NS, FIRST_DAY_NS, add_ticks, bars, lake_in
+from tests.support.processes import free_port
+from tests.support.reader import remote_tables, running_reader
+
+BTC, DAY, EVER = "BTC/USDT.BINANCE", Range(FIRST_DAY_NS, FIRST_DAY_NS + DAY_NS), Range(0, 2**62)
+
+
+@pytest.fixture(scope="module")
+def where(tmp_path_factory):
+    settings = lake_in(tmp_path_factory.mktemp("lake"))
+    tables = open_writable_tables(settings)
+    add_ticks(tables, range(500), day=1)
+    add_ticks(tables, range(500, 1_000))
+    tables.merge_bars(bars(range(1_000)), reached=SourceOffsets("history", "c", "t", {0: 1}), batch_id=1)
+    return settings
+
+
+def test_paged_reads_equal_direct_ones(where, monkeypatch):
+    def everything(tables):
+        for span in (DAY, EVER):
+            for limit in (None, 400, 450):
+                yield tables.read_bars_since(BTC, 60, within=span, limit=limit, snapshot_ids=[7])
+                yield tables.read_ticks(BTC, within=span, limit=limit)
+            yield tables.read_tick_numbers(BTC, within=span), tables.disagreements(BTC, within=span)
+        yield tables.read_bars(BTC, 60, within=DAY, snapshot_id=tables.bars_snapshot_id())
+        yield tables.read_gaps(BTC), tables.market_changes(BTC), tables.premature_ranges(), tables.log_reached("c", "t")
+
+    monkeypatch.setattr("relay.reader.scans._PART_BYTES", 4_096)
+    monkeypatch.setattr(reader_link, "is_loopback", lambda _: False)  # compressed, as over a network
+    with running_reader(where, page_rows=400) as at, remote_tables(at) as remote, closing(open_tables(where)) as direct:
+        assert list(everything(remote)) == list(everything(direct))
+
+
+def test_a_read_resumes_after_the_reader_restarts(where, monkeypatch):
+    with ExitStack() as running:
+        at, decode, parts = running.enter_context(running_reader(where, page_rows=300)), reader_link._rows, []
+
+        def restart_at_the_second(data):
+            parts.append(data)
+            if len(parts) == 2:
+                running.close()
+                running.enter_context(running_reader(where, at, page_rows=200))
+            return decode(data)
+
+        monkeypatch.setattr(reader_link, "_rows", restart_at_the_second)
+        with remote_tables(at) as remote:
+            assert remote.read_bars(BTC, 60, within=DAY)["start"] == bars(range(1_000))["start"]
+    with remote_tables(at, request_timeout_seconds=1) as remote, pytest.raises(RetryableError, match=at):
+        remote.bars_snapshot_id()
+
+
+def test_no_mutated_request_causes_an_internal_error(where):
+    rng = random.Random(1)
+    with running_reader(where) as at, zmq.Context() as context, context.socket(zmq.DEALER) as dealer:
+        dealer.rcvtimeo, dealer.linger = 60_000, 0
+        dealer.connect(at)
+        for n in range(150):
+            body = bytearray(encode(ReadRequest(kind=n % 14, ticker=BTC, period_seconds=60, end=2**63 - 1, limit=1))[1])
+            body[rng.randrange(len(body))] = rng.randrange(256)
+            dealer.send_multipart([b"\x01", body])
+            part = ReadPart.FromString(dealer.recv_multipart()[-1][1:])
+            assert part.error_code not in ("INTERNAL", "STORAGE"), body
+            if part.parts:
+                dealer.send_multipart(encode(ReadMore(read_id=part.read_id, received=1)))
+
+
+def test_a_client_with_only_the_gateways_address_imports_no_storage_library(tmp_path):
+    port = free_port()
+    with (
+        ready_world(tmp_path, readers=json.dumps([f"tcp://*:{port}"])) as world,
+        running_reader(world.tables, f"tcp://127.0.0.1:{port}"),
+    ):
+        program = f"""
+import sys, relay_client
+assert not {{"pyarrow", "structlog", "rich", "prometheus_client", "psutil"}} & set(sys.modules)
+with relay_client.Client(request_port={world.ports["request"]}, subscribe_port={world.ports["subscribe"]}) as client:
+    assert len(client.history({BTC!r}, end="2024-01-02", last="1h")) == 60
+assert not {{"pyiceberg", "sqlalchemy"}} & set(sys.modules)
+"""
+        subprocess.run([sys.executable, "-c", program], check=True)

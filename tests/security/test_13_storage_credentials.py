@@ -1,0 +1,99 @@
+"""Threat 13: clients hold no storage credentials, and the reader's own account can change nothing."""
+
+import os
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from pyarrow.fs import FileSelector, S3FileSystem
+
+from relay.errors import AccessError, SettingsError
+from relay.protocol.ranges import Range
+from relay.tables import TableSettings
+from relay.tables.writer import open_writable_tables
+from tests.support.keys import Keys
+from tests.support.lake import add_ticks, lake_in
+from tests.support.object_store import running_object_store
+from tests.support.processes import free_port, wait_until
+from tests.support.reader import remote_tables, running_reader
+
+BTC, EVER = "BTC/USDT.BINANCE", Range(0, 2**62)
+
+
+def s3(properties):
+    return S3FileSystem(
+        access_key=properties["s3.access-key-id"],
+        secret_key=properties["s3.secret-access-key"],
+        endpoint_override=properties["s3.endpoint"],
+        region="us-east-1",
+        allow_bucket_creation=True,
+    )
+
+
+def test_the_readers_account_cannot_write_delete_or_list_another_bucket(tmp_path, monkeypatch):
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    with running_object_store(tmp_path) as writer:
+        accounts = {
+            "S3_ACCESS_KEY": "writer",
+            "S3_SECRET_KEY": "writer-secret",
+            "S3_READER_ACCESS_KEY": "reader",
+            "S3_READER_SECRET_KEY": "secret",
+        }
+        script = Path(__file__).parents[2] / "docker" / "objects" / "reader.py"
+        subprocess.run([sys.executable, script, writer["s3.endpoint"], "lake"], env=os.environ | accounts, check=True)
+        where = TableSettings(f"sqlite:///{tmp_path}/catalog.db", "s3://lake/warehouse", properties=writer)
+        add_ticks(open_writable_tables(where), range(10))
+        s3(writer).create_dir("other")
+        reader = writer | {"s3.access-key-id": "reader", "s3.secret-access-key": "secret"}
+        store = s3(reader)
+        [data] = [
+            one.path for one in store.get_file_info(FileSelector("lake", recursive=True)) if one.extension == "parquet"
+        ]
+        for attempt in (
+            lambda: store.open_output_stream(data).close(),
+            lambda: store.delete_file(data),
+            lambda: store.get_file_info(FileSelector("other")),
+        ):
+            with pytest.raises(OSError, match="ACCESS_DENIED"):
+                attempt()
+        with running_reader(replace(where, properties=reader)) as at, remote_tables(at) as remote:
+            assert len(remote.read_ticks(BTC, within=EVER)) == 10
+
+
+def test_the_reader_checks_key_role_tickers_and_quota(tmp_path):
+    keys = Keys(tmp_path / "keys")
+    keys.add("alice", roles=["read"], tickers=["BTC/*"])
+    keys.add("bob", roles=["subscribe"])
+    keys.add("carol", roles=["read"], limits={"read_bytes_per_day": 1})
+    add_ticks(open_writable_tables(lake_in(tmp_path)), range(10))
+    with running_reader(lake_in(tmp_path), keys_folder=keys.path) as at:
+
+        def outcome(user, read=lambda tables: tables.read_ticks(BTC, within=EVER)):
+            with remote_tables(at, key=user and keys.file(user)) as tables:
+                try:
+                    return f"{len(read(tables))} rows"
+                except AccessError as error:
+                    return str(error)
+
+        assert outcome("alice") == outcome("carol") == "10 rows"
+        assert "relay keys limit carol read_bytes_per_day" in outcome("carol")
+        assert "lacks the role read" in outcome("bob")
+        for read in (
+            lambda t: t.read_gaps("ETH/USDT.BINANCE"),
+            lambda t: t.markets(),
+            lambda t: t._read("PREMATURE_RANGES", BTC),
+        ):
+            assert "outside the ticker list" in outcome("alice", read)
+        assert "key" in outcome(None)
+        keys.revoke("alice")
+        wait_until(lambda: "revoked" in outcome("alice"), what="the refusal")
+
+
+def test_a_reader_without_keys_stays_on_loopback(tmp_path):
+    with (
+        pytest.raises(SettingsError, match="relay keys init"),
+        running_reader(lake_in(tmp_path), f"tcp://0.0.0.0:{free_port()}"),
+    ):
+        pass
