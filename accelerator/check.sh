@@ -10,7 +10,8 @@ if ! command -v cargo >/dev/null 2>&1; then
 fi
 cargo fmt --all --check
 cargo clippy --quiet --workspace --all-targets --locked -- -D warnings
-cargo test --quiet --locked -p relay-accel-core -p relay-accel-codec -p relay-accel-net -p relay-accel-sim -p relay-accel-raft
+cargo test --quiet --locked -p relay-accel-core -p relay-accel-codec -p relay-accel-net -p relay-accel-sim -p relay-accel-raft \
+    -p relay-accel-log
 # The library of the C interface, which tests/integration/relay_accel links C programs to.
 cargo build --quiet --locked -p relay-accel-capi
 # The models run the very code that ships, over loom's atomics: every order of its loads and stores, within bounds.

@@ -25,6 +25,10 @@ pub(crate) fn register(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("AccessError", py.get_type::<AccessError>())
 }
 
+pub(crate) fn with_code(exception: PyErr, code: &str) -> PyErr {
+    Python::attach(|py| exception.value(py).setattr("code", code)).err().unwrap_or(exception)
+}
+
 /// The exception for an error of the core, with its `code`.
 pub(crate) fn raised(py: Python<'_>, error: Error) -> PyErr {
     let text = error.to_string();

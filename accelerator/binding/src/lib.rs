@@ -14,6 +14,7 @@ mod counters;
 mod errors;
 mod fast;
 mod forwarder;
+mod log;
 mod net;
 mod raft;
 mod released;
@@ -32,6 +33,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     rings::register(module)?;
     sbe::register(module)?;
     net::register(module)?;
+    log::register(module)?;
     raft::register(module)?;
     ticks::register(module)?;
     wire::register(module)?;

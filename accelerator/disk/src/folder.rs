@@ -1,16 +1,20 @@
 //! The real disk.
 
 use std::fs;
-use std::io::{Error, ErrorKind, Result};
+use std::io::{Error, ErrorKind, IoSlice, Result};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use crate::{Disk, File};
 
 /// A directory, locked against other users of this type until it is dropped.
 pub struct Folder {
     path: PathBuf,
-    handle: fs::File,
+    /// Holds the lock. Subdirectories are covered by their parent's.
+    handle: Option<fs::File>,
+    is_writable: bool,
 }
 
 impl Folder {
@@ -27,7 +31,12 @@ impl Folder {
             let text = format!("{} is in use; stop the process that holds it, or use another folder", path.display());
             Error::new(ErrorKind::ResourceBusy, text)
         })?;
-        Ok(Self { path, handle })
+        Ok(Self { path, handle: Some(handle), is_writable: true })
+    }
+
+    /// A directory whose files are only read. It takes no lock.
+    pub fn inspect(path: &Path) -> Self {
+        Self { path: path.into(), handle: None, is_writable: false }
     }
 }
 
@@ -41,7 +50,14 @@ impl Disk for Folder {
     }
 
     fn open(&self, name: &str) -> Result<Box<dyn File>> {
-        Ok(Box::new(fs::File::options().read(true).write(true).create(true).truncate(false).open(self.path(name))?))
+        Ok(Box::new(
+            fs::File::options()
+                .read(true)
+                .write(self.is_writable)
+                .create(self.is_writable)
+                .truncate(false)
+                .open(self.path(name))?,
+        ))
     }
 
     fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
@@ -60,7 +76,27 @@ impl Disk for Folder {
     }
 
     fn sync(&self) -> Result<()> {
-        self.handle.sync_all().map_err(Error::other)
+        match &self.handle {
+            Some(handle) => handle.sync_all(),
+            None => fs::File::open(&self.path)?.sync_all(),
+        }
+        .map_err(Error::other)
+    }
+
+    fn folder(&self, name: &str) -> Result<Arc<dyn Disk>> {
+        let path = self.path(name);
+        if self.is_writable && !path.is_dir() {
+            fs::create_dir(&path)?;
+            self.sync()?;
+        }
+        Ok(Arc::new(Self { path, handle: None, is_writable: self.is_writable }))
+    }
+
+    fn remove_folder(&self, name: &str) -> Result<()> {
+        match fs::remove_dir_all(self.path(name)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            other => other,
+        }
     }
 }
 
@@ -79,5 +115,25 @@ impl File for fs::File {
 
     fn sync(&self) -> Result<()> {
         self.sync_data().map_err(Error::other)
+    }
+
+    fn length(&self) -> Result<u64> {
+        Ok(self.metadata()?.len())
+    }
+
+    fn write_pair_at(&self, position: u64, head: &[u8], body: &[u8]) -> Result<()> {
+        let slices = [IoSlice::new(head), IoSlice::new(body)];
+        let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(self, &slices, position))?;
+        let (of_head, of_body) = (written.min(head.len()), written.saturating_sub(head.len()));
+        self.write_all_at(&head[of_head..], position + of_head as u64)?;
+        self.write_all_at(&body[of_body..], position + (head.len() + of_body) as u64)
+    }
+
+    fn reserve(&self, length: u64) {
+        _ = rustix::fs::fallocate(self, rustix::fs::FallocateFlags::KEEP_SIZE, 0, length);
+    }
+
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        Some(self.as_fd())
     }
 }

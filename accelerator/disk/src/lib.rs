@@ -7,13 +7,15 @@ mod folder;
 mod mark;
 
 use std::io::Result;
+use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 pub use folder::Folder;
 pub use mark::SyncMark;
 
 /// An open file. A power cut may undo or tear any change since the last `sync`.
-pub trait File: Send {
+pub trait File: Send + Sync {
     /// Fills `buffer` from `position`.
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> Result<()>;
     /// Writes all bytes. Only `StorageFull` may be retried.
@@ -22,13 +24,29 @@ pub trait File: Send {
     fn truncate(&self, length: u64) -> Result<()>;
     /// Makes the content durable. After a failure the content is unknown, so the error is never `StorageFull`.
     fn sync(&self) -> Result<()>;
+    /// The length in bytes.
+    fn length(&self) -> Result<u64>;
+
+    /// Writes `head` followed by `body`, in one system call where possible.
+    fn write_pair_at(&self, position: u64, head: &[u8], body: &[u8]) -> Result<()> {
+        self.write_at(position, head)?;
+        self.write_at(position + head.len() as u64, body)
+    }
+
+    /// Tries to set space aside for the file to grow to `length`.
+    fn reserve(&self, _length: u64) {}
+
+    /// The descriptor of a real file.
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        None
+    }
 }
 
-/// One flat directory. A power cut may undo any change of names since the last `sync`.
+/// One directory. A power cut may undo any change of names since the last `sync`.
 pub trait Disk: Send + Sync {
     /// Where a file is, for error messages.
     fn path(&self, name: &str) -> PathBuf;
-    /// The names of all files.
+    /// The names of all files and subdirectories.
     fn list(&self) -> Result<Vec<String>>;
     /// Opens a file, creating it if necessary.
     fn open(&self, name: &str) -> Result<Box<dyn File>>;
@@ -40,6 +58,10 @@ pub trait Disk: Send + Sync {
     fn remove(&self, name: &str) -> Result<()>;
     /// Makes the names durable.
     fn sync(&self) -> Result<()>;
+    /// Opens a subdirectory, creating it durably if necessary.
+    fn folder(&self, name: &str) -> Result<Arc<dyn Disk>>;
+    /// Removes a subdirectory with its files, if it exists.
+    fn remove_folder(&self, name: &str) -> Result<()>;
 
     /// Replaces a file atomically and durably. A crash may leave `NAME.tmp` behind.
     fn replace(&self, name: &str, bytes: &[u8]) -> Result<()> {

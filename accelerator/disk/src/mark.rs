@@ -19,7 +19,20 @@ fn slot(generation: u64, value: u64) -> Vec<u8> {
     with_crc([generation.to_le_bytes(), value.to_le_bytes()].concat())
 }
 
+fn newest_slot(disk: &dyn Disk, name: &str) -> Result<Option<(u64, u64)>> {
+    let decode = |slot: &[u8]| {
+        let body = check_crc(slot.get(..20)?)?;
+        Some((u64::from_le_bytes(*body.first_chunk()?), u64::from_le_bytes(*body.last_chunk()?)))
+    };
+    Ok(disk.read(name)?.unwrap_or_default().chunks(SLOT_SPACING).filter_map(decode).max())
+}
+
 impl SyncMark {
+    /// The value of a mark, without opening it for writing.
+    pub fn read(disk: &dyn Disk, name: &str) -> Result<Option<u64>> {
+        Ok(newest_slot(disk, name)?.map(|(_, value)| value))
+    }
+
     /// Creates a mark of 0.
     pub fn create(disk: &dyn Disk, name: &str) -> Result<()> {
         let mut bytes = slot(0, 0);
@@ -29,12 +42,7 @@ impl SyncMark {
 
     /// Opens a mark; `None` if the file is missing or has no valid slot.
     pub fn open(disk: &dyn Disk, name: &str) -> Result<Option<Self>> {
-        let decode = |slot: &[u8]| {
-            let body = check_crc(slot.get(..20)?)?;
-            Some((u64::from_le_bytes(*body.first_chunk()?), u64::from_le_bytes(*body.last_chunk()?)))
-        };
-        let newest = disk.read(name)?.unwrap_or_default().chunks(SLOT_SPACING).filter_map(decode).max();
-        let Some((generation, value)) = newest else { return Ok(None) };
+        let Some((generation, value)) = newest_slot(disk, name)? else { return Ok(None) };
         let file = disk.open(name)?;
         file.sync()?;
         Ok(Some(Self { file, generation: generation + 1, value, is_dirty: false }))

@@ -16,6 +16,7 @@ from typing import Literal, final
 
 from typing_extensions import Buffer, Self  # noqa: UP035
 
+from relay_accel import _log as _log
 from relay_accel import _net as _net
 from relay_accel import _raft as _raft
 from relay_accel import _sbe as _sbe
@@ -46,6 +47,7 @@ __all__ = [
     "StorageError",
     "Transmitter",
     "__version__",
+    "_log",
     "_net",
     "_raft",
     "_sbe",

@@ -44,11 +44,19 @@ struct State {
 
 /// The faulty twin of a real folder. Clones share their files.
 #[derive(Clone, Default)]
-pub struct FaultyDisk(Arc<Mutex<State>>);
+pub struct FaultyDisk {
+    state: Arc<Mutex<State>>,
+    /// The path of a subdirectory, with a trailing slash.
+    prefix: String,
+}
 
 impl FaultyDisk {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn full_name(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
     }
 
     fn call(&self) -> Result<MutexGuard<'_, State>> {
@@ -113,16 +121,19 @@ impl FaultyDisk {
 
 impl Disk for FaultyDisk {
     fn path(&self, name: &str) -> PathBuf {
-        name.into()
+        self.full_name(name).into()
     }
 
     fn list(&self) -> Result<Vec<String>> {
-        Ok(self.state().names.keys().cloned().collect())
+        let entry = |name: &String| Some(name.strip_prefix(&self.prefix)?.split('/').next()?.to_owned());
+        let mut names: Vec<_> = self.state().names.keys().filter_map(entry).collect();
+        names.dedup();
+        Ok(names)
     }
 
     fn open(&self, name: &str) -> Result<Box<dyn File>> {
         let state = &mut *self.call()?;
-        let inode = *state.names.entry(name.into()).or_insert_with(|| {
+        let inode = *state.names.entry(self.full_name(name)).or_insert_with(|| {
             state.inodes.push(Inode::default());
             state.inodes.len() - 1
         });
@@ -131,23 +142,36 @@ impl Disk for FaultyDisk {
 
     fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
         let state = self.state();
-        Ok(state.names.get(name).map(|inode| state.inodes[*inode].cached.clone()))
+        Ok(state.names.get(&self.full_name(name)).map(|inode| state.inodes[*inode].cached.clone()))
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<()> {
         let mut state = self.call()?;
-        let inode = state.names.remove(from).ok_or(ErrorKind::NotFound)?;
-        state.names.insert(to.into(), inode);
+        let inode = state.names.remove(&self.full_name(from)).ok_or(ErrorKind::NotFound)?;
+        state.names.insert(self.full_name(to), inode);
         Ok(())
     }
 
     fn remove(&self, name: &str) -> Result<()> {
-        self.call()?.names.remove(name).map(drop).ok_or(ErrorKind::NotFound.into())
+        self.call()?.names.remove(&self.full_name(name)).map(drop).ok_or(ErrorKind::NotFound.into())
     }
 
     fn sync(&self) -> Result<()> {
         let state = &mut *self.call()?;
-        state.durable_names.clone_from(&state.names);
+        let is_here = |name: &str| name.strip_prefix(&self.prefix).is_some_and(|rest| !rest.contains('/'));
+        state.durable_names.retain(|name, _| !is_here(name));
+        state.durable_names.extend(state.names.clone().into_iter().filter(|(name, _)| is_here(name)));
+        Ok(())
+    }
+
+    fn folder(&self, name: &str) -> Result<Arc<dyn Disk>> {
+        Ok(Arc::new(Self { state: self.state.clone(), prefix: self.full_name(name) + "/" }))
+    }
+
+    fn remove_folder(&self, name: &str) -> Result<()> {
+        let (mut state, prefix) = (self.call()?, self.full_name(name) + "/");
+        state.names.retain(|name, _| !name.starts_with(&prefix));
+        state.durable_names.retain(|name, _| !name.starts_with(&prefix));
         Ok(())
     }
 }
@@ -168,6 +192,10 @@ impl Handle {
 }
 
 impl File for Handle {
+    fn length(&self) -> Result<u64> {
+        Ok(self.0.state().inodes[self.1].cached.len() as u64)
+    }
+
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> Result<()> {
         let range = position as usize..position as usize + buffer.len();
         buffer.copy_from_slice(self.0.state().inodes[self.1].cached.get(range).ok_or(ErrorKind::UnexpectedEof)?);

@@ -7,7 +7,7 @@ mod wal;
 use pyo3::prelude::*;
 use relay_accel_raft::Error;
 
-use crate::errors::{AccessError, ArgumentError, BusyError, StorageError};
+use crate::errors::{AccessError, ArgumentError, BusyError, StorageError, with_code};
 
 pub(crate) fn register(parent: &Bound<'_, PyModule>) -> PyResult<()> {
     let module = PyModule::new(parent.py(), "relay_accel._raft")?;
@@ -17,10 +17,6 @@ pub(crate) fn register(parent: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(node::read_folder, &module)?)?;
     parent.py().import("sys")?.getattr("modules")?.set_item("relay_accel._raft", &module)?;
     parent.add("_raft", module)
-}
-
-fn with_code(exception: PyErr, code: &str) -> PyErr {
-    Python::attach(|py| exception.value(py).setattr("code", code)).err().unwrap_or(exception)
 }
 
 fn raised(error: Error) -> PyErr {

@@ -1,0 +1,76 @@
+"""What publishers and subscribers need from a log, in this process or on the network."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, Protocol
+from uuid import UUID
+
+from relay_accel._log import BatchBuilder, Records
+
+__all__ = ["Backend", "GroupInfo", "MemberInfo", "PartitionInfo", "TopicInfo", "TopicPartition"]
+
+TopicPartition = tuple[str, int]
+
+
+class PartitionInfo(NamedTuple):
+    """A partition's first offset, the offset after its last record, and its size in bytes."""
+
+    start: int
+    end: int
+    size: int
+
+
+class TopicInfo(NamedTuple):
+    """A topic at one moment. ``settings`` includes the defaults."""
+
+    name: str
+    id: UUID
+    settings: dict[str, str]
+    partitions: list[PartitionInfo]
+
+
+class MemberInfo(NamedTuple):
+    """A member of a group, with its partitions by topic."""
+
+    id: str
+    client_id: str
+    host: str
+    assignment: dict[str, list[int]]
+
+
+class GroupInfo(NamedTuple):
+    """A consumer group at one moment."""
+
+    name: str
+    state: str
+    members: list[MemberInfo]
+    offsets: dict[TopicPartition, int]
+
+
+class Backend(Protocol):
+    """A log. Its methods may be called from several threads."""
+
+    def topic(self, name: str) -> TopicInfo:
+        """Describe a topic."""
+
+    def append(self, topic: str, partition: int, batch: BatchBuilder, compression: str) -> tuple[int, int]:
+        """Store a batch as durably as the topic demands, and return its first offset and the one after its last."""
+
+    def fetch(self, positions: Sequence[tuple[TopicPartition, int]], bytes_max: int, timeout: float) -> tuple[int, Records] | None:
+        """Return the index and the records of the first position that has any. May give up before the timeout."""
+
+    def find_time(self, topic: str, partition: int, time_ms: int) -> int | None:
+        """Return the offset of the first record at or after a time."""
+
+    def poll_group(self, group: str, member: str, topics: Sequence[str]) -> dict[str, list[int]]:
+        """Join a group or stay in it, and return the member's partitions. It gives up those that are not listed."""
+
+    def leave_group(self, group: str, member: str) -> None:
+        """Give up the member's partitions."""
+
+    def commit(self, group: str, offsets: Mapping[TopicPartition, int | None], *, member: str = "") -> None:
+        """Store where a group continues; None deletes an offset."""
+
+    def committed(self, group: str) -> dict[TopicPartition, int]:
+        """Return where a group continues."""

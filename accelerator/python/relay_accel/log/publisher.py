@@ -1,0 +1,193 @@
+"""Writes messages to a topic."""
+
+from __future__ import annotations
+
+import logging
+import threading
+import zlib
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from typing import Any, Literal, NamedTuple, Self
+
+from relay_accel._log import BatchBuilder
+from relay_accel._native import AccelError
+from relay_accel.log.backend import Backend
+from relay_accel.log.errors import invalid
+from relay_accel.log.headers import HeaderValue, Typed, encode
+from relay_accel.log.messages import Message
+
+__all__ = ["Publisher", "Receipt"]
+
+_LOG = logging.getLogger("relay_accel.log")
+_BULK_BYTES = 1 << 20
+_RETRY_S = 1.0
+Value = bytes | bytearray | memoryview | None
+
+
+class Receipt(NamedTuple):
+    """Where a batch was stored."""
+
+    partition: int
+    offsets: range
+
+
+class Publisher:
+    """Collects messages into batches and stores them in order. Safe to share between threads.
+
+    A message goes to the given partition, else to the CRC-32 of its key modulo the partition count. Batches without
+    either take the partitions in turn.
+
+    Args:
+        log: where the topic is.
+        topic: must exist.
+        linger: seconds that a message may wait for others. With 0, :meth:`publish` stores it before it returns.
+        batch_bytes: a batch is stored as soon as it is this large.
+        compression: applied to batches of at least ``compression_threshold`` bytes.
+        compression_threshold: smaller batches gain too little.
+    """
+
+    def __init__(self, log: Backend, topic: str, *, linger: float = 0.01, batch_bytes: int = 256 << 10,
+        compression: Literal["none", "gzip", "snappy", "lz4", "zstd"] = "none", compression_threshold: int = 4096) -> None:
+        if not (0 <= linger <= 86_400 and batch_bytes > 0):
+            raise invalid(f"expected a linger of 0 to 86400 s and positive batch_bytes, got {linger} and {batch_bytes}")
+        BatchBuilder().build(compression)  # Refuses an unknown codec before any message is accepted.
+        described = log.topic(topic)
+        self._log, self._topic, self._partitions = log, topic, len(described.partitions)
+        # Compression can enlarge random data.
+        limit = int(described.settings.get("max.message.bytes", _BULK_BYTES)) * 7 // 8
+        self._batch_bytes, self._bulk_bytes = min(batch_bytes, limit) if linger else 0, min(_BULK_BYTES, limit)
+        self._linger, self._compression, self._threshold = linger, compression, compression_threshold
+        self._pending: defaultdict[int, BatchBuilder] = defaultdict(BatchBuilder)
+        self._turn = self._messages = self._batches = self._bytes = 0
+        self._lock, self._closed = threading.Lock(), threading.Event()
+        self._flusher: threading.Thread | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def publish(self, value: Value, *, key: bytes | None = None, partition: int | None = None,
+        headers: Mapping[str, HeaderValue | Typed] | None = None, message_id: int | None = None, timestamp_ns: int | None = None) -> None:
+        """Queue a message; it is stored by the time :meth:`flush` returns. If this raises, it was not queued.
+
+        ``message_id`` has 128 bits. A topic with ``relay.dedup.entries`` drops a message whose id it has seen.
+        """
+        has_headers = headers or message_id or timestamp_ns is not None
+        self._queue(value, key, partition, None if timestamp_ns is None else timestamp_ns // 1_000_000, encode(headers or {}, message_id, timestamp_ns) if has_headers else None)
+
+    def publish_message(self, message: Message, *, partition: int | None = None) -> None:
+        """Queue a copy of a received message, with its key, time and headers."""
+        self._queue(message.value, message.key, partition, message.timestamp_ns // 1_000_000, list(message.raw_headers))
+
+    def publish_batch(self, values: Iterable[Value], *, key: bytes | None = None, partition: int | None = None) -> list[Receipt]:
+        """Store values in one partition before returning. They may be an Arrow array of binary or string type.
+
+        Values beyond about 1 MiB are split into several batches. If one fails, a note on the exception says how many
+        values were stored.
+        """
+        if isinstance(values, bytes | str):
+            raise invalid("expected several values, got one; use publish()")
+        batch, receipts, stored = BatchBuilder(), [], 0
+        count, fill = _source(values, batch)
+        with self._lock:
+            index = self._choose(key, partition)
+            if self._pending.get(index):
+                self._store(index, self._pending[index])
+            try:
+                while stored < count:
+                    reached = fill(stored, key, self._bulk_bytes)
+                    receipts.append(Receipt(index, range(*self._store(index, batch))))
+                    stored = reached
+            except Exception as error:
+                error.add_note(f"the first {stored} of {count} values were stored")
+                raise
+        return receipts
+
+    def flush(self) -> None:
+        """Store the queued messages. If this raises, they stay queued."""
+        with self._lock:
+            self._flush()
+
+    def stats(self) -> dict[str, int]:
+        """Return the messages, batches and uncompressed bytes that were stored, and the messages that are queued."""
+        with self._lock:
+            queued = sum(map(len, self._pending.values()))
+            return {"messages": self._messages, "batches": self._batches, "bytes": self._bytes, "queued": queued}
+
+    def close(self) -> None:
+        """Flush, and refuse further messages."""
+        self._closed.set()
+        self.flush()
+
+    def _choose(self, key: bytes | None, partition: int | None) -> int:
+        if self._closed.is_set():
+            raise RuntimeError("this publisher is closed")
+        if partition is None:
+            return self._turn if key is None else zlib.crc32(key) % self._partitions
+        if not (isinstance(partition, int) and 0 <= partition < self._partitions):
+            raise invalid(f"topic {self._topic} has partitions 0 to {self._partitions - 1}, got {partition!r}")
+        return partition
+
+    def _queue(self, value: Value, key: bytes | None, partition: int | None, time_ms: int | None, headers: list[tuple[str, bytes | None]] | None) -> None:
+        with self._lock:
+            while not (batch := self._pending[index := self._choose(key, partition)]).push(value, key, time_ms, headers, self._batch_bytes):
+                self._store(index, batch)
+            if batch.nbytes > self._batch_bytes:
+                # Only a single message exceeds the limit, so a refusal concerns no other.
+                try:
+                    self._store(index, batch)
+                finally:
+                    batch.clear()
+            elif self._flusher is None:
+                self._flusher = threading.Thread(target=self._flush_later, name="log-publisher", daemon=True)
+                self._flusher.start()
+
+    def _store(self, index: int, batch: BatchBuilder) -> tuple[int, int]:
+        count, size = len(batch), batch.nbytes
+        offsets = self._log.append(self._topic, index, batch, self._compression if size >= self._threshold else "none")
+        batch.clear()
+        self._messages += count
+        self._batches += 1
+        self._bytes += size
+        if index == self._turn:
+            self._turn = (index + 1) % self._partitions
+        return offsets
+
+    def _flush(self) -> None:
+        for index, batch in self._pending.items():
+            if batch:
+                self._store(index, batch)
+
+    def _flush_later(self) -> None:
+        pause = self._linger
+        while not self._closed.wait(pause):
+            with self._lock:
+                if not any(self._pending.values()):
+                    self._flusher = None
+                    return
+                try:
+                    self._flush()
+                    pause = self._linger
+                except (AccelError, OSError, RuntimeError) as error:
+                    if pause == self._linger:
+                        _LOG.warning("messages for %s stay queued: %s", self._topic, error)
+                    pause = self._linger + _RETRY_S
+
+
+def _source(values: Any, batch: BatchBuilder) -> tuple[int, Callable[[int, bytes | None, int], int]]:
+    """Return how many values there are, and a function that moves some into the batch."""
+    if hasattr(values, "null_count") and hasattr(values, "to_pylist"):
+        if "binary" not in str(values.type) and "string" not in str(values.type):
+            raise invalid(f"expected an Arrow array of binary or string type, got {values.type}")
+        array = values.cast("large_binary")
+        array = array.combine_chunks() if hasattr(array, "chunks") else array
+        if len(array) and not array.null_count:
+            _, bounds, data = array.buffers()
+            bounds = bounds.slice(8 * array.offset, 8 * (len(array) + 1)).to_pybytes()
+            return len(array), partial(batch.extend_packed, data or b"", bounds)
+        values = array.to_pylist()
+    values = values if isinstance(values, list) else list(values)
+    return len(values), partial(batch.extend, values)

@@ -1,0 +1,228 @@
+"""Reads messages from topics."""
+
+from __future__ import annotations
+
+import math
+import uuid
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from time import monotonic
+from typing import Literal, Self
+
+from relay_accel._log import Records
+from relay_accel._native import BusyError
+from relay_accel.log.backend import Backend, TopicPartition
+from relay_accel.log.errors import invalid
+from relay_accel.log.messages import Message, MessageBatch
+
+__all__ = ["Subscriber"]
+
+_REFRESH_S = 0.1
+_FETCH_BYTES = 512 << 10
+_NOTHING = Records(b"", 0)
+
+
+class Subscriber:
+    """Reads each partition in order. Use it from one thread at a time.
+
+    Members of a group share the partitions and continue from the group's committed offsets. A partition moves to
+    another member only during a poll, so commit before polling again. A member that does not poll for 30 s is dropped.
+
+    Args:
+        log: where the topics are.
+        topics: to subscribe to.
+        group: needed to commit. Without one, the subscriber reads all partitions.
+        start: where to begin in a partition without a committed offset.
+        auto_commit: ``after`` commits messages at the next poll and on close (at least once). ``before`` commits them
+            before they are returned (at most once).
+        commit_every: with ``after``, wait until this many messages are uncommitted,
+        commit_interval: or until this many seconds have passed.
+    """
+
+    def __init__(self, log: Backend, *topics: str, group: str | None = None, start: Literal["first", "end"] = "first",
+        auto_commit: Literal["off", "before", "after"] = "off", commit_every: int = 1, commit_interval: float = 5.0) -> None:
+        if start not in ("first", "end"):
+            raise invalid(f"expected start 'first' or 'end', got {start!r}; use seek() for an offset")
+        if auto_commit not in (("off",) if group is None else ("off", "before", "after")):
+            raise invalid(f"expected auto_commit 'off', or with a group 'before' or 'after', got {auto_commit!r}")
+        self._log, self._group, self._member, self._start = log, group, uuid.uuid4().hex, start
+        self._auto_commit, self._commit_every, self._commit_interval = auto_commit, commit_every, commit_interval
+        self._topics: list[str] = []
+        # The partition that was read last is last, so that all get their turn.
+        self._positions: dict[TopicPartition, int] = {}
+        self._place, self._records, self._row = ("", 0), _NOTHING, 0
+        self._received = self._received_at_commit = 0
+        self._refresh_s = self._committed_s = monotonic()
+        self._is_closed = False
+        self.subscribe(*topics)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, failure: object, *_: object) -> None:
+        if failure is not None:
+            self._auto_commit = "off"
+        self.close()
+
+    def __iter__(self) -> Iterator[Message]:
+        while not self._is_closed:
+            if message := self.poll(_REFRESH_S):
+                yield message
+
+    def subscribe(self, *topics: str) -> None:
+        """Add topics, which must exist."""
+        self._refresh(sorted({*self._topics, *topics}))
+
+    def unsubscribe(self, *topics: str) -> None:
+        """Remove the given topics, or all."""
+        self._commit_processed()
+        self._refresh([topic for topic in self._topics if topics and topic not in topics])
+
+    def poll(self, timeout: float | None = 1.0) -> Message | None:
+        """Return the next message, or None after ``timeout`` seconds.
+
+        Raises:
+            ArgumentError: retention deleted unread messages (``OFFSET_OUT_OF_RANGE``); :meth:`seek` to continue.
+        """
+        rows = self._take(1, timeout)
+        return Message._make(self._place + self._records.row(rows.start)) if rows else None
+
+    def poll_batch(self, limit: int = 256, *, timeout: float | None = 1.0) -> MessageBatch:
+        """Return up to ``limit`` messages of one partition as soon as there are any; see :meth:`poll`."""
+        if limit < 1:
+            raise invalid(f"expected a limit of at least 1, got {limit}")
+        rows = self._take(limit, timeout)
+        return MessageBatch(*self._place, self._records, rows)
+
+    def commit(self, processed: Message | MessageBatch | None = None) -> None:
+        """Store that the group continues after a message or batch, or by default after everything returned so far.
+
+        Raises:
+            BusyError: the partition has moved to another member (``NOT_ASSIGNED``), which gets the messages again.
+        """
+        if processed is None:
+            self._commit(self._positions)
+            self._received_at_commit, self._committed_s = self._received, monotonic()
+        elif processed:
+            last = processed if isinstance(processed, Message) else processed[-1]
+            self._commit({(last.topic, last.partition): last.offset + 1})
+
+    def positions(self) -> dict[TopicPartition, int]:
+        """Return the next offset of each assigned partition."""
+        return dict(sorted(self._positions.items()))
+
+    def seek(self, offset: int | Literal["first", "end"], *, topic: str | None = None, partition: int | None = None) -> None:
+        """Move the matching assigned partitions to an offset. A negative one counts back from the end."""
+        moved = {}
+        for place, (first, end) in self._bounds(topic, partition).items():
+            if isinstance(offset, int):
+                moved[place] = max(first, end + offset) if offset < 0 else offset
+            else:
+                moved[place] = {"first": first, "end": end}.get(offset, -1)
+            if not first <= moved[place] <= end:
+                raise invalid(f"expected 'first', 'end' or an offset from {first} to {end} for {place}, got {offset!r}", code="OFFSET_OUT_OF_RANGE")
+        self._move(moved)
+
+    def seek_to_timestamp(self, timestamp_ns: int, *, topic: str | None = None, partition: int | None = None) -> None:
+        """Move the matching assigned partitions to their first message at or after a time, or else to their end."""
+        self._move({place: self._find(place, timestamp_ns, end) for place, (_, end) in self._bounds(topic, partition).items()})
+
+    def stats(self) -> dict[str, int]:
+        """Return how many messages were received, and how many offsets the subscriber is behind."""
+        bounds = self._bounds(None, None) if self._positions else {}
+        return {"messages": self._received, "lag": sum(end - self._positions[place] for place, (_, end) in bounds.items())}
+
+    def close(self) -> None:
+        """Leave the group."""
+        if not self._is_closed:
+            self._is_closed = True
+            try:
+                self._commit_processed()
+            finally:
+                if self._group is not None:
+                    self._log.leave_group(self._group, self._member)
+
+    def _take(self, limit: int, timeout: float | None) -> range:
+        if self._is_closed:
+            raise RuntimeError("this subscriber is closed")
+        now_s = monotonic()
+        deadline_s = math.inf if timeout is None else now_s + timeout
+        while True:
+            if self._auto_commit == "after" and self._is_commit_due(now_s):
+                self._commit_processed()
+            if now_s >= self._refresh_s:
+                self._refresh(self._topics)
+            if self._row < len(self._records):
+                break
+            if not self._fetch(max(0.0, min(_REFRESH_S, deadline_s - now_s))) and not (now_s := monotonic()) < deadline_s:
+                return range(0)
+        rows = range(self._row, min(self._row + limit, len(self._records)))
+        position = self._records.offset(rows.stop)
+        if self._auto_commit == "before":
+            self._commit({self._place: position})
+        self._positions[self._place], self._row = position, rows.stop
+        self._received += len(rows)
+        return rows
+
+    def _fetch(self, timeout: float) -> bool:
+        positions = list(self._positions.items())
+        found = self._log.fetch(positions, _FETCH_BYTES, timeout)
+        if found:
+            self._place, self._records, self._row = positions[found[0]][0], found[1], 0
+            del self._positions[self._place]
+            self._positions[self._place] = self._records.offset(0)
+        return found is not None
+
+    def _refresh(self, topics: list[str]) -> None:
+        if self._group is None:
+            assigned = {topic: list(range(len(self._log.topic(topic).partitions))) for topic in topics}
+        else:
+            assigned = self._log.poll_group(self._group, self._member, topics)
+        places = {(topic, index) for topic, indexes in assigned.items() for index in indexes}
+        self._positions = {place: offset for place, offset in self._positions.items() if place in places}
+        if self._place not in places:
+            self._records = _NOTHING
+        if added := sorted(places - self._positions.keys()):
+            committed = {} if self._group is None else self._log.committed(self._group)
+            described = {topic: self._log.topic(topic).partitions for topic in assigned}
+            for topic, index in added:
+                first, end, _ = described[topic][index]
+                # A partition that was added after the subscription holds only later messages.
+                is_new = self._group is None and topic in self._topics
+                self._positions[topic, index] = committed.get((topic, index), first if self._start == "first" or is_new else end)
+        self._topics, self._refresh_s = topics, monotonic() + _REFRESH_S
+
+    def _is_commit_due(self, now_s: float) -> bool:
+        return self._received - self._received_at_commit >= self._commit_every or now_s - self._committed_s >= self._commit_interval
+
+    def _commit_processed(self) -> None:
+        if self._auto_commit == "after" and self._received > self._received_at_commit:
+            with suppress(BusyError):  # The new owner repeats these messages.
+                self.commit()
+
+    def _commit(self, offsets: Mapping[TopicPartition, int]) -> None:
+        if self._group is None:
+            raise invalid("only a subscriber with a group can commit; pass group=")
+        self._log.commit(self._group, offsets, member=self._member)
+
+    def _bounds(self, topic: str | None, partition: int | None) -> dict[TopicPartition, tuple[int, int]]:
+        places = [place for place in self._positions if topic in (None, place[0]) and partition in (None, place[1])]
+        if not places:
+            raise invalid(f"no assigned partition matches {topic=}, {partition=}; assigned: {sorted(self._positions)}")
+        described = {name: self._log.topic(name).partitions for name in {name for name, _ in places}}
+        return {(name, index): described[name][index][:2] for name, index in places}
+
+    def _find(self, place: TopicPartition, time_ns: int, end: int) -> int:
+        offset = self._log.find_time(*place, max(0, time_ns // 1_000_000))
+        # The index knows milliseconds.
+        while offset is not None and offset < end:
+            if found := self._log.fetch([(place, offset)], _FETCH_BYTES // 8, _REFRESH_S):
+                for message in MessageBatch(*place, found[1], range(len(found[1]))):
+                    if message.timestamp_ns >= time_ns:
+                        return message.offset
+                offset = found[1].next_offset
+        return end
+
+    def _move(self, positions: Mapping[TopicPartition, int]) -> None:
+        self._positions.update(positions)
+        self._records = _NOTHING
