@@ -10,6 +10,7 @@ import pytest
 from hypothesis import settings
 
 from tests.support.kafka import RunningKafka
+from tests.support.log_server import RunningLogServer
 
 # The same examples each time; MARKET_RELAY_RANDOM_EXAMPLES=1 looks for new ones.
 # No example is too slow: a busy machine is no fault of the code.
@@ -38,6 +39,16 @@ def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningKafka]:
     broker = RunningKafka(tmp_path_factory.mktemp("kafka"))
     yield broker
     broker.close()
+
+
+@pytest.fixture(scope="session")
+def embedded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningLogServer]:
+    """One ``relay eventlog`` for the whole test run, set up as under ``relay up``."""
+    server = RunningLogServer(
+        tmp_path_factory.mktemp("eventlog"), environment={"RELAY_EVENTLOG_AUTO_CREATE_TOPICS": "false"}
+    )
+    yield server
+    server.close()
 
 
 @pytest.fixture(scope="session")

@@ -19,6 +19,7 @@ APPLICATIONS = {
     "up": "relay.supervisor.settings:UpSettings",
     "manager": "relay.manager.settings:ManagerSettings",
     "reader": "relay.reader.settings:ReaderSettings",
+    "eventlog": "relay.logserver.settings:EventLogSettings",
     "ingestor": "ingestors.settings:IngestorSettings",
     "job": "spark_jobs.runtime.settings:JobSettings",
     "client": "relay_client.common.settings:ClientSettings",

@@ -10,8 +10,8 @@ from functools import partial
 
 import structlog
 
+from relay.config.descriptors import OWN_DESCRIPTORS, allow_descriptors
 from relay.errors import SettingsError
-from relay.gateway.descriptors import OWN_DESCRIPTORS, allow_descriptors
 from relay.gateway.engine.router import GatewayEngine, GatewayFacts
 from relay.gateway.events import EventPort
 from relay.gateway.loop import GatewayLoop

@@ -47,6 +47,11 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 @click.option("--live", is_flag=True, default=None, help="Fetch from the real exchanges (needs the internet).")
 @click.option("--replay", "replay_file", type=click.Path(path_type=Path), help="Serve a recording instead.")
 @click.option("--ticker", "replay_ticker", help="Ticker of the recording, e.g. XRP/ETH.BINANCE.")
+@click.option(
+    "--event-log",
+    type=click.Choice(["kafka", "embedded"]),
+    help="Kafka, or the built-in log without a JVM.  [default: the data folder's, else kafka]",
+)
 @click.option("--seed", type=int, help="Seed of the simulated market.")
 @click.option("--spark-workers", type=int, metavar="N", help="Run the jobs on a Spark cluster of N one-core workers.")
 @click.option("--managers", type=int, metavar="N", help="Run a cluster of N managers; 3 survive the loss of one.")

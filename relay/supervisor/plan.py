@@ -26,9 +26,14 @@ _READER_BUFFER_BYTES = 64 * 1024 * 1024
 
 
 def platform_parts(
-    settings: UpSettings, *, java: Java, kafka: KafkaServer, cluster: LocalSparkCluster | None = None, config_file: Path
+    settings: UpSettings,
+    *,
+    java: Java,
+    kafka: KafkaServer | None,
+    cluster: LocalSparkCluster | None = None,
+    config_file: Path,
 ) -> list[Part]:
-    """Return the parts in the order in which they are started."""
+    """Return the parts in the order in which they are started. Without ``kafka``, the embedded log runs."""
     host, ports = settings.host, settings.ports
     parent = ("--parent-pid", str(os.getpid()))
     shared = {
@@ -54,7 +59,9 @@ def platform_parts(
             ready_port=ports.kafka,
             environment=JAVA_ENVIRONMENT,
             stop_rank=2,
-        ),
+        )
+        if kafka
+        else process("eventlog", "eventlog", *level, status_port=ports.eventlog_status, stop_rank=2),
         *(cluster.parts() if cluster else ()),
         process("history", "job", *jobs, *master, *level, status_port=ports.history_status),
         process("gateway", "gateway", *level, status_port=ports.gateway_status, stop_rank=1),
@@ -174,6 +181,15 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "subscribe_port": ports.subscribe,
         },
     }
+    if settings.event_log == "embedded":
+        tables["eventlog"] = {
+            "folder": str(data / "eventlog"),
+            "host": host,
+            "port": ports.kafka,
+            "auto_create_topics": False,
+            "status_address": host,
+            "status_port": ports.eventlog_status,
+        }
     if settings.spark_workers > 2:
         limits = ("ticks_per_batch_max", "bars_records_per_batch_max", "triggers_records_per_batch_max")
         tables["job"] |= dict.fromkeys(limits, settings.spark_workers * _BATCH_RECORDS_PER_CORE)

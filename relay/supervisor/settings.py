@@ -36,13 +36,14 @@ class Ports(BaseModel):
     reader: int = Field(default=5562, ge=1, le=65_535, description="reader: clients' table reads")
     events: int = Field(default=5571, ge=1, le=65_535, description="gateway: user events")
     reader_status: int = Field(default=5594, ge=1, le=65_535, description="the reader's status page")
-    kafka: int = Field(default=9092, ge=1, le=65_535, description="Kafka's broker")
+    kafka: int = Field(default=9092, ge=1, le=65_535, description="the event log: Kafka, or the embedded one")
     kafka_controller: int = Field(default=9093, ge=1, le=65_535, description="Kafka's controller")
     simulation: int = Field(default=5580, ge=1, le=65_535, description="the simulated exchange")
     gateway_status: int = Field(default=5590, ge=1, le=65_535, description="the gateway's status page")
     manager_status: int = Field(default=5591, ge=1, le=65_535, description="the manager's status page")
     ingestor_status: int = Field(default=5592, ge=1, le=65_535, description="the ingestor's status page")
     history_status: int = Field(default=5593, ge=1, le=65_535, description="the jobs' status page")
+    eventlog_status: int = Field(default=5596, ge=1, le=65_535, description="the embedded event log's status page")
     manager_cluster: int = Field(default=5600, ge=1, le=65_535, description="Raft, with several managers")
     spark_master: int = Field(default=7077, ge=1, le=65_535, description="the Spark master, with spark_workers")
     web: int = Field(default=5500, ge=1, le=65_535, description="the web page")
@@ -57,6 +58,9 @@ class UpSettings(ApplicationSettings):
     data_folder: Path = Field(Path(".data"), description="holds the tables, the event log, all state and the logs")
     host: str = Field("127.0.0.1", description="address that every part binds")
     ports: Ports = Ports()
+    event_log: Literal["kafka", "embedded"] | None = Field(
+        None, description="by default the data folder's own, and Kafka for a new folder"
+    )
     live: bool = Field(False, description="fetch from the real exchanges instead of the simulated one")
     exchanges: tuple[ExchangeName, ...] = Field(
         SIMULATED_EXCHANGES, min_length=1, description="exchanges that the ingestor serves"

@@ -16,6 +16,7 @@ from relay.errors import RelayError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.supervisor.children import Child, is_ready, stop_all
 from relay.supervisor.data_folder import DataFolder
+from relay.supervisor.event_log import choose_event_log
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
 from relay.supervisor.kafka_server import KafkaServer
@@ -63,11 +64,17 @@ class Supervisor:
 
     def prepare(self) -> None:
         """Check ports, find Java, fetch jars, write settings, format Kafka's storage."""
-        settings, ports = self._settings, self._settings.ports
+        settings = self._settings.model_copy(update={"event_log": choose_event_log(self._settings)})
+        ports, uses_kafka = settings.ports, settings.event_log == "kafka"
         deadline_s = time.monotonic() + (0.0 if self._data.was_stopped_cleanly else _LEFTOVERS_S)
         check_manager_count(settings)
         needed = ports.model_dump(exclude=None if settings.spark_workers else {"spark_master"})
-        for name in ("manager_cluster", "web", *OPTIONAL_PORTS):
+        for name in (
+            "manager_cluster",
+            "web",
+            "eventlog_status" if uses_kafka else "kafka_controller",
+            *OPTIONAL_PORTS,
+        ):
             del needed[name]
         for name, port in [*needed.items(), *(("manager_cluster", port) for port in cluster_ports(settings))]:
             holder = self._port_holder(port, until_s=deadline_s)
@@ -79,13 +86,16 @@ class Supervisor:
         self._data.claim(is_live=settings.live)
         adopt_moved_tables(settings.tables(), report=self._report)
         java = find_java()
-        jars = {group: ensure_jars(group, java, report=self._report) for group in ("kafka", "spark")}
+        groups = ("kafka", "spark") if uses_kafka else ("spark",)
+        jars = {group: ensure_jars(group, java, report=self._report) for group in groups}
         self._archive, self._can_archive = class_archive(jars["spark"], java), java.can_archive
         self.config_file.write_text(tomlkit.dumps(part_settings(settings, jars=jars["spark"], archive=self._archive)))
-        kafka = KafkaServer(
-            java, jars["kafka"], self._folder / "kafka", ports.kafka, ports.kafka_controller, settings.host
-        )
-        kafka.prepare()
+        kafka = None
+        if uses_kafka:
+            kafka = KafkaServer(
+                java, jars["kafka"], self._folder / "kafka", ports.kafka, ports.kafka_controller, settings.host
+            )
+            kafka.prepare()
         cluster = None
         if settings.spark_workers:
             cluster = LocalSparkCluster(

@@ -1,4 +1,4 @@
-"""One behaviour over every event log: in memory and on a real Kafka broker."""
+"""One behaviour over every event log: in memory, on the embedded log and on a real Kafka broker."""
 
 from __future__ import annotations
 
@@ -14,18 +14,17 @@ from relay.errors import RetryableError, SettingsError, StorageError
 from relay.eventlog.kafka import KafkaEventLog
 from relay.eventlog.memory import MemoryEventLog
 from relay.eventlog.port import RECORD_BYTES_MAX, EventLog, TopicSpec
-from tests.support.kafka import RunningKafka
 from tests.support.processes import wait_until
 
 HOUR_MS = 3_600_000
 
 
-@pytest.fixture(params=["memory", pytest.param("kafka", marks=pytest.mark.kafka)])
+@pytest.fixture(params=["memory", "embedded", pytest.param("kafka", marks=pytest.mark.kafka)])
 def log(request: pytest.FixtureRequest) -> Iterator[EventLog]:
     if request.param == "memory":
         yield MemoryEventLog()
         return
-    broker: RunningKafka = request.getfixturevalue("kafka")
+    broker = request.getfixturevalue(request.param)
     kafka_log = KafkaEventLog(broker.bootstrap_servers, client_id="conformance")
     yield kafka_log
     kafka_log.close()

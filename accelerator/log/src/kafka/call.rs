@@ -37,7 +37,11 @@ impl Call<'_> {
         if is_permitted {
             return Ok(());
         }
-        let text = format!("user {} lacks the permission {action:?} for {object:.250}", self.session.login.name());
+        let text = format!(
+            "{} from {}: no permission to {action:?} {object:.250}",
+            self.session.login.name(),
+            self.session.peer.ip()
+        );
         self.log.monitor().requests_denied.add(1);
         self.log.monitor().report("request_denied", text.clone());
         Err(code.because(text))

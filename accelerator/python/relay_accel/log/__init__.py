@@ -9,4 +9,26 @@ from relay_accel.log.server import Permission, Scram, Server, ServerOptions, Use
 from relay_accel.log.subscriber import Subscriber
 from relay_accel.log.verification import Damage, Verification, verify
 
-__all__ = ["Backend", "Damage", "GroupInfo", "Kind", "Log", "MemberInfo", "Message", "MessageBatch", "PartitionInfo", "Permission", "Publisher", "Receipt", "Scram", "Server", "ServerOptions", "Subscriber", "TopicInfo", "Typed", "User", "Verification", "verify"]
+__all__ = [
+    "Backend",
+    "Damage",
+    "GroupInfo",
+    "Kind",
+    "Log",
+    "MemberInfo",
+    "Message",
+    "MessageBatch",
+    "PartitionInfo",
+    "Permission",
+    "Publisher",
+    "Receipt",
+    "Scram",
+    "Server",
+    "ServerOptions",
+    "Subscriber",
+    "TopicInfo",
+    "Typed",
+    "User",
+    "Verification",
+    "verify",
+]

@@ -57,7 +57,9 @@ class Backend(Protocol):
     def append(self, topic: str, partition: int, batch: BatchBuilder, compression: str) -> tuple[int, int]:
         """Store a batch as durably as the topic demands, and return its first offset and the one after its last."""
 
-    def fetch(self, positions: Sequence[tuple[TopicPartition, int]], bytes_max: int, timeout: float) -> tuple[int, Records] | None:
+    def fetch(
+        self, positions: Sequence[tuple[TopicPartition, int]], bytes_max: int, timeout: float
+    ) -> tuple[int, Records] | None:
         """Return the index and the records of the first position that has any. May give up before the timeout."""
 
     def find_time(self, topic: str, partition: int, time_ms: int) -> int | None:

@@ -22,7 +22,9 @@ Settings = Mapping[str, str | int]
 
 
 def _as_text(settings: Settings | None) -> dict[str, str]:
-    return {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in (settings or {}).items()}
+    return {
+        name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in (settings or {}).items()
+    }
 
 
 class Log:
@@ -38,8 +40,14 @@ class Log:
         StorageError: the folder is in use (``LOCK_BUSY``), or its catalog is ``DAMAGED``.
     """
 
-    def __init__(self, folder: str | PathLike[str], *, topic_defaults: Settings | None = None,
-        index_cache: Literal["all", "open_segment", "none"] = "open_segment", cleanup_interval: float = 60.0) -> None:
+    def __init__(
+        self,
+        folder: str | PathLike[str],
+        *,
+        topic_defaults: Settings | None = None,
+        index_cache: Literal["all", "open_segment", "none"] = "open_segment",
+        cleanup_interval: float = 60.0,
+    ) -> None:
         if not 0 < cleanup_interval < 1e9:
             raise invalid(f"expected a positive cleanup_interval in seconds, got {cleanup_interval}")
         self._handle = LogHandle(folder, _as_text(topic_defaults), index_cache, int(cleanup_interval * 1000))
@@ -64,7 +72,9 @@ class Log:
         self._servers.append(server)
         return server
 
-    def create_topic(self, name: str, *, partitions: int = 1, settings: Settings | None = None, exist_ok: bool = False) -> None:
+    def create_topic(
+        self, name: str, *, partitions: int = 1, settings: Settings | None = None, exist_ok: bool = False
+    ) -> None:
         """Create a topic. A name of the form ``stream.topic`` puts it in a stream."""
         try:
             self._handle.create_topic(name, partitions, _as_text(settings))
@@ -123,7 +133,10 @@ class Log:
 
     def groups(self) -> list[GroupInfo]:
         """Describe the groups that have members or offsets."""
-        return [GroupInfo(name, state, [MemberInfo(*member) for member in members], self.committed(name)) for name, state, members in self._handle.groups()]
+        return [
+            GroupInfo(name, state, [MemberInfo(*member) for member in members], self.committed(name))
+            for name, state, members in self._handle.groups()
+        ]
 
     def delete_group(self, group: str) -> None:
         """Delete the offsets of a group that has no members."""
@@ -141,12 +154,20 @@ class Log:
         """See :meth:`Backend.append`."""
         return self._handle.append(topic, partition, batch, compression)
 
-    def fetch(self, positions: Sequence[tuple[TopicPartition, int]], bytes_max: int, timeout: float) -> tuple[int, Records] | None:
+    def fetch(
+        self, positions: Sequence[tuple[TopicPartition, int]], bytes_max: int, timeout: float
+    ) -> tuple[int, Records] | None:
         """See :meth:`Backend.fetch`."""
         found = self._handle.fetch(positions, bytes_max, timeout)
         if found and not found[1]:
             (topic, partition), offset = positions[found[0]]
-            _LOG.warning("partition %d of %s has no readable records from offset %d to %d; see Log.take_events()", partition, topic, offset, found[1].next_offset - 1)
+            _LOG.warning(
+                "partition %d of %s has no readable records from offset %d to %d; see Log.take_events()",
+                partition,
+                topic,
+                offset,
+                found[1].next_offset - 1,
+            )
         return found
 
     def find_time(self, topic: str, partition: int, time_ms: int) -> int | None:

@@ -69,10 +69,14 @@ def _unpack(kind: int, data: bytes) -> Any:
         return data
 
 
-def encode(headers: Mapping[str, HeaderValue | Typed], message_id: int | None, time_ns: int | None) -> list[tuple[str, bytes | None]]:
+def encode(
+    headers: Mapping[str, HeaderValue | Typed], message_id: int | None, time_ns: int | None
+) -> list[tuple[str, bytes | None]]:
     """Return the record headers of a message."""
     typed = {
-        name: value if isinstance(value, Typed) else Typed(next((kind for cls, kind in _INFERRED.items() if isinstance(value, cls)), Kind.RAW), value)
+        name: value
+        if isinstance(value, Typed)
+        else Typed(next((kind for cls, kind in _INFERRED.items() if isinstance(value, cls)), Kind.RAW), value)
         for name, value in headers.items()
     }
     if not typed.keys().isdisjoint(_RESERVED):

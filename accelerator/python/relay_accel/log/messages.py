@@ -53,7 +53,9 @@ class Message(NamedTuple):
             for field_kind, field in ((Kind.STRING, name.encode()), (kind, data or b""))
         )
         value, times = self.value or b"", (self.timestamp_ns, self.origin_timestamp_ns)
-        head = _HEADER_AFTER_CHECKSUM.pack(self.id.to_bytes(16, "little"), self.offset, *times, len(headers), len(value))
+        head = _HEADER_AFTER_CHECKSUM.pack(
+            self.id.to_bytes(16, "little"), self.offset, *times, len(headers), len(value)
+        )
         checked = head + value + headers
         return xxh3(checked).to_bytes(8, "little") + checked
 
@@ -95,5 +97,10 @@ class MessageBatch:
             return pa.Array.from_buffers(kind, len(self), buffers, offset=self._rows.start)
 
         offsets, times, *binary = map(pa.py_buffer, self._records.buffers())
-        columns = [column(pa.int64(), [None, offsets]), column(pa.timestamp("ns", "UTC"), [None, times]), column(pa.large_binary(), binary[:3]), column(pa.large_binary(), binary[3:])]
+        columns = [
+            column(pa.int64(), [None, offsets]),
+            column(pa.timestamp("ns", "UTC"), [None, times]),
+            column(pa.large_binary(), binary[:3]),
+            column(pa.large_binary(), binary[3:]),
+        ]
         return pa.RecordBatch.from_arrays(columns, names=["offset", "timestamp", "key", "value"])

@@ -47,8 +47,16 @@ class Publisher:
         compression_threshold: smaller batches gain too little.
     """
 
-    def __init__(self, log: Backend, topic: str, *, linger: float = 0.01, batch_bytes: int = 256 << 10,
-        compression: Literal["none", "gzip", "snappy", "lz4", "zstd"] = "none", compression_threshold: int = 4096) -> None:
+    def __init__(
+        self,
+        log: Backend,
+        topic: str,
+        *,
+        linger: float = 0.01,
+        batch_bytes: int = 256 << 10,
+        compression: Literal["none", "gzip", "snappy", "lz4", "zstd"] = "none",
+        compression_threshold: int = 4096,
+    ) -> None:
         if not (0 <= linger <= 86_400 and batch_bytes > 0):
             raise invalid(f"expected a linger of 0 to 86400 s and positive batch_bytes, got {linger} and {batch_bytes}")
         BatchBuilder().build(compression)  # Refuses an unknown codec before any message is accepted.
@@ -69,27 +77,41 @@ class Publisher:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def publish(self, value: Value, *, key: bytes | None = None, partition: int | None = None,
-        headers: Mapping[str, HeaderValue | Typed] | None = None, message_id: int | None = None, timestamp_ns: int | None = None) -> None:
+    def publish(
+        self,
+        value: Value,
+        *,
+        key: bytes | None = None,
+        partition: int | None = None,
+        headers: Mapping[str, HeaderValue | Typed] | None = None,
+        message_id: int | None = None,
+        timestamp_ns: int | None = None,
+    ) -> None:
         """Queue a message; it is stored by the time :meth:`flush` returns. If this raises, it was not queued.
 
         ``message_id`` has 128 bits. A topic with ``relay.dedup.entries`` drops a message whose id it has seen.
         """
         has_headers = headers or message_id or timestamp_ns is not None
-        self._queue(value, key, partition, None if timestamp_ns is None else timestamp_ns // 1_000_000, encode(headers or {}, message_id, timestamp_ns) if has_headers else None)
+        self._queue(
+            value,
+            key,
+            partition,
+            None if timestamp_ns is None else timestamp_ns // 1_000_000,
+            encode(headers or {}, message_id, timestamp_ns) if has_headers else None,
+        )
 
     def publish_message(self, message: Message, *, partition: int | None = None) -> None:
         """Queue a copy of a received message, with its key, time and headers."""
         self._queue(message.value, message.key, partition, message.timestamp_ns // 1_000_000, list(message.raw_headers))
 
-    def publish_batch(self, values: Iterable[Value], *, key: bytes | None = None, partition: int | None = None) -> list[Receipt]:
+    def publish_batch(
+        self, values: Iterable[Value], *, key: bytes | None = None, partition: int | None = None
+    ) -> list[Receipt]:
         """Store values in one partition before returning. They may be an Arrow array of binary or string type.
 
         Values beyond about 1 MiB are split into several batches. If one fails, a note on the exception says how many
         values were stored.
         """
-        if isinstance(values, bytes | str):
-            raise invalid("expected several values, got one; use publish()")
         batch, receipts, stored = BatchBuilder(), [], 0
         count, fill = _source(values, batch)
         with self._lock:
@@ -131,9 +153,18 @@ class Publisher:
             raise invalid(f"topic {self._topic} has partitions 0 to {self._partitions - 1}, got {partition!r}")
         return partition
 
-    def _queue(self, value: Value, key: bytes | None, partition: int | None, time_ms: int | None, headers: list[tuple[str, bytes | None]] | None) -> None:
+    def _queue(
+        self,
+        value: Value,
+        key: bytes | None,
+        partition: int | None,
+        time_ms: int | None,
+        headers: list[tuple[str, bytes | None]] | None,
+    ) -> None:
         with self._lock:
-            while not (batch := self._pending[index := self._choose(key, partition)]).push(value, key, time_ms, headers, self._batch_bytes):
+            while not (batch := self._pending[index := self._choose(key, partition)]).push(
+                value, key, time_ms, headers, self._batch_bytes
+            ):
                 self._store(index, batch)
             if batch.nbytes > self._batch_bytes:
                 # Only a single message exceeds the limit, so a refusal concerns no other.
@@ -179,6 +210,8 @@ class Publisher:
 
 def _source(values: Any, batch: BatchBuilder) -> tuple[int, Callable[[int, bytes | None, int], int]]:
     """Return how many values there are, and a function that moves some into the batch."""
+    if isinstance(values, bytes | str):
+        raise invalid("expected several values, got one; use publish()")
     if hasattr(values, "null_count") and hasattr(values, "to_pylist"):
         if "binary" not in str(values.type) and "string" not in str(values.type):
             raise invalid(f"expected an Arrow array of binary or string type, got {values.type}")

@@ -15,7 +15,13 @@ from relay_accel.log.errors import invalid
 
 __all__ = ["Permission", "Scram", "Server", "ServerOptions", "User"]
 
-_BOUNDS = {"port": (0, 65_535), "request_bytes_max": (1024, 128 << 20), "pool_bytes": (1 << 20, 1 << 40), "connections_max": (1, 16_000), "idle_seconds": (0.001, 10**9)}
+_BOUNDS = {
+    "port": (0, 65_535),
+    "request_bytes_max": (1024, 128 << 20),
+    "pool_bytes": (1 << 20, 1 << 40),
+    "connections_max": (1, 16_000),
+    "idle_seconds": (0.001, 10**9),
+}
 
 
 class Permission(IntFlag):

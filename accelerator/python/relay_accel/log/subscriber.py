@@ -39,8 +39,16 @@ class Subscriber:
         commit_interval: or until this many seconds have passed.
     """
 
-    def __init__(self, log: Backend, *topics: str, group: str | None = None, start: Literal["first", "end"] = "first",
-        auto_commit: Literal["off", "before", "after"] = "off", commit_every: int = 1, commit_interval: float = 5.0) -> None:
+    def __init__(
+        self,
+        log: Backend,
+        *topics: str,
+        group: str | None = None,
+        start: Literal["first", "end"] = "first",
+        auto_commit: Literal["off", "before", "after"] = "off",
+        commit_every: int = 1,
+        commit_interval: float = 5.0,
+    ) -> None:
         if start not in ("first", "end"):
             raise invalid(f"expected start 'first' or 'end', got {start!r}; use seek() for an offset")
         if auto_commit not in (("off",) if group is None else ("off", "before", "after")):
@@ -111,7 +119,9 @@ class Subscriber:
         """Return the next offset of each assigned partition."""
         return dict(sorted(self._positions.items()))
 
-    def seek(self, offset: int | Literal["first", "end"], *, topic: str | None = None, partition: int | None = None) -> None:
+    def seek(
+        self, offset: int | Literal["first", "end"], *, topic: str | None = None, partition: int | None = None
+    ) -> None:
         """Move the matching assigned partitions to an offset. A negative one counts back from the end."""
         moved = {}
         for place, (first, end) in self._bounds(topic, partition).items():
@@ -120,17 +130,25 @@ class Subscriber:
             else:
                 moved[place] = {"first": first, "end": end}.get(offset, -1)
             if not first <= moved[place] <= end:
-                raise invalid(f"expected 'first', 'end' or an offset from {first} to {end} for {place}, got {offset!r}", code="OFFSET_OUT_OF_RANGE")
+                raise invalid(
+                    f"expected 'first', 'end' or an offset from {first} to {end} for {place}, got {offset!r}",
+                    code="OFFSET_OUT_OF_RANGE",
+                )
         self._move(moved)
 
     def seek_to_timestamp(self, timestamp_ns: int, *, topic: str | None = None, partition: int | None = None) -> None:
         """Move the matching assigned partitions to their first message at or after a time, or else to their end."""
-        self._move({place: self._find(place, timestamp_ns, end) for place, (_, end) in self._bounds(topic, partition).items()})
+        self._move(
+            {place: self._find(place, timestamp_ns, end) for place, (_, end) in self._bounds(topic, partition).items()}
+        )
 
     def stats(self) -> dict[str, int]:
         """Return how many messages were received, and how many offsets the subscriber is behind."""
         bounds = self._bounds(None, None) if self._positions else {}
-        return {"messages": self._received, "lag": sum(end - self._positions[place] for place, (_, end) in bounds.items())}
+        return {
+            "messages": self._received,
+            "lag": sum(end - self._positions[place] for place, (_, end) in bounds.items()),
+        }
 
     def close(self) -> None:
         """Leave the group."""
@@ -154,7 +172,10 @@ class Subscriber:
                 self._refresh(self._topics)
             if self._row < len(self._records):
                 break
-            if not self._fetch(max(0.0, min(_REFRESH_S, deadline_s - now_s))) and not (now_s := monotonic()) < deadline_s:
+            if (
+                not self._fetch(max(0.0, min(_REFRESH_S, deadline_s - now_s)))
+                and not (now_s := monotonic()) < deadline_s
+            ):
                 return range(0)
         rows = range(self._row, min(self._row + limit, len(self._records)))
         position = self._records.offset(rows.stop)
@@ -189,11 +210,16 @@ class Subscriber:
                 first, end, _ = described[topic][index]
                 # A partition that was added after the subscription holds only later messages.
                 is_new = self._group is None and topic in self._topics
-                self._positions[topic, index] = committed.get((topic, index), first if self._start == "first" or is_new else end)
+                self._positions[topic, index] = committed.get(
+                    (topic, index), first if self._start == "first" or is_new else end
+                )
         self._topics, self._refresh_s = topics, monotonic() + _REFRESH_S
 
     def _is_commit_due(self, now_s: float) -> bool:
-        return self._received - self._received_at_commit >= self._commit_every or now_s - self._committed_s >= self._commit_interval
+        return (
+            self._received - self._received_at_commit >= self._commit_every
+            or now_s - self._committed_s >= self._commit_interval
+        )
 
     def _commit_processed(self) -> None:
         if self._auto_commit == "after" and self._received > self._received_at_commit:

@@ -32,4 +32,6 @@ class Verification(NamedTuple):
 def verify(folder: str | PathLike[str]) -> Verification:
     """Check every batch of the log in a folder. It changes nothing, and the log may be in use."""
     segments, records, size, damage = _log.verify(folder)
-    return Verification(segments, records, size, [Damage(file, at, range(start, end), text) for file, at, start, end, text in damage])
+    return Verification(
+        segments, records, size, [Damage(file, at, range(start, end), text) for file, at, start, end, text in damage]
+    )

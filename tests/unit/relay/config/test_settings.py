@@ -159,7 +159,7 @@ def test_any_other_place_of_shared_memory_is_refused_and_not_made(monkeypatch, t
 
 def test_the_soft_limit_of_descriptors_is_raised_as_far_as_the_system_allows():
     code = (
-        "import resource; from relay.gateway.descriptors import allow_descriptors\n"
+        "import resource; from relay.config.descriptors import allow_descriptors\n"
         "resource.setrlimit(resource.RLIMIT_NOFILE, (64, 200))\n"
         "print(allow_descriptors(100), resource.getrlimit(resource.RLIMIT_NOFILE)[0])\n"
         "print(allow_descriptors(80), resource.getrlimit(resource.RLIMIT_NOFILE)[0])\n"

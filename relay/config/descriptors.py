@@ -7,7 +7,7 @@ import resource
 __all__ = ["OWN_DESCRIPTORS", "allow_descriptors"]
 
 OWN_DESCRIPTORS = 256
-"""What a gateway needs beside its connections: its sockets and theirs inside of libzmq, memory, bells, files."""
+"""What a server needs beside its connections: its sockets and theirs inside of libzmq, memory, bells, files."""
 
 
 def allow_descriptors(wanted: int) -> int:

@@ -1,0 +1,49 @@
+"""``relay eventlog``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from relay.errors import SettingsError
+
+__all__ = ["command", "require_accelerator"]
+
+
+def require_accelerator() -> None:
+    """Raise :class:`SettingsError` unless the log's engine is installed."""
+    try:
+        import relay_accel.log  # noqa: F401
+    except ImportError as error:
+        raise SettingsError(
+            f"the embedded event log needs the accelerator ({error}); install Rust 1.88 or later and run "
+            "`make accelerator`, or use Kafka"
+        ) from error
+
+
+@click.command("eventlog")
+@click.option("--data", "folder", type=click.Path(path_type=Path), help="The log's folder.  [default: .data/eventlog]")
+@click.option("--host", help="Address to bind; beyond loopback it needs keys.  [default: 127.0.0.1]")
+@click.option("--port", type=int, help="Kafka port of the first shard.  [default: 9092]")
+@click.option("--status-port", type=int, help="Port of /health, /status and /metrics.  [default: 9106]")
+@click.option("--shards", help="A count, all, a CPU range a..b, or numa:auto.  [default: one]")
+@click.option("--io-backend", type=click.Choice(["syscalls", "io_uring"]), help="How files are synced.")
+@click.option("--sync", type=click.Choice(["ack", "interval", "none"]), help="When to sync.  [default: ack]")
+@click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [eventlog]).")
+@click.option("--log-level", default="INFO", type=click.Choice(["DEBUG", "INFO", "WARNING", "ERROR"]))
+@click.option("--parent-pid", type=int, help="End when this parent process has died.")
+def command(*, config: Path | None, log_level: str, parent_pid: int | None, **overrides: Any) -> None:
+    """Run a persistent log that Kafka clients can use, without a JVM.
+
+    Exits with 0 on SIGTERM or Ctrl-C, 1 if the folder is in use or damaged, 2 for wrong settings or a taken port.
+    """
+    require_accelerator()
+    from relay.config import load_settings
+    from relay.logserver.process import run_log_server
+    from relay.logserver.settings import EventLogSettings
+    from relay.observability import configure_logging
+
+    configure_logging(process="eventlog", level=log_level)
+    run_log_server(load_settings(EventLogSettings, overrides=overrides, config_file=config), parent_pid=parent_pid)

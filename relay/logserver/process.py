@@ -1,0 +1,120 @@
+"""Composition root of the log server. Native threads serve the clients; this one reports and reloads the users."""
+
+from __future__ import annotations
+
+import signal
+import threading
+from contextlib import ExitStack
+from dataclasses import fields
+
+import structlog
+
+from relay.access.folder import KeysFolder
+from relay.config.descriptors import allow_descriptors
+from relay.errors import SettingsError, StorageError
+from relay.logserver.settings import EventLogSettings
+from relay.logserver.users import log_users
+from relay.observability import Counters, StatusServer, new_counters, watch_parent
+from relay.observability.hosts import is_loopback
+from relay_accel import AccelError, ArgumentError
+from relay_accel.log import Log, Server, ServerOptions
+
+__all__ = ["run_log_server"]
+
+_LOG = structlog.get_logger()
+_TURN_S = 0.25
+_DESCRIPTORS = 1 << 22
+_AUDITED = {
+    "login_succeeded": "login",
+    "login_failed": "refused",
+    "login_required": "refused",
+    "request_denied": "refused",
+}
+
+
+def run_log_server(settings: EventLogSettings, *, parent_pid: int | None = None) -> None:
+    """Serve until SIGTERM, SIGINT or the parent's death.
+
+    Raises:
+        SettingsError: a setting is wrong, or a port is taken.
+        StorageError: the folder is in use or damaged.
+    """
+    stopping = threading.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: stopping.set())
+    watch_parent(parent_pid, stopping.set)
+    allow_descriptors(_DESCRIPTORS)
+    try:
+        with ExitStack() as opened:
+            _run(settings, stopping, opened)
+    except AccelError as error:
+        raise (SettingsError if isinstance(error, ArgumentError) else StorageError)(str(error)) from error
+    _LOG.info("eventlog_stopped")
+
+
+def _open_keys(settings: EventLogSettings) -> KeysFolder | None:
+    keys = settings.open_keys()
+    for host in (settings.host, settings.status_address):
+        if keys is None and not (settings.trusted_network or host == "localhost" or is_loopback(host)):
+            raise SettingsError(
+                f"expected keys for {host!r}, which other machines can reach; run `relay keys init` and "
+                "set RELAY_KEYS, or bind 127.0.0.1"
+            )
+    return keys
+
+
+def _run(settings: EventLogSettings, stopping: threading.Event, opened: ExitStack) -> None:
+    keys = _open_keys(settings)
+    table = keys.table() if keys else None
+    defaults = {"relay.sync": settings.sync, **settings.topic_defaults}
+    log = opened.enter_context(
+        Log(
+            settings.folder,
+            topic_defaults=defaults,
+            index_cache=settings.index_cache,
+            cleanup_interval=settings.cleanup_seconds,
+        )
+    )
+    options = ServerOptions(**{field.name: getattr(settings, field.name) for field in fields(ServerOptions)})
+    server = log.serve(options, users=log_users(table) if table else None)
+    counters, shared = new_counters("eventlog", shared_memory=settings.shared_memory)
+    if shared is not None:
+        opened.callback(shared.close)
+    _report(log, server, counters, keys)
+    status = StatusServer(
+        address=settings.status_address,
+        hosts=settings.status_hosts,
+        port=settings.status_port,
+        counters=counters,
+        status=lambda: _status(log, server),
+        disk=settings.folder,
+    )
+    opened.callback(status.close)
+    _LOG.info("eventlog_started", address=server.address, shards=len(server.ports), folder=str(settings.folder))
+    while server.is_running and not stopping.wait(_TURN_S):
+        if keys is not None and keys.table() is not table:
+            server.set_users(log_users(table := keys.table()))
+        _report(log, server, counters, keys)
+    _report(log, server, counters, keys)
+    if not stopping.is_set():
+        raise StorageError("a shard of the log server has stopped; start the server again")
+
+
+def _status(log: Log, server: Server) -> dict[str, object]:
+    topics = {topic.name: [partition._asdict() for partition in topic.partitions] for topic in log.topics()}
+    return {"ready": server.is_running, "ports": server.ports, "clients": server.clients(), "topics": topics}
+
+
+def _report(log: Log, server: Server, counters: Counters, keys: KeysFolder | None) -> None:
+    for name, value in (
+        log.stats() | {"connections_open": len(server.clients()), "pool_bytes": server.pool_bytes}
+    ).items():
+        counters.set("eventlog." + name.replace("_", "."), value)
+    for event, detail in log.take_events():
+        (_LOG.info if event == "login_succeeded" else _LOG.warning)(event, detail=detail)
+        if keys is not None and event in _AUDITED:
+            caller, _, reason = detail.partition(": ")
+            who, _, address = caller.rpartition(" from ")
+            keys.audit.report(_AUDITED[event], who=who, address=address, port="eventlog", detail=reason or event)
+    if keys is not None:
+        keys.audit.flush()
