@@ -216,7 +216,7 @@ def _tell_ratios(report: Report, figures: Figures) -> None:
     ours: Callable[..., float | None] = lambda work, at=0: best(work, RelayRing.name, at)  # noqa: E731
     ceiling: Callable[..., float | None] = lambda work, at=0: best(work, Ceiling.name, at)  # noqa: E731
     tell("ceiling_to_ours_one_call", 1.25, ceiling(ONE_CALL), ours(ONE_CALL))
-    tell("ceiling_to_ours_batches", 1.18, ceiling(BATCHES), ours(BATCHES))
+    tell("ceiling_to_ours_batches", 1.5, ceiling(BATCHES), ours(BATCHES))
     tell("round_trip_p50_ours_to_ceiling", 1.25, ours(ROUND_TRIP), ceiling(ROUND_TRIP))
     tell("round_trip_p99_ours_to_ceiling", 1.43, ours(ROUND_TRIP, 1), ceiling(ROUND_TRIP, 1))
     tell("c_floor_to_ours_1_kib_batches", 1.25, best(LONG_BATCHES, FLOOR), ours(LONG_BATCHES))

@@ -68,7 +68,9 @@ def command(
                 return run_here
             from spark_jobs.runtime.session import open_session
 
-            session = open_session(settings, name="market-relay-import")
+            # The job needs none of Iceberg's jars, and Spark prints a stack trace for an extension that is missing.
+            plain = {"spark_properties": {"spark.sql.extensions": "", **settings.spark_properties}}
+            session = open_session(settings.model_copy(update=plain), name="market-relay-import")
             stack.callback(session.stop)
             return partial(run_on_executors, session)
 

@@ -77,8 +77,8 @@ pub(crate) fn bytes_of<'a>(object: Borrowed<'a, '_, PyAny>) -> Option<&'a [u8]> 
     }
     // SAFETY: it is a `bytes` object.
     let first = unsafe { ffi::PyBytes_AsString(object.as_ptr()) };
-    // SAFETY: as above.
-    let length = unsafe { ffi::PyBytes_Size(object.as_ptr()) };
+    // SAFETY: as above; its length is `ob_size`, which the stable ABI lets us read without a call.
+    let length = unsafe { ffi::Py_SIZE(object.as_ptr()) };
     // SAFETY: the bytes never change, and live as long as the object that is borrowed.
     Some(unsafe { std::slice::from_raw_parts(first.cast(), usize::try_from(length).ok()?) })
 }

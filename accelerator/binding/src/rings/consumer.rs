@@ -81,7 +81,8 @@ impl Consumer {
         let polled: Polled = each!(end, one => one.poll_batch(limit, &mut batch));
         self.last = polled.stop;
         self.measure();
-        self.room = (batch.len(), batch.bytes().len());
+        // Shrinks slowly: batches vary in length, and growing a buffer copies it.
+        self.room = (batch.len().max(self.room.0 * 7 / 8), batch.bytes().len().max(self.room.1 * 7 / 8));
         stopped(polled.stop)?;
         Ok(batch)
     }
