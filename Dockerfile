@@ -5,7 +5,9 @@ ARG BASE_IMAGE=python:3.11.13-slim-bookworm
 FROM ${BASE_IMAGE} AS runtime
 RUN groupadd --gid 10001 relay \
  && useradd --uid 10001 --gid relay --no-create-home --home-dir /var/lib/relay --shell /usr/sbin/nologin relay \
- && install -d -o relay -g relay /var/lib/relay /var/lib/relay/manager /var/lib/relay/history /var/lib/relay/ingestor /var/lib/relay/objects /var/lib/relay/accounts
+ && install -d -o relay -g relay /var/lib/relay /var/lib/relay/manager /var/lib/relay/history /var/lib/relay/ingestor /var/lib/relay/objects /var/lib/relay/accounts \
+ && cd /var/lib/relay \
+ && install -d -m 700 -o relay -g relay keys keys/parts keys/audit own own/gateway own/manager own/reader own/job own/ingestor own/web
 # A named volume takes the owner of the folder that it is first mounted over: no container ever has to be root.
 COPY docker/healthy /usr/local/bin/healthy
 ENV PATH=/opt/relay/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1

@@ -13,6 +13,7 @@ NAMES = (
     "submit_ack",
     "fan_out",
     "fan_out_local",
+    "keys",
     "churn",
     "decode_merge",
     "read_bars",

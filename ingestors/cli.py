@@ -128,6 +128,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     status = StatusServer(
         address=settings.status_address,
         hosts=settings.status_hosts,
+        keys=settings.open_keys(),
         port=settings.status_port,
         counters=counters,
         status=worker.status,
@@ -163,5 +164,8 @@ def _open_log(settings: IngestorSettings) -> EventLog:
             code=ErrorCode.MISSING_EXTRA,
         ) from error
     return KafkaEventLog(
-        settings.log_bootstrap_servers, client_id="ingestor", buffer_bytes_max=settings.log_buffer_bytes_max
+        settings.log_bootstrap_servers,
+        options=settings.log_options(),
+        client_id="ingestor",
+        buffer_bytes_max=settings.log_buffer_bytes_max,
     )

@@ -10,7 +10,7 @@ from pydantic import Field, SecretStr, field_validator
 from pydantic_settings import SettingsConfigDict
 
 from relay.config.forms import BootstrapServers, Endpoints, TopicPrefix
-from relay.config.parts import PartSettings
+from relay.config.log_client import LogClientSettings
 from relay.protocol.envelope import LOG_RECORD_BYTES_MAX, LOG_RECORD_ROWS_MAX
 from relay.protocol.settling import SettlingTimes, default_settling
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
@@ -22,7 +22,7 @@ SettlingSeconds = Annotated[int, Field(ge=0, le=86_400)]
 SlotCount = Annotated[int, Field(ge=0, le=10_000)]
 
 
-class IngestorSettings(PartSettings):
+class IngestorSettings(LogClientSettings):
     """``RELAY_INGESTOR_…`` in the environment, ``[ingestor]`` in the settings file."""
 
     application: ClassVar[str] = "ingestor"

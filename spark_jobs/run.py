@@ -66,6 +66,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         status = StatusServer(
             address=settings.status_address,
             hosts=settings.status_hosts,
+            keys=settings.open_keys(),
             port=settings.status_port,
             counters=counters,
             status=lambda: state,
@@ -77,7 +78,11 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         opened.callback(session.stop)
         master = str(session.sparkContext.master)
         _LOG.info("session_opened", seconds=round(time.monotonic() - started, 2), master=master)
-        log = opened.enter_context(closing(KafkaEventLog(settings.log_bootstrap_servers, client_id="spark-jobs")))
+        log = opened.enter_context(
+            closing(
+                KafkaEventLog(settings.log_bootstrap_servers, options=settings.log_options(), client_id="spark-jobs")
+            )
+        )
         sockets = new_context(key=settings.own_key())
         opened.callback(sockets.term)
         queries = []

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import atexit
 import os
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,6 +19,11 @@ from tests.support.log_server import RunningLogServer
 settings.register_profile("repeatable", derandomize=True, deadline=None)
 settings.register_profile("random", deadline=None)
 settings.load_profile("random" if os.environ.get("MARKET_RELAY_RANDOM_EXAMPLES") else "repeatable")
+
+# A developer's own default key must not reach the clients of the tests.
+_CONFIG_HOME = tempfile.TemporaryDirectory()
+atexit.register(_CONFIG_HOME.cleanup)
+os.environ["XDG_CONFIG_HOME"] = _CONFIG_HOME.name
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 

@@ -12,7 +12,7 @@ trap 'rm -rf "$said"' EXIT
 # terminal and by this script, a lane would hear it twice, and the second one cuts short how it ends its brokers.
 lane() { exec env --default-signal=INT setsid "$pytest" "$@"; }
 # Grouped so that the lanes end at about the same time. The list is split into words on purpose.
-light="tests/integration/relay tests/integration/relay_accel"
+light="tests/security tests/integration/relay tests/integration/relay_accel"
 ignored=$(printf ' --ignore=%s' $light)
 (lane "$@" tests/unit tests/tidy tests/released tests/conformance $light >"$said/pure" 2>&1) &
 pure=$!

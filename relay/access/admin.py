@@ -6,16 +6,17 @@ import secrets
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from typing import Any, get_args
 
+from relay.access.files import write_private
 from relay.access.folder import KeysFolder
 from relay.access.key_file import KeyFile
 from relay.access.passwords import ScramVerifier, token_hash
-from relay.access.permissions import Permissions
+from relay.access.permissions import GlobalFlag, Permissions
 from relay.access.table import CLIENT_ROLES, LOCAL, AccessTable, Key, Limits, Role, Token, User
 from relay.errors import SettingsError
 
-__all__ = ["PARTS", "Admin"]
+__all__ = ["PARTS", "Admin", "describe_user"]
 
 _SERVERS = ("gateway", "manager", "reader")
 _PART_KEY = "part"
@@ -62,6 +63,7 @@ class Admin:
                 keys={_PART_KEY: Key(public=key.public)},
                 tokens={_PART_KEY: Token(sha256=token_hash(key.password))},
             )
+        write_private(self.folder.cluster_secret_path, secrets.token_hex(32))
         self.folder.write(AccessTable(version=1, host=host, users=users))
         self.folder.audit.record("keys_created", who=self._who)
 
@@ -82,12 +84,14 @@ class Admin:
         servers = {n: key.public for n, user in table.users.items() if n in _SERVERS for key in user.keys.values()}
         return KeyFile(name, *pair, table.users[owner].mark, servers, table.host)
 
-    def add_user(self, name: str, password: str, **fields: object) -> None:
-        """Create a user who logs in with a password."""
+    def add_user(self, name: str, password: str | None, **fields: object) -> None:
+        """Create a user without a key."""
         with self.folder.edit("user_added", who=self._who, detail=_describe(name, fields)) as users:
             if name in users:
                 raise SettingsError(f"the user {name} exists")
-            users[name] = _new_user(name, fields) | {"password": ScramVerifier.of(password)}
+            users[name] = _new_user(name, fields) | (
+                {} if password is None else {"password": ScramVerifier.of(password)}
+            )
 
     @contextmanager
     def change(self, name: str, action: str, detail: str = "") -> Iterator[dict[str, Any]]:
@@ -99,6 +103,28 @@ class Admin:
         """Replace fields of a user."""
         with self.change(name, "user_changed", _describe("", fields)) as user:
             user.update(fields)
+
+    def user(self, name: str) -> User:
+        """Return a user that must exist."""
+        user: User = _existing(self.folder.table().users, name, "user")
+        return user
+
+    def grant(self, name: str, rights: list[str], *, stream: str, topic: str, fields: dict[str, object]) -> None:
+        """Add roles and permission flags, and replace other fields, in one change."""
+        with self.change(name, "granted", _describe(" ".join([*rights, stream or topic or ""]), fields)) as user:
+            user.update(fields)
+            for right in rights:
+                holder, field = _place_of(user, right, stream, topic)
+                holder[field] = [*dict.fromkeys([*holder.get(field, ()), right])]
+
+    def withdraw(self, name: str, rights: list[str], *, stream: str, topic: str) -> None:
+        """Remove roles and permission flags."""
+        with self.change(name, "withdrawn", " ".join([*rights, stream or topic or ""])) as user:
+            for right in rights:
+                holder, field = _place_of(user, right, stream, topic)
+                if right not in holder.get(field, ()):
+                    raise SettingsError(f"{name} does not have {right} there; see `relay keys list --json`")
+                holder[field] = [held for held in holder[field] if held != right]
 
     def set_password(self, name: str, password: str) -> None:
         """Set a password, which ends the user's web sessions."""
@@ -134,6 +160,20 @@ class Admin:
         if expired := [f"{n}/{label}" for n, u in users for label, one in u.tokens.items() if not one.is_valid(now_ns)]:
             with self.folder.edit("tokens_expired", who=self._who, detail=" ".join(expired)):
                 pass
+
+
+def describe_user(name: str, user: User) -> dict[str, Any]:
+    """Return a user's fields as JSON values, without the password's and the tokens' hashes."""
+    shown = user.model_dump(mode="json", exclude={"password": True, "tokens": {"__all__": {"sha256"}}})
+    return {"name": name, **shown, "has_password": user.password is not None}
+
+
+def _place_of(user: dict[str, Any], right: str, stream: str, topic: str) -> tuple[dict[str, Any], str]:
+    if stream and topic:
+        raise SettingsError("expected either a stream or a topic, got both")
+    if stream or topic:
+        return user["permissions"]["streams" if stream else "topics"], stream or topic
+    return (user["permissions"], "server") if right in get_args(GlobalFlag) else (user, "roles")
 
 
 def _new_mark() -> str:

@@ -32,6 +32,8 @@ class KeysFolder:
 
     def __init__(self, path: Path) -> None:
         self.path, self.table_path = path, path / "access.toml"
+        self.root_key_path = self.part_key_path("root")
+        self.cluster_secret_path = path / "parts" / "cluster.secret"
         self.audit = AuditLog(path / "audit")
         self._lock = threading.Lock()
         self._table: AccessTable | None = None

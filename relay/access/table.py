@@ -87,7 +87,7 @@ class User(BaseModel, frozen=True, extra="forbid"):
 
     mark: str = Field(pattern="^[0-9a-f]{15}$")
     roles: tuple[Role, ...] = ()
-    tickers: tuple[str, ...] = ("*",)
+    tickers: tuple[Annotated[str, Field(min_length=1, max_length=200)], ...] = ("*",)
     recipients: tuple[UserName, ...] = ()
     limits: Limits = Limits()
     permissions: Permissions = Permissions()
@@ -155,6 +155,11 @@ class Caller:
     def is_permitted(self, action: GlobalFlag, *, stream: str = "", topic: str = "") -> bool:
         """Check a permission flag; an admin has all of them."""
         return Role.ADMIN in self.user.roles or self.user.permissions.allows(action, stream=stream, topic=topic)
+
+    def require_permission(self, action: GlobalFlag) -> None:
+        """Demand a global permission flag."""
+        if not self.is_permitted(action):
+            raise AccessError(f"{self.name} lacks {action}; an operator can run: relay keys allow {self.name} {action}")
 
     def over_limit(self, limit: str, advice: str) -> AccessError:
         """Return the error that names a field of :class:`Limits` and the way to raise it."""

@@ -9,6 +9,7 @@ from importlib.metadata import EntryPoint, entry_points
 import click
 
 from relay import __version__
+from relay.access.redaction import redact
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 
@@ -71,7 +72,7 @@ def main() -> None:
         error.show()
         sys.exit(EXIT_SETTINGS)
     except RelayError as error:
-        click.echo(f"relay: {error} [{error.code}]", err=True)
+        click.echo(redact(f"relay: {error} [{error.code}]"), err=True)
         sys.exit(_exit_code(error))
     except BrokenPipeError:
         # Who read the output has seen enough; what is still buffered must not fail at the interpreter's end.

@@ -91,17 +91,19 @@ class _Source:
     def read(self) -> dict[str, Values]:
         """Return the counters of every part that answers."""
         from relay.supervisor.data_folder import read_state
+        from relay.supervisor.keys import status_token
 
+        token = status_token(self._settings)
         state: dict[str, Any] = read_state(self._settings.data_folder) or {"parts": []}
         shared = _shared(self._settings.shared_memory)
         found: dict[str, Values] = {}
         for part in state["parts"]:
             values = shared.pop(part["pid"], None)
             if values is None and part["ready_url"]:
-                values = _asked(part["ready_url"].rpartition("/")[0] + "/status")
+                values = _asked(part["ready_url"].rpartition("/")[0] + "/status", token)
             if values is not None:
                 found[part["name"]] = values
-        found |= {url: values for url in self._urls if (values := _asked(url)) is not None}
+        found |= {url: values for url in self._urls if (values := _asked(url, token)) is not None}
         if state["parts"]:
             # Clients belong to no data folder; beside a platform they are of interest, too.
             found |= dict(shared.named_clients())
@@ -147,11 +149,11 @@ def _shared(folder: str) -> _Shared:
         return _Shared({})
 
 
-def _asked(url: str) -> Values | None:
+def _asked(url: str, token: str) -> Values | None:
     from relay.supervisor.children import get_json
 
     try:
-        return dict(get_json(url).get("counters", {}))
+        return dict(get_json(url, token).get("counters", {}))
     except OSError:
         return None
 

@@ -31,11 +31,13 @@ class PartSettings(ApplicationSettings):
     def _apply_shared_variables(cls, values: dict[str, object]) -> dict[str, object]:
         return {name: os.environ[one] for one, name in SHARED_VARIABLES.items() if os.environ.get(one)} | values
 
+    def own_key_path(self) -> Path | None:
+        """Return where this part's key file is; None without keys."""
+        return self.key or (KeysFolder(self.keys_folder).part_key_path(self.application) if self.keys_folder else None)
+
     def own_key(self) -> KeyFile | None:
         """Read this part's key file; None without keys."""
-        if self.key is not None:
-            return KeyFile.read(self.key)
-        return KeyFile.read(KeysFolder(self.keys_folder).part_key_path(self.application)) if self.keys_folder else None
+        return KeyFile.read(path) if (path := self.own_key_path()) else None
 
     def open_keys(self) -> KeysFolder | None:
         """Return the keys folder with its table loaded; None without keys."""

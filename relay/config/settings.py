@@ -19,6 +19,7 @@ from pydantic_settings import (
 from relay.config.environment import EnvironmentSource, is_secret
 from relay.config.known import CONFIG_FILE_VARIABLE, check_variables, nearest, read_tables
 from relay.config.released import RELEASED_SETTINGS
+from relay.config.secrets import file_settings, read_secret_files, remember_secrets
 from relay.errors import SettingsError
 
 __all__ = ["ApplicationSettings", "load_settings"]
@@ -73,12 +74,11 @@ class ApplicationSettings(BaseSettings):
         dotenv_settings: PydanticBaseSettingsSource,
         file_secret_settings: PydanticBaseSettingsSource,
     ) -> tuple[PydanticBaseSettingsSource, ...]:
-        """Order of precedence; no dotenv and no secret files are read."""
+        """Order of precedence; no dotenv file is read."""
         del env_settings, dotenv_settings, file_secret_settings
-        sources: list[PydanticBaseSettingsSource] = [init_settings, EnvironmentSource(settings_cls)]
-        if cls._toml_file is not None:
-            sources.append(InitSettingsSource(settings_cls, read_tables(cls._toml_file).get(cls.application, {})))
-        return tuple(sources)
+        table = read_tables(cls._toml_file).get(cls.application, {}) if cls._toml_file else {}
+        secrets = InitSettingsSource(settings_cls, read_secret_files(settings_cls, table))
+        return init_settings, secrets, EnvironmentSource(settings_cls), InitSettingsSource(settings_cls, table)
 
 
 SettingsT = TypeVar("SettingsT", bound=ApplicationSettings)
@@ -101,7 +101,7 @@ def load_settings(
         config_file = Path(os.environ[CONFIG_FILE_VARIABLE])
     if config_file is not None and model.application not in read_tables(config_file):
         config_file = None
-    check_variables(str(model.model_config.get("env_prefix", "")), model.model_fields)
+    check_variables(str(model.model_config.get("env_prefix", "")), [*model.model_fields, *file_settings(model)])
 
     class Bound(model):  # type: ignore[misc, valid-type]
         _toml_file: ClassVar[Path | None] = config_file
@@ -115,6 +115,7 @@ def load_settings(
         raise SettingsError("invalid settings: " + "; ".join(lines)) from None
     except ValueError as error:
         raise SettingsError(f"settings of {model.application} cannot be read: {error}") from error
+    remember_secrets(values)
     return cast(SettingsT, model.model_construct(_fields_set=values.model_fields_set, **dict(values)))
 
 

@@ -51,10 +51,19 @@ class KafkaEventLog:
         bootstrap_servers: ``host:port[,host:port]``.
         client_id: shown in the broker's logs.
         buffer_bytes_max: bound of what waits for acknowledgement; over it ``append`` refuses.
+        options: further librdkafka options for every connection, such as SASL and TLS.
     """
 
-    def __init__(self, bootstrap_servers: str, *, client_id: str, buffer_bytes_max: int = 64 * 1024 * 1024) -> None:
+    def __init__(
+        self,
+        bootstrap_servers: str,
+        *,
+        client_id: str,
+        buffer_bytes_max: int = 64 * 1024 * 1024,
+        options: Mapping[str, str] | None = None,
+    ) -> None:
         self._connection = {
+            **(options or {}),
             "bootstrap.servers": bootstrap_servers,
             "client.id": client_id,
             "reconnect.backoff.ms": 50,

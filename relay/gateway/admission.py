@@ -9,10 +9,10 @@ from functools import partial
 
 from google.protobuf.message import Message
 
+from relay.access.policy import RequestRate, authorize_request
 from relay.access.table import CLIENT_ROLES, AccessTable, Caller, Role
 from relay.errors import AccessError, RetryableError
 from relay.gateway.engine.commands import Command
-from relay.gateway.engine.policy import RequestRate, authorize_request
 from relay.gateway.engine.router import GatewayEngine
 from relay.gateway.engine.subscribers import Subscriber
 from relay.gateway.settings import GatewaySettings
@@ -65,7 +65,7 @@ class Admission:
             if (caller := received.caller) is None:
                 continue
             rate = self._rates.get(received.public)
-            if rate is None or rate.limits is not caller.user.limits:
+            if rate is None or rate.limits != caller.user.limits:
                 rate = self._rates[received.public] = RequestRate(caller.user.limits)
             if rate.is_flooding(time.monotonic_ns()):
                 self._suspend(router, received, "kept sending far above requests_per_second")
@@ -112,7 +112,7 @@ class Admission:
         self, router: Socket, received: Received, caller: Caller, rate: RequestRate, request: Message
     ) -> None:
         try:
-            rate.charge(caller, time.monotonic_ns())
+            rate.charge(caller, time.monotonic_ns(), request)
             authorize_request(caller, request)
         except (AccessError, RetryableError) as error:
             self._refuse(router, received, error)

@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
+from dataclasses import replace
 
 import structlog
 
@@ -147,7 +148,8 @@ def _bind(settings: GatewaySettings, authenticator: Authenticator) -> Socket:
     limits = SocketLimits(256, 128, 2 * LIMITS.message_bytes_max, settings.heartbeat_ms)
 
     def bind(endpoint: str) -> Socket:
-        return authenticator.bind(SocketKind.ROUTER, endpoint, _RULES, limits=limits)
+        rules = replace(_RULES, connections_per_address=settings.connections_per_address)
+        return authenticator.bind(SocketKind.ROUTER, endpoint, rules, limits=limits)
 
     if settings.events_endpoint:
         return bind(settings.events_endpoint)

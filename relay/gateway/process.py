@@ -93,6 +93,7 @@ def _run(settings: GatewaySettings, parent_pid: int | None, opened: ExitStack) -
     status = StatusServer(
         address=settings.status_address,
         hosts=settings.status_hosts,
+        keys=settings.open_keys(),
         port=settings.status_port,
         counters=counters,
         status=lambda: {

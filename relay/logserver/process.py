@@ -84,6 +84,7 @@ def _run(settings: EventLogSettings, stopping: threading.Event, opened: ExitStac
     status = StatusServer(
         address=settings.status_address,
         hosts=settings.status_hosts,
+        keys=keys,
         port=settings.status_port,
         counters=counters,
         status=lambda: _status(log, server),

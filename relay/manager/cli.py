@@ -102,4 +102,4 @@ def _open_log(settings: ManagerSettings) -> EventLog:
             "the event log's client is not installed; install the extra market-relay[kafka], or serve no replays",
             code=ErrorCode.MISSING_EXTRA,
         ) from error
-    return KafkaEventLog(settings.log_bootstrap_servers, client_id="manager")
+    return KafkaEventLog(settings.log_bootstrap_servers, options=settings.log_options(), client_id="manager")

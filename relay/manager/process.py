@@ -127,6 +127,7 @@ def _serve_status(resources: Resources, status: Callable[[], dict[str, object]])
     server = StatusServer(
         address=settings.status_address,
         hosts=settings.status_hosts,
+        keys=settings.open_keys(),
         port=settings.status_port,
         counters=resources.counters,
         status=lambda: status() | (authenticator.status() if authenticator else {}),

@@ -9,7 +9,7 @@ from pydantic import Field, field_validator, model_validator
 from pydantic_settings import SettingsConfigDict
 
 from relay.config.forms import BootstrapServers, Endpoint, TopicPrefix
-from relay.config.parts import PartSettings
+from relay.config.log_client import LogClientSettings
 from relay.errors import SettingsError
 from relay.manager.engine.broker import BrokerLimits
 from relay.manager.engine.jobs import JobRules
@@ -26,7 +26,7 @@ __all__ = ["ManagerSettings"]
 Seconds = Annotated[int, Field(ge=1, le=86_400)]
 
 
-class ManagerSettings(PartSettings):
+class ManagerSettings(LogClientSettings):
     """``RELAY_MANAGER_…`` in the environment, ``[manager]`` in the settings file."""
 
     application: ClassVar[str] = "manager"

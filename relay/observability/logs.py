@@ -4,13 +4,27 @@ from __future__ import annotations
 
 import logging
 import sys
+import traceback
 
 import structlog
+
+from relay.access.redaction import redact
 
 __all__ = ["configure_logging"]
 
 _TALKATIVE = ("httpx", "httpcore", "py4j", "aiohttp.access", "pyiceberg")
 """Libraries that log each request; counters serve for that."""
+
+
+class _RedactingFormatter(structlog.stdlib.ProcessorFormatter):
+    """Masks secrets in the finished line, whichever library wrote it."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return redact(super().format(record))
+
+
+def _print_uncaught(_kind: object, error: BaseException, _traceback: object) -> None:
+    sys.stderr.write(redact("".join(traceback.format_exception(error))))
 
 
 def configure_logging(*, process: str, level: str = "INFO") -> None:
@@ -33,11 +47,12 @@ def configure_logging(*, process: str, level: str = "INFO") -> None:
     )
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(
-        structlog.stdlib.ProcessorFormatter(
+        _RedactingFormatter(
             foreign_pre_chain=shared,
             processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, renderer],
         )
     )
+    sys.excepthook = _print_uncaught
     logging.basicConfig(handlers=[handler], level=level, force=True)
     for name in _TALKATIVE:
         logging.getLogger(name).setLevel(max(logging.WARNING, logging.getLevelNamesMapping()[level]))

@@ -5,15 +5,22 @@ from __future__ import annotations
 import json
 import re
 import shutil
+import socket
+import sys
 import threading
+import time
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from typing import Any
 
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from relay.access.folder import KeysFolder
+from relay.access.redaction import redact
 from relay.errors import SettingsError
 from relay.observability.counters import Counters, shown_name
 from relay.observability.hosts import host_name, is_loopback
@@ -22,6 +29,8 @@ __all__ = ["StatusServer"]
 
 _NOT_IN_A_METRIC = re.compile("[^a-zA-Z0-9_]")
 _WRONG_HOST = b'{"error": "expected a loopback Host header; add other names to the setting status_hosts"}'
+_NO_TOKEN = b'{"error": "expected a bearer token with read_servers; make one: relay keys token NAME --monitor"}'
+_CONNECTIONS_MAX = 32
 TickerGauges = Mapping[str, Callable[[], Mapping[str, int]]]
 StatusSource = Callable[[], Mapping[str, object]]
 
@@ -64,6 +73,37 @@ class _DiskCollector(Collector):
         yield GaugeMetricFamily("market_disk_total_bytes", "size of that file system", value=usage.total)
 
 
+class _BoundedServer(ThreadingHTTPServer):
+    """Drops the oldest connection to make room, so slow clients can neither pile up threads nor lock others out."""
+
+    request_queue_size = 1024
+
+    def server_activate(self) -> None:
+        self._open: list[socket.socket] = []
+        super().server_activate()
+
+    def process_request(self, request: Any, client_address: Any) -> None:
+        self._open = [*(one for one in self._open if one.fileno() >= 0), request]
+        if len(self._open) > _CONNECTIONS_MAX:
+            with suppress(OSError):
+                self._open.pop(0).shutdown(socket.SHUT_RDWR)
+        super().process_request(request, client_address)
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        if not isinstance(sys.exception(), ConnectionError):
+            super().handle_error(request, client_address)
+
+
+def _is_permitted(keys: KeysFolder, authorization: str, address: str) -> bool:
+    scheme, _, token = authorization.partition(" ")
+    caller = keys.table().by_token(token.strip(), time.time_ns()) if scheme.lower() == "bearer" else None
+    if caller is not None and caller.is_permitted("read_servers"):
+        return True
+    keys.audit.report("refused", who=str(caller or ""), address=address, port="status")
+    keys.audit.flush()
+    return False
+
+
 class StatusServer:
     """Serves counters and status of one process.
 
@@ -76,6 +116,7 @@ class StatusServer:
             web page cannot read it through DNS rebinding.
         ticker_gauges: by metric name, a function that returns values by ticker; served with a ``ticker`` label.
         disk: a path whose file system's size and free space are served as metrics.
+        keys: with them, everything but ``/health`` needs a token.
 
     Raises:
         SettingsError: the port is taken.
@@ -91,6 +132,7 @@ class StatusServer:
         hosts: Iterable[str] = (),
         ticker_gauges: TickerGauges | None = None,
         disk: Path | None = None,
+        keys: KeysFolder | None = None,
     ) -> None:
         allowed = {host_name(host) for host in (address, "localhost", *hosts)} - {""}
         registry = CollectorRegistry()
@@ -100,10 +142,16 @@ class StatusServer:
             registry.register(_DiskCollector(disk))
 
         class Handler(BaseHTTPRequestHandler):
+            timeout = 5
+
             def do_GET(self) -> None:
                 host = host_name(self.headers.get("Host", "localhost"))
                 if is_local and host not in allowed and not is_loopback(host):
                     self._answer(403, _WRONG_HOST, "application/json")
+                    return
+                token, peer = self.headers.get("Authorization", ""), self.client_address[0]
+                if keys is not None and self.path != "/health" and not _is_permitted(keys, token, peer):
+                    self._answer(401, _NO_TOKEN, "application/json")
                     return
                 if self.path == "/metrics":
                     self._answer(200, generate_latest(registry), "text/plain; version=0.0.4")
@@ -114,7 +162,7 @@ class StatusServer:
                     self._answer(200 if ready else 503, json.dumps({"ready": ready}).encode(), "application/json")
                 elif self.path == "/status":
                     state["counters"] = counters.snapshot()
-                    self._answer(200, json.dumps(state).encode(), "application/json")
+                    self._answer(200, redact(json.dumps(state)).encode(), "application/json")
                 else:
                     self._answer(404, b'{"error": "expected /metrics, /status or /health"}', "application/json")
 
@@ -129,7 +177,7 @@ class StatusServer:
                 """Requests are not logged."""
 
         try:
-            self._server = ThreadingHTTPServer((address, port), Handler)
+            self._server = _BoundedServer((address, port), Handler)
         except OSError as error:
             raise SettingsError(f"cannot bind the status endpoint {address}:{port}: {error}") from error
         is_local = is_loopback(str(self._server.server_address[0]))

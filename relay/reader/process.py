@@ -133,6 +133,7 @@ def run_reader(settings: ReaderSettings, *, parent_pid: int | None = None) -> No
         status = StatusServer(
             address=settings.status_address,
             hosts=settings.status_hosts,
+            keys=settings.open_keys(),
             port=settings.status_port,
             counters=server.counters,
             status=server.status,

@@ -94,13 +94,17 @@ class Child:
         return True
 
 
-def get_json(url: str) -> dict[str, Any]:
+def get_json(url: str, token: str = "") -> dict[str, Any]:
     """Return the answer of a part's own status endpoint.
 
     Raises:
         OSError: it does not answer, or answers that it is not ready (``urllib.error.HTTPError``).
     """
-    with urllib.request.urlopen(url, timeout=2) as answer:  # noqa: S310 - our own http address
+    request = urllib.request.Request(url)  # noqa: S310 - our own http address
+    if token:
+        request.add_unredirected_header("Authorization", f"Bearer {token}")
+    # The token must not travel through the environment's proxy.
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=2) as answer:
         found = json.load(answer)
     return found if isinstance(found, dict) else {}
 

@@ -28,6 +28,7 @@ from relay.protocol.times import format_ns, parse_iso_ns
 from relay.recordings.options import ReadOptions, read_options
 from relay.supervisor.children import get_json
 from relay.supervisor.data_folder import read_state
+from relay.supervisor.keys import status_token
 from relay.supervisor.own_command import own_command
 from relay.supervisor.plan import RELAY
 from relay.supervisor.settings import UpSettings
@@ -55,6 +56,7 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 @click.option("--seed", type=int, help="Seed of the simulated market.")
 @click.option("--spark-workers", type=int, metavar="N", help="Run the jobs on a Spark cluster of N one-core workers.")
 @click.option("--managers", type=int, metavar="N", help="Run a cluster of N managers; 3 survive the loss of one.")
+@click.option("--listen", metavar="ADDRESS", help="Serve clients on this address, such as 0.0.0.0; needs keys.")
 @click.option("--once", is_flag=True, help="Exit after the first result.")
 @click.option("--no-first-request", is_flag=True, help="Only start the parts.")
 @read_options
@@ -135,7 +137,7 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
     """
     settings = load_settings(UpSettings, overrides=overrides, config_file=config)
     state = read_state(settings.data_folder)
-    parts = [describe_part(part) for part in (state or {}).get("parts", [])]
+    parts = [describe_part(part, status_token(settings)) for part in (state or {}).get("parts", [])]
     if as_json:
         click.echo(json.dumps({"running": state is not None, "parts": parts}))
     elif state is None:
@@ -150,6 +152,8 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
             table_console().print(queries)
         if (tickers := tickers_table(parts)) is not None:
             table_console().print(tickers)
+        for warning in (text for part in parts for text in part.get("warnings", ())):
+            click.echo(f"warning: {warning}")
     raise SystemExit(0 if parts and all(part["health"] == "ready" for part in parts) else 1)
 
 

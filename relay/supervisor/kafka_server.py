@@ -6,9 +6,11 @@ import os
 import subprocess
 import uuid
 from base64 import urlsafe_b64encode
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from relay.access.files import write_private
 from relay.errors import StorageError
 from relay.supervisor.java import Java
 
@@ -68,6 +70,23 @@ def property_text(value: str) -> str:
     return "".join(chr(c) if 0x20 < c < 0x7F and c != 0x5C else f"\\u{c:04x}" for c in codes)
 
 
+def _sasl_properties(logins: Mapping[str, str]) -> str:
+    """PLAIN suffices on loopback, and unlike SCRAM it can be turned on for storage that is already formatted."""
+    name, password = next(iter(logins.items()))
+    users = " ".join(f'user_{user}="{secret}"' for user, secret in logins.items())
+    module = "org.apache.kafka.common.security.plain.PlainLoginModule"
+    jaas = f'{module} required username="{name}" password="{password}" {users};'
+    return f"""\
+listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT
+inter.broker.listener.name=PLAINTEXT
+sasl.enabled.mechanisms=PLAIN
+sasl.mechanism.inter.broker.protocol=PLAIN
+sasl.mechanism.controller.protocol=PLAIN
+listener.name.plaintext.plain.sasl.jaas.config={jaas}
+listener.name.controller.plain.sasl.jaas.config={jaas}
+"""
+
+
 @dataclass(frozen=True, slots=True)
 class KafkaServer:
     """An embedded broker.
@@ -92,21 +111,25 @@ class KafkaServer:
         """Address for clients."""
         return f"{self.host}:{self.port}"
 
-    def prepare(self) -> None:
+    def prepare(self, logins: Mapping[str, str] | None = None) -> None:
         """Write the settings and format the storage; a formatted one is left as it is.
+
+        Args:
+            logins: hex passwords by user, the broker's own first; with them, both ports demand SASL.
 
         Raises:
             StorageError: the storage cannot be formatted; includes Kafka's output.
         """
         self.folder.mkdir(parents=True, exist_ok=True)
-        (self.folder / "server.properties").write_text(
+        write_private(
+            self.folder / "server.properties",
             _PROPERTIES.format(
                 host=self.host,
                 port=self.port,
                 controller_port=self.controller_port,
                 data=property_text(str(self.folder / "data")),
-            ),
-            encoding="ascii",
+            )
+            + (_sasl_properties(logins) if logins else ""),
         )
         (self.folder / "log4j2.properties").write_text(_LOG4J)
         if (self.folder / "data" / "meta.properties").exists():

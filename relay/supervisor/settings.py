@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Annotated, ClassVar, Literal, Self
 
@@ -57,6 +58,8 @@ class UpSettings(ApplicationSettings):
 
     data_folder: Path = Field(Path(".data"), description="holds the tables, the event log, all state and the logs")
     host: str = Field("127.0.0.1", description="address that every part binds")
+    listen: str = Field("", description="with keys: address that the clients' ports bind instead, such as 0.0.0.0")
+    keys_folder: Path | None = Field(None, description="default: RELAY_KEYS, or keys in the data folder if it exists")
     ports: Ports = Ports()
     event_log: Literal["kafka", "embedded"] | None = Field(
         None, description="by default the data folder's own, and Kafka for a new folder"
@@ -87,6 +90,10 @@ class UpSettings(ApplicationSettings):
     reader: bool = Field(default=True, description="run a reader; without one, clients open the tables themselves")
     web: bool = Field(default=True, description="serve the web page on 127.0.0.1")
     log_level: str = Field("INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="lowest level that is logged")
+
+    def keys_path(self) -> Path:
+        """Return where the keys are, or would be."""
+        return Path(self.keys_folder or os.environ.get("RELAY_KEYS") or self.data_folder / "keys").resolve()
 
     def tables(self) -> TableSettings:
         """Return where the tables are."""

@@ -15,17 +15,18 @@ from relay.supervisor.children import get_json
 __all__ = ["describe_part", "managers_table", "parts_table", "queries_table", "query_errors", "tickers_table"]
 
 
-def describe_part(part: Mapping[str, Any]) -> dict[str, Any]:
+def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
     """Return a part's health, memory, restarts and log; and its streaming queries or live tickers.
 
     Args:
         part: as the supervisor notes it in the data folder.
+        token: for the status page of a part with keys.
     """
     described = {name: part[name] for name in ("name", "pid", "deaths", "log")}
     described["health"] = _health(part)
     described["memory_bytes"] = _memory_bytes(part["pid"])
-    status = _status(part["ready_url"]) if described["health"] in ("ready", "not ready") else {}
-    described |= {name: status[name] for name in ("queries", "tickers", "cluster") if status.get(name)}
+    status = _status(part["ready_url"], token) if described["health"] in ("ready", "not ready") else {}
+    described |= {name: status[name] for name in ("queries", "tickers", "cluster", "warnings") if status.get(name)}
     if any(query.get("error") for query in status.get("queries", {}).values()):
         described["health"] = "not ready"
     return described
@@ -122,16 +123,16 @@ def _memory_bytes(pid: int | None) -> int:
         return 0
 
 
-def query_errors(ready_url: str) -> list[str]:
+def query_errors(ready_url: str, token: str = "") -> list[str]:
     """Return one line for each streaming query of a part that is stopped by an error."""
-    queries = _status(ready_url).get("queries", {})
+    queries = _status(ready_url, token).get("queries", {})
     return [f"job {name} is stopped: {one['error']}" for name, one in queries.items() if one.get("error")]
 
 
-def _status(ready_url: str) -> dict[str, Any]:
+def _status(ready_url: str, token: str) -> dict[str, Any]:
     if not ready_url:
         return {}
     try:
-        return dict(get_json(ready_url.rpartition("/")[0] + "/status"))
+        return dict(get_json(ready_url.rpartition("/")[0] + "/status", token))
     except OSError:
         return {}

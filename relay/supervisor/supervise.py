@@ -20,6 +20,7 @@ from relay.supervisor.event_log import choose_event_log
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
 from relay.supervisor.kafka_server import KafkaServer
+from relay.supervisor.keys import apply_keys, log_logins, open_keys, status_token
 from relay.supervisor.managers import check_manager_count, cluster_ports
 from relay.supervisor.moved_tables import adopt_moved_tables
 from relay.supervisor.optional_ports import OPTIONAL_PORTS, with_free_ports
@@ -68,6 +69,7 @@ class Supervisor:
         ports, uses_kafka = settings.ports, settings.event_log == "kafka"
         deadline_s = time.monotonic() + (0.0 if self._data.was_stopped_cleanly else _LEFTOVERS_S)
         check_manager_count(settings)
+        keys = open_keys(settings)
         needed = ports.model_dump(exclude=None if settings.spark_workers else {"spark_master"})
         for name in (
             "manager_cluster",
@@ -89,13 +91,15 @@ class Supervisor:
         groups = ("kafka", "spark") if uses_kafka else ("spark",)
         jars = {group: ensure_jars(group, java, report=self._report) for group in groups}
         self._archive, self._can_archive = class_archive(jars["spark"], java), java.can_archive
-        self.config_file.write_text(tomlkit.dumps(part_settings(settings, jars=jars["spark"], archive=self._archive)))
+        tables = part_settings(settings, jars=jars["spark"], archive=self._archive)
+        apply_keys(tables, settings, keys)
+        self.config_file.write_text(tomlkit.dumps(tables))
         kafka = None
         if uses_kafka:
             kafka = KafkaServer(
                 java, jars["kafka"], self._folder / "kafka", ports.kafka, ports.kafka_controller, settings.host
             )
-            kafka.prepare()
+            kafka.prepare(log_logins(keys))
         cluster = None
         if settings.spark_workers:
             cluster = LocalSparkCluster(
@@ -169,7 +173,7 @@ class Supervisor:
         elif not child.ready and is_ready(child.part, child.pid):
             child.ready = True
             self._report(f"{child.part.name} is ready")
-            for error in query_errors(child.part.ready_url):
+            for error in query_errors(child.part.ready_url, status_token(self._settings)):
                 self._report(error)
             self._is_state_due = True
 

@@ -16,6 +16,7 @@ import zmq
 from zmq.utils.monitor import parse_monitor_message
 
 from relay.access.folder import KeysFolder
+from relay.access.rates import TokenBucket
 from relay.access.table import LOCAL, AccessTable, Caller, Role
 from relay.errors import SettingsError
 from relay.observability.hosts import exposure_warning
@@ -38,6 +39,7 @@ __all__ = ["Authenticator", "PortRules", "Received"]
 _LOG = structlog.get_logger(__name__)
 _WATCH_MS = 50
 _SUSPENSION_S = 60
+_REFUSALS_PER_SECOND, _REFUSALS_BURST = 1_000, 10_000
 _ADMITTED, _REFUSED, _OVER_LIMIT = b"200", b"400", b"500"
 """libzmq passes only the status on to the peer, and not even that for 300."""
 
@@ -78,6 +80,7 @@ class Authenticator:
         self._monitors: dict[Socket, Connections] = {}
         self._admitted: dict[str, Caller] = {}
         self._suspended_until: dict[str, float] = {}
+        self._refusals: dict[str, TokenBucket] = {}
         self._serial = 0
         if self.has_keys:
             handler = open_socket(context, SocketKind.ROUTER, bind=["inproc://zeromq.zap.01"])
@@ -149,9 +152,14 @@ class Authenticator:
         return Received(frames, caller, address, public, connection)
 
     def refused(self, socket: Socket, message: Received, reason: object) -> None:
-        """Put a refusal into the audit log; cheap, and safe in a flood."""
-        if self.has_keys:
-            self._report("refused", message.caller or message.public, message.address, self._ports[socket], reason)
+        """Put a refusal into the audit log, and suspend a key that causes them without pause."""
+        if not self.has_keys:
+            return
+        self._report("refused", message.caller or message.public, message.address, self._ports[socket], reason)
+        if message.caller is not None and Role.PROXY not in message.caller.user.roles:
+            budget = self._refusals.setdefault(message.public, TokenBucket(_REFUSALS_PER_SECOND, _REFUSALS_BURST))
+            if budget.take(time.monotonic_ns()):
+                self.suspend(socket, message, "kept sending despite refusals")
 
     def suspend(self, socket: Socket, message: Received, reason: str) -> None:
         """Disconnect the sender's key from all ports of this process, and refuse it for a minute."""

@@ -34,7 +34,7 @@ def refusal_of(endpoint: str, key: KeyFile | None, server: str) -> AccessError |
         advice = "get a key file (`relay keys add`) and name it in RELAY_CLIENT_KEY or Client(key=...)"
         return AccessError(f"{endpoint} expects a key; {advice}") if mechanism == b"CURVE" else None
     if mechanism == b"NULL":
-        return AccessError(f"{endpoint} has no keys, but this client uses {key.name}; connect without the key file")
+        return AccessError(f"{endpoint} has no keys, but this client uses {key.name}; set RELAY_CLIENT_KEY=off")
     if mechanism != b"CURVE":
         return None
     event, status = _handshake(endpoint, key, server)

@@ -66,7 +66,9 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
     with _spark_errors(name), ExitStack() as opened:
         store = None
         if options.store:
-            log = opened.enter_context(closing(KafkaEventLog(settings.log_bootstrap_servers, client_id=name)))
+            log = opened.enter_context(
+                closing(KafkaEventLog(settings.log_bootstrap_servers, options=settings.log_options(), client_id=name))
+            )
             store = opened.enter_context(sole_publisher(settings, log))
         session = open_session(settings, name=f"market-relay-{name}", is_batch=True)
         opened.callback(session.stop)

@@ -84,6 +84,7 @@ def keep_maintaining(settings: JobSettings, *, stopping: threading.Event) -> int
     status = StatusServer(
         address=settings.status_address,
         hosts=settings.status_hosts,
+        keys=settings.open_keys(),
         port=settings.status_port,
         counters=counters,
         status=lambda: {"ready": not stopping.is_set(), "jobs": [MAINTENANCE]},

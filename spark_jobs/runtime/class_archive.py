@@ -32,6 +32,7 @@ def write_archive(settings: JobSettings) -> int:
     (
         session.read.format("kafka")
         .option("kafka.bootstrap.servers", settings.log_bootstrap_servers)
+        .options(**settings.spark_log_options())
         .option("subscribe", settings.topic_prefix + SYMBOL_TOPIC)
         .load()
         .select(*RECORD_COLUMNS)

@@ -158,6 +158,7 @@ def start_query(
         session.readStream.format("kafka")
         .options(**_KAFKA_OPTIONS)
         .option("kafka.bootstrap.servers", context.settings.log_bootstrap_servers)
+        .options(**context.settings.spark_log_options())
         .option("subscribe", ",".join(starts))
         .option("startingOffsets", json.dumps(starts))
         .option("maxOffsetsPerTrigger", spec.batch_records_max)

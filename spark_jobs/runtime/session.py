@@ -57,6 +57,7 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
     if settings.master:
         builder = builder.master(settings.master)
     properties = {
+        "spark.redaction.regex": "(?i)secret|password|token|access[.-]?key|credential|jaas",
         "spark.ui.enabled": "false",
         "spark.sql.session.timeZone": "UTC",
         "spark.ui.showConsoleProgress": str(is_batch and sys.stderr.isatty()).lower(),

@@ -10,7 +10,7 @@ from pydantic import Field, field_validator
 from pydantic_settings import SettingsConfigDict
 
 from relay.config.forms import BootstrapServers, Endpoints, TopicPrefix
-from relay.config.parts import PartSettings
+from relay.config.log_client import LogClientSettings
 from relay.errors import PeerError
 from relay.eventlog import TopicSpec, platform_topics
 from relay.protocol.periods import check_period
@@ -19,7 +19,7 @@ from relay.tables import TableSettings
 __all__ = ["JobSettings"]
 
 
-class JobSettings(PartSettings):
+class JobSettings(LogClientSettings):
     """The jobs' settings: TOML table ``[job]``, environment ``RELAY_JOB_…``."""
 
     application: ClassVar[str] = "job"

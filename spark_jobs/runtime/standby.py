@@ -88,6 +88,7 @@ def run_with_lease(
     status = StatusServer(
         address=settings.status_address,
         hosts=settings.status_hosts,
+        keys=settings.open_keys(),
         port=settings.status_port,
         counters=Counters(),
         status=lambda: {"ready": True, "role": "standby", "jobs": list(jobs)},

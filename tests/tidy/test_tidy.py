@@ -153,3 +153,8 @@ def test_links_to_headings_lead_to_one():
         if anchor not in anchors(p.parent / target if target else p)
     ]
     assert not broken
+
+
+def test_every_threat_has_a_test_file():
+    rows = re.findall(r"(?m)^\| (\d+) \|", (ROOT / "docs/security.md").read_text())
+    assert list(map(int, rows)) == sorted(int(path.name[5:7]) for path in ROOT.glob("tests/security/test_[0-9]*.py"))

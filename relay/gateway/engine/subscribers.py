@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import Counter, deque
 
+from relay.access.policy import authorize_subscription
 from relay.access.table import Caller
 from relay.errors import AccessError
 from relay.gateway.engine.commands import Command, Publish
-from relay.gateway.engine.policy import authorize_subscription
 from relay.protocol.envelope import encode
 from relay.protocol.topics import is_refused_subscription
 from relay.protocol.v1 import request_pb2

@@ -25,6 +25,7 @@ needs_cargo = pytest.mark.skipif(not shutil.which("cargo"), reason="no cargo: th
         pytest.param("submit_ack", 6, "p50_to_echo_1_in_flight", marks=pytest.mark.soak),
         ("fan_out", 8, "cpu_fast_path_1_subscribers_to_proxy"),
         pytest.param("fan_out_local", 8, "relay sleeps, p50 of shared memory, asleep to tcp", marks=pytest.mark.soak),
+        pytest.param("keys", 8, "rate_to_proxy_2", marks=pytest.mark.soak),
         pytest.param("churn", 10, "proxy_rate_to_relay_subscribing_200_topics", marks=pytest.mark.soak),
         pytest.param("web", 2, "http_to_sdk_1440_bars", marks=pytest.mark.soak),
         pytest.param("import_files", 4, "read_to_pyarrow", marks=pytest.mark.soak),

@@ -32,7 +32,7 @@ class ClientSettings(ApplicationSettings):
 
     host: str = Field("127.0.0.1", min_length=1, description="host of the relay")
     key: Path | None = None
-    """Key file from ``relay keys add``; default: ``~/.config/market-relay/client.key``, if it is for this host."""
+    """Key file, or ``off``; default: ``~/.config/market-relay/client.key``, if it is for this host."""
     request_port: int = Field(5559, ge=1, le=65_535)
     """The gateway's port for requests."""
     subscribe_port: int = Field(5558, ge=1, le=65_535)
@@ -102,16 +102,18 @@ class ClientSettings(ApplicationSettings):
     @classmethod
     def _apply_key_file(cls, values: dict[str, object]) -> dict[str, object]:
         path = Path(str(values["key"])) if values.get("key") else None
+        if path == Path("off"):
+            return values
         if path is None and (values.get("request_endpoint") or not os.access(default_key_path(), os.F_OK)):
             return values | {"key": None}
         host = KeyFile.read(path or default_key_path()).host
-        if path is None and host and values.get("host", host) != host:
+        if path is None and host and values.get("host", host) not in (host, host.replace("127.0.0.1", "localhost")):
             return values | {"key": None}
         return {"host": host or "127.0.0.1", **values, "key": path or default_key_path()}
 
     def own_key(self) -> KeyFile | None:
         """Read the key file; None without one."""
-        return KeyFile.read(self.key) if self.key else None
+        return KeyFile.read(self.key) if self.key and self.key != Path("off") else None
 
     @property
     def requests_at(self) -> str:

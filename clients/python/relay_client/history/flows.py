@@ -19,6 +19,7 @@ from relay.protocol.ranges import Range, intersect
 from relay.protocol.times import TimeUnit
 from relay.protocol.topics import is_uuid_text
 from relay.protocol.v1 import request_pb2
+from relay_client.common.acting import ACTING_MARK
 from relay_client.common.arguments import callback, checked_period, checked_ticker, flag, seconds, whole
 from relay_client.common.arguments import text as checked_text
 from relay_client.common.flow import Flow, call, result_of, wait, wait_for_one
@@ -301,8 +302,9 @@ class _Fetch:
 def _submission(
     query: HistoryQuery, span: Range, client_id: str, *, limit: int | None, request_id: str | None = None
 ) -> request_pb2.SubmitHistoricalRequest:
+    mark = ACTING_MARK.get() or mark_of(client_id)
     return request_pb2.SubmitHistoricalRequest(
-        request_id=new_id(mark_of(client_id)) if request_id is None else _checked_id(request_id, mark_of(client_id)),
+        request_id=new_id(mark) if request_id is None else _checked_id(request_id, mark),
         client_id=client_id,
         ticker=query.ticker,
         start_time=span.start_ns,

@@ -19,6 +19,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.times import TimeUnit
 from relay.protocol.topics import TriggerTopic, is_uuid_text
 from relay.protocol.v1 import trigger_pb2
+from relay_client.common.acting import ACTING_MARK
 from relay_client.common.arguments import flag, items, seconds, text, whole
 from relay_client.common.flow import Flow, result_of
 from relay_client.common.times import TimeLike, from_ns, parse_time_ns
@@ -203,7 +204,7 @@ def register(
     context: ClientContext, request: trigger_pb2.CEPTriggerRequest, *, listen: bool, timeout_s: float | None
 ) -> Flow[Trigger]:
     """Subscribe a trigger's firings, then register it; asked again until it is answered, for it is the same trigger."""
-    request.trigger_id = owned_id(context.session.mark, request.trigger_id)
+    request.trigger_id = owned_id(ACTING_MARK.get() or context.session.mark, request.trigger_id)
     trigger = Trigger.of(request)
     deadline_s = _deadline_s(context, timeout_s)
     yield from check_tickers(context, trigger.tickers, timeout_s=_left_s(deadline_s))

@@ -1,30 +1,38 @@
 """Assembles the application: page, API, login and guard."""
 
+import asyncio
+import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from importlib.metadata import version
+from itertools import count
 from pathlib import Path
-from typing import Annotated, Any
 
 import httpx
-from fastapi import APIRouter, Body, Depends, FastAPI, Request, Response
+from fastapi import APIRouter, Depends, FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
+from fastapi.middleware.cors import CORSMiddleware
 from fastapi.responses import FileResponse
 from fastapi.security import HTTPBearer
 from fastapi.staticfiles import StaticFiles
 from starlette.exceptions import HTTPException
 
+from relay.access.admin import Admin
+from relay.access.folder import KeysFolder
 from relay.errors import RelayError
 from relay_client.async_client import AsyncClient
 from relay_client.web.guard import Guard
 from relay_client.web.hub import Hub
-from relay_client.web.logins import COOKIE, SESSION_SECONDS, Logins
+from relay_client.web.logins import Logins
 from relay_client.web.market_routes import market_routes
 from relay_client.web.problems import ApiError, Problem, api_error
+from relay_client.web.rights import CALLER
+from relay_client.web.session_routes import PasswordCheck, session_routes
 from relay_client.web.settings import WebSettings
 from relay_client.web.stream_routes import stream_routes
 from relay_client.web.system import SystemReport, read_system
 from relay_client.web.trigger_routes import trigger_routes
+from relay_client.web.user_routes import user_routes
 
 __all__ = ["create_app"]
 
@@ -33,19 +41,29 @@ _STATIC = Path(__file__).with_name("static")
 
 def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
     """Return the application; it closes the client when it shuts down."""
+    keys, key = settings.open_keys(), settings.own_key()
+    logins = Logins(settings.tokens_file, keys=keys)
+    check_password = PasswordCheck(logins)
     # Status pages are internal, so the environment's proxy does not apply.
-    logins, http = Logins(settings.tokens_file), httpx.AsyncClient(trust_env=False)
+    http = httpx.AsyncClient(trust_env=False, headers={"Authorization": f"Bearer {key.password}"} if key else {})
 
     @asynccontextmanager
     async def lifespan(_: FastAPI) -> AsyncIterator[None]:
         async with client, http:
+            upkeep = asyncio.create_task(_maintain(keys)) if keys else None
             yield
+            if upkeep:
+                upkeep.cancel()
 
-    async def on_error(_: Request, error: Exception) -> Response:
-        return api_error(error).response()
+    async def on_error(request: Request, error: Exception) -> Response:
+        problem = api_error(error)
+        if problem.status in (403, 429):
+            logins.audit("refused", request, CALLER.get(None), str(error))
+        return problem.response()
 
     async def system() -> SystemReport:
         """Health of the processes, age of data, slots and consumer lag."""
+        CALLER.get().require_permission("read_servers")
         return await read_system(http, settings.status_urls)
 
     app = FastAPI(
@@ -62,43 +80,34 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
         exception_handlers=dict.fromkeys((ApiError, RelayError, RequestValidationError, HTTPException), on_error),
     )
     # The guard checks the token; this only declares it in the OpenAPI document.
-    api = APIRouter(dependencies=[Depends(HTTPBearer(auto_error=False))] if settings.tokens_file else [])
+    api = APIRouter(dependencies=[Depends(HTTPBearer(auto_error=False))] if logins.is_required else [])
     api.include_router(market_routes(client, settings))
     api.include_router(trigger_routes(client))
     api.add_api_route("/system", system, tags=["system"])
-    for router in (api, stream_routes(Hub(client, settings.topics_max), logins), _session_routes(logins, settings)):
+    if keys is not None:
+        api.include_router(user_routes(keys, check_password))
+    sessions = session_routes(logins, check_password, settings)
+    for router in (api, stream_routes(Hub(client, settings.topics_max), logins), sessions):
         app.include_router(router, prefix="/api")
     app.add_route("/health", lambda _: Response('{"ready": true}', media_type="application/json"))
     for view in ("/", "/markets", "/triggers", "/system"):
         app.add_route(view, lambda _: FileResponse(_STATIC / "index.html"))
     app.mount("/static", StaticFiles(directory=_STATIC))
     app.add_middleware(Guard, settings=settings, logins=logins)
+    if origins := settings.cors_origins:
+        app.add_middleware(CORSMiddleware, allow_origins=origins, allow_methods=["*"], allow_headers=["Authorization"])
     return app
 
 
-def _session_routes(logins: Logins, settings: WebSettings) -> APIRouter:
-    router = APIRouter(include_in_schema=False)
-
-    @router.get("/session")
-    async def session(request: Request) -> dict[str, Any]:
-        admitted = logins.admits(request)
-        exchanges = settings.exchanges if admitted else ()
-        return {
-            "admitted": admitted,
-            "has_login": settings.tokens_file is not None,
-            "exchanges": exchanges,
-            "label": settings.label,
-        }
-
-    @router.post("/session", status_code=204)
-    async def log_in(token: Annotated[str, Body(embed=True)], response: Response) -> None:
-        if (opened := logins.open(token)) is None:
-            raise ApiError(403, "DENIED", "unknown token; ask the operator for one", "token")
-        response.set_cookie(COOKIE, opened, SESSION_SECONDS, secure=settings.is_https, httponly=True, samesite="strict")
-
-    @router.delete("/session", status_code=204)
-    async def log_out(request: Request, response: Response) -> None:
-        logins.close(request.cookies.get(COOKIE, ""))
-        response.delete_cookie(COOKIE)
-
-    return router
+async def _maintain(keys: KeysFolder) -> None:
+    """Write the audit log every second, and remove expired tokens every minute."""
+    try:
+        for second in count():
+            await asyncio.to_thread(keys.audit.flush)
+            if second % 60 == 0:
+                # The folder may be read-only here. An expired token is refused either way.
+                with suppress(OSError, RelayError):
+                    await asyncio.to_thread(Admin(keys, "web").remove_expired_tokens, time.time_ns())
+            await asyncio.sleep(1)
+    finally:
+        keys.audit.flush(is_final=True)

@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import Counter
 from ipaddress import ip_address
 
 from starlette.requests import HTTPConnection
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from relay.access.policy import RequestRate
+from relay.access.table import LOCAL
+from relay.errors import RetryableError
 from relay.observability.hosts import host_name, is_loopback
-from relay_client.web.logins import Logins
+from relay_client.common.acting import ACTING_MARK
+from relay_client.web.logins import Logins, bearer_of
 from relay_client.web.problems import ApiError
+from relay_client.web.rights import CALLER
 from relay_client.web.settings import WebSettings
 
 __all__ = ["BODY_BYTES_MAX", "REQUEST_SECONDS", "Guard"]
@@ -36,6 +42,7 @@ class Guard:
         self._app, self._settings, self._logins = app, settings, logins
         self._hosts = {host_name(host) for host in ("localhost", settings.address, *settings.hosts)} - {""}
         self._running: Counter[str] = Counter()
+        self._rates: dict[str, RequestRate] = {}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "lifespan":
@@ -50,6 +57,7 @@ class Guard:
             if scope["path"].startswith("/api/") and self._running[key] >= getattr(self._settings, limit):
                 raise ApiError(429, "OVERLOADED", f"{self._running[key]} are in progress; retry, or raise {limit}")
         except ApiError as error:
+            self._logins.audit("refused", HTTPConnection(scope), detail=str(error))
             return await error.response()(scope, receive, send)
 
         async def send_guarded(message: Message) -> None:
@@ -78,10 +86,28 @@ class Guard:
             return
         own = f"{'https' if self._settings.is_https else 'http'}://{authority}"
         # Browsers send no Origin with an image or a link, and even a GET can start a fetch from an exchange.
-        if headers.get("origin", own) != own or headers.get("sec-fetch-site", "none") not in ("none", "same-origin"):
+        origin = headers.get("origin", own)
+        is_own = origin == own and headers.get("sec-fetch-site", "none") in ("none", "same-origin")
+        # A listed site may use a token, but never the visitor's cookie.
+        is_listed = origin in self._settings.cors_origins and (path == "/api/login" or bearer_of(request) is not None)
+        if not (is_own or is_listed):
             raise ApiError(403, "DENIED", f"expected a request from {own}, got one from another site", "Origin")
-        if path != "/api/session" and not self._logins.admits(request):
+        if path not in ("/api/session", "/api/login"):
+            self._authenticate(request)
+
+    def _authenticate(self, request: HTTPConnection) -> None:
+        if (caller := self._logins.caller(request)) is None:
             raise ApiError(401, "DENIED", "log in, or send the header Authorization: Bearer TOKEN", "Authorization")
+        CALLER.set(caller)
+        if caller is LOCAL:
+            return
+        ACTING_MARK.set(caller.user.mark)
+        if caller.name not in self._rates or self._rates[caller.name].limits != caller.user.limits:
+            self._rates[caller.name] = RequestRate(caller.user.limits)
+        try:
+            self._rates[caller.name].charge(caller, time.monotonic_ns())
+        except RetryableError as error:
+            raise ApiError(429, error.code, str(error)) from error
 
 
 async def _with_bounded_body(receive: Receive) -> Receive:

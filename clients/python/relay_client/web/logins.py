@@ -1,37 +1,54 @@
-"""Access tokens from a file, and the browser sessions that they open."""
+"""Passwords and access tokens, and the sessions that they open."""
 
 from __future__ import annotations
 
-import hashlib
 import secrets
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
+import jwt
 from starlette.requests import HTTPConnection
 
+from relay.access.folder import KeysFolder
+from relay.access.passwords import token_hash
+from relay.access.table import LOCAL, Caller
 from relay.errors import SettingsError
 
-__all__ = ["COOKIE", "SESSION_SECONDS", "Logins"]
+__all__ = ["COOKIE", "SESSION_SECONDS", "SKEW_SECONDS", "Logins", "bearer_of"]
 
 COOKIE = "relay_session"
-SESSION_SECONDS = 12 * 3600
+SESSION_SECONDS = 3600
+SKEW_SECONDS = 5
 _TOKEN_LENGTH_MIN = 32
-_SESSIONS_MAX = 10_000
+_SESSIONS_PER_USER_MAX = 1_000
+_Lookup = Callable[[], Caller | None]
+
+
+def bearer_of(request: HTTPConnection) -> str | None:
+    """Return the token of the ``Authorization`` header."""
+    scheme, _, token = request.headers.get("authorization", "").partition(" ")
+    return token.strip() if scheme.lower() == "bearer" else None
 
 
 class Logins:
-    """Decides who is logged in. Without a file, everybody is.
+    """Decides who is logged in: a user of the keys folder, a holder of a token in the file, or else everybody.
 
-    The file is read for every check, so deleting a line ends that token's sessions at once.
+    A session is a JWT (HS256) whose id must still be known. Its password or token is looked up for every check, so
+    changing or revoking that ends the session.
 
     Raises:
         SettingsError: the file cannot be read, holds no token, or holds one that is short enough to guess.
     """
 
-    def __init__(self, file: Path | None, clock: Callable[[], float] = time.monotonic) -> None:
-        self._file, self._clock = file, clock
-        self._sessions: dict[bytes, tuple[bytes, float]] = {}
+    def __init__(
+        self, file: Path | None, clock: Callable[[], float] = time.time, *, keys: KeysFolder | None = None
+    ) -> None:
+        self._file, self._clock, self.keys = file, clock, keys
+        self.is_required = file is not None or keys is not None
+        self._secret = secrets.token_bytes(32)
+        self._sessions: dict[str, dict[str, _Lookup]] = {}
         if file is not None and min(map(len, self._lines()), default=0) < _TOKEN_LENGTH_MIN:
             raise SettingsError(
                 f"expected {file} to be readable, with one token of at least {_TOKEN_LENGTH_MIN} characters a line; "
@@ -39,31 +56,65 @@ class Logins:
             )
 
     def open(self, token: str) -> str | None:
-        """Return a new session id, or None for a wrong token."""
-        if not self._is_valid(_digest(token)):
-            return None
-        if len(self._sessions) >= _SESSIONS_MAX:
-            del self._sessions[next(iter(self._sessions))]
-        session = secrets.token_urlsafe(32)
-        self._sessions[_digest(session)] = (_digest(token), self._clock() + SESSION_SECONDS)
-        return session
+        """Return a new session, or None for a wrong token."""
+        return self._open(partial(self._by_token, token.strip()))
+
+    def open_for(self, known: Caller) -> str | None:
+        """Return a new session of a user whose password has been checked."""
+
+        def lookup() -> Caller | None:
+            user = self.keys.table().users.get(known.name) if self.keys else None
+            return Caller(known.name, user) if user and user.password == known.user.password else None
+
+        return self._open(lookup)
 
     def close(self, session: str) -> None:
-        self._sessions.pop(_digest(session), None)
+        name, session_id = self._claims(session)
+        self._sessions.get(name, {}).pop(session_id, None)
 
-    def admits(self, request: HTTPConnection) -> bool:
-        """Return whether a request carries a valid bearer token or session cookie."""
-        if self._file is None:
-            return True
-        scheme, _, bearer = request.headers.get("authorization", "").partition(" ")
-        if scheme.lower() == "bearer":
-            return self._is_valid(_digest(bearer))
-        token, expires = self._sessions.get(_digest(request.cookies.get(COOKIE, "")), (b"", 0.0))
-        return self._clock() < expires and self._is_valid(token)
+    def holder(self, session: str) -> Caller | None:
+        """Return the user of a session that is still valid."""
+        name, session_id = self._claims(session)
+        lookup = self._sessions.get(name, {}).get(session_id)
+        return lookup() if lookup else None
 
-    def _is_valid(self, digest: bytes) -> bool:
+    def caller(self, request: HTTPConnection) -> Caller | None:
+        """Return the user of a request's bearer token or session cookie."""
+        if not self.is_required:
+            return LOCAL
+        if (bearer := bearer_of(request)) is not None:
+            return self._by_token(bearer) or self.holder(bearer)
+        return self.holder(request.cookies.get(COOKIE, ""))
+
+    def audit(self, action: str, request: HTTPConnection, who: object = "", detail: str = "") -> None:
+        if self.keys is not None:
+            address = request.client.host if request.client else ""
+            self.keys.audit.report(action, who=str(who or ""), address=address, port="web", detail=detail)
+
+    def _open(self, lookup: _Lookup) -> str | None:
+        if (caller := lookup()) is None:
+            return None
+        sessions, session_id = self._sessions.setdefault(caller.name, {}), secrets.token_hex(16)
+        if len(sessions) >= _SESSIONS_PER_USER_MAX:
+            del sessions[next(iter(sessions))]
+        sessions[session_id] = lookup
+        claims = {"sub": caller.name, "jti": session_id, "exp": int(self._clock()) + SESSION_SECONDS}
+        return jwt.encode(claims, self._secret, "HS256")
+
+    def _claims(self, session: str) -> tuple[str, str]:
+        try:
+            # The expiry is checked below, against the given clock.
+            claims = jwt.decode(session, self._secret, ["HS256"], options={"verify_exp": False})
+        except (jwt.InvalidTokenError, RecursionError):
+            return "", ""
+        return (claims["sub"], claims["jti"]) if self._clock() < claims["exp"] + SKEW_SECONDS else ("", "")
+
+    def _by_token(self, token: str) -> Caller | None:
+        if self.keys is not None:
+            return self.keys.table().by_token(token, int(self._clock() * 1e9))
         # Comparing digests keeps the comparison's timing from revealing a token.
-        return digest in {_digest(line) for line in self._lines() if len(line) >= _TOKEN_LENGTH_MIN}
+        known = {token_hash(line) for line in self._lines() if len(line) >= _TOKEN_LENGTH_MIN}
+        return LOCAL if token_hash(token) in known else None
 
     def _lines(self) -> list[str]:
         try:
@@ -71,7 +122,3 @@ class Logins:
         except (OSError, UnicodeError):
             return []
         return [token for line in text.splitlines() if (token := line.partition("#")[0].strip())]
-
-
-def _digest(text: str) -> bytes:
-    return hashlib.sha256(text.strip().encode(errors="replace")).digest()

@@ -9,6 +9,7 @@ import pyarrow as pa
 from fastapi import APIRouter, Query
 from fastapi.responses import JSONResponse, Response, StreamingResponse
 
+from relay.access.table import Role
 from relay.errors import RelayError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
@@ -19,6 +20,7 @@ from relay_client.history.result import History
 from relay_client.web.encoding import Format, plain, table_response
 from relay_client.web.problems import ApiError, api_error, parameter
 from relay_client.web.queries import BarSpan, BarsQuery, SpanQuery, TicksQuery
+from relay_client.web.rights import require
 from relay_client.web.schemas import BARS, RANGES, STATISTICS, SYMBOLS, TICKS
 from relay_client.web.settings import WebSettings
 
@@ -38,8 +40,9 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
     @router.get("/history", responses=BARS)
     async def history(query: Annotated[BarsQuery, Query()]) -> Response:
         """Bars that start in the range. After two minutes the answer is 503, and the fetch continues."""
+        fetch = require(Role.READ, ticker=query.ticker).has_any([Role.SUBMIT]) and query.fetch
         with parameter("ticker"):
-            bars = await client.history(**query.bars(rows_max(query.format)), fetch=query.fetch, timeout=_WAIT_SECONDS)
+            bars = await client.history(**query.bars(rows_max(query.format)), fetch=fetch, timeout=_WAIT_SECONDS)
         if not len(bars) and any(request.error_code == ErrorCode.UNKNOWN_SYMBOL for request in bars.requests):
             message = f"expected a listed market, got {query.ticker}; look it up at /api/symbols"
             raise ApiError(404, ErrorCode.UNKNOWN_SYMBOL, message, "ticker")
@@ -49,11 +52,13 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
     @router.post("/fetch", response_class=StreamingResponse, responses={200: {"content": {"application/x-ndjson": {}}}})
     async def fetch(query: BarSpan) -> Response:
         """Fetch missing bars. Streams JSON lines: `{"progress": 0.4}`, then `{"done": {…}}` or `{"error": {…}}`."""
+        require(Role.READ, Role.SUBMIT, ticker=query.ticker)
         return StreamingResponse(_fetch(client, query.bars(settings.rows_max)), media_type="application/x-ndjson")
 
     @router.get("/ticks", responses=TICKS)
     async def ticks(query: Annotated[TicksQuery, Query()]) -> Response:
         """Stored trades of up to one day. A ticker is recorded while it has a subscriber."""
+        require(Role.READ, ticker=query.ticker)
         span = query.span()
         query.check_size((span["end"] - span["start"]) // NANOSECONDS, _TICK_SECONDS_MAX, "seconds")
         with parameter("ticker"):
@@ -72,6 +77,7 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
     @router.get("/repaired", responses=RANGES)
     async def repaired(query: Annotated[SpanQuery, Query()]) -> Response:
         """Ranges in which the live feed missed trades that were fetched afterwards."""
+        require(Role.READ, ticker=query.ticker)
         span = query.span()
         gaps = union(
             Range(gap.from_ns, gap.to_ns + 1) for gap in await client.filled_gaps(span["ticker"]) if gap.from_ns
@@ -83,6 +89,7 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
         text: _Text = "", exchange: _Text = "", limit: Annotated[int, Query(ge=1, le=10_000)] = 1_000
     ) -> Response:
         """Markets that match `text`, which may be a name such as BTCUSDT."""
+        require(Role.READ)
         with parameter("exchange"):
             found = await client.symbols(text, exchange=exchange.upper(), limit=limit)
         return JSONResponse(await asyncio.to_thread(plain, {"rows": found, "notices": found.notices}))
@@ -90,6 +97,8 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
     @router.get("/statistics", responses=STATISTICS)
     async def statistics(exchange: _Text) -> Response:
         """The last 24 hours of every market of an exchange."""
+        if not (caller := require(Role.READ)).may_use_exchange(exchange.upper()):
+            raise caller.outside_list(f"all of {exchange}")
         with parameter("exchange"):
             return JSONResponse(await asyncio.to_thread(plain, await client.statistics(exchange)))
 

@@ -60,6 +60,8 @@ def api_error(error: Exception, field: str | None = None) -> ApiError:
     if isinstance(error, HTTPException):
         return ApiError(error.status_code, "INVALID_REQUEST", f"{error.detail}; see /api/openapi.json")
     code = str(getattr(error, "code", "INTERNAL"))
+    if code in ("DENIED", "QUOTA"):
+        return ApiError(403 if code == "DENIED" else 429, code, str(error))
     is_refusal = isinstance(error, SettingsError | PeerError) and code.startswith(("INVALID", "UNSUPPORTED"))
     if code in _UNKNOWN or is_refusal:
         field = "period" if "PERIOD" in code and field != "topic" else field

@@ -49,7 +49,7 @@ class _TimedProtocol(H11Protocol):
 def serve(settings: WebSettings, *, config_file: Path | None, parent_pid: int | None) -> None:
     """Serve until SIGTERM or Ctrl-C."""
     config = uvicorn.Config(
-        create_app(AsyncClient(config_file=config_file), settings),
+        create_app(AsyncClient(config_file=config_file, key=settings.own_key_path()), settings),
         http=_TimedProtocol,
         ws="websockets-sansio",
         ws_max_size=BODY_BYTES_MAX,

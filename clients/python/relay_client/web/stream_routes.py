@@ -2,16 +2,21 @@
 
 import asyncio
 import time
-from contextlib import suppress
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Annotated
 
 from fastapi import APIRouter, Query, WebSocket, WebSocketDisconnect
 
+from relay.access.policy import authorize_subscription
+from relay.access.table import Caller, Role
 from relay_client.live.options import topics_of
 from relay_client.web.hub import Hub
 from relay_client.web.logins import Logins
 from relay_client.web.outbox import Outbox, Update
 from relay_client.web.problems import ApiError, parameter
+from relay_client.web.rights import require
 
 __all__ = ["stream_routes"]
 
@@ -24,6 +29,7 @@ _POLICY_VIOLATION = 1008
 
 def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
     router = APIRouter(tags=["markets"])
+    tickers_by_user: defaultdict[str, list[set[str]]] = defaultdict(list)
 
     @router.get("/stream", status_code=101)
     async def stream(topic: Annotated[list[str], Query(max_length=_TOPICS_MAX)]) -> None:
@@ -43,9 +49,14 @@ def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
             outbox.put(update)
             ready.set()
 
-        with hub.subscribed(_checked(socket.query_params.getlist("topic")), deliver):
+        def is_admitted() -> bool:
+            now = logins.caller(socket)
+            return now is not None and (now.user.roles, now.user.tickers) == (caller.user.roles, caller.user.tickers)
+
+        caller, topics = require(Role.SUBSCRIBE), _checked(socket.query_params.getlist("topic"))
+        with _counted(caller, topics, tickers_by_user[caller.name]), hub.subscribed(topics, deliver):
             await socket.accept()
-            sender = asyncio.create_task(_send(socket, outbox, ready, logins))
+            sender = asyncio.create_task(_send(socket, outbox, ready, is_admitted))
             try:
                 while (await socket.receive())["type"] != "websocket.disconnect":
                     pass
@@ -55,6 +66,21 @@ def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
     return router
 
 
+@contextmanager
+def _counted(caller: Caller, topics: list[str], held: list[set[str]]) -> Iterator[None]:
+    """Admit a WebSocket, given the tickers of each one that the user already has."""
+    tickers = {authorize_subscription(caller, topic.encode()) for topic in topics} - {""}
+    if len(held) >= caller.user.limits.connections:
+        raise caller.over_limit("connections", "close a tab")
+    if len(tickers.union(*held)) > caller.user.limits.live_tickers:
+        raise caller.over_limit("live_tickers", "follow fewer tickers")
+    held.append(tickers)
+    try:
+        yield
+    finally:
+        held.remove(tickers)
+
+
 def _checked(topics: list[str]) -> list[str]:
     if not 1 <= len(topics) <= _TOPICS_MAX:
         raise ApiError(400, "INVALID_TOPIC", f"expected 1 to {_TOPICS_MAX} topics, got {len(topics)}", "topic")
@@ -62,9 +88,9 @@ def _checked(topics: list[str]) -> list[str]:
         return [str(topic) for topic in topics_of(topics)]
 
 
-async def _send(socket: WebSocket, outbox: Outbox, ready: asyncio.Event, logins: Logins) -> None:
+async def _send(socket: WebSocket, outbox: Outbox, ready: asyncio.Event, is_admitted: Callable[[], bool]) -> None:
     with suppress(WebSocketDisconnect):
-        while logins.admits(socket):
+        while is_admitted():
             recheck_at = time.monotonic() + _HEARTBEAT_S
             while time.monotonic() < recheck_at:
                 ready.clear()

@@ -8,6 +8,7 @@ from fastapi import APIRouter
 from fastapi.responses import JSONResponse, Response
 from pydantic import BaseModel, ConfigDict, Field
 
+from relay.access.table import Role
 from relay_client.async_client import AsyncClient
 from relay_client.cli.pattern_text import pattern_text
 from relay_client.common.arguments import checked_ticker
@@ -16,6 +17,7 @@ from relay_client.triggers.flows import Trigger
 from relay_client.web.encoding import plain
 from relay_client.web.firings import RecentFirings
 from relay_client.web.problems import ApiError, parameter
+from relay_client.web.rights import is_visible, require
 from relay_client.web.schemas import FIRINGS
 
 __all__ = ["trigger_routes"]
@@ -62,11 +64,13 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
     @router.get("/triggers")
     async def list_triggers() -> list[TriggerSummary]:
         """The active triggers."""
-        return [_summary(trigger) for trigger in await client.triggers.list()]
+        require(Role.TRIGGERS)
+        return [_summary(trigger) for trigger in await client.triggers.list() if is_visible(trigger.trigger_id)]
 
     @router.post("/triggers", status_code=201)
     async def create_price_alert(alert: PriceAlert) -> TriggerSummary:
         """Register a price alert. It runs until it is cancelled."""
+        require(Role.TRIGGERS, ticker=alert.ticker)
         with parameter("ticker"):
             market = when(checked_ticker(alert.ticker))
         crosses = {"above": market.crosses_above, "below": market.crosses_below, "either": market.crosses}
@@ -81,21 +85,24 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
     @router.delete("/triggers/{trigger_id}", status_code=204)
     async def cancel_trigger(trigger_id: UUID) -> None:
         """Cancel a trigger."""
-        if not await client.triggers.cancel(str(trigger_id)):
+        require(Role.TRIGGERS)
+        if not is_visible(str(trigger_id)) or not await client.triggers.cancel(str(trigger_id)):
             raise ApiError(404, "UNKNOWN_REQUEST", f"no trigger {trigger_id} is registered", "trigger_id")
 
     @router.get("/firings", responses=FIRINGS)
     async def firings(ticker: str = "") -> Response:
         """Up to 1,000 recent firings, newest first. The first call starts reading them from the log, so poll."""
+        require(Role.TRIGGERS)
         with parameter("ticker"):
             wanted = ticker and checked_ticker(ticker)
         recent.follow_only(trigger.trigger_id for trigger in await client.triggers.list())
-        return JSONResponse(plain([event for event in recent.newest() if wanted in ("", event.ticker)]))
+        visible = [event for event in recent.newest() if is_visible(event.trigger_id)]
+        return JSONResponse(plain([event for event in visible if wanted in ("", event.ticker)]))
 
     @router.get("/events")
     async def user_events() -> list[EventSummary]:
         """The newest stored user events, newest first. Listing them acknowledges nothing."""
-        async with client.events(newest=100, follow=False, acknowledge=False) as events:
+        async with client.events(user=require().name, newest=100, follow=False, acknowledge=False) as events:
             return [EventSummary(**event.to_dict()) async for event in events][::-1]
 
     return router

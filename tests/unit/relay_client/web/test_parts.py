@@ -14,7 +14,7 @@ from starlette.requests import HTTPConnection
 from relay.config import load_settings
 from relay.errors import SettingsError
 from relay_client.web.encoding import table_response
-from relay_client.web.logins import COOKIE, SESSION_SECONDS, Logins
+from relay_client.web.logins import COOKIE, SESSION_SECONDS, SKEW_SECONDS, Logins
 from relay_client.web.outbox import Outbox, Update
 from relay_client.web.problems import ApiError
 from relay_client.web.queries import BarSpan
@@ -69,9 +69,9 @@ def test_a_session_expires(tmp_path):
     now = 0
     logins = Logins(tmp_path / "tokens", lambda: now)
     request = HTTPConnection({"type": "http", "headers": [(b"cookie", f"{COOKIE}={logins.open('a' * 32)}".encode())]})
-    assert logins.admits(request)
-    now = SESSION_SECONDS
-    assert not logins.admits(request)
+    assert logins.caller(request)
+    now = SESSION_SECONDS + SKEW_SECONDS
+    assert not logins.caller(request)
 
 
 @pytest.mark.parametrize("text", ["", "password"])

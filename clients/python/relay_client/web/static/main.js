@@ -29,13 +29,18 @@ field("zone").onchange = () => {
   remember({ tz: field("zone").value });
 };
 
-onSubmit("login-form", () => send("POST", "session", { token: field("token").value }).then(() => location.reload()));
+onSubmit("login-form", () => {
+  const [user, secret] = [field("user").value.trim(), field("token").value];
+  return send("POST", "session", user ? { user, password: secret } : { token: secret }).then(() => location.reload());
+});
 byId("logout").onclick = () => attempt("session", () => send("DELETE", "session").then(() => location.reload()));
 
 async function start() {
   const session = await get("session");
   document.title = `${view[0].toUpperCase()}${view.slice(1)} · Market Relay`;
   byId("label").textContent = session.label;
+  byId("user-label").hidden = !session.has_users;
+  if (session.has_users) byId("token-label").textContent = "Password, or a token without a user";
   byId("logout").hidden = !(session.has_login && session.admitted);
   byId(session.admitted ? view : "login").hidden = false;
   if (session.admitted) (await import(`./${view}.js`)).show(session);

@@ -14,7 +14,7 @@ interface Statistics {
 interface Trigger { trigger_id: string; pattern: string; one_shot: boolean; cooldown_ms: number; expires_at: string | null }
 interface Firing { trigger_id: string; ticker: string; fired_at: string; matched: { price: string | null }[] }
 interface UserEvent { time: string; type: string; acknowledged: boolean; payload: string }
-interface Session { admitted: boolean; has_login: boolean; exchanges: string[]; label: string }
+interface Session { admitted: boolean; has_login: boolean; has_users: boolean; exchanges: string[]; label: string }
 interface SystemReport {
   processes: { name: string; health: string; role: string; error: string }[];
   exchanges: { name: string; tickers: number; down: number; lagging: number; open_gaps: number; data_age_ms: number | null }[];

@@ -15,7 +15,9 @@ from relay.protocol.v1 import request_pb2, trigger_pb2
 
 __all__ = ["RequestRate", "authorize_request", "authorize_subscription"]
 
-_EXCESS_PER_SECOND, _EXCESS_BURST = 200, 2_000
+_REQUEST_COST = 10
+"""Of a request, in lookups of one ticker: the SDK makes one for each ticker that it subscribes to."""
+_EXCESS_PER_SECOND, _EXCESS_BURST = 100, 1_000
 """Room for probes and refused requests, which cost the gateway time as well."""
 
 
@@ -25,16 +27,17 @@ class RequestRate:
     def __init__(self, limits: Limits) -> None:
         self.limits = limits
         rate, burst = limits.requests_per_second, limits.request_burst
-        self._requests = TokenBucket(rate, burst)
-        self._messages = TokenBucket(rate + _EXCESS_PER_SECOND, burst + _EXCESS_BURST)
+        self._requests = TokenBucket(rate * _REQUEST_COST, burst * _REQUEST_COST)
+        self._messages = TokenBucket(rate * _REQUEST_COST + _EXCESS_PER_SECOND, burst * _REQUEST_COST + _EXCESS_BURST)
 
     def is_flooding(self, now_ns: int) -> bool:
         """Count any message; return whether the key keeps sending regardless of refusals."""
         return self._messages.take(now_ns) > 0
 
-    def charge(self, caller: Caller, now_ns: int) -> None:
+    def charge(self, caller: Caller, now_ns: int, request: Message | None = None) -> None:
         """Count a request to the manager, or raise OVERLOADED."""
-        if self._requests.take(now_ns):
+        is_lookup = isinstance(request, request_pb2.SymbolQuery) and request.ticker and not request.refresh
+        if self._requests.take(now_ns, 1 if is_lookup else _REQUEST_COST):
             text = str(caller.over_limit("requests_per_second", "slow down"))
             interval_ms = -(-1_000 // self.limits.requests_per_second)
             raise RetryableError(text, code=ErrorCode.OVERLOADED, retry_after_ms=interval_ms)

@@ -1,0 +1,32 @@
+"""The logged-in user of the request that is being handled."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+
+from relay.access.owners import mark_of
+from relay.access.table import Caller, Role
+from relay_client.common.arguments import checked_ticker
+from relay_client.web.problems import parameter
+
+__all__ = ["CALLER", "is_visible", "require"]
+
+CALLER: ContextVar[Caller] = ContextVar("caller")
+"""Set by the guard. It has no default, so a route that the guard did not authenticate fails."""
+
+
+def require(*roles: Role, ticker: str | None = None) -> Caller:
+    """Return the user, or raise unless it has all the roles and may use the ticker."""
+    caller = CALLER.get()
+    for role in roles:
+        caller.require(role)
+    if ticker is not None and not caller.has_all_tickers:
+        with parameter("ticker"):
+            caller.require_ticker(checked_ticker(ticker))
+    return caller
+
+
+def is_visible(trigger_id: str) -> bool:
+    """Return whether the user owns a trigger, or is an admin."""
+    user = CALLER.get().user
+    return Role.ADMIN in user.roles or mark_of(trigger_id) == user.mark

@@ -1,0 +1,247 @@
+"""``relay keys``: users, keys, passwords, tokens, limits and the audit log."""
+
+from __future__ import annotations
+
+import getpass
+import json
+import os
+import secrets
+import sys
+import time
+from collections import deque
+from dataclasses import replace
+from pathlib import Path
+
+import click
+from rich.markup import escape
+from rich.table import Table
+
+from relay.access.admin import PARTS, Admin, describe_user
+from relay.access.files import write_private
+from relay.access.folder import KeysFolder
+from relay.access.key_file import default_key_path
+from relay.access.table import Limits, Role
+from relay.config import load_settings
+from relay.errors import SettingsError
+from relay.observability import configure_logging
+from relay.observability.console import table_console
+from relay.supervisor.settings import UpSettings
+from relay.transport.curve import new_key_pair
+
+__all__ = ["command"]
+
+_PATH = click.Path(path_type=Path)
+_DAYS = click.option("--days", type=click.IntRange(0, 36_500), default=0, help="Expire after so many days.")
+_TICKERS = click.option("--tickers", help="Ticker list, such as '*.BINANCE,BTC/*'; '*' is all.")
+_OUTPUT = click.option("--output", type=_PATH, help="Key file to write.  [default: USER-DEVICE.key]")
+_STREAM = click.option("--stream", help="Apply the flags to this stream of the event log.")
+_TOPIC = click.option("--topic", help="Apply the flags to this topic of the event log; may contain *.")
+
+
+@click.group("keys")
+@click.option("--folder", type=_PATH, help="Keys folder.  [default: RELAY_KEYS, or keys in the data folder]")
+@click.option("--data", type=_PATH, help="Data folder of relay up.  [default: .data]")
+@click.pass_context
+def command(context: click.Context, folder: Path | None, data: Path | None) -> None:
+    """Manage who may use the platform. Running processes apply a change within a second."""
+    configure_logging(process="keys", level="WARNING")
+    settings = load_settings(UpSettings, overrides={"keys_folder": folder, "data_folder": data})
+    try:
+        login = getpass.getuser()
+    except (KeyError, OSError):
+        login = str(os.getuid())
+    context.obj = Admin(KeysFolder(settings.keys_path()), f"shell:{login}")
+
+
+@command.command()
+@click.option("--host", default="", help="This server's name as clients reach it; written into their key files.")
+@click.option("--password-file", type=_PATH, help="File with root's password.  [default: a random one]")
+@click.option("--if-missing", is_flag=True, help="Do nothing if the keys exist.")
+@click.option("--no-install", is_flag=True, help="Do not make root's key this account's default key.")
+@click.pass_obj
+def init(admin: Admin, host: str, password_file: Path | None, *, if_missing: bool, no_install: bool) -> None:
+    """Create the keys of the parts and the user root. From the next start on, every port demands a key."""
+    if if_missing and admin.folder.table_path.exists():
+        return
+    password = _checked(password_file.read_text()) if password_file else secrets.token_urlsafe(18)
+    admin.init(new_key_pair, root_password=password, host=host)
+    key = replace(admin.add_key("root/local", new_key_pair()), host="127.0.0.1")
+    key.write(admin.folder.root_key_path)
+    click.echo(f"Created keys in {admin.folder.path}. Restart the platform if it is running.")
+    if password_file is None:
+        click.echo(f"Password of root for the web page, shown only once: {password}")
+    if no_install or default_key_path().exists():
+        click.echo(f"To connect as root: export RELAY_CLIENT_KEY={admin.folder.root_key_path}")
+    else:
+        key.write(default_key_path())
+        click.echo(f"This account connects as root, with {default_key_path()}")
+
+
+@command.command()
+@click.argument("name", metavar="USER/DEVICE")
+@click.option("--roles", help="Roles of a new user.  [default: read,subscribe,submit,triggers,events]")
+@_TICKERS
+@_DAYS
+@_OUTPUT
+@click.option("--public", help="Public key from `relay keys request`; prints the rest of that key file.")
+@click.pass_obj
+def add(admin: Admin, /, name: str, days: int, output: Path | None, public: str | None, **rights: str | None) -> None:
+    """Add a key, and its user if that is new, and write the key file. `--output -` prints it."""
+    pair = (public, "") if public else new_key_pair()
+    path = None if public or output == Path("-") else _new_path(name, output)
+    key = admin.add_key(name, pair, days=days, **_lists(rights))
+    if path is None:
+        click.echo(key.text(), nl=False)
+        return
+    try:
+        key.write(path)
+    except OSError:
+        admin.revoke(name, kinds=("keys",))
+        raise
+    click.echo(f"Wrote {path}. Its owner saves it as ~/.config/market-relay/client.key, with mode 600.")
+
+
+@command.command()
+@click.argument("name", metavar="USER/DEVICE")
+@_OUTPUT
+def request(name: str, output: Path | None) -> None:
+    """On the user's machine: create a key whose secret never leaves it."""
+    (public, secret), path = new_key_pair(), _new_path(name, output)
+    write_private(path, f'secret = "{secret}"\n')
+    click.echo(f"Ask an operator to run this, and append its output to {path}:", err=True)
+    click.echo(f"relay keys add {name} --public {public}")
+
+
+@command.command("list")
+@click.option("--parts", is_flag=True, help="Include the platform's own users.")
+@click.option("--json", "as_json", is_flag=True, help="For machines; includes limits and permission flags.")
+@click.pass_obj
+def list_users(admin: Admin, *, parts: bool, as_json: bool) -> None:
+    """List users with their roles, tickers, keys and tokens."""
+    users = {name: user for name, user in admin.folder.table().users.items() if parts or name not in PARTS}
+    if as_json:
+        click.echo(json.dumps([describe_user(name, user) for name, user in users.items()]))
+        return
+    table, now_ns = Table("user", "roles", "tickers", "keys", "tokens", "password"), time.time_ns()
+    for name, user in users.items():
+        keys, tokens = (
+            "\n".join(
+                f"{n} ({'until' if one.is_valid(now_ns) else 'expired'} {one.expires:%F})" if one.expires else n
+                for n, one in credentials.items()
+            )
+            for credentials in (user.keys, user.tokens)
+        )
+        tickers = escape(" ".join(user.tickers))
+        table.add_row(name, " ".join(user.roles), tickers, keys, tokens, "set" if user.password else "")
+    table_console().print(table)
+
+
+@command.command()
+@click.argument("name", metavar="USER[/NAME]")
+@click.pass_obj
+def revoke(admin: Admin, name: str) -> None:
+    """Remove a key or token, or a whole user, and drop its connections."""
+    admin.revoke(name)
+    click.echo(f"Revoked {name}. It applies where /status shows access_version {admin.folder.table().version}.")
+
+
+@command.command()
+@click.argument("user")
+@click.argument("rights", nargs=-1)
+@_TICKERS
+@click.option("--recipients", help="The other users that this one may send events to.")
+@_STREAM
+@_TOPIC
+@click.pass_obj
+def allow(admin: Admin, /, user: str, rights: tuple[str, ...], stream: str, topic: str, **lists: str | None) -> None:
+    """Grant roles or permission flags, or replace a user's ticker list."""
+    fields = _lists(lists)
+    if not (rights or fields):
+        raise SettingsError(f"expected --tickers, --recipients, a permission flag or a role: {', '.join(Role)}")
+    admin.grant(user, _split(",".join(rights)), stream=stream, topic=topic, fields=fields)
+
+
+@command.command()
+@click.argument("user")
+@click.argument("rights", nargs=-1, required=True)
+@_STREAM
+@_TOPIC
+@click.pass_obj
+def deny(admin: Admin, user: str, rights: tuple[str, ...], stream: str, topic: str) -> None:
+    """Take roles or permission flags away."""
+    admin.withdraw(user, _split(",".join(rights)), stream=stream, topic=topic)
+
+
+@command.command()
+@click.argument("user")
+@click.argument("limits", nargs=-1, metavar="[NAME=VALUE]...")
+@click.pass_obj
+def limit(admin: Admin, user: str, limits: tuple[str, ...]) -> None:
+    """Show or change a user's limits."""
+    changes = dict(one.partition("=")[::2] for one in limits)
+    if unknown := changes.keys() - Limits.model_fields.keys():
+        raise SettingsError(f"unknown limit {min(unknown)!r}; expected one of {', '.join(Limits.model_fields)}")
+    if changes:
+        with admin.change(user, "limits_changed", " ".join(limits)) as fields:
+            fields["limits"] |= changes
+    for name, value in admin.user(user).limits:
+        click.echo(f"{name}={value}")
+
+
+@command.command()
+@click.argument("user")
+@click.option("--create", is_flag=True, help="Create the user, without roles.")
+@click.pass_obj
+def password(admin: Admin, user: str, *, create: bool) -> None:
+    """Set a password for the web page and the log server; prompts, or reads standard input."""
+    is_typed = sys.stdin.isatty()
+    text = click.prompt("Password", hide_input=True, confirmation_prompt=True) if is_typed else sys.stdin.readline()
+    if create:
+        admin.add_user(user, _checked(text), roles=())
+    else:
+        admin.set_password(user, _checked(text))
+
+
+@command.command()
+@click.argument("name", metavar="USER[/NAME]")
+@_DAYS
+@click.option("--monitor", is_flag=True, help="Create the user, allowed to read status pages and metrics only.")
+@click.pass_obj
+def token(admin: Admin, name: str, days: int, *, monitor: bool) -> None:
+    """Print a new personal access token, for HTTP and the log server."""
+    user, _, label = name.partition("/")
+    if monitor:
+        admin.add_user(user, None, roles=(), permissions={"server": ["read_servers"]})
+    click.echo(admin.add_token(user, label or "token", days=days))
+
+
+@command.command()
+@click.option("--last", type=click.IntRange(0, 10**9), default=50, show_default=True, help="Entries to print.")
+@click.pass_obj
+def audit(admin: Admin, last: int) -> None:
+    """Verify the audit log's hash chain, and print its end. Exit code 1 if it was altered."""
+    admin.folder.table()
+    for entry in deque(admin.folder.audit.entries(), last):
+        click.echo(json.dumps(entry))
+
+
+def _split(text: str) -> list[str]:
+    return [name.strip() for name in text.split(",") if name.strip()]
+
+
+def _lists(options: dict[str, str | None]) -> dict[str, object]:
+    return {name: _split(text) for name, text in options.items() if text is not None}
+
+
+def _new_path(name: str, output: Path | None) -> Path:
+    path = output or Path(f"{name.replace('/', '-')}.key")
+    if path.exists():
+        raise SettingsError(f"{path} exists; move it away, or name another file with --output")
+    return path
+
+
+def _checked(line: str) -> str:
+    text = line.rstrip("\r\n")
+    if len(text) < 12:
+        click.echo("warning: a password of fewer than 12 characters is easy to guess", err=True)
+    return text

@@ -1,0 +1,64 @@
+"""Secret settings: each can be read from a file, and its value is masked in all output."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, get_origin
+from urllib.parse import unquote
+
+from pydantic import SecretStr
+from pydantic_settings import BaseSettings
+
+from relay.access.redaction import remember_secret
+from relay.config.environment import is_secret
+from relay.errors import SettingsError
+
+__all__ = ["file_settings", "read_secret_files", "remember_secrets"]
+
+_SECRET_PROPERTY = re.compile("secret|password|token|credential|authorization|key$", re.IGNORECASE)
+_PASSWORD_IN_URL = re.compile("://[^/:@]*:(.+)@|password=([^&;]+)")
+
+
+def file_settings(model: type[BaseSettings]) -> list[str]:
+    """Return ``NAME_file`` for each secret setting."""
+    return [f"{name}_file" for name, field in model.model_fields.items() if is_secret(field)]
+
+
+def read_secret_files(model: type[BaseSettings], table: dict[str, Any]) -> dict[str, Any]:
+    """Return the settings that are given as files, and take their ``NAME_file`` entries out of a TOML table."""
+    values = {}
+    for setting in file_settings(model):
+        name, in_table = setting.removesuffix("_file"), table.pop(setting, None)
+        if path := os.environ.get(f"{model.model_config.get('env_prefix')}{setting}".upper()) or in_table:
+            is_table = get_origin(model.model_fields[name].annotation) is dict
+            try:
+                text = Path(str(path)).read_text("utf-8-sig").rstrip("\r\n")
+                values[name] = json.loads(text) if is_table else text
+            except OSError as error:
+                raise SettingsError(f"cannot read {setting} {path}: {error.strerror}") from None
+            except ValueError:
+                raise SettingsError(f"expected {'JSON' if is_table else 'UTF-8'} in {setting} {path}") from None
+    return values
+
+
+def remember_secrets(settings: BaseSettings) -> None:
+    """Register the values for masking. Of URLs and property tables, only the secret parts are."""
+    for name, field in type(settings).model_fields.items():
+        if not is_secret(field):
+            continue
+        value = getattr(settings, name)
+        if isinstance(value, Mapping):
+            found = [_text(one) for key, one in value.items() if _SECRET_PROPERTY.search(key)]
+        else:
+            found = [match[1] or match[2] for match in _PASSWORD_IN_URL.finditer(_text(value))]
+            found += [*map(unquote, found), *([_text(value)] if isinstance(value, SecretStr) else [])]
+        for secret in found:
+            remember_secret(secret)
+
+
+def _text(value: object) -> str:
+    return value.get_secret_value() if isinstance(value, SecretStr) else str(value)

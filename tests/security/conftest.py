@@ -1,0 +1,20 @@
+"""One gateway and one manager with keys serve all threat tests; each test makes its own users."""
+
+from contextlib import closing
+
+import pytest
+
+from tests.support.keyed_relay import KeyedRelay
+
+
+@pytest.fixture(scope="package")
+def keyed_processes(tmp_path_factory):
+    with closing(KeyedRelay(tmp_path_factory.mktemp("keyed"))) as running:
+        running.wait_ready()
+        yield running
+
+
+@pytest.fixture
+def relay(keyed_processes):
+    with keyed_processes.opened:
+        yield keyed_processes

@@ -1,0 +1,99 @@
+"""One user cannot use up the exchanges' budget; each refusal names the limit and how to raise it."""
+
+import re
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import pytest
+import zmq
+
+from relay.access.owners import new_id
+from relay.errors import AccessError
+from relay.protocol.envelope import decode, encode
+from relay.protocol.registry import Channel
+from relay.protocol.v1 import request_pb2, trigger_pb2
+from relay_client import when
+from tests.support.keyed_relay import BTC, ETH, submission
+from tests.support.processes import wait_until
+
+
+def test_the_33rd_running_request(relay):
+    key, other = relay.user(), relay.user()
+    requests = [submission(key) for _ in range(33)]
+    answers = [relay.ask(key, request) for request in requests]
+    assert [answer.error_code for answer in answers] == [""] * 32 + ["QUOTA"]
+    assert f"relay keys limit {key.user} running=64" in answers[-1].error_message
+    assert relay.ask(key, requests[0]).status == request_pb2.SubmitResponse.DUPLICATE
+    assert not relay.ask(other, submission(other)).error_code
+    relay.audited("refused", who=key.user)
+    relay.keys.update(key.user, limits={"running": 64})
+    relay.settle()
+    assert not relay.ask(key, requests[-1]).error_code
+
+
+def test_the_501st_ticker_over_all_connections(relay):
+    key = relay.user()
+    first, refused = relay.subscribe(key, *(f"C{n}/USD.NOWHERE|{kind}" for n in range(500) for kind in ("tick", "gap")))
+    assert not refused
+    [refusal] = relay.subscribe(key, "C0/USD.NOWHERE|tick", f"{BTC}|tick")[1].values()
+    assert f"relay keys limit {key.user} live_tickers=1000" in refusal.error_message
+    first.close()
+    wait_until(lambda: not relay.subscribe(key, f"{BTC}|tick")[1], what="the tickers to be released")
+
+
+def test_rows_triggers_and_subscriptions(relay):
+    key = relay.user(limits={"rows_per_day": 15, "triggers": 2, "live_tickers": 1, "subscriptions": 2})
+    assert not relay.ask(key, submission(key)).error_code
+    assert "rows_per_day=15; retry in" in relay.ask(key, submission(key)).error_message
+    requests = [
+        trigger_pb2.CEPTriggerRequest(trigger_id=new_id(key.mark), pattern=when(ticker).crosses("1").build())
+        for ticker in (BTC, ETH, BTC, BTC)
+    ]
+    limits = [re.findall(r"limit (\w+)=", relay.ask(key, request).error_message) for request in requests]
+    assert limits == [[], ["live_tickers"], [], ["triggers"]]
+    [refusal] = relay.subscribe(key, f"{BTC}|tick", f"{BTC}|gap")[1].values()
+    assert "subscriptions=2" in refusal.error_message
+
+
+def test_over_the_request_rate_the_sdk_waits(relay):
+    key = relay.user(limits={"requests_per_second": 10, "request_burst": 1})
+    dealer = relay.socket(zmq.DEALER, "request", key)
+    for _ in range(50):
+        dealer.send_multipart(encode(submission(key, "A/B.NOWHERE")))
+    answers = [decode(dealer.recv_multipart(), Channel.CLIENT_REPLY).message for _ in range(50)]
+    refusal = next(answer for answer in answers if answer.error_code == "OVERLOADED")
+    assert refusal.retry_after_ms == 100
+    assert "requests_per_second=20" in refusal.error_message
+    client = relay.client(key)
+    with ThreadPoolExecutor(8) as pool:
+        assert list(pool.map(lambda _: client.triggers.list(), range(8))) == [[]] * 8
+
+
+def test_a_key_that_ignores_refusals_is_suspended(relay):
+    key = relay.user()
+    dealer, frames = relay.socket(zmq.DEALER, "request", key, sndhwm=0), encode(submission(key, "A/B.NOWHERE"))
+    for _ in range(10_000):
+        with suppress(zmq.Again):
+            dealer.send_multipart(frames, zmq.NOBLOCK)
+    relay.audited("suspended", who=key.name)
+    with pytest.raises(AccessError, match="suspended"):
+        relay.client(key).triggers.list()
+    assert sum(entry.get("who") == key.name for entry in relay.keys.folder.audit.entries()) < 20
+
+
+def test_one_connection_too_many(relay):
+    key = relay.user(limits={"connections": 1})
+    first = relay.client(key)
+    assert first.triggers.list() == []
+    with pytest.raises(AccessError, match=f"relay keys limit {key.user} connections="):
+        relay.client(key).triggers.list()
+    assert first.triggers.list() == []
+
+
+def test_the_event_port_suspends_such_a_key_too(relay):
+    key = relay.user()
+    dealer = relay.socket(zmq.DEALER, "events", key, sndhwm=0)
+    for _ in range(100_000):
+        with suppress(zmq.Again):
+            dealer.send(b"", zmq.NOBLOCK)
+    relay.audited("suspended", who=key.name, port="events")

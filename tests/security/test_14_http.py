@@ -1,0 +1,157 @@
+"""Status pages and the web API demand a login, and hold each user to their rights."""
+
+import json
+import socket
+
+import httpx
+import jwt
+import psutil
+import pytest
+from websockets.exceptions import ConnectionClosedError, InvalidStatus
+
+from relay.config.descriptors import allow_descriptors
+from tests.support.keyed_relay import BTC, ETH
+from tests.support.keys import ROOT_PASSWORD
+from tests.support.web import stream, web_server
+
+PASSWORD, SITE = "correct horse battery", "https://dashboard.example.org"
+
+
+@pytest.fixture(scope="module")
+def web(keyed_processes):
+    relay = keyed_processes
+    urls = json.dumps({"gateway": f"http://127.0.0.1:{relay.ports['status']}/status"})
+    with web_server(
+        relay.ports, relay.folder, keys_folder=relay.keys.path, cors_origins=SITE, status_urls=urls
+    ) as http:
+        yield http
+
+
+def bearer(token):
+    return {"Authorization": f"Bearer {token}"}
+
+
+def log_in(web, user, password=PASSWORD):
+    return bearer(web.post("/api/login", json={"user": user, "password": password}).json()["access_token"])
+
+
+@pytest.fixture(scope="module")
+def root(web):
+    return log_in(web, "root", ROOT_PASSWORD)
+
+
+@pytest.fixture
+def new_user(web, root, relay):
+    def create(name, **rights):
+        web.post("/api/users", json={"name": name, "password": PASSWORD, **rights}, headers=root).raise_for_status()
+        relay.settle()
+        return log_in(web, name)
+
+    return create
+
+
+def test_status_needs_its_host_and_a_token_and_outlasts_slow_clients(relay):
+    unprivileged = relay.keys.add_token(relay.user().user, "script")
+    relay.settle()
+    allow_descriptors(2_000)
+    for _ in range(1_000):
+        peer = relay.opened.enter_context(socket.create_connection(("127.0.0.1", relay.ports["status"])))
+        peer.sendall(b"GET /health HTTP/1.1\r\n")
+    with httpx.Client(base_url=f"http://127.0.0.1:{relay.ports['status']}", trust_env=False, timeout=60) as http:
+        assert http.get("/health").json() == {"ready": True}
+        for path in ("/status", "/metrics"):
+            attempts = (
+                {},
+                bearer("wrong"),
+                bearer(unprivileged),
+                bearer(relay.token) | {"Host": "evil.example"},
+                bearer(relay.token),
+            )
+            assert [http.get(path, headers=headers).status_code for headers in attempts] == [401, 401, 401, 403, 200]
+    assert psutil.Process(relay.gateway.pid).num_threads() < 200
+
+
+def test_every_endpoint_needs_a_login_and_a_right(web, root, new_user):
+    nobody, span = new_user("nobody", roles=[]), {"ticker": BTC, "last": "1h"}
+    arguments = {"/api/statistics": {"exchange": "BINANCE"}} | dict.fromkeys(
+        ("/api/history", "/api/ticks", "/api/repaired"), span
+    )
+    for path, methods in web.get("/api/openapi.json", headers=root).json()["paths"].items():
+        for method in methods if path != "/api/login" else ():
+            assert web.request(method, path).status_code == 401, path
+        if "get" in methods and path not in ("/api/users", "/api/events", "/api/stream"):
+            assert web.get(path, params=arguments.get(path), headers=nobody).status_code == 403, path
+    assert web.get("/api/system", headers=root).json()["processes"][0]["health"] == "ready"
+
+
+def test_tickers_triggers_and_quotas_are_the_users_own(web, root, new_user):
+    anna, ben = new_user("anna", tickers=["*.KRAKEN"], limits={"triggers": 1, "connections": 1}), new_user("ben")
+    span = {"ticker": BTC, "last": "1h"}
+    assert {
+        web.get(f"/api/{path}", params=span, headers=anna).status_code for path in ("history", "ticks", "repaired")
+    } == {403}
+    assert web.post("/api/fetch", json=span, headers=anna).status_code == 403
+    answers = [web.post("/api/triggers", json={"ticker": one, "price": "1"}, headers=anna) for one in (BTC, ETH, ETH)]
+    assert [answer.status_code for answer in answers] == [403, 201, 429]
+    assert [len(web.get("/api/triggers", headers=who).json()) for who in (anna, ben)] == [1, 0]
+    path = f"/api/triggers/{answers[1].json()['trigger_id']}"
+    assert [web.delete(path, headers=who).status_code for who in (ben, anna)] == [404, 204]
+    with pytest.raises(InvalidStatus, match="403"), stream(web, BTC, additional_headers=anna):
+        pass
+    with stream(web, ETH, additional_headers=anna) as live:
+        with pytest.raises(InvalidStatus, match="429"), stream(web, ETH, additional_headers=anna):
+            pass
+        web.patch("/api/users/anna", json={"tickers": []}, headers=root).raise_for_status()
+        with pytest.raises(ConnectionClosedError, match="login has ended"):
+            list(live)
+
+
+def test_users_passwords_and_tokens(web, root, new_user, relay):
+    carl = new_user("carl")
+    token = bearer(web.post("/api/users/carl/tokens", json={"name": "ci"}, headers=carl).json()["token"])
+    listing = web.get("/api/users", headers=token)
+    assert [(user["name"], user["tokens"]) for user in listing.json()] == [("carl", {"ci": {"expires": None}})]
+    assert "stored_key" not in listing.text
+    for who, method, path, body, status in (
+        (carl, "PATCH", "/carl", {"roles": ["admin"]}, 403),
+        (carl, "POST", "/other/tokens", {"name": "x"}, 403),
+        (token, "POST", "/carl/tokens", {"name": "x"}, 403),
+        (carl, "PUT", "/other/password", {"password": "new"}, 403),
+        (carl, "PUT", "/carl/password", {"password": "new", "current": "wrong"}, 403),
+        (root, "POST", "", {"name": "ab", "password": PASSWORD}, 400),
+        (root, "POST", "", {"name": "abc", "password": "x" * 101}, 400),
+        (root, "DELETE", "/root", None, 400),
+        (root, "DELETE", "/gateway", None, 403),
+        (carl, "PUT", "/carl/password", {"password": "new", "current": PASSWORD}, 204),
+        (carl, "GET", "", None, 401),
+        (token, "DELETE", "/carl/tokens/ci", None, 204),
+        (token, "GET", "", None, 401),
+    ):
+        assert web.request(method, f"/api/users{path}", json=body, headers=who).status_code == status, (method, path)
+    carl = log_in(web, "carl", "new")
+    web.delete("/api/users/carl", headers=root).raise_for_status()
+    assert web.get("/api/users", headers=carl).status_code == 401
+    relay.audited("login", who="carl")
+
+
+def test_sessions_cannot_be_forged_and_end_at_logout(web, new_user):
+    session = new_user("dora")
+    claims = jwt.decode(session["Authorization"].split()[1], options={"verify_signature": False})
+    for forged in (jwt.encode(claims, None, "none"), jwt.encode(claims, "k" * 32, "HS256"), "a.b.c"):
+        assert web.get("/api/users", headers=bearer(forged)).status_code == 401
+    assert web.get("/api/users", headers=session).status_code == 200
+    web.delete("/api/session", headers=session)
+    assert web.get("/api/users", headers=session).status_code == 401
+
+
+def test_guessing_passwords_is_throttled(web):
+    codes = [web.post("/api/login", json={"user": "erik", "password": str(n)}).status_code for n in range(20)]
+    assert codes[:10] == [403] * 10
+    assert 429 in codes
+
+
+def test_only_a_listed_site_may_call_and_only_with_a_token(web, root):
+    assert web.get("/api/users", headers=root | {"Origin": SITE}).headers["access-control-allow-origin"] == SITE
+    cookie = {"Cookie": f"relay_session={root['Authorization'].split()[1]}"}
+    attempts = root | {"Origin": SITE}, cookie, cookie | {"Origin": SITE}, root | {"Origin": "https://evil.example"}
+    assert [web.get("/api/users", headers=headers).status_code for headers in attempts] == [200, 200, 403, 403]
