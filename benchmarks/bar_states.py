@@ -96,18 +96,18 @@ def _engine(source: DataFrame, checkpoint: str) -> StreamingQuery:
     book = BarBuilder(BarRules(), lambda _: (1,))
 
     def process(frame: DataFrame, _: int) -> None:
-        for ticker, _, _, said in bar_events(frame.toArrow()):
-            if isinstance(said, BarTrade):
-                book.on_trade(ticker, said)
-            elif isinstance(said, BarHeartbeat):
-                book.on_heartbeat(ticker, said)
+        for ticker, _, _, payload in bar_events(frame.toArrow()):
+            if isinstance(payload, BarTrade):
+                book.on_trade(ticker, payload)
+            elif isinstance(payload, BarHeartbeat):
+                book.on_heartbeat(ticker, payload)
         book.running()
 
     return _started(source, checkpoint, process, "append")
 
 
 def _sql(source: DataFrame, checkpoint: str) -> StreamingQuery:
-    """A windowed aggregate behind the decoder; nothing of beats, gaps, repeats and revisions."""
+    """A windowed aggregate behind the decoder; nothing of heartbeats, gaps, repeats and revisions."""
     ticks = source.mapInArrow(_decode, _COLUMNS).withWatermark("time", "2 seconds")
     place = sql.struct("time", "number")
     bars = ticks.groupBy("ticker", sql.window("time", "1 second")).agg(
@@ -148,9 +148,12 @@ def _decode(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         ]
     )
     for batch in batches:
-        told = ((event.ticker, event.payload) for event in bar_events(pa.Table.from_batches([batch])))
-        trades = [(ticker, said) for ticker, said in told if isinstance(said, BarTrade)]
-        rows = [(ticker, said.time_ns // 1000, said.number, said.price, said.amount) for ticker, said in trades]
+        found = ((event.ticker, event.payload) for event in bar_events(pa.Table.from_batches([batch])))
+        trades = [(ticker, payload) for ticker, payload in found if isinstance(payload, BarTrade)]
+        rows = [
+            (ticker, payload.time_ns // 1000, payload.number, payload.price, payload.amount)
+            for ticker, payload in trades
+        ]
         columns: list[tuple[Any, ...]] = list(zip(*rows, strict=True)) if rows else [()] * len(schema)
         yield pa.RecordBatch.from_arrays(
             [pa.array(c, f.type) for c, f in zip(columns, schema, strict=True)], schema=schema

@@ -141,7 +141,7 @@ def run(*, quick: bool) -> Report:
     rust = rust_figures(rounds, calls)
     ticks, protobuf_bytes, sbe_bytes = tick_works()
     singles = single_works()
-    java, told = ({}, "not in quick runs") if quick else codecs_java.figures_or_reason(rounds, calls)
+    java, note = ({}, "not in quick runs") if quick else codecs_java.figures_or_reason(rounds, calls)
     figures = rust | java | timed(singles, rounds, calls) | timed(ticks, rounds, calls)
     middle = {name: median(found) for name, found in figures.items()}
     for name, value in middle.items():
@@ -150,7 +150,7 @@ def run(*, quick: bool) -> Report:
     rate = median(numpy_rate(rounds))
     report.add("1,000,000 messages to NumPy, one column added up", million_s=round(rate, 1))
     _tell_ratios(report, middle, rate)
-    report.notes["Java of the reference tool"] = told
+    report.notes["Java of the reference tool"] = note
     if not rust:
         report.notes["no Rust"] = "no cargo: the example codec_rate was not measured"
     missing = [name for name in PEERS if f"Python decode: PyPI {name}" not in middle]

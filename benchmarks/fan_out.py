@@ -35,7 +35,7 @@ _BODY = encode(
 )[1]
 _TOPIC = b"BTC/USDT.BINANCE|tick"
 _BEAT = (b"HEARTBEAT:MANAGER", *encode(market_pb2.Heartbeat(source=market_pb2.Heartbeat.MANAGER)))
-"""Without it the relay takes the publisher's side for dead and connects anew, which loses messages."""
+"""Without it the relay takes the publisher's side for dead and connects again, which loses messages."""
 _WAYS = ("libzmq proxy", "relay, publisher side", "relay, fast path", "relay, fast path in Python")
 """The last one without the accelerator: every message passes a loop in Python."""
 

@@ -107,7 +107,7 @@ def _least_ms(work: Callable[[], object], ticks: int) -> float:
 
 
 def _batches(rate: int, seconds: int, *, tickers: int) -> _Batches:
-    """Return the records of a feed, a second's in a table: ticks of all tickers in turn, and their beats."""
+    """Return the records of a feed, a second's in a table: ticks of all tickers in turn, and their heartbeats."""
     log = MemoryEventLog()
     log.ensure_topics(platform_topics(prefix="", partitions=6, retention_hours=1))
     feed = TickLog(log, prefix="", tickers=tickers)

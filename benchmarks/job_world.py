@@ -111,9 +111,9 @@ class QuerySamples:
 
     def _run(self) -> None:
         while not self._closing.wait(_SAMPLE_S):
-            for name, told in ((self._world.status() or {}).get("queries") or {}).items():
-                if "batch_id" in told:
-                    self._seen[name][told["batch_id"]] = told
+            for name, query in ((self._world.status() or {}).get("queries") or {}).items():
+                if "batch_id" in query:
+                    self._seen[name][query["batch_id"]] = query
 
 
 def driver_cpu_s(process: psutil.Process) -> dict[str, float]:

@@ -35,7 +35,7 @@ Figures = dict[Work, list[tuple[float, ...]]]
 
 
 class AeronPair:
-    """The program, compiled; each call starts both processes anew.
+    """The program, compiled; each call starts both processes again.
 
     Args:
         folder: for its classes.

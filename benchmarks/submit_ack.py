@@ -79,7 +79,7 @@ def _platform(report: Report, folder: Path, count: int, *, bare: str, durable: s
 
 
 def until_available(where: str) -> None:
-    """The relay says UNAVAILABLE until it has heard the manager's beat."""
+    """The relay says UNAVAILABLE until it has heard the manager's heartbeat."""
     with open_dealer(where) as dealer:
         end = time.monotonic() + 30
         while time.monotonic() < end:

@@ -1,4 +1,4 @@
-"""A feed of many tickers into the log, as ingestors write it: ticks at a rate, and each ticker's beats."""
+"""A feed of many tickers into the log, as ingestors write it: ticks at a rate, and each ticker's heartbeats."""
 
 from __future__ import annotations
 
@@ -33,21 +33,21 @@ class TickLog:
         log.prepare(self._topic)
 
     def ticks(self, count: int, *, start_ns: int, step_ns: int) -> None:
-        """Append so many ticks with exchange times from ``start_ns`` on, and a beat of each ticker every second."""
+        """Append ticks with exchange times from ``start_ns`` on, and heartbeats every second."""
         beat_ns = start_ns - start_ns % _SECOND_NS + _SECOND_NS
         for number in range(count):
             time_ns = start_ns + number * step_ns
             if time_ns >= beat_ns + _BEAT_PHASE_NS:
-                self.beats(time_ns)
+                self.heartbeats(time_ns)
                 beat_ns += _SECOND_NS
             self._tick(time_ns)
             if number % 1_000 == 0:
                 self._log.flush(30.0)
-        self.beats(start_ns + count * step_ns)
+        self.heartbeats(start_ns + count * step_ns)
         self._log.flush(60.0)
 
     def live(self, per_second: int, *, stopping: threading.Event) -> None:
-        """Append ticks at a rate, stamped with the wall clock, and beats just after each full second, until stopped."""
+        """Append ticks at a rate by the wall clock, and heartbeats just after each full second, until stopped."""
         began_ns = time.time_ns()
         beat_ns = began_ns - began_ns % _SECOND_NS + _SECOND_NS + _BEAT_PHASE_NS
         sent = 0
@@ -58,16 +58,16 @@ class TickLog:
                 self._tick(began_ns + number * _SECOND_NS // per_second)
             sent = due
             if now_ns >= beat_ns:
-                self.beats(now_ns)
+                self.heartbeats(now_ns)
                 beat_ns += _SECOND_NS
 
-    def beats(self, reached_ns: int) -> None:
-        """Append a beat of every ticker."""
+    def heartbeats(self, reached_ns: int) -> None:
+        """Append a heartbeat of every ticker."""
         for ticker, key in zip(self.tickers, self._keys, strict=True):
-            beat = market_pb2.Heartbeat(
+            heartbeat = market_pb2.Heartbeat(
                 source=market_pb2.Heartbeat.INGESTOR, ticker=ticker, exchange_time_reached=reached_ns, attempt=1
             )
-            self._log.append_then(self._topic, key=key, value=encode_record(beat), done=_ignore)
+            self._log.append_then(self._topic, key=key, value=encode_record(heartbeat), done=_ignore)
 
     def _tick(self, time_ns: int) -> None:
         place = self._sent % len(self.tickers)

@@ -1,6 +1,6 @@
 """Ingestor and manager in one: ``python -m benchmarks.tick_source FAST_PATH MANAGER_REQUEST MANAGER_PUBLISH RATE``.
 
-It knows every ticker, beats, and publishes evenly spaced ticks of one ticker by the ingestor's own sink (a ring in
+It knows every ticker, heartbeats, and publishes evenly spaced ticks of one ticker by the ingestor's own sink (a ring in
 shared memory where the relay takes it). ``received_at`` of a tick is the time right before it is made.
 """
 

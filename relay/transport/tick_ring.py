@@ -79,7 +79,7 @@ class RingWriter:
 
     def poll(self) -> bool:
         """Note that this side lives, and look at the other; False when the ring is of no use any more."""
-        self._producer.beat()
+        self._producer.heartbeat()
         state, _ = self._producer.consumer_state()
         self._is_read = state in ("alive", "unknown")
         return state not in ("left", "dead") and self._channel.is_named
