@@ -136,10 +136,20 @@ def _settings(config: Path | None) -> list[_Finding]:
         if not is_set and any(field.is_required() for field in model.model_fields.values()):
             continue
         try:
-            load_settings(model, config_file=config)
+            findings += _exposed(name, dict(load_settings(model, config_file=config)))
         except RelayError as error:
             findings.append(_Finding(f"settings {name}", "wrong", str(error)))
     return findings or [_Finding("settings", "ok", str(config or "environment and defaults"))]
+
+
+def _exposed(name: str, values: dict[str, object]) -> list[_Finding]:
+    from relay.observability.hosts import exposure_warning
+
+    if name not in ("gateway", "manager") or values["keys_folder"] or values["trusted_network"]:
+        return []
+    bound = ("request", "subscribe", "fast_path", "work", "notification", "publish")
+    endpoints = filter(None, (values.get(f"{port}_endpoint") for port in bound))
+    return [_Finding("keys", "absent", text) for one in endpoints if (text := exposure_warning(str(one)))]
 
 
 def _machine() -> list[_Finding]:

@@ -141,6 +141,8 @@ class Authenticator:
         caller, connection = self.table.by_key(public, time.time_ns()), port.open.get(descriptor)
         if connection is not None and connection.serial >= int(serial):
             connection = None  # The sender has left, and a later connection has its descriptor.
+        if connection is not None:
+            connection.unfinished = None
         if caller is None or public in self._suspended_until or not caller.has_any(port.rules.roles):
             return Received(frames, None, address, public, connection)
         if connection is not None and not connection.public:

@@ -13,6 +13,7 @@ from relay.access.table import Role
 
 __all__ = ["Connection", "Connections", "PortRules"]
 
+_HEARTBEAT_BYTES_PER_SECOND = 2_048
 _BYTES_RECEIVED = struct.Struct("128xQ")
 """``tcpi_bytes_received`` of Linux's ``struct tcp_info``."""
 
@@ -44,6 +45,7 @@ class Connection:
         handle: a duplicate of libzmq's descriptor, so it can never come to mean another connection.
         serial: the number of handshakes before it was accepted.
         public: its key; empty until a message of it has been received.
+        unfinished: meters the bytes since its last complete message, which libzmq holds in memory.
     """
 
     handle: socket.socket
@@ -53,6 +55,7 @@ class Connection:
     public: str = ""
     received: int = 0
     is_open: bool = True
+    unfinished: TokenBucket | None = None
 
     def disconnect(self) -> None:
         """Shut the connection down; libzmq sees a peer that left."""
@@ -68,7 +71,8 @@ class Connection:
         except (OSError, AttributeError, struct.error):
             return False
         fresh, self.received = total - self.received, total
-        return bool(fresh and self.budget.take(now_ns, fresh))
+        unfinished = self.unfinished = self.unfinished or TokenBucket(_HEARTBEAT_BYTES_PER_SECOND, self.budget.burst)
+        return bool(fresh and (self.budget.take(now_ns, fresh) or unfinished.take(now_ns, fresh)))
 
 
 class Connections:

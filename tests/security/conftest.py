@@ -5,11 +5,13 @@ from contextlib import closing
 import pytest
 
 from tests.support.keyed_relay import KeyedRelay
+from tests.support.processes import free_port
 
 
 @pytest.fixture(scope="package")
 def keyed_processes(tmp_path_factory):
-    with closing(KeyedRelay(tmp_path_factory.mktemp("keyed"))) as running:
+    udp = {"udp_group": f"239.255.77.1:{free_port()}", "udp_unicast_clients": 1}
+    with closing(KeyedRelay(tmp_path_factory.mktemp("keyed"), **udp)) as running:
         running.wait_ready()
         yield running
 

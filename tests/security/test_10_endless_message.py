@@ -1,7 +1,11 @@
 """libzmq bounds messages, not their frames, so the bytes of a connection are limited."""
 
+import socket
+
 import zmq
 
+from relay.access.rates import TokenBucket
+from relay.transport.connections import Connection
 from tests.support.processes import wait_until
 
 
@@ -18,3 +22,17 @@ def test_a_million_frames_in_one_message(relay):
         lambda: any("8388608 bytes" in one.get("detail", "") for one in relay.keys.folder.audit.entries()),
         what="the audit entry",
     )
+
+
+def test_a_message_that_grows_below_the_rate_limit_is_noticed_too():
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        socket.create_connection(listener.getsockname()) as peer,
+        listener.accept()[0] as accepted,
+    ):
+        connection, verdicts = Connection(accepted, "", 0, TokenBucket(20_000, 30_000)), []
+        for second in range(4):
+            peer.sendall(bytes(10_000))
+            accepted.recv(10_000, socket.MSG_WAITALL)
+            verdicts.append(connection.is_flooding(second * 10**9))
+    assert verdicts == [False, False, False, True]

@@ -7,12 +7,13 @@ import httpx
 import jwt
 import psutil
 import pytest
+from playwright.sync_api import expect
 from websockets.exceptions import ConnectionClosedError, InvalidStatus
 
 from relay.config.descriptors import allow_descriptors
 from tests.support.keyed_relay import BTC, ETH
 from tests.support.keys import ROOT_PASSWORD
-from tests.support.web import stream, web_server
+from tests.support.web import chromium, stream, web_server
 
 PASSWORD, SITE = "correct horse battery", "https://dashboard.example.org"
 
@@ -155,3 +156,16 @@ def test_only_a_listed_site_may_call_and_only_with_a_token(web, root):
     cookie = {"Cookie": f"relay_session={root['Authorization'].split()[1]}"}
     attempts = root | {"Origin": SITE}, cookie, cookie | {"Origin": SITE}, root | {"Origin": "https://evil.example"}
     assert [web.get("/api/users", headers=headers).status_code for headers in attempts] == [200, 200, 403, 403]
+
+
+@pytest.mark.soak
+def test_the_page_logs_in_with_a_password_and_out_again(web):
+    with chromium() as browser:
+        page = browser.new_page()
+        page.goto(f"{web.base_url}/system")
+        page.get_by_label("User", exact=True).fill("root")
+        page.get_by_label("Password").fill(ROOT_PASSWORD)
+        page.keyboard.press("Enter")
+        expect(page.locator("#verdict")).to_have_text("All processes are ready")
+        page.locator("#logout").click()
+        expect(page.locator("#login")).to_be_visible()

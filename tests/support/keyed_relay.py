@@ -45,7 +45,7 @@ def tick(ticker=BTC, trade_id="1"):
 
 
 class KeyedRelay:
-    def __init__(self, folder):
+    def __init__(self, folder, **gateway):
         self.folder, self.keys, self._numbers = folder, Keys(folder / "keys"), itertools.count()
         self.ports = {name: free_port() for name in (*_GATEWAY, *_MANAGER, "status", "manager_status")}
         self.context, self.opened = zmq.Context(), ExitStack()
@@ -61,6 +61,7 @@ class KeyedRelay:
         names = (*_GATEWAY, "manager_request", "manager_publish")
         environment = {f"RELAY_GATEWAY_{name.upper()}_ENDPOINT": self.address(name) for name in names}
         environment |= {"RELAY_GATEWAY_STATUS_PORT": str(self.ports["status"]), "RELAY_KEYS": str(self.keys.path)}
+        environment |= {f"RELAY_GATEWAY_{name.upper()}": str(value) for name, value in gateway.items()}
         self.gateway = ForkedRelay(["gateway"], log=folder / "gateway.log", environment=environment)
 
     def wait_ready(self):
@@ -90,11 +91,11 @@ class KeyedRelay:
         self.settle()
         return key
 
-    def client(self, key):
+    def client(self, key, transport="tcp"):
         """An SDK client; `key` is a key of this relay, a path, or "off"."""
         path = self.keys.file(key.user) if hasattr(key, "user") else key
         ports = {"request_port": self.ports["request"], "subscribe_port": self.ports["subscribe"]}
-        return self.opened.enter_context(Client(**ports, key=path, transport="tcp"))
+        return self.opened.enter_context(Client(**ports, key=path, transport=transport))
 
     def socket(self, kind, port, key, *, connect=True, **options):
         socket = self.opened.enter_context(self.context.socket(kind))

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import runpy
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -251,3 +253,39 @@ def test_compose_takes_the_files(more, profile):
         command, cwd=ROOT, env={**os.environ, "STANDINS": "standins"}, capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stderr
+
+
+def test_the_server_override_publishes_only_keyed_ports_and_gives_each_part_its_own_key():
+    program = (
+        ["docker", "compose"] if compose_works() else [shutil.which("docker-compose") or pytest.skip("no Compose")]
+    )
+    arguments = "-f docker-compose.yml -f docker/compose.server.yml --profile * config --format json"
+    merged = json.loads(
+        subprocess.check_output(
+            [*program, *arguments.split()], cwd=ROOT, env=os.environ | {"PUBLIC_HOST": "relay.test"}
+        )
+    )["services"]
+    ports = {port["target"]: port.get("host_ip") for one in merged.values() for port in one.get("ports", ())}
+    assert ports == {5558: None, 5559: None, 5562: None, 5571: None, 5500: "127.0.0.1"}
+    for name in ("gateway", "manager", "reader", "history", "ingestor", "ingestor-live", "web"):
+        keys = {one["source"]: one["target"] for one in merged[name]["volumes"] if one["source"].startswith("key-")}
+        part = name.removesuffix("-live").replace("history", "job")
+        assert keys == {f"key-{part}": merged[name]["environment"]["RELAY_KEYS"] + "/parts"}
+
+
+def test_the_keys_container_hands_out_keys_and_prints_only_the_commands_output(tmp_path):
+    (tmp_path / "own" / "job").mkdir(parents=True)
+    environment = os.environ | {
+        "RELAY_KEYS": "keys",
+        "PUBLIC_HOST": "relay.test",
+        "PATH": f"{Path(sys.executable).parent}:{os.defpath}",
+    }
+    printed = subprocess.check_output(
+        ["sh", ROOT / "docker/keys.sh", "add", "alice/laptop", "--output", "-"],
+        cwd=tmp_path,
+        env=environment,
+        text=True,
+    )
+    assert printed.startswith("format = 1")
+    assert 'host = "relay.test"' in printed
+    assert JobSettings(key=tmp_path / "own/job/job.key").own_key().user == "job"

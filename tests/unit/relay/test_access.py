@@ -15,6 +15,7 @@ from relay.access.folder import KeysFolder
 from relay.access.key_file import KeyFile
 from relay.access.owners import mark_of, owned_id
 from relay.access.rates import TokenBucket
+from relay.cli.doctor import _settings
 from relay.cli.keys import command
 from relay.errors import SettingsError, StorageError
 from relay.protocol.topics import is_uuid_text
@@ -177,3 +178,10 @@ def test_an_owned_id_is_a_stable_uuid_with_the_mark(mark, chosen):
 def test_listening_needs_keys(tmp_path):
     with pytest.raises(SettingsError, match="relay keys init"):
         open_keys(UpSettings(data_folder=tmp_path, listen="127.0.0.2"))
+
+
+def test_doctor_warns_about_an_open_port_without_keys(monkeypatch):
+    monkeypatch.setenv("RELAY_GATEWAY_REQUEST_ENDPOINT", "tcp://0.0.0.0:5559")
+    assert [(one.name, one.state) for one in _settings(None)] == [("keys", "absent")]
+    monkeypatch.setenv("RELAY_TRUSTED_NETWORK", "true")
+    assert [one.state for one in _settings(None)] == ["ok"]
