@@ -35,7 +35,7 @@ _TICKER, _START_NS = "BTC/USDT.BINANCE", 1_700_000_040 * 10**9
 _TRADE = market_pb2.Tick(ticker=_TICKER, trade_id="4210994121", timestamp=_START_NS, price=4_213_000, amount=150_000)
 _TICK = (f"{_TICKER}|tick".encode(), *encode(_TRADE))
 _PEER = [sys.executable, "-m", "benchmarks.keys"]
-_TICKS_PER_SECOND, _TICKS_PER_REQUEST = 1_000, 10
+_TICKS_PER_SECOND, _TICKS_PER_REQUEST = 250, 2
 
 
 def run(*, quick: bool) -> Report:
@@ -129,7 +129,7 @@ class _Bench:
             with ExitStack() as opened:
                 pub, [sub] = self._chain(opened, "gateway", 1)
                 dealer = opened.enter_context(_connect(self._context, SocketKind.DEALER, self._at["request"]))
-                self._measure(pub, sub, dealer, 100, {"tick": Latency(), "request": Latency()})
+                self._measure(pub, sub, dealer, 20, {"tick": Latency(), "request": Latency()})
                 if case != "alone":
                     self._start_offender(opened, case, f"{case}{number}")
                 self._measure(pub, sub, dealer, seconds * _TICKS_PER_SECOND, latencies)

@@ -1,11 +1,24 @@
 """Requests, notifications and triggers are their owner's alone."""
 
-import psutil
+from contextlib import ExitStack, closing
+
 import zmq
 
 from relay.access.owners import new_id
-from relay.protocol.envelope import encode
+from relay.gateway.admission import Admission
+from relay.gateway.engine.router import GatewayEngine, GatewayFacts
+from relay.observability import Counters
+from relay.protocol.envelope import EnvelopeLimits, encode
 from relay.protocol.v1 import request_pb2, trigger_pb2
+from relay.transport import (
+    MANUAL_SUBSCRIPTIONS,
+    SocketKind,
+    SubscriptionCanary,
+    accept_subscription,
+    new_context,
+    open_socket,
+)
+from relay.transport.authenticator import Authenticator
 from relay_client import when
 from tests.support.keyed_relay import BTC, START_NS, submission
 
@@ -56,27 +69,32 @@ def test_two_users_may_choose_the_same_trigger_id_and_see_only_their_own(relay):
     assert relay.client(relay.user(roles=["admin", "triggers"])).triggers.cancel(hers)
 
 
+def test_a_stray_message_suspends_its_sender(relay):
+    key = relay.user()
+    relay.socket(zmq.XSUB, "subscribe", key).send(b"stray")
+    relay.audited("suspended", who=key.name)
+    relay.stream()()
+
+
 def test_a_stray_message_cannot_shift_a_subscription_to_another_peer(relay):
-    alice, stray, bystander = relay.user(), relay.user(), relay.user()
-    private = new_id(alice.mark)
-    sender = relay.socket(zmq.XSUB, "subscribe", stray)
-    sender.send(b"\x01HEARTBEAT")
-    sender.recv_multipart()
-    (own, _), (other, _) = relay.subscribe(alice), relay.subscribe(bystander, "")
-    gateway = psutil.Process(relay.gateway.pid)
-    gateway.suspend()
-    try:
-        # The backlog keeps the stray message and the two subscriptions in libzmq's queue together.
-        for _ in range(900):
-            sender.send(b"\x01HEARTBEAT")
-        sender.send(b"stray")
-        own.subscribe(f"CEP:{private}")
-        other.subscribe("METADATA_UPDATE")
-    finally:
-        gateway.resume()
-    relay.audited("suspended", who=stray.name)
-    relay.barrier(own)
-    job = relay.socket(zmq.PUSH, "notification", relay.keys.part("job"))
-    job.send_multipart([f"CEP:{private}".encode(), *encode(trigger_pb2.CEPTriggerEvent(trigger_id=private))])
-    assert own.recv_multipart()[0].decode() == f"CEP:{private}"
-    assert not any(isinstance(one, trigger_pb2.CEPTriggerEvent) for one in relay.barrier(other))
+    """In one process, because the three messages must be in libzmq's queue together and in this order."""
+    with new_context() as context, ExitStack() as opened:
+        at, counters = ["inproc://gateway"], Counters()
+        xpub = opened.enter_context(open_socket(context, SocketKind.XPUB, bind=at, options=[MANUAL_SUBSCRIPTIONS]))
+        canary = opened.enter_context(closing(SubscriptionCanary(context, xpub)))
+        engine = GatewayEngine(GatewayFacts(1, "test"), EnvelopeLimits(1024, 8), counters.add)
+        admission = Admission(Authenticator(context, relay.keys.folder.table()), engine, counters)
+        owner, other = (opened.enter_context(open_socket(context, SocketKind.XSUB, connect=at)) for _ in range(2))
+
+        def receivers_after(*messages):
+            for peer, message in messages:
+                peer.send(message)
+                assert xpub.poll(60_000)
+            list(
+                admission.subscriptions(xpub, canary, lambda one: accept_subscription(xpub, one[0][1:], on=True) or ())
+            )
+            xpub.send(b"private")
+            return [peer for peer in (owner, other) if peer.poll(0)]
+
+        assert receivers_after((other, b"stray"), (owner, b"\x01private"), (other, b"\x01public")) == []
+        assert receivers_after((owner, b"\x01private")) == [owner]

@@ -63,7 +63,7 @@ def session_routes(logins: Logins, check_password: PasswordCheck, settings: WebS
             "label": settings.label,
         }
 
-    @router.post("/login", include_in_schema=logins.is_required)
+    @router.post("/login", include_in_schema=logins.keys is not None)
     async def log_in(given: Credentials, request: Request) -> Session:
         """Open a session of one hour. `DELETE /api/session` revokes it."""
         if given.user:
