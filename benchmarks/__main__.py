@@ -36,6 +36,7 @@ NAMES = (
     "codecs",
     "udp",
     "raft",
+    "log",
 )
 
 
