@@ -21,11 +21,14 @@ _BATCH = [os.urandom(64) for _ in range(1000)]
 
 def run(*, quick: bool) -> Report:
     """Needs cargo and Java."""
-    report = Report("log", __doc__,
+    report = Report(
+        "log",
+        __doc__,
         layout="one server at a time and confluent-kafka on loopback; Kafka as `relay up` runs it, but with the "
         "optimizing JIT for the rows under load; in-process rows on one thread",
         durability="buffered: acknowledged once in the page cache (Kafka's default, relay.sync=none); "
-        "synced: after fdatasync (flush.messages=1, relay.sync=ack)")
+        "synced: after fdatasync (flush.messages=1, relay.sync=ack)",
+    )
     build = ["cargo", "build", "--quiet", "--release", "--locked", "-p", "relay-accel-log", "--example", "log_rate"]
     subprocess.run(build, cwd=_ACCELERATOR, check=True)
     with tempfile.TemporaryDirectory() as folder:
@@ -54,7 +57,10 @@ def _in_process(report: Report, folder: Path, *, scale: int) -> None:
         report.ratio("python_batches_written_and_read_to_a_million_a_second", 1e-6 / (1 / write + 1 / read))
         write, read = _singles(log, count // 4)
         report.add("Python, one call a message", written_per_second=int(write), read_per_second=int(read))
-        for name, (p50, p99) in {"Rust": _rust(folder, "latency", count // 20), "Python": _latency(log, count // 20)}.items():
+        for name, (p50, p99) in {
+            "Rust": _rust(folder, "latency", count // 20),
+            "Python": _latency(log, count // 20),
+        }.items():
             report.add(f"{name}, write one record and read it", p50_us=p50, p99_us=p99)
             report.ratio(f"{name.lower()}_p99_to_10_us", p99 / 10)
 

@@ -32,6 +32,12 @@ _PARTITIONS = 6
 _RECORDS_BY_SIZE = {100: 400_000, 1024: 100_000}
 _PACED_PER_SECOND = 20_000
 _DEFAULT = "1 shard, syscalls"
+_BARE = """
+import signal, sys
+from relay_accel.log import Log, ServerOptions
+server = Log(sys.argv[1]).serve(ServerOptions(port=int(sys.argv[2])))
+signal.pause()
+"""
 _Figures = dict[str, float]
 
 
@@ -43,7 +49,13 @@ class _Server:
     topics: dict[str, dict[str, str]]
 
     def settings(self) -> dict[str, Any]:
-        return {"bootstrap.servers": f"127.0.0.1:{self.port}", "log_level": 0, "socket.nagle.disable": True, "retry.backoff.ms": 10, "retry.backoff.max.ms": 50}
+        return {
+            "bootstrap.servers": f"127.0.0.1:{self.port}",
+            "log_level": 0,
+            "socket.nagle.disable": True,
+            "retry.backoff.ms": 10,
+            "retry.backoff.max.ms": 50,
+        }
 
     @contextmanager
     def run(self) -> Iterator[psutil.Process]:
@@ -62,7 +74,9 @@ class _Server:
     def clients(self, topic: str, *, linger_ms: int) -> Iterator[tuple[Producer, Consumer]]:
         """Yield an idempotent producer and a consumer at the end, after one record went through each partition."""
         producer = Producer(self.settings() | {"enable.idempotence": True, "linger.ms": linger_ms})
-        with closing(Consumer(self.settings() | {"group.id": "unused", "enable.auto.commit": False, "fetch.queue.backoff.ms": 5})) as consumer:
+        with closing(
+            Consumer(self.settings() | {"group.id": "unused", "enable.auto.commit": False, "fetch.queue.backoff.ms": 5})
+        ) as consumer:
             consumer.assign(_end_offsets(consumer, topic))
             for partition in range(_PARTITIONS):
                 producer.produce(topic, b"", partition=partition)
@@ -81,18 +95,29 @@ def compare_servers(report: Report, folder: Path, *, scale: int) -> None:
         loaded[name] = _under_load(server, scale, warm_ups=0)
         if name == _DEFAULT:
             idle[name] = _after_a_kill(server)
+            bare = [sys.executable, "-c", _BARE, f"{folder}/{server.port}", str(server.port)]
+            idle["Log.serve() alone, without settings, logging and metrics"] = _after_a_kill(
+                replace(server, command=bare)
+            )
     for name, by_durability in loaded.items():
         for durability, figures in by_durability.items():
             report.add(f"{name}, {durability}", **{key: int(value) for key, value in figures.items()})
     for durability, figures in loaded[_DEFAULT].items():
         for key, value in figures.items():
-            report.ratio(f"{durability}_{key}_to_kafka", value / loaded["Kafka"][durability][key], goal_min=3 if "cpu" in key else None, goal_max=0.5 if "p99" in key else None)
+            report.ratio(
+                f"{durability}_{key}_to_kafka",
+                value / loaded["Kafka"][durability][key],
+                goal_min=3 if "cpu" in key else None,
+                goal_max=0.5 if "p99" in key else None,
+            )
     for name, figures in idle.items():
         report.add(f"{name}, after SIGKILL", **figures)
     for key, value in idle[_DEFAULT].items():
         report.ratio(f"{key}_to_kafka", value / idle["Kafka"][key], goal_max=0.1)
-    report.notes["per_cpu_s"] = (f"records produced and consumed for each CPU second of the server, at full speed or paced at "
-        f"{_PACED_PER_SECOND:,} a second; {_PARTITIONS} partitions, linger.ms=5, no compression")
+    report.notes["per_cpu_s"] = (
+        f"records produced and consumed for each CPU second of the server, at full speed or paced at "
+        f"{_PACED_PER_SECOND:,} a second; {_PARTITIONS} partitions, linger.ms=5, no compression"
+    )
 
 
 def _port() -> int:
@@ -103,7 +128,9 @@ def _kafka(folder: Path) -> _Server:
     java = find_java()
     kafka = KafkaServer(java, ensure_jars("kafka", java, report=print), folder / "kafka", _port(), _port())
     kafka.prepare()
-    return _Server(kafka.command(), kafka.port, folder / "kafka.log", {"buffered": {}, "synced": {"flush.messages": "1"}})
+    return _Server(
+        kafka.command(), kafka.port, folder / "kafka.log", {"buffered": {}, "synced": {"flush.messages": "1"}}
+    )
 
 
 def _ours(report: Report, folder: Path) -> dict[str, _Server]:
@@ -119,7 +146,9 @@ def _ours(report: Report, folder: Path) -> dict[str, _Server]:
                 pass
             command = [sys.executable, "-c", "from relay.cli import main; main()", "eventlog", "--status-port=0"]
             command += [f"--data={folder}/{port}", f"--port={port}", f"--shards={shards}", f"--io-backend={backend}"]
-            servers[f"{name}, {backend}"] = _Server(command, port, folder / "ours.log", {"buffered": {"relay.sync": "none"}, "synced": {}})
+            servers[f"{name}, {backend}"] = _Server(
+                command, port, folder / "ours.log", {"buffered": {"relay.sync": "none"}, "synced": {}}
+            )
     return servers
 
 
@@ -128,13 +157,17 @@ def _under_load(server: _Server, scale: int, *, warm_ups: int) -> dict[str, _Fig
     with server.run() as process:
         admin = AdminClient(server.settings())
         for topic, config in server.topics.items():
-            admin.create_topics([NewTopic(topic, _PARTITIONS, config=config | {"message.timestamp.type": "LogAppendTime"})])[topic].result()
+            admin.create_topics(
+                [NewTopic(topic, _PARTITIONS, config=config | {"message.timestamp.type": "LogAppendTime"})]
+            )[topic].result()
         for _ in range(warm_ups):
             _latency(server, "buffered", 10_000 // scale, pause_s=0)
             _throughput(server, process, "buffered", 4 * scale)
         for topic in server.topics:
             os.sync()
-            results[topic] = _latency(server, topic, 2000 // scale, pause_s=0.0005) | _throughput(server, process, topic, scale)
+            results[topic] = _latency(server, topic, 2000 // scale, pause_s=0.0005) | _throughput(
+                server, process, topic, scale
+            )
     return results
 
 
@@ -186,7 +219,7 @@ def _end_offsets(consumer: Consumer, topic: str) -> list[TopicPartition]:
         with suppress(KafkaException):
             ends = consumer.offsets_for_times([TopicPartition(topic, n, OFFSET_END) for n in range(_PARTITIONS)], 5)
             if all(end.offset >= 0 for end in ends):
-                return ends
+                return list(ends)
         time.sleep(0.01)
     raise TimeoutError(f"topic {topic} has no leader")
 

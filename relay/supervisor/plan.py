@@ -187,6 +187,8 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "host": host,
             "port": ports.kafka,
             "auto_create_topics": False,
+            # Retention removes whole segments.
+            "topic_defaults": {"segment.bytes": str(128 << 20)},
             "status_address": host,
             "status_port": ports.eventlog_status,
         }

@@ -87,9 +87,9 @@ class Platform:
         wait_until(ready, what="every part to be ready", deadline_s=240)
 
     def parts(self) -> dict[str, dict[str, Any]]:
-        """What the supervisor says of its parts, by name."""
+        """What the supervisor says of its parts, by name. The event log is "kafka", whichever one runs."""
         state = read_state(self.folder) or {"parts": []}
-        return {part["name"]: part for part in state["parts"]}
+        return {part["name"].replace("eventlog", "kafka"): part for part in state["parts"]}
 
     def is_ready(self, name: str) -> bool:
         part = self.parts().get(name)

@@ -38,7 +38,10 @@ fn sync(partition: &Partition, folder: &Path, count: u32) -> Result<[f64; 2]> {
 /// Records a second, written and read.
 fn rate(partition: &Partition, count: u32) -> Result<[f64; 2]> {
     let mut builder = BatchBuilder::default();
-    let writing = timed(|| (0..count / BATCH_RECORDS).try_for_each(|_| partition.append(&encode(&mut builder, BATCH_RECORDS)?, now_ms()).map(drop)))?;
+    let writing = timed(|| {
+        (0..count / BATCH_RECORDS)
+            .try_for_each(|_| partition.append(&encode(&mut builder, BATCH_RECORDS)?, now_ms()).map(drop))
+    })?;
     let reading = timed(|| partition.scan(0, |record| _ = black_box(record)))?;
     Ok([writing, reading].map(|total| f64::from(count) / total.as_secs_f64()))
 }
@@ -56,10 +59,12 @@ fn latency(log: &Log, partition: &Partition, count: u32) -> Result<[f64; 2]> {
 }
 
 fn main() -> Result<()> {
-    let [_, folder, mode, count] = std::env::args().collect::<Vec<_>>().try_into().expect("a folder, a mode and a count");
+    let [_, folder, mode, count] =
+        std::env::args().collect::<Vec<_>>().try_into().expect("a folder, a mode and a count");
     let (folder, count) = (Path::new(&folder), count.parse().expect("a count"));
     let log = Log::open(Arc::new(Folder::lock(folder)?), LogOptions::default(), now_ms())?;
-    let topic = log.create_topic("t", 1, [("relay.sync".into(), if mode == "sync" { "ack" } else { "none" }.into())].into())?;
+    let topic =
+        log.create_topic("t", 1, [("relay.sync".into(), if mode == "sync" { "ack" } else { "none" }.into())].into())?;
     let [first, second] = match &*mode {
         "sync" => sync(&topic.partitions[0], folder, count)?,
         "rate" => rate(&topic.partitions[0], count)?,

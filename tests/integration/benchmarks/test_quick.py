@@ -33,6 +33,7 @@ needs_cargo = pytest.mark.skipif(not shutil.which("cargo"), reason="no cargo: th
         ("live_parse", 16, "time_Binance_to_plain"),
         pytest.param("rings", 42, "in_turn_ours_to_ceiling", marks=needs_accelerator),
         pytest.param("udp", 8, "pyzmq_to_python_rate", marks=[needs_accelerator, needs_cargo, pytest.mark.soak]),
+        pytest.param("log", 19, "synced_append_to_raw", marks=[needs_accelerator, needs_cargo, pytest.mark.soak]),
         pytest.param("codecs", 23, "python_decode_to_struct", marks=[needs_accelerator, needs_cargo, pytest.mark.soak]),
     ],
 )

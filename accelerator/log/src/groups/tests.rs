@@ -85,7 +85,7 @@ fn only_one_member_may_commit_a_partition_and_the_group_settles() {
                 _ if now_ms >= client.stalled_until_ms
                     && client.act(&mut group, now_ms) == Err(Code::UnknownMemberId.into()) =>
                 {
-                    client.id.clear()
+                    client.id.clear();
                 }
                 _ => {}
             }

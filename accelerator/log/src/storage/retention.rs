@@ -12,10 +12,8 @@ impl Store {
     /// The first offset that the retention settings keep.
     pub(super) fn retained_from(&self, now_ms: i64) -> i64 {
         let is_expired = |segment: &Segment| {
-            // As in Kafka, age is that of the newest record. A missing or future time must not keep it for ever.
-            let is_plausible = (0..=segment.last_write_ms).contains(&segment.max_time_ms);
-            let time_ms = if is_plausible { segment.max_time_ms } else { segment.last_write_ms };
-            self.config.retention_ms.is_some_and(|limit| now_ms - time_ms > limit)
+            // Not by the records' times, which are often historical.
+            self.config.retention_ms.is_some_and(|limit| now_ms - segment.last_write_ms > limit)
         };
         let mut bytes: u64 = self.segments().map(|segment| segment.end.position).sum();
         let removable = self.segments().take_while(|segment| {

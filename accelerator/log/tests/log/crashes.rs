@@ -40,13 +40,20 @@ impl Model {
             }
             match random.below(10) {
                 0 => partition.sync().map(|()| self.durable_end = appended.end)?,
-                1 => log.commit_offsets("g", "", &[("t".into(), 0, Some(self.next))], 0).map(|()| self.committed = self.next)?,
+                1 => log
+                    .commit_offsets("g", "", &[("t".into(), 0, Some(self.next))], 0)
+                    .map(|()| self.committed = self.next)?,
                 2 => {
                     self.deleted_before = self.deleted_before.max(appended.end - random.below(12) as i64);
                     partition.delete_before(self.deleted_before.min(appended.end))?;
                 }
                 3 if log.topic("other").is_ok() => log.delete_topic("other")?,
-                3 => assert_eq!(log.create_topic("other", 1, BTreeMap::new())?.partitions[0].append(&batch([0], Producer::NONE), 0)?.offset, 0),
+                3 => assert_eq!(
+                    log.create_topic("other", 1, BTreeMap::new())?.partitions[0]
+                        .append(&batch([0], Producer::NONE), 0)?
+                        .offset,
+                    0
+                ),
                 4 => assert!(std::mem::replace(&mut self.producer_id, log.new_producer_id()?) < self.producer_id),
                 _ => {}
             }
@@ -86,7 +93,12 @@ fn acknowledged_records_survive_a_failure_at_every_step() {
                 }
                 disk.fail_after(calls);
                 let outcome = model.run(&disk, &options, &mut random, 3);
-                assert!(outcome.as_ref().map_or_else(|error| calls.is_some() && error.text.contains("simulated"), |()| true), "cut {cut}: {outcome:?}");
+                assert!(
+                    outcome
+                        .as_ref()
+                        .map_or_else(|error| calls.is_some() && error.text.contains("simulated"), |()| true),
+                    "cut {cut}: {outcome:?}"
+                );
             }
             assert_eq!(verify(&disk).unwrap().damage, [], "cut {cut}");
         }
@@ -126,7 +138,8 @@ fn offsets_survive_a_power_cut_at_every_step_of_a_compaction() {
     for cut in 0.. {
         let (disk, options) = (FaultyDisk::default(), options(&[]));
         let (log, _) = open(&disk, &options).unwrap();
-        log.commit_offsets("g", "", &(0..=1100).map(|offset| ("t".into(), 0, Some(offset))).collect::<Vec<_>>(), 0).unwrap();
+        log.commit_offsets("g", "", &(0..=1100).map(|offset| ("t".into(), 0, Some(offset))).collect::<Vec<_>>(), 0)
+            .unwrap();
         disk.fail_after(Some(cut));
         let is_done = log.clean(0).is_ok();
         disk.cut_power(&mut Random(cut));

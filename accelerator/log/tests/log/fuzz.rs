@@ -38,7 +38,8 @@ static ALLOCATOR: Watching = Watching;
 
 /// Encoded by Kafka's Java client, in `tests/integration/relay_accel/log/EveryVersion.java`.
 fn requests() -> Vec<Vec<u8>> {
-    let decode = |line: &str| (0..line.len()).step_by(2).map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap()).collect();
+    let decode =
+        |line: &str| (0..line.len()).step_by(2).map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap()).collect();
     include_str!("../requests.hex").lines().map(decode).collect()
 }
 
@@ -55,25 +56,35 @@ fn mutated(bytes: &[u8], intact: usize, random: &mut Random) -> Vec<u8> {
     [head, &tail].concat()
 }
 
-fn session() -> Session { Session::new(([127, 0, 0, 1], 1).into(), ([127, 0, 0, 1], 2).into()) }
+fn session() -> Session {
+    Session::new(([127, 0, 0, 1], 1).into(), ([127, 0, 0, 1], 2).into())
+}
 
 #[test]
 fn every_version_of_every_request() {
     let requests = requests();
     let covered: BTreeSet<_> = requests.iter().filter_map(|request| Reader::new(request).i32()).collect();
-    assert_eq!(covered, served_versions().flat_map(|(key, versions)| versions.map(move |version| i32::from(key) << 16 | i32::from(version))).collect());
+    assert_eq!(
+        covered,
+        served_versions()
+            .flat_map(|(key, versions)| versions.map(move |version| i32::from(key) << 16 | i32::from(version)))
+            .collect()
+    );
     for_each_seed(30, |seed| {
         let (disk, mut random, options) = (FaultyDisk::default(), Random(seed), options(&[("relay.sync", "none")]));
         let log = Arc::new(open(&disk, &options).unwrap().0);
         let broker = Arc::new(Broker::new(log.clone(), String::new(), vec![1, 2], true).unwrap());
         for (now_ms, request) in (0..).zip(requests.iter().cycle().take(10 * requests.len())) {
-            let mut turn = Turn { waker: Waker::noop(), pool: log.pool(), now_ms, is_hurried: random.chance(0.5), deadline_ms: 0 };
+            let mut turn =
+                Turn { waker: Waker::noop(), pool: log.pool(), now_ms, is_hurried: random.chance(0.5), deadline_ms: 0 };
             let response = match broker.handle(&mut session(), &mutated(request, 8, &mut random), now_ms) {
                 Some(Reply::Pending(mut poll)) => poll(&mut turn),
                 Some(Reply::Ready(response)) => Poll::Ready(Some(response)),
                 None => continue,
             };
-            if let Poll::Ready(Some(parts)) = response && let Some(first) = parts.first() {
+            if let Poll::Ready(Some(parts)) = response
+                && let Some(first) = parts.first()
+            {
                 assert_eq!(first[4..8], request[4..8]);
             }
         }
@@ -88,7 +99,12 @@ fn batches_with_a_valid_checksum() {
         let (mut random, mut builder) = (Random(seed), BatchBuilder::default());
         let (_, partition) = open(&FaultyDisk::default(), &options(&[("relay.sync", "none")])).unwrap();
         for _ in 0..3 {
-            builder.push(&Record { key: Some(b"k"), value: Some(&[7; 20]), headers: &encode_headers([("h", None)].into_iter()), ..Record::default() });
+            builder.push(&Record {
+                key: Some(b"k"),
+                value: Some(&[7; 20]),
+                headers: &encode_headers([("h", None)].into_iter()),
+                ..Record::default()
+            });
         }
         let codec = Compression::named(["none", "gzip", "snappy", "lz4", "zstd"][seed as usize % 5]).unwrap();
         let (valid, mut count) = (builder.build(codec, Producer::NONE).unwrap(), 0);
@@ -116,11 +132,21 @@ fn no_request_is_served_without_the_secret() {
     for request in requests.iter().filter(|request| ![17, 18, 36].contains(&request[1])).cycle().take(5000) {
         let (mechanism, first) = random.pick(&[("PLAIN", "\0user\0expired"), ("SCRAM-SHA-512", "n,,n=user,r=abc")]);
         let (mut session, mut token) = (session(), first.to_owned());
-        broker.handle(&mut session, &Writer::encode(|w| w.i16(17).i16(1).i32(0).string("").string(mechanism)), 0).unwrap();
+        broker
+            .handle(&mut session, &Writer::encode(|w| w.i16(17).i16(1).i32(0).string("").string(mechanism)), 0)
+            .unwrap();
         for _ in 0..random.below(3) {
             let sent = if random.chance(0.5) { mutated(token.as_bytes(), 0, &mut random) } else { token.into() };
-            let Some(Reply::Ready(answer)) = broker.handle(&mut session, &Writer::encode(|w| w.i16(36).i16(0).i32(0).string("").bytes(&sent)), 0) else { panic!("no answer") };
-            token = format!("c=biws,{},p={}==", String::from_utf8_lossy(&answer[0][16..]).split(',').next().unwrap(), "A".repeat(86));
+            let Some(Reply::Ready(answer)) =
+                broker.handle(&mut session, &Writer::encode(|w| w.i16(36).i16(0).i32(0).string("").bytes(&sent)), 0)
+            else {
+                panic!("no answer")
+            };
+            token = format!(
+                "c=biws,{},p={}==",
+                String::from_utf8_lossy(&answer[0][16..]).split(',').next().unwrap(),
+                "A".repeat(86)
+            );
         }
         assert!(broker.handle(&mut session, request, 0).is_none());
     }

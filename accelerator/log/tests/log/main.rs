@@ -34,7 +34,9 @@ fn batch(numbers: impl IntoIterator<Item = i64>, producer: Producer) -> Vec<u8> 
     builder.build(Compression::None, producer).unwrap()
 }
 
-fn producer(sequence: i32) -> Producer { Producer { id: 1, epoch: 0, sequence } }
+fn producer(sequence: i32) -> Producer {
+    Producer { id: 1, epoch: 0, sequence }
+}
 
 /// The numbers by offset.
 fn contents(partition: &Partition) -> Result<BTreeMap<i64, i64>> {

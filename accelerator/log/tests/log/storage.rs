@@ -19,9 +19,15 @@ fn offsets_and_unordered_times_are_found_in_every_cache_mode() {
             }
             for _ in 0..100 {
                 let (offset, time_ms, mut first) = (random.below(end) as i64, random.below(end + 600) as i64, None);
-                for_each_record(&partition.read(offset, 0, log.pool()).unwrap(), offset, |record| first = first.or(Some(record.time_ms))).unwrap();
+                for_each_record(&partition.read(offset, 0, log.pool()).unwrap(), offset, |record| {
+                    first = first.or(Some(record.time_ms));
+                })
+                .unwrap();
                 assert_eq!(first, Some(times[offset as usize]));
-                assert_eq!(partition.find_time(time_ms).unwrap(), (0..end as i64).zip(times.clone()).find(|(_, time)| *time >= time_ms));
+                assert_eq!(
+                    partition.find_time(time_ms).unwrap(),
+                    (0..end as i64).zip(times.clone()).find(|(_, time)| *time >= time_ms)
+                );
             }
         }
     }
@@ -32,7 +38,7 @@ fn retention_by_time_removes_whole_segments_and_offsets_keep_counting() {
     let (disk, options) = (FaultyDisk::default(), options(&[("segment.ms", "10"), ("retention.ms", "100")]));
     let (log, partition) = open(&disk, &options).unwrap();
     for now_ms in 0..30 {
-        partition.commit(partition.append(&batch([now_ms], Producer::NONE), now_ms).unwrap().end).unwrap();
+        partition.commit(partition.append(&batch([0], Producer::NONE), now_ms).unwrap().end).unwrap();
     }
     for (now_ms, start) in [(109, 0), (110, 10), (129, 20), (130, 30)] {
         log.clean(now_ms).unwrap();
@@ -54,7 +60,12 @@ fn an_interval_topic_is_durable_once_its_interval_has_passed() {
 #[test]
 fn sequence_numbers_follow_kafkas_rules() {
     let (_, partition) = open(&FaultyDisk::default(), &options(&[])).unwrap();
-    let send = |epoch, sequence| partition.append(&batch([0], Producer { id: 1, epoch, sequence }), 0).map(|at| at.offset).map_err(|error| error.code);
+    let send = |epoch, sequence| {
+        partition
+            .append(&batch([0], Producer { id: 1, epoch, sequence }), 0)
+            .map(|at| at.offset)
+            .map_err(|error| error.code)
+    };
     for (offset, sequence) in (0..).zip([i32::MAX, 0, 1, 2, 3, 4]) {
         assert_eq!(send(0, sequence), Ok(offset));
     }
@@ -70,7 +81,8 @@ fn sequence_numbers_follow_kafkas_rules() {
 fn a_batch_cannot_overtake_one_that_a_full_disk_refused() {
     let disk = FaultyDisk::default();
     let (_, partition) = open(&disk, &options(&[("relay.sync", "none")])).unwrap();
-    let send = |number: i32| partition.append(&batch([number.into()], producer(number)), 0).err().map(|error| error.code);
+    let send =
+        |number: i32| partition.append(&batch([number.into()], producer(number)), 0).err().map(|error| error.code);
     disk.set_full(true);
     assert_eq!(send(0), Some(Code::Storage));
     disk.set_full(false);
@@ -83,7 +95,8 @@ fn ids_are_remembered_across_a_restart_within_count_and_age() {
     let stored = |partition: &Partition, ids: &[u8], now_ms| {
         let mut builder = BatchBuilder::default();
         for id in ids.chunks(1) {
-            builder.push(&Record { headers: &encode_headers([("relay.id", Some(id))].into_iter()), ..Record::default() });
+            builder
+                .push(&Record { headers: &encode_headers([("relay.id", Some(id))].into_iter()), ..Record::default() });
         }
         let appended = partition.append(&builder.build(Compression::Lz4, Producer::NONE).unwrap(), now_ms).unwrap();
         appended.end - appended.offset

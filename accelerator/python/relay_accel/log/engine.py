@@ -13,6 +13,7 @@ from relay_accel._log import BatchBuilder, LogHandle, Records, ServerHandle
 from relay_accel._native import StorageError
 from relay_accel.log.backend import GroupInfo, MemberInfo, PartitionInfo, TopicInfo, TopicPartition
 from relay_accel.log.errors import invalid
+from relay_accel.log.publisher import flush_publishers
 from relay_accel.log.server import Server, ServerOptions, User
 
 __all__ = ["Log"]
@@ -60,10 +61,13 @@ class Log:
         self.close()
 
     def close(self) -> None:
-        """Stop the servers, sync everything and release the folder. Close publishers first."""
+        """Stop the servers, store queued messages, sync everything and release the folder."""
         while self._servers:
             self._servers.pop().close()
-        self._handle.close()
+        try:
+            flush_publishers(self)
+        finally:
+            self._handle.close()
 
     def serve(self, options: ServerOptions | None = None, *, users: Mapping[str, User] | None = None) -> Server:
         """Serve Kafka's protocol on background threads. With ``users``, clients must log in."""

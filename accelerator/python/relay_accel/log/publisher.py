@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import atexit
 import logging
+import os
 import threading
 import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import ExitStack
 from functools import partial
 from typing import Any, Literal, NamedTuple, Self
 
@@ -17,11 +20,14 @@ from relay_accel.log.errors import invalid
 from relay_accel.log.headers import HeaderValue, Typed, encode
 from relay_accel.log.messages import Message
 
-__all__ = ["Publisher", "Receipt"]
+__all__ = ["Publisher", "Receipt", "flush_publishers"]
 
 _LOG = logging.getLogger("relay_accel.log")
 _BULK_BYTES = 1 << 20
 _RETRY_S = 1.0
+_LINGERING: set[Publisher] = set()
+"""The publishers that may have queued messages. A forked child must not store its parent's."""
+os.register_at_fork(after_in_child=_LINGERING.clear)
 Value = bytes | bytearray | memoryview | None
 
 
@@ -61,7 +67,7 @@ class Publisher:
             raise invalid(f"expected a linger of 0 to 86400 s and positive batch_bytes, got {linger} and {batch_bytes}")
         BatchBuilder().build(compression)  # Refuses an unknown codec before any message is accepted.
         described = log.topic(topic)
-        self._log, self._topic, self._partitions = log, topic, len(described.partitions)
+        self.log, self._topic, self._partitions = log, topic, len(described.partitions)
         # Compression can enlarge random data.
         limit = int(described.settings.get("max.message.bytes", _BULK_BYTES)) * 7 // 8
         self._batch_bytes, self._bulk_bytes = min(batch_bytes, limit) if linger else 0, min(_BULK_BYTES, limit)
@@ -69,7 +75,6 @@ class Publisher:
         self._pending: defaultdict[int, BatchBuilder] = defaultdict(BatchBuilder)
         self._turn = self._messages = self._batches = self._bytes = 0
         self._lock, self._closed = threading.Lock(), threading.Event()
-        self._flusher: threading.Thread | None = None
 
     def __enter__(self) -> Self:
         return self
@@ -143,6 +148,7 @@ class Publisher:
         """Flush, and refuse further messages."""
         self._closed.set()
         self.flush()
+        _LINGERING.discard(self)
 
     def _choose(self, key: bytes | None, partition: int | None) -> int:
         if self._closed.is_set():
@@ -172,13 +178,13 @@ class Publisher:
                     self._store(index, batch)
                 finally:
                     batch.clear()
-            elif self._flusher is None:
-                self._flusher = threading.Thread(target=self._flush_later, name="log-publisher", daemon=True)
-                self._flusher.start()
+            elif self not in _LINGERING:
+                threading.Thread(target=self._flush_later, name="log-publisher", daemon=True).start()
+                _LINGERING.add(self)
 
     def _store(self, index: int, batch: BatchBuilder) -> tuple[int, int]:
         count, size = len(batch), batch.nbytes
-        offsets = self._log.append(self._topic, index, batch, self._compression if size >= self._threshold else "none")
+        offsets = self.log.append(self._topic, index, batch, self._compression if size >= self._threshold else "none")
         batch.clear()
         self._messages += count
         self._batches += 1
@@ -197,7 +203,7 @@ class Publisher:
         while not self._closed.wait(pause):
             with self._lock:
                 if not any(self._pending.values()):
-                    self._flusher = None
+                    _LINGERING.discard(self)
                     return
                 try:
                     self._flush()
@@ -206,6 +212,15 @@ class Publisher:
                     if pause == self._linger:
                         _LOG.warning("messages for %s stay queued: %s", self._topic, error)
                     pause = self._linger + _RETRY_S
+
+
+@atexit.register
+def flush_publishers(log: Backend | None = None) -> None:
+    """Store what unclosed publishers have queued for one log, or for all."""
+    with ExitStack() as each:
+        for publisher in _LINGERING.copy():
+            if log is None or publisher.log is log:
+                each.callback(publisher.close)
 
 
 def _source(values: Any, batch: BatchBuilder) -> tuple[int, Callable[[int, bytes | None, int], int]]:

@@ -1,8 +1,12 @@
 """Publishers and subscribers on a log in the same process."""
 
+import re
 import struct
+import subprocess
+import sys
 import zlib
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pyarrow as pa
 import pytest
@@ -205,3 +209,19 @@ def test_a_folder_has_one_owner_and_wrong_names_and_settings_are_refused(log, tm
         with pytest.raises(ArgumentError, match="expected"):
             log.create_topic(**{"name": "x"} | wrong)
     assert [topic.name for topic in log.topics()] == ["t"]
+
+
+@pytest.mark.parametrize("ending", ["log.close()", "pass"])
+def test_queued_messages_are_stored_when_the_log_closes_or_the_program_ends(log, tmp_path, ending):
+    log.close()
+    program = "from relay_accel.log import *; log = Log('log'); Publisher(log, 't', linger=3600).publish(b'x'); "
+    subprocess.run([sys.executable, "-c", program + ending], cwd=tmp_path, check=True)
+    assert verify(tmp_path / "log").records == 1
+
+
+def test_the_manuals_example_prints_what_it_shows(tmp_path, monkeypatch, capsys):
+    page = (Path(__file__).parents[4] / "docs/eventlog.md").read_text()
+    code, output = re.search(r"```python\n(.*?)```.*?```text\n(.*?)```", page, re.DOTALL).groups()
+    monkeypatch.chdir(tmp_path)
+    exec(code, {})
+    assert capsys.readouterr().out == output

@@ -4,7 +4,7 @@ import itertools
 import random
 import subprocess
 import urllib.request
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -167,7 +167,7 @@ def test_each_request_needs_its_permission(guarded):
         admin.delete_consumer_groups(["foreign"]),
     ):
         with pytest.raises(KafkaException, match="AUTHORIZATION_FAILED"):
-            futures.popitem()[1].result()
+            next(iter(futures.values())).result()
     root.create_topics([NewTopic("by-root")])["by-root"].result()
     with closing(Consumer(login("alice") | {"group.id": "g", "auto.offset.reset": "earliest"})) as consumer:
         consumer.subscribe(["own.inbox"])
@@ -184,7 +184,11 @@ def test_a_change_of_permissions_or_password_reaches_open_connections(guarded):
         consumer.assign([TopicPartition("own.inbox", 0, 0)])
         assert KafkaError.TOPIC_AUTHORIZATION_FAILED in (consumer.poll(60).error().code() for _ in range(3))
     keys.set_password("bob", "another password")
-    wait_until(
-        lambda: producer.produce("own.inbox", b"") or (producer.poll(0.1) and KafkaError._AUTHENTICATION in errors),
-        what="the login to end",
-    )
+
+    def is_refused():
+        with suppress(KafkaException):
+            producer.list_topics(timeout=0.2)
+        producer.poll(0)
+        return KafkaError._AUTHENTICATION in errors
+
+    wait_until(is_refused, what="the login to end")

@@ -137,7 +137,7 @@ def test_a_bad_batch_gets_kafkas_error_code(log, server):
     with connect(server) as connection:
         for records, code in cases:
             connection.sendall(produce(records))
-            assert struct.unpack_from(">h", response(connection), 15) == (code,)
+            assert struct.unpack_from(">h", response(connection), 19) == (code,)
     assert log.topic("t").partitions[0].end == 1
 
 
@@ -149,7 +149,7 @@ def test_a_waiting_fetch_ends_with_enough_records_or_with_the_next_request(log, 
         for value in (b"small", bytes(500)):
             Publisher(log, "t").publish_batch([value])
         answer = response(connection)
-        assert struct.unpack_from(">q", answer, 21) == (2,)
+        assert struct.unpack_from(">q", answer, 25) == (2,)
         assert answer.endswith(b"small\0")
 
 
@@ -178,10 +178,10 @@ def test_a_stalled_request_gives_the_pool_up_and_idle_connections_are_closed(log
         stalled.sendall(request[:50_000])
         wait_until(lambda: server.pool_bytes >= 1 << 20, what="the pool to be used up")
         waiting.sendall(request)
-        assert struct.unpack_from(">hq", response(waiting), 15) == (0, 0)
+        assert struct.unpack_from(">hq", response(waiting), 19) == (0, 0)
         assert response(stalled) == response(idle) == b""
 
 
 def test_beyond_loopback_a_server_needs_users(log):
     with pytest.raises(ArgumentError, match="expected users"):
-        log.serve(ServerOptions(host="0.0.0.0", port=0))  # noqa: S104 - refused before it is bound
+        log.serve(ServerOptions(host="0.0.0.0", port=0))
