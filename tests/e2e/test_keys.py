@@ -18,13 +18,8 @@ from tests.support.processes import wait_until
 HOST = "127.0.0.2"
 
 
-@pytest.mark.parametrize(
-    "arguments",
-    [
-        pytest.param(("--event-log", "embedded"), id="one"),
-        pytest.param(("--managers", "3"), id="three", marks=pytest.mark.soak),
-    ],
-)
+@pytest.mark.soak
+@pytest.mark.parametrize("arguments", [("--event-log", "embedded"), ("--managers", "3")], ids=" ".join)
 def test_a_user_with_only_a_key_file(tmp_path, arguments):
     accelerator()
     data, key = tmp_path / "data", tmp_path / "alice.key"
