@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import itertools
 import os
+import select
 import statistics
 import sys
 import tempfile
 import time
+from collections import deque
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
@@ -35,7 +37,7 @@ _TICKER, _START_NS = "BTC/USDT.BINANCE", 1_700_000_040 * 10**9
 _TRADE = market_pb2.Tick(ticker=_TICKER, trade_id="4210994121", timestamp=_START_NS, price=4_213_000, amount=150_000)
 _TICK = (f"{_TICKER}|tick".encode(), *encode(_TRADE))
 _PEER = [sys.executable, "-m", "benchmarks.keys"]
-_TICKS_PER_SECOND, _TICKS_PER_REQUEST = 250, 2
+_TICKS_PER_SECOND, _TICKS_PER_REQUEST = 500, 4
 
 
 def run(*, quick: bool) -> Report:
@@ -48,7 +50,7 @@ def run(*, quick: bool) -> Report:
     )
     with tempfile.TemporaryDirectory() as name, ExitStack() as opened:
         bench = _Bench(Path(name), opened)
-        for subscribers, count in ({2: 1_000} if quick else {1: 50_000, 10: 10_000, 100: 1_500}).items():
+        for subscribers, count in ({2: 1_000} if quick else {1: 30_000, 10: 6_000, 100: 800}).items():
             bench.fan_out(report, subscribers, count, rounds=1 if quick else 5)
         bench.isolation(report, seconds=1 if quick else 4, rounds=1 if quick else 3)
     report.notes["reading"] = (
@@ -155,17 +157,24 @@ class _Bench:
     def _measure(self, pub: Socket, sub: Socket, dealer: Socket, count: int, latencies: dict[str, Latency]) -> None:
         """Latency counts from the scheduled time, so a stall is charged to every message that it holds up."""
         query = encode(request_pb2.RequestStatusQuery(request_id=new_id(self._key.mark)))
-        started_ns = time.monotonic_ns()
-        for number in range(count):
-            due_ns = started_ns + number * 10**9 // _TICKS_PER_SECOND
-            time.sleep(max(0, due_ns - time.monotonic_ns()) / 1e9)
-            send(pub, _TICK)
-            sub.recv_multipart()
-            latencies["tick"].record_ns(time.monotonic_ns() - due_ns)
-            if number % _TICKS_PER_REQUEST == 0:
-                send(dealer, query)
-                dealer.recv_multipart()
-                latencies["request"].record_ns(time.monotonic_ns() - due_ns)
+        waiting: dict[Socket, deque[int]] = {sub: deque(), dealer: deque()}
+        started_ns, sent = time.monotonic_ns(), 0
+        while sent < count or any(waiting.values()):
+            due_ns = started_ns + sent * 10**9 // _TICKS_PER_SECOND
+            left_s = (due_ns - time.monotonic_ns()) / 1e9 if sent < count else 60
+            if left_s <= 0:
+                send(pub, _TICK)
+                waiting[sub].append(due_ns)
+                if sent % _TICKS_PER_REQUEST == 0:
+                    send(dealer, query)
+                    waiting[dealer].append(due_ns)
+                sent += 1
+            # ZeroMQ's own poll rounds to milliseconds, which would be added to every latency.
+            elif not select.select([sub.FD, dealer.FD], [], [], left_s)[0] and sent == count:
+                raise TimeoutError("a tick or a reply was lost")
+            for socket, what in ((sub, "tick"), (dealer, "request")):
+                while receive(socket) is not None:
+                    latencies[what].record_ns(time.monotonic_ns() - waiting[socket].popleft())
 
 
 def _proxy(key: KeyFile, incoming: str, outgoing: str) -> None:
