@@ -6,12 +6,12 @@ ARGS ?=
 DIST ?= dist
 READY := $(VENV)/.ready
 SOURCES := $(wildcard proto/relay/protocol/v1/*.proto) proto/hatch_build.py pyproject.toml clients/python/pyproject.toml requirements.lock \
-	accelerator/pyproject.toml accelerator/Cargo.lock $(shell find accelerator/*/src -name "*.rs")
+	accelerator/pyproject.toml accelerator/Cargo.lock $(shell find accelerator/*/src -name "*.rs" -not -path "*/tunnel/*")
 
 # uv installs no bytecode. Without a cache, every process would compile its imports again, which takes seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: up down test quick docs dist accelerator install-test check format wheel bench soak fuzz compose-test lock jars clean help
+.PHONY: up down test quick docs dist accelerator tunnel install-test check format wheel bench soak fuzz compose-test lock jars clean help
 
 help:            ## show these targets
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -33,6 +33,10 @@ check: $(READY)  ## style, types, import layers; changes nothing
 
 accelerator: $(READY) ## build the accelerator, for example after installing Rust
 	@MATURIN_NO_INSTALL_RUST=1 $(BIN)/uv pip install -q --python $(BIN)/python --no-deps --no-build-isolation -e accelerator
+
+tunnel: $(READY) ## build relay-tunnel, which the event log needs for its TLS port and QUIC
+	@cd accelerator/tunnel && cargo build --release --locked --target-dir target
+	@install accelerator/tunnel/target/release/relay-tunnel $(BIN)
 
 docs: $(READY)   ## regenerate docs/settings.md and docs/commands.md
 	@$(BIN)/python docs/generate.py

@@ -5,6 +5,7 @@ from relay_accel.log.engine import Log
 from relay_accel.log.headers import Kind, Typed
 from relay_accel.log.messages import Message, MessageBatch
 from relay_accel.log.publisher import Publisher, Receipt
+from relay_accel.log.remote import RemoteLog
 from relay_accel.log.server import Permission, Scram, Server, ServerOptions, User
 from relay_accel.log.subscriber import Subscriber
 from relay_accel.log.verification import Damage, Verification, verify
@@ -22,6 +23,7 @@ __all__ = [
     "Permission",
     "Publisher",
     "Receipt",
+    "RemoteLog",
     "Scram",
     "Server",
     "ServerOptions",

@@ -54,6 +54,9 @@ class Backend(Protocol):
     def topic(self, name: str) -> TopicInfo:
         """Describe a topic."""
 
+    def partition_count(self, topic: str) -> int:
+        """Return how many partitions a topic has."""
+
     def append(self, topic: str, partition: int, batch: BatchBuilder, compression: str) -> tuple[int, int]:
         """Store a batch as durably as the topic demands, and return its first offset and the one after its last."""
 

@@ -16,13 +16,14 @@ from relay_accel.log.errors import invalid
 from relay_accel.log.publisher import flush_publishers
 from relay_accel.log.server import Server, ServerOptions, User
 
-__all__ = ["Log"]
+__all__ = ["Log", "Settings", "as_text"]
 
 _LOG = logging.getLogger("relay_accel.log")
 Settings = Mapping[str, str | int]
 
 
-def _as_text(settings: Settings | None) -> dict[str, str]:
+def as_text(settings: Settings | None) -> dict[str, str]:
+    """Return topic settings as Kafka writes them."""
     return {
         name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in (settings or {}).items()
     }
@@ -51,7 +52,7 @@ class Log:
     ) -> None:
         if not 0 < cleanup_interval < 1e9:
             raise invalid(f"expected a positive cleanup_interval in seconds, got {cleanup_interval}")
-        self._handle = LogHandle(folder, _as_text(topic_defaults), index_cache, int(cleanup_interval * 1000))
+        self._handle = LogHandle(folder, as_text(topic_defaults), index_cache, int(cleanup_interval * 1000))
         self._servers: list[Server] = []
 
     def __enter__(self) -> Self:
@@ -81,7 +82,7 @@ class Log:
     ) -> None:
         """Create a topic. A name of the form ``stream.topic`` puts it in a stream."""
         try:
-            self._handle.create_topic(name, partitions, _as_text(settings))
+            self._handle.create_topic(name, partitions, as_text(settings))
         except StorageError as error:
             if not (exist_ok and error.code == "ALREADY_EXISTS"):
                 raise
@@ -89,7 +90,7 @@ class Log:
     def update_topic(self, name: str, *, partitions: int | None = None, settings: Settings | None = None) -> None:
         """Change the given settings, or raise the number of partitions."""
         if settings:
-            self._handle.configure_topic(name, _as_text(settings))
+            self._handle.configure_topic(name, as_text(settings))
         if partitions is not None:
             self._handle.grow_topic(name, partitions)
 
@@ -153,6 +154,10 @@ class Log:
     def take_events(self) -> list[tuple[str, str]]:
         """Return the name and detail of what happened since the last call, such as ``damage_found``."""
         return self._handle.take_events()
+
+    def partition_count(self, topic: str) -> int:
+        """See :meth:`Backend.partition_count`."""
+        return len(self.segments(topic))
 
     def append(self, topic: str, partition: int, batch: BatchBuilder, compression: str) -> tuple[int, int]:
         """See :meth:`Backend.append`."""

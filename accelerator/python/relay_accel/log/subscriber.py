@@ -196,7 +196,7 @@ class Subscriber:
 
     def _refresh(self, topics: list[str]) -> None:
         if self._group is None:
-            assigned = {topic: list(range(len(self._log.topic(topic).partitions))) for topic in topics}
+            assigned = {topic: list(range(self._log.partition_count(topic))) for topic in topics}
         else:
             assigned = self._log.poll_group(self._group, self._member, topics)
         places = {(topic, index) for topic, indexes in assigned.items() for index in indexes}
