@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 import threading
 from contextlib import ExitStack
-from dataclasses import fields
+from dataclasses import fields, replace
 
 import structlog
 
@@ -54,7 +54,7 @@ def run_log_server(settings: EventLogSettings, *, parent_pid: int | None = None)
 
 def _open_keys(settings: EventLogSettings) -> KeysFolder | None:
     keys = settings.open_keys()
-    for host in (settings.host, settings.status_address):
+    for host in (settings.host, settings.transport_host, settings.status_address):
         if keys is None and not (settings.trusted_network or host == "localhost" or is_loopback(host)):
             raise SettingsError(
                 f"expected keys for {host!r}, which other machines can reach; run `relay keys init` and "
@@ -77,10 +77,20 @@ def _run(settings: EventLogSettings, stopping: threading.Event, opened: ExitStac
     )
     options = ServerOptions(**{field.name: getattr(settings, field.name) for field in fields(ServerOptions)})
     server = log.serve(options, users=log_users(table) if table else None)
+    servers, transports = [server], None
+    if settings.transport_ports:
+        # Imported on demand: asyncio and TLS would lengthen every start.
+        from relay.logserver.transports.running import Transports
+
+        # A server of their own tells Kafka clients the TLS address, and keeps its limits apart from the platform's.
+        inner = replace(options, host="127.0.0.1", port=0, shards="auto")
+        inner = replace(inner, advertised_host=settings.server_names[0], advertised_port=settings.tls_port)
+        servers.append(log.serve(inner, users=log_users(table) if table else None))
+        transports = Transports(settings, servers[1].ports[0], keys, opened)
     counters, shared = new_counters("eventlog", shared_memory=settings.shared_memory)
     if shared is not None:
         opened.callback(shared.close)
-    _report(log, server, counters, keys)
+    _report(log, servers, counters, keys)
     status = StatusServer(
         address=settings.status_address,
         hosts=settings.status_hosts,
@@ -92,13 +102,21 @@ def _run(settings: EventLogSettings, stopping: threading.Event, opened: ExitStac
     )
     opened.callback(status.close)
     _LOG.info("eventlog_started", address=server.address, shards=len(server.ports), folder=str(settings.folder))
-    while server.is_running and not stopping.wait(_TURN_S):
+    while (
+        all(part.is_running for part in servers)
+        and (not transports or transports.is_running)
+        and not stopping.wait(_TURN_S)
+    ):
         if keys is not None and keys.table() is not table:
-            server.set_users(log_users(table := keys.table()))
-        _report(log, server, counters, keys)
-    _report(log, server, counters, keys)
+            table = keys.table()
+            for one in servers:
+                one.set_users(log_users(table))
+        for name, value in transports.stats().items() if transports else ():
+            counters.set(f"eventlog.{name}", value)
+        _report(log, servers, counters, keys)
+    _report(log, servers, counters, keys)
     if not stopping.is_set():
-        raise StorageError("a shard of the log server has stopped; start the server again")
+        raise StorageError("a shard or a transport of the log server has stopped; start the server again")
 
 
 def _status(log: Log, server: Server) -> dict[str, object]:
@@ -106,10 +124,12 @@ def _status(log: Log, server: Server) -> dict[str, object]:
     return {"ready": server.is_running, "ports": server.ports, "clients": server.clients(), "topics": topics}
 
 
-def _report(log: Log, server: Server, counters: Counters, keys: KeysFolder | None) -> None:
-    for name, value in (
-        log.stats() | {"connections_open": len(server.clients()), "pool_bytes": server.pool_bytes}
-    ).items():
+def _report(log: Log, servers: list[Server], counters: Counters, keys: KeysFolder | None) -> None:
+    gauges = {
+        "connections_open": sum(len(server.clients()) for server in servers),
+        "pool_bytes": sum(server.pool_bytes for server in servers),
+    }
+    for name, value in (log.stats() | gauges).items():
         counters.set("eventlog." + name.replace("_", "."), value)
     for event, detail in log.take_events():
         (_LOG.info if event == "login_succeeded" else _LOG.warning)(event, detail=detail)

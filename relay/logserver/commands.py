@@ -1,0 +1,248 @@
+"""``relay log``."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from functools import wraps
+from itertools import islice
+from os import fsencode
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from relay.errors import PeerError, RetryableError, SettingsError, StorageError
+from relay.logserver.cli import require_accelerator
+
+if TYPE_CHECKING:
+    from relay_accel.log import Log, Message, RemoteLog, Subscriber
+
+__all__ = ["command"]
+
+_LINE_BYTES_MAX = 96 << 20
+_json = click.option("--json", "as_json", is_flag=True, help="Print one JSON object a line.")
+
+
+@click.group("log")
+def command() -> None:
+    """Create, fill, read and check topics of the embedded event log."""
+
+
+@contextmanager
+def _reported() -> Iterator[None]:
+    require_accelerator()
+    from relay_accel import AccelError
+
+    try:
+        yield
+    except BrokenPipeError:
+        raise
+    except ConnectionError as error:
+        raise RetryableError(
+            f"{error}; start `relay eventlog`, or give --server or --data", code="UNAVAILABLE"
+        ) from error
+    except AccelError as error:
+        if error.code in ("DAMAGED", "LOCK_BUSY", "NO_SPACE", "SYSTEM"):
+            advice = "; reach a running server with --server" if error.code == "LOCK_BUSY" else ""
+            raise StorageError(f"{error}{advice}") from error
+        kind = SettingsError if error.code in ("INVALID_ARGUMENT", "NOT_INSTALLED") else PeerError
+        raise kind(str(error), code=error.code) from error
+
+
+def _require_log(folder: Path) -> None:
+    if not (folder / "catalog").is_dir():
+        raise SettingsError(f"expected the folder of a log, but {folder} holds none")
+
+
+def _with_log(function: Callable[..., None]) -> Callable[..., None]:
+    @click.option("--server", envvar="EVENTLOG_URL", show_envvar=True, help="Its URL.  [default: 127.0.0.1:9092]")
+    @click.option("--user", help="Log in, and ask for the password.")
+    @click.option("--data", type=click.Path(path_type=Path), help="Open this folder instead of connecting to a server.")
+    @wraps(function)
+    def run(server: str | None, user: str | None, data: Path | None, **arguments: Any) -> None:
+        with _reported():
+            from relay_accel.log import Log, RemoteLog
+
+            if data and function.__name__ != "create":
+                _require_log(data)
+            password = click.prompt("Password", hide_input=True, err=True) if user else None
+            # The server's retention defaults are not known here, so nothing may expire by ours.
+            with (
+                Log(data, topic_defaults={"retention.ms": -1})
+                if data
+                else RemoteLog(server or "127.0.0.1:9092", user=user, password=password)
+            ) as log:
+                function(log, **arguments)
+
+    return run
+
+
+def _pairs(_: object, __: object, given: Sequence[str]) -> dict[str, str]:
+    if any("=" not in pair for pair in given):
+        raise click.BadParameter("expected NAME=VALUE")
+    return dict(pair.split("=", 1) for pair in given)
+
+
+def _printable(text: str) -> str:
+    return "".join(letter if letter.isprintable() else repr(letter)[1:-1] for letter in text)
+
+
+def _show(columns: Sequence[str], rows: Iterable[Sequence[object]], as_json: bool) -> None:
+    if as_json:
+        for row in rows:
+            click.echo(json.dumps(dict(zip(columns, row, strict=True))))
+        return
+    lines = [["-" if cell is None else _printable(str(cell)) for cell in row] for row in (columns, *rows)]
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    for line in lines:
+        click.echo("  ".join(map(str.ljust, line, widths)).rstrip())
+
+
+@command.command()
+@click.argument("topic")
+@click.option("--partitions", type=click.IntRange(1, 1000), default=1, show_default=True, help="How many.")
+@click.option("--set", "settings", multiple=True, callback=_pairs, metavar="NAME=VALUE", help="A topic setting.")
+@_with_log
+def create(log: Log | RemoteLog, topic: str, partitions: int, settings: dict[str, str]) -> None:
+    """Create a topic."""
+    log.create_topic(topic, partitions=partitions, settings=settings)
+
+
+@command.command()
+@click.argument("topic")
+@click.confirmation_option(prompt="Delete the topic and all its messages?")
+@_with_log
+def delete(log: Log | RemoteLog, topic: str) -> None:
+    """Delete a topic and its messages."""
+    log.delete_topic(topic)
+
+
+@command.command("list")
+@click.option("--stream", help="Only the topics of this stream.")
+@_json
+@_with_log
+def list_topics(log: Log | RemoteLog, stream: str | None, as_json: bool) -> None:
+    """List the partitions of all topics, with their first and next offsets."""
+    rows = [(t.name, n, p.start, p.end) for t in log.topics(stream=stream) for n, p in enumerate(t.partitions)]
+    _show(("topic", "partition", "start", "end"), rows, as_json)
+
+
+@command.command()
+@click.argument("topic")
+@click.argument("messages", nargs=-1)
+@click.option("--key", help="The messages' key, which chooses their partition.")
+@click.option("--partition", type=int, help="Write to this partition.")
+@click.option("--header", "headers", multiple=True, callback=_pairs, metavar="NAME=VALUE", help="A message header.")
+@_with_log
+def append(log: Log | RemoteLog, topic: str, messages: Sequence[str], key: str | None, **options: Any) -> None:
+    """Append MESSAGES, or else each line of standard input."""
+    from relay_accel.log import Publisher
+
+    lines = (line.removesuffix(b"\n") for line in iter(lambda: sys.stdin.buffer.readline(_LINE_BYTES_MAX), b""))
+    publisher = Publisher(log, topic)
+    try:
+        with publisher:
+            for value in map(fsencode, messages) if messages else lines:
+                publisher.publish(value, key=None if key is None else fsencode(key), **options)
+    finally:
+        click.echo(f"stored {publisher.stats()['messages']}", err=True)
+
+
+@command.command()
+@click.argument("topic")
+@click.option("--from", "start", help="first, end, an offset, -N for the last N, or an ISO time.  [default: -10]")
+@click.option("--group", help="Continue from this group's offsets, and commit what is printed.")
+@click.option("--count", type=click.IntRange(0, 1 << 62), help="Stop after this many messages.")
+@click.option("--follow", "-f", is_flag=True, help="Wait for new messages.")
+@_json
+@_with_log
+def tail(
+    log: Log | RemoteLog,
+    topic: str,
+    start: str | None,
+    group: str | None,
+    count: int | None,
+    follow: bool,
+    as_json: bool,
+) -> None:
+    """Print the messages of each partition of a topic."""
+    from relay.logserver.transports.http_api import message_json
+    from relay_accel.log import Subscriber
+
+    if group and start:
+        raise click.UsageError("a group continues from its offsets; give either --group or --from")
+    auto_commit: Any = "after" if group else "off"
+    with Subscriber(log, topic, group=group, auto_commit=auto_commit, commit_every=1000, commit_interval=0.5) as reader:
+        if not group:
+            _seek(reader, start or "-10")
+        ends = [partition.end for partition in log.topic(topic).partitions]
+        for message in islice(reader if follow else _until(reader, ends), count):
+            if as_json:
+                click.echo(json.dumps(message_json(message)))
+            else:
+                value = message.value or b""
+                click.echo(_printable(value.decode(errors="backslashreplace")) if sys.stdout.isatty() else value)
+
+
+def _seek(reader: Subscriber, start: Any) -> None:
+    try:
+        if start in ("first", "end"):
+            reader.seek(start)
+        elif start.removeprefix("-").isdecimal():
+            reader.seek(int(start))
+        else:
+            moment = datetime.fromisoformat(start)
+            elapsed = moment.replace(tzinfo=moment.tzinfo or UTC) - datetime.fromtimestamp(0, UTC)
+            reader.seek_to_timestamp(elapsed // timedelta(microseconds=1) * 1000)
+    except ValueError as error:
+        raise click.UsageError(f"expected --from first, end, a number or an ISO time, got {start[:50]!r}") from error
+
+
+def _until(reader: Subscriber, ends: list[int]) -> Iterator[Message]:
+    if not reader.positions():
+        raise PeerError("the group has other members; use --follow to share the topic with them", code="GROUP_IN_USE")
+    while any(index < len(ends) and offset < ends[index] for (_, index), offset in reader.positions().items()):
+        if message := reader.poll():
+            yield message
+
+
+@command.command()
+@_json
+@_with_log
+def groups(log: Log | RemoteLog, as_json: bool) -> None:
+    """Show the consumer groups: offsets, lag, and which member reads which partition."""
+    found, rows = log.groups(), list[Sequence[object]]()
+    ends = {(topic.name, n): part.end for topic in log.topics() for n, part in enumerate(topic.partitions)}
+    for group in found:
+        owners = {
+            (t, n): member.id for member in group.members for t, owned in member.assignment.items() for n in owned
+        }
+        for place in sorted(owners.keys() | group.offsets.keys()):
+            offset = group.offsets.get(place)
+            lag = ends[place] - offset if offset is not None and place in ends else None
+            rows.append((group.name, group.state, *place, offset, lag, owners.get(place)))
+        idle = [member.id for member in group.members if member.id not in owners.values()]
+        rows += [(group.name, group.state, None, None, None, None, member) for member in idle]
+    _show(("group", "state", "topic", "partition", "offset", "lag", "member"), rows, as_json)
+
+
+@command.command()
+@click.option(
+    "--data", type=click.Path(path_type=Path), default=".data/eventlog", show_default=True, help="The folder."
+)
+def verify(data: Path) -> None:
+    """Check every batch in a log's folder, also while a server runs. Exits with 1 if any is damaged."""
+    with _reported():
+        from relay_accel import log
+
+        _require_log(data)
+        found = log.verify(data)
+    for damage in found.damage:
+        click.echo(damage.description)
+    click.echo(f"segments: {found.segments}, intact records: {found.records}, damaged places: {len(found.damage)}")
+    if found.damage:
+        raise StorageError("the log is damaged; readers skip these places until you restore the files")

@@ -1,0 +1,1 @@
+"""The optional transports. Each is a client of the Kafka server, which alone checks logins and permissions."""
