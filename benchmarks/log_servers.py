@@ -96,9 +96,7 @@ def compare_servers(report: Report, folder: Path, *, scale: int) -> None:
         if name == _DEFAULT:
             idle[name] = _after_a_kill(server)
             bare = [sys.executable, "-c", _BARE, f"{folder}/{server.port}", str(server.port)]
-            idle["Log.serve() alone, without settings, logging and metrics"] = _after_a_kill(
-                replace(server, command=bare)
-            )
+            idle["a bare Log.serve()"] = _after_a_kill(replace(server, command=bare))
     for name, by_durability in loaded.items():
         for durability, figures in by_durability.items():
             report.add(f"{name}, {durability}", **{key: int(value) for key, value in figures.items()})

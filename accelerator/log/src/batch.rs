@@ -8,7 +8,7 @@
 use std::borrow::Cow;
 
 use crate::error::ensure;
-use crate::wire::{Reader, Writer, varint_length};
+use crate::wire::{Reader, Writer, put_varint, put_varint_bytes, varint_length};
 use crate::{Code, Compression, Error, Result};
 
 pub(crate) const HEADER_BYTES: usize = 61;
@@ -45,8 +45,9 @@ impl Header {
         ((HEADER_BYTES..=BATCH_BYTES_MAX).contains(&header.length()) && header.span() > 0).then_some(header)
     }
 
+    #[inline]
     fn get<const N: usize>(&self, at: usize) -> [u8; N] {
-        std::array::from_fn(|index| self.0[at + index])
+        self.0[at..].first_chunk().copied().unwrap_or([0; N])
     }
 
     fn set<const N: usize>(&mut self, at: usize, bytes: [u8; N]) {
@@ -202,9 +203,9 @@ impl<'a> Batch<'a> {
             InvalidRecord,
             "the batch has a producer id but no sequence"
         );
-        let (mut count, mut newest_ms, mut is_valid) = (0, -1, true);
+        let (base_offset, mut count, mut newest_ms, mut is_valid) = (header.base_offset(), 0, -1, true);
         batch.walk(&batch.plain(plain_bytes_max)?, |record| {
-            is_valid &= record.offset.wrapping_sub(header.base_offset()) == count
+            is_valid &= record.offset.wrapping_sub(base_offset) == count
                 && for_each_header(record.headers, |_, _| ()).is_some();
             (count, newest_ms) = (count + 1, record.time_ms.max(newest_ms));
         })?;
@@ -265,7 +266,7 @@ pub fn for_each_record(mut batches: &[u8], mut offset: i64, mut visit: impl FnMu
 /// Collects records into a batch.
 #[derive(Default)]
 pub struct BatchBuilder {
-    records: Writer,
+    records: Vec<u8>,
     count: i32,
     span: i32,
     base_time_ms: i64,
@@ -280,7 +281,7 @@ impl BatchBuilder {
 
     /// The size of the batch before compression.
     pub fn length(&self) -> usize {
-        HEADER_BYTES + self.records.bytes.len()
+        HEADER_BYTES + self.records.len()
     }
 
     /// Adds a record.
@@ -297,13 +298,15 @@ impl BatchBuilder {
             + sized(record.key)
             + sized(record.value)
             + record.headers.len().max(1);
-        self.records.varint(length as i64).i8(0).varint(time_delta).varint(offset_delta);
-        self.records.varint_bytes(record.key).varint_bytes(record.value);
-        if record.headers.is_empty() {
-            self.records.i8(0)
-        } else {
-            self.records.raw(record.headers)
-        };
+        // Zeroed in one step, which also writes the attributes and an empty list of headers.
+        let start = self.records.len();
+        self.records.resize(start + varint_length(length as i64) + length, 0);
+        let mut rest = put_varint(&mut self.records[start..], length as i64);
+        rest = put_varint(put_varint(&mut rest[1..], time_delta), offset_delta);
+        rest = put_varint_bytes(put_varint_bytes(rest, record.key), record.value);
+        if !record.headers.is_empty() {
+            rest.copy_from_slice(record.headers);
+        }
         (self.count, self.span, self.max_time_ms) =
             (self.count + 1, self.span + 1, self.max_time_ms.max(record.time_ms));
     }
@@ -315,7 +318,7 @@ impl BatchBuilder {
 
     /// Removes the records and keeps the memory.
     pub fn clear(&mut self) {
-        self.records.bytes.clear();
+        self.records.clear();
         (self.count, self.span) = (0, 0);
     }
 
@@ -330,7 +333,7 @@ impl BatchBuilder {
         out.i64(self.base_time_ms).i64(self.max_time_ms);
         out.i64(producer.id).i16(producer.epoch).i32(producer.sequence).i32(self.count);
         let mut bytes = out.bytes;
-        compression.compress(&self.records.bytes, &mut bytes)?;
+        compression.compress(&self.records, &mut bytes)?;
         let (length, checksum) = (bytes.len() as u32 - 12, crc32c::crc32c(&bytes[CHECKED_FROM..]));
         bytes[8..12].copy_from_slice(&length.to_be_bytes());
         bytes[17..CHECKED_FROM].copy_from_slice(&checksum.to_be_bytes());

@@ -150,7 +150,31 @@ fn zigzag(value: i64) -> u64 {
 
 #[inline]
 pub(crate) fn varint_length(value: i64) -> usize {
-    (zigzag(value) | 1).ilog2() as usize / 7 + 1
+    match zigzag(value) {
+        ..0x80 => 1,
+        0x80..0x4000 => 2,
+        large => large.ilog2() as usize / 7 + 1,
+    }
+}
+
+/// Writes into space that has been measured, and returns the rest. Faster than a [`Writer`], which grows byte by byte.
+#[inline]
+pub(crate) fn put_varint(space: &mut [u8], value: i64) -> &mut [u8] {
+    let (mut bits, mut at) = (zigzag(value), 0);
+    while bits >= 0x80 {
+        space[at] = bits as u8 | 0x80;
+        (bits, at) = (bits >> 7, at + 1);
+    }
+    space[at] = bits as u8;
+    &mut space[at + 1..]
+}
+
+#[inline]
+pub(crate) fn put_varint_bytes<'a>(space: &'a mut [u8], bytes: Option<&[u8]>) -> &'a mut [u8] {
+    let Some(bytes) = bytes else { return put_varint(space, -1) };
+    let (field, rest) = put_varint(space, bytes.len() as i64).split_at_mut(bytes.len());
+    field.copy_from_slice(bytes);
+    rest
 }
 
 impl Writer {

@@ -9,6 +9,8 @@ use relay_accel_log::batch::{for_each_header, for_each_record};
 use super::raised;
 use crate::buffers::{show, with_bytes};
 
+const TYPICAL_RECORD_BYTES: usize = 64;
+
 type Word = [u8; 8];
 type Row<'a> = (i64, i64, Option<&'a [u8]>, Option<&'a [u8]>, Vec<(&'a str, Option<&'a [u8]>)>);
 
@@ -59,6 +61,9 @@ impl Records {
     pub(super) fn decode(batches: &[u8], offset: i64) -> relay_accel_log::Result<Self> {
         let mut all = Self::default();
         all.values.data.reserve(batches.len());
+        for column in [&mut all.offsets, &mut all.times_ns, &mut all.values.bounds] {
+            column.reserve(batches.len() / TYPICAL_RECORD_BYTES);
+        }
         all.next_offset = for_each_record(batches, offset, |record| {
             let (row, mut time_ns) = (all.offsets.len(), record.time_ms.saturating_mul(1_000_000));
             for_each_header(record.headers, |name, value| {

@@ -184,18 +184,9 @@ impl Partition {
         let mut state = lock(&self.state);
         state.waiters.add(waker);
         let store = state.store()?;
-        Ok(match store.segment_of(offset)? {
-            None => 0,
-            Some(segment) => {
-                let later: u64 = store
-                    .segments()
-                    .rev()
-                    .take_while(|other| other.base >= segment.base)
-                    .map(|other| other.end.position)
-                    .sum();
-                later.saturating_sub(store.place_before(segment, offset).position).max(1)
-            }
-        })
+        Ok(store
+            .segment_of(offset)?
+            .map_or(0, |_| store.bytes_from(offset).saturating_sub(store.bytes_from(store.visible)).max(1)))
     }
 
     /// The offsets that can be read.
@@ -326,6 +317,13 @@ impl Store {
         Ok((offset < end).then(|| {
             self.sealed.get(self.sealed.partition_point(|segment| segment.end.offset <= offset)).unwrap_or(&self.open)
         }))
+    }
+
+    fn bytes_from(&self, offset: i64) -> u64 {
+        let later = self.segments().rev().take_while(|segment| segment.end.offset > offset);
+        let skipped =
+            |segment: &Segment| if segment.base < offset { self.place_before(segment, offset).position } else { 0 };
+        later.map(|segment| segment.end.position.saturating_sub(skipped(segment))).sum()
     }
 
     fn place_before(&self, segment: &Segment, offset: i64) -> Place {

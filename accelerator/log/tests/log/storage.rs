@@ -58,6 +58,17 @@ fn an_interval_topic_is_durable_once_its_interval_has_passed() {
 }
 
 #[test]
+fn unsynced_bytes_do_not_count_towards_the_minimum_of_a_fetch() {
+    let (_, partition) = open(&FaultyDisk::default(), &options(&[("segment.bytes", "256")])).unwrap();
+    let bytes = batch([0], Producer::NONE);
+    for synced in 0..8 {
+        partition.append(&bytes, 0).unwrap();
+        assert_eq!(partition.poll_bytes(0, std::task::Waker::noop()), Ok(synced * bytes.len() as u64));
+        partition.sync().unwrap();
+    }
+}
+
+#[test]
 fn sequence_numbers_follow_kafkas_rules() {
     let (_, partition) = open(&FaultyDisk::default(), &options(&[])).unwrap();
     let send = |epoch, sequence| {

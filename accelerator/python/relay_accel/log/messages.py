@@ -87,7 +87,7 @@ class MessageBatch:
     def to_arrow(self) -> Any:
         """Return a ``pyarrow.RecordBatch`` of ``offset``, ``timestamp``, ``key`` and ``value``, without copying."""
         try:
-            import pyarrow as pa
+            import pyarrow as pa  # type: ignore[import-untyped, unused-ignore]
         except ImportError as error:
             raise ImportError("Arrow batches need pyarrow; install relay-accel[arrow]") from error
 
