@@ -31,6 +31,7 @@ __all__ = ["compare_servers"]
 _PARTITIONS = 6
 _RECORDS_BY_SIZE = {100: 400_000, 1024: 100_000}
 _PACED_PER_SECOND = 20_000
+_LATENCY_S_MAX = 6
 _DEFAULT = "1 shard, syscalls"
 _BARE = """
 import signal, sys
@@ -196,7 +197,10 @@ def _throughput(server: _Server, process: psutil.Process, topic: str, scale: int
 def _latency(server: _Server, topic: str, count: int, *, pause_s: float) -> _Figures:
     latency = Latency()
     with server.clients(topic, linger_ms=0) as (producer, consumer):
+        deadline = time.monotonic() + _LATENCY_S_MAX
         for index in range(count):
+            if time.monotonic() > deadline:
+                break
             time.sleep(pause_s)
             started = time.perf_counter_ns()
             producer.produce(topic, bytes(100), partition=index % _PARTITIONS)
