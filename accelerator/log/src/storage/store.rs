@@ -210,6 +210,7 @@ impl Store {
         if self.open.is_empty() {
             return Ok(());
         }
+        self.file.sync().map_err(|error| self.fail(&error))?;
         self.file = self.disk.open(&file_name(self.end(), "log")).map_err(|error| self.refuse(error))?.into();
         let next = Segment::new(self.end());
         let mut sealed = std::mem::replace(&mut self.open, next);
