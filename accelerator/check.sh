@@ -15,9 +15,9 @@ cargo test --quiet --locked -p relay-accel-core -p relay-accel-codec -p relay-ac
 # The library of the C interface, which tests/integration/relay_accel links C programs to.
 cargo build --quiet --locked -p relay-accel-capi
 cargo fmt --check --manifest-path tunnel/Cargo.toml
+cargo clippy --quiet --locked --manifest-path tunnel/Cargo.toml -- -D warnings
 # The models run the very code that ships, over loom's atomics: every order of its loads and stores, within bounds.
 if [ -z "${MARKET_RELAY_QUICK_CHECK:-}" ]; then
-    cargo clippy --quiet --locked --manifest-path tunnel/Cargo.toml -- -D warnings
     CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 RUSTFLAGS="--cfg loom" \
         CARGO_TARGET_DIR=target/loom cargo test --quiet --locked --release -p relay-accel-core --lib models
     if RUSTUP_AUTO_INSTALL=0 rustc +nightly --version >/dev/null 2>&1; then
