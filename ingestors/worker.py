@@ -36,7 +36,9 @@ from relay.protocol.ranges import Range
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import work_pb2
 from relay.transport import AsyncSocket, Context, SocketKind, SocketLimits, open_async_socket, reconnect, try_send
+from relay.transport.handshake import refusal_of
 from relay.transport.reconnect import ReconnectTimer
+from relay.transport.sockets import key_of
 
 __all__ = ["Worker"]
 
@@ -47,6 +49,7 @@ _OFFERS_UNSENT_MAX = 200
 _UNSENT_MAX = 50_000
 """Every message is dropped above this; the broker recovers a job whose result is lost when its lease ends."""
 _FAREWELL_MS = 1_000
+_FIRST_CHECK_SECONDS = 2
 _SILENCE_NS = 15_000_000_000
 
 
@@ -85,6 +88,8 @@ class Worker:
         self._outbox: asyncio.Queue[Message] = asyncio.Queue(_UNSENT_MAX)
         self._jobs: dict[JobKey, asyncio.Task[JobResult]] = {}
         self._is_over = False
+        self._refusal = ""
+        self._silent = asyncio.Event()
         self._reconnect = ReconnectTimer(_SILENCE_NS)
         self._leader = LeaderTracker(_SILENCE_NS)
 
@@ -105,6 +110,7 @@ class Worker:
         ]
         pumps = [asyncio.create_task(self._receive(sockets, manager)) for manager in range(len(sockets))]
         pumps.append(asyncio.create_task(self._send(sockets)))
+        pumps.append(asyncio.create_task(self._explain_silence(context, endpoints)))
         try:
             while not self._is_over and not self._is_orphan():
                 for pump in pumps:
@@ -125,7 +131,8 @@ class Worker:
     def status(self) -> Mapping[str, object]:
         """Return what ``/status`` shows; called from another thread."""
         return {
-            "ready": self._engine.broker_epoch is not None and not self._engine.is_draining,
+            "ready": self._engine.broker_epoch is not None and not self._engine.is_draining and not self._refusal,
+            **({"warnings": [self._refusal]} if self._refusal else {}),
             "broker_epoch": self._engine.broker_epoch,
             "free_slots": self._counters.get("slots.free"),
             "running_jobs": self._counters.get("jobs.running"),
@@ -224,13 +231,27 @@ class Worker:
         """Offers and heartbeats are always answered: after a long silence the connection is made again."""
         if self._reconnect.failed(self._clock.monotonic_ns()):
             self._counters.add("broker.reconnects")
+            self._silent.set()
             for socket, endpoint in zip(sockets, endpoints, strict=True):
                 reconnect(socket, endpoint)
+
+    async def _explain_silence(self, context: Context, endpoints: list[str]) -> None:
+        """A refused socket only looks silent, so a separate handshake asks for the reason."""
+        await asyncio.sleep(_FIRST_CHECK_SECONDS)
+        if self._engine.broker_epoch is None:
+            self._silent.set()
+        while await self._silent.wait():
+            self._silent.clear()
+            for endpoint in endpoints:
+                if error := await asyncio.to_thread(refusal_of, endpoint, key_of(context), "manager", is_part=True):
+                    self._refusal = str(error)
+                    _LOG.error("broker_refused", error=self._refusal)
 
     async def _receive(self, sockets: list[AsyncSocket], manager: int) -> None:
         while True:
             frames = await sockets[manager].recv_multipart()
             self._reconnect.worked()
+            self._refusal = ""
             try:
                 envelope = decode(frames, Channel.WORK_TO_INGESTOR)
             except EnvelopeError as error:

@@ -27,14 +27,17 @@ _OVER_LIMIT = 500
 _FAILED = zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
 
 
-def refusal_of(endpoint: str, key: KeyFile | None, server: str) -> AccessError | None:
+def refusal_of(endpoint: str, key: KeyFile | None, server: str, *, is_part: bool = False) -> AccessError | None:
     """Try a handshake with a ROUTER; return None if it succeeds or the server is unreachable. Blocks."""
     mechanism = _mechanism(endpoint)
     if key is None:
         advice = "get a key file (`relay keys add`) and name it in RELAY_CLIENT_KEY or Client(key=...)"
+        if is_part:
+            advice = "set RELAY_KEYS to a folder with access.toml and this part's key"
         return AccessError(f"{endpoint} expects a key; {advice}") if mechanism == b"CURVE" else None
     if mechanism == b"NULL":
-        return AccessError(f"{endpoint} has no keys, but this client uses {key.name}; set RELAY_CLIENT_KEY=off")
+        advice = "set RELAY_KEYS for both or for neither" if is_part else "set RELAY_CLIENT_KEY=off"
+        return AccessError(f"{endpoint} has no keys, but this client uses {key.name}; {advice}")
     if mechanism != b"CURVE":
         return None
     event, status = _handshake(endpoint, key, server)
@@ -55,7 +58,7 @@ def _refused(endpoint: str, key: KeyFile, status: int) -> AccessError:
         )
     return AccessError(
         f"{endpoint} refused the key {key.name}: it is revoked, expired, or lacks the role for this port; "
-        "an operator sees which with `relay keys list`"
+        "an operator sees which with `relay keys audit`"
     )
 
 

@@ -1,10 +1,18 @@
 """Only an ingestor offers slots, and only for its exchanges."""
 
+import asyncio
+
 import zmq
 
+from ingestors.clock import system_clock
+from ingestors.engine.slots import ExchangeSlots, SlotEngine
+from ingestors.worker import Worker
+from relay.observability import Counters
 from relay.protocol.envelope import encode
 from relay.protocol.v1 import work_pb2
+from relay.transport import new_context
 from tests.support.keyed_relay import submission
+from tests.support.processes import wait_until
 
 
 def test_the_work_port_admits_only_ingestors(relay):
@@ -24,3 +32,23 @@ def test_an_offer_for_a_foreign_exchange_is_dropped(relay):
     codes = [relay.ask(client, submission(client, ticker)).error_code for ticker in ("A/B.FOREIGN", "A/B.OWN")]
     assert codes == ["UNKNOWN_EXCHANGE", ""]
     relay.keys.revoke(key.user)
+
+
+def test_a_refused_ingestor_says_why(relay):
+    async def warning(key):
+        engine = SlotEngine(ingestor_id="i", ingestor_epoch=1, slots=[ExchangeSlots("OWN", 1)])
+        worker = Worker(engine, None, exchanges={}, clock=system_clock(), counters=Counters())
+        with new_context(key=key) as context:
+            task = asyncio.create_task(worker.run(context, relay.address("work"), message_bytes_max=2**20))
+            try:
+                return await asyncio.to_thread(wait_until, lambda: worker.status().get("warnings"), what="the reason")
+            finally:
+                worker.stop(within_ns=0)
+                await task
+
+    async def both():
+        return await asyncio.gather(warning(None), warning(relay.user()))
+
+    [without_key], [without_role] = asyncio.run(both())
+    assert "set RELAY_KEYS" in without_key
+    assert "lacks the role" in without_role
