@@ -72,6 +72,8 @@ class Admin:
         owner, _, device = name.partition("/")
         if not device:
             raise SettingsError(f"expected a key name such as alice/laptop, got {name!r}")
+        if owner in PARTS and owner != "ingestor" and device != _PART_KEY:
+            raise SettingsError(f"the user {owner} is a part of the platform and has its rights; choose another name")
         with self.folder.edit("key_added", who=self._who, detail=_describe(name, fields)) as users:
             if owner not in users:
                 users[owner] = _new_user(owner, fields)
@@ -153,6 +155,15 @@ class Admin:
                 raise SettingsError(f"the user {owner} is built in; revoke single keys with {owner}/NAME")
             else:
                 del users[owner]
+                for other in users.values():
+                    other["recipients"] = [one for one in other["recipients"] if one != owner]
+
+    def release(self, name: str) -> None:
+        """Let a new user take the name of a removed one."""
+        if name not in self.folder.table().removed:
+            raise SettingsError(f"expected the name of a removed user, got {name[:60]!r}")
+        with self.folder.edit("name_released", who=self._who, detail=name, release=name):
+            pass
 
     def remove_expired_tokens(self, now_ns: int) -> None:
         """Rewrite the table if it holds expired tokens; every edit drops them."""

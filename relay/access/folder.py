@@ -70,8 +70,11 @@ class KeysFolder:
         self._reload_at = 0.0
 
     @contextmanager
-    def edit(self, action: str, *, who: str, detail: str) -> Iterator[dict[str, Any]]:
-        """Yield the users as plain dictionaries, under a lock; then validate, store and audit the result."""
+    def edit(self, action: str, *, who: str, detail: str, release: str = "") -> Iterator[dict[str, Any]]:
+        """Yield the users as plain dictionaries, under a lock; then validate, store and audit the result.
+
+        Inboxes and trigger notifications go by name, so a removed user's name is reserved until it is released.
+        """
         self._read()
         lock = os.open(self.path, os.O_RDONLY)
         try:
@@ -81,6 +84,12 @@ class KeysFolder:
             for name, user in table.users.items():
                 values["users"][name]["tokens"] = {n: one for n, one in user.tokens.items() if one.is_valid(now_ns)}
             yield values["users"]
+            if reused := values["users"].keys() & set(table.removed) - table.users.keys():
+                raise SettingsError(
+                    f"{min(reused)} was removed, and a new user of that name would get their events and trigger "
+                    f"notifications; choose another name, or accept that with: relay keys release {min(reused)}"
+                )
+            values["removed"] = sorted({*table.removed, *table.users} - {*values["users"], release})
             self.write(_validate(values, "invalid change"))
             self.audit.record(action, who=who, detail=detail)
         finally:

@@ -181,6 +181,7 @@ class AccessTable(BaseModel, frozen=True, extra="forbid"):
     format: Literal[1] = 1
     version: int = 0
     host: str = ""
+    removed: tuple[UserName, ...] = ()
     users: dict[UserName, User] = {}
 
     @model_validator(mode="after")

@@ -147,6 +147,14 @@ def revoke(admin: Admin, name: str) -> None:
 
 @command.command()
 @click.argument("user")
+@click.pass_obj
+def release(admin: Admin, user: str) -> None:
+    """Allow a removed user's name again. Its next holder gets the remaining events and trigger notifications."""
+    admin.release(user)
+
+
+@command.command()
+@click.argument("user")
 @click.argument("rights", nargs=-1)
 @_TICKERS
 @click.option("--recipients", help="The other users that this one may send events to.")

@@ -89,6 +89,9 @@ def test_a_wrong_command_changes_nothing(run, folder):
         "add al/x",
         "add ../../x/y",
         "add local/x",
+        "add reader/laptop",
+        "add web/laptop",
+        "release root",
         "add root/local",
         "add root/x --roles read",
         "add alice/x --roles boss",
@@ -185,3 +188,14 @@ def test_doctor_warns_about_an_open_port_without_keys(monkeypatch):
     assert [(one.name, one.state) for one in _settings(None)] == [("keys", "absent")]
     monkeypatch.setenv("RELAY_TRUSTED_NETWORK", "true")
     assert [one.state for one in _settings(None)] == ["ok"]
+
+
+def test_a_removed_name_is_reserved_until_it_is_released(run, folder):
+    for line in ("add bob/a", "allow root --recipients bob,eve", "revoke bob", "add eve/a"):
+        run(line)
+    for line in ("add bob/b", "token bob --monitor", "password bob --create"):
+        with pytest.raises(SettingsError, match="relay keys release bob"):
+            run(line, "a long password\n")
+    run("release bob")
+    run("add bob/b")
+    assert folder.table().users["root"].recipients == ("eve",)
