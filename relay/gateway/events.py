@@ -66,16 +66,29 @@ class EventPort:
                 self._managers[manager] = opened.enter_context(closing(ConnectionWatch(manager, endpoint)))
             self._waker = opened.enter_context(closing(Waker()))
             self._poller = Poller([self._router, *self._managers, self._waker.fileno()])
-            self._fast_path = opened.enter_context(closing(FastPath(context, self._router, self._poller, counters)))
+            self._fast_path = opened.enter_context(
+                closing(FastPath(context, self._router, self._poller, counters, self._may_send))
+            )
             self._opened = opened.pop_all()
         self._thread = threading.Thread(target=self._run, name="events", daemon=True)
         self._thread.start()
+
+    @property
+    def access_version(self) -> int:
+        """Of the table in force here; this port reloads it on its own."""
+        return self._authenticator.table.version
 
     def close(self) -> None:
         self._is_closing = True
         self._waker.wake()
         self._thread.join()
         self._opened.close()
+
+    def _may_send(self, public_key: str, user: str) -> bool:
+        if not self._authenticator.has_keys:
+            return True
+        caller = self._authenticator.table.by_key(public_key, time.time_ns())
+        return caller is not None and caller.may_notify(user)
 
     def _run(self) -> None:
         due_ns = 0

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from relay.access.rates import TokenBucket
@@ -32,7 +32,10 @@ class _Producer(NamedTuple):
 class FastPath:
     """One SUB for each producer, so that what arrives on it can only reach that producer's user."""
 
-    def __init__(self, context: Context, router: Socket, poller: Poller, counters: Counters) -> None:
+    def __init__(
+        self, context: Context, router: Socket, poller: Poller, counters: Counters, may_send: Callable[[str, str], bool]
+    ) -> None:
+        self._may_send = may_send
         self._context, self._router, self._poller, self._counters = context, router, poller, counters
         self._sessions: dict[str, dict[bytes, int]] = {}
         self._producers: dict[Socket, _Producer] = {}
@@ -54,12 +57,19 @@ class FastPath:
         """Subscribe to the producers that the manager lists."""
         for hello in producers if user in self._sessions else ():
             producer = _Producer(user, f"tcp://{hello.address}:{hello.port}", hello.public_key)
+            if not self._may_send(hello.public_key, user):
+                continue
             if producer in self._leases or (hello.gateway_host in ("", socket.gethostname()) and self._open(producer)):
                 self._leases[producer] = now_ns + LEASE_NS
 
     def forward(self, source: Socket, frames: list[bytes], now_ns: int) -> None:
         """Pass a producer's event to the sessions of its user."""
-        user = self._producers[source].user
+        user, _, public_key = self._producers[source]
+        # The gateway is the connecting side here, so the authenticator does not cut a revoked key off.
+        if not self._may_send(public_key, user):
+            self._counters.add("events.fast.rejected")
+            self._leave(source)
+            return
         if self._rates[source].take(now_ns):
             self._counters.add("events.fast.over_rate")
             self._leave(source)

@@ -99,7 +99,7 @@ def _run(settings: GatewaySettings, parent_pid: int | None, opened: ExitStack) -
         status=lambda: {
             "ready": not stopping.is_set(),
             "relay_epoch": facts.relay_epoch,
-            **authenticator.status(),
+            **authenticator.status(events.access_version),
             "in_flight": engine.in_flight,
             "native_forwarding": loop.is_native,
             "broadcast_bytes": broadcast.length if broadcast is not None else 0,

@@ -173,10 +173,10 @@ class Authenticator:
         with self._lock:
             connection.disconnect()
 
-    def status(self) -> dict[str, object]:
-        """Return the fields for ``/status``."""
+    def status(self, *other_versions: int) -> dict[str, object]:
+        """Return the fields for ``/status``, with the oldest table that is in force in the process."""
         if self.has_keys:
-            return {"access_version": self.table.version}
+            return {"access_version": min([self.table.version, *other_versions])}
         return {"warnings": self.warnings} if self.warnings else {}
 
     def _suspend(self, public: str, address: str, port: Connections, reason: str) -> None:

@@ -28,6 +28,7 @@ def keys(tmp_path_factory):
     made.bob = made.add("bob", roles=["events", "triggers"])
     made.strategy = made.add("strategy", roles=["events"], recipients=["alice"])
     made.add("slow", roles=["events"], limits={"events_per_second": 20})
+    made.add("leaver", roles=["events"], recipients=["alice"])
     return made
 
 
@@ -95,3 +96,20 @@ def test_a_producer_over_its_rate_is_slowed_down_and_loses_nothing(world, keys):
         lambda: any("events_per_second=20" in one.read_text() for one in keys.path.rglob("*") if one.is_file()),
         what="the refusal in the audit log",
     )
+
+
+def test_the_advice_for_a_new_recipient_keeps_the_others(world, keys):
+    advice = "--recipients alice,bob"
+    with pytest.raises(AccessError, match=advice), world.producer("bob", key=keys.file("strategy")) as events:
+        events.send(LOG)
+
+
+def test_a_revoked_producer_loses_the_fast_path_before_its_lease_ends(world, keys):
+    with world.producer("alice", key=keys.file("leaver")) as events, world.client(key=keys.file("alice")) as alice:
+        stream = alice.events()
+        wait_until(lambda: events.has_session, what="the subscription")
+        keys.revoke("leaver")
+        wait_until(lambda: isinstance(events._delivery._link.error, AccessError), what="the revocation")
+        late = events.send(LOG, priority=Priority.INFORMATIONAL)
+        wait_until(lambda: not events.has_session, what="the gateway to leave")
+        assert late not in [one.event_id for one in iter(lambda: stream.next(timeout=0.1), None)]

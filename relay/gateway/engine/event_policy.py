@@ -29,9 +29,10 @@ class EventPolicy:
         if not isinstance(request, InboxQuery):
             caller.require(Role.EVENTS)
             if not caller.may_notify(request.user_id):
+                recipients = ",".join([*caller.user.recipients, request.user_id])
                 raise AccessError(
                     f"{caller.name} may not send events to {request.user_id}; an operator can allow it: "
-                    f"relay keys allow {caller.name} --recipients {request.user_id}"
+                    f"relay keys allow {caller.name} --recipients {recipients}"
                 )
         elif request.user_id != caller.name and not caller.has_any([Role.PROXY]):
             raise AccessError(f"{caller.name} may not read the events of {request.user_id}")
