@@ -188,7 +188,7 @@ def _offend(key: KeyFile, requests: str, subscriptions: str, *, is_flooding: boo
     dealers = [connect(SocketKind.DEALER, requests) for _ in range(17)]
     sub = connect(SocketKind.SUB, subscriptions)
 
-    def act(times: int) -> None:
+    def act(times: int, *, sends_requests: bool = True) -> None:
         for number in itertools.islice(numbers, times):
             request = request_pb2.SubmitHistoricalRequest(
                 request_id=new_id(key.mark),
@@ -198,11 +198,13 @@ def _offend(key: KeyFile, requests: str, subscriptions: str, *, is_flooding: boo
                 period_seconds=60,
             )
             dealer = dealers[number % len(dealers)]
-            send(dealer, encode(request))
+            if sends_requests:
+                send(dealer, encode(request))
             receive(dealer)
             sub.subscribe(f"C{number % 600}/USD.NOWHERE|ohlc:{60 * (1 + number // 600)}")
 
-    act(1_200)
+    act(300)
+    act(900, sends_requests=False)
     time.sleep(0.5)
     print("started", flush=True)
     for turn in itertools.count():

@@ -19,6 +19,8 @@ _REQUEST_COST = 10
 """Of a request, in lookups of one ticker: the SDK makes one for each ticker that it subscribes to."""
 _EXCESS_PER_SECOND, _EXCESS_BURST = 100, 1_000
 """Room for probes and refused requests, which cost the gateway time as well."""
+_REFUSALS_BURST = 512
+"""What 16 connections of the SDK, with 32 requests in flight each, can send before they see a refusal."""
 
 
 class RequestRate:
@@ -29,18 +31,32 @@ class RequestRate:
         rate, burst = limits.requests_per_second, limits.request_burst
         self._requests = TokenBucket(rate * _REQUEST_COST, burst * _REQUEST_COST)
         self._messages = TokenBucket(rate * _REQUEST_COST + _EXCESS_PER_SECOND, burst * _REQUEST_COST + _EXCESS_BURST)
+        self._refusals = TokenBucket(self._messages.amount, max(_REFUSALS_BURST, 32 * limits.connections))
+        self._overloaded: RetryableError | None = None
 
     def is_flooding(self, now_ns: int) -> bool:
         """Count any message; return whether the key keeps sending regardless of refusals."""
-        return self._messages.take(now_ns) > 0
+        return self._messages.take(now_ns) > 0 or not self._refusals.has(now_ns, 1)
+
+    def refusal(self, caller: Caller, now_ns: int) -> RetryableError | None:
+        """Count and return a refusal if no whole request is left. The error is shared, so do not raise it."""
+        if self._requests.has(now_ns, _REQUEST_COST):
+            return None
+        self._refusals.take(now_ns)
+        self._overloaded = self._overloaded or self._error(caller)
+        return self._overloaded
 
     def charge(self, caller: Caller, now_ns: int, request: Message | None = None) -> None:
         """Count a request to the manager, or raise OVERLOADED."""
         is_lookup = isinstance(request, request_pb2.SymbolQuery) and request.ticker and not request.refresh
         if self._requests.take(now_ns, 1 if is_lookup else _REQUEST_COST):
-            text = str(caller.over_limit("requests_per_second", "slow down"))
-            interval_ms = -(-1_000 // self.limits.requests_per_second)
-            raise RetryableError(text, code=ErrorCode.OVERLOADED, retry_after_ms=interval_ms)
+            self._refusals.take(now_ns)
+            raise self._error(caller)
+
+    def _error(self, caller: Caller) -> RetryableError:
+        text = str(caller.over_limit("requests_per_second", "slow down"))
+        interval_ms = -(-1_000 // self.limits.requests_per_second)
+        return RetryableError(text, code=ErrorCode.OVERLOADED, retry_after_ms=interval_ms)
 
 
 def authorize_request(caller: Caller, message: Message) -> None:

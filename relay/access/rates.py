@@ -16,6 +16,11 @@ class TokenBucket:
         self._scale = seconds * _SECOND_NS
         self._used, self._at_ns = 0, 0
 
+    def has(self, now_ns: int, tokens: int) -> bool:
+        """Return whether :meth:`take` would succeed."""
+        self.take(now_ns, 0)
+        return self._used <= (self.burst - tokens) * self._scale
+
     def take(self, now_ns: int, tokens: int = 1) -> int:
         """Take tokens and return 0, or take none and return the nanoseconds until there are enough."""
         self._used = max(0, self._used - max(0, now_ns - self._at_ns) * self.amount)

@@ -16,7 +16,9 @@ from relay.gateway.engine.commands import Command
 from relay.gateway.engine.router import GatewayEngine
 from relay.gateway.engine.subscribers import Subscriber
 from relay.gateway.settings import GatewaySettings
+from relay.gateway.subscription_queue import is_stray
 from relay.observability import Counters
+from relay.protocol.registry import MessageType
 from relay.transport import Socket, SubscriptionCanary
 from relay.transport.authenticator import Authenticator, PortRules, Received
 from relay.transport.connections import Connection
@@ -24,6 +26,8 @@ from relay.transport.connections import Connection
 __all__ = ["Admission", "port_rules"]
 
 _BURST = 16
+_CHEAP_TYPES = (bytes([MessageType.PROBE]), bytes([MessageType.SYMBOL_QUERY]))
+"""These may cost less than a whole request."""
 Handler = Callable[[list[bytes]], Iterable[Command]]
 
 
@@ -46,6 +50,7 @@ class Admission:
         self._subscribers: dict[Connection, Subscriber] = {}
         self._tickers: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self._is_misaligned = self._checks_ingestors = False
+        self._refusals = 0
         self._table: AccessTable | None = None
 
     def poll(self) -> bool:
@@ -65,24 +70,26 @@ class Admission:
             if (caller := received.caller) is None:
                 continue
             rate = self._rates.get(received.public)
-            if rate is None or rate.limits != caller.user.limits:
+            if rate is None or (rate.limits is not caller.user.limits and rate.limits != caller.user.limits):
                 rate = self._rates[received.public] = RequestRate(caller.user.limits)
-            if rate.is_flooding(time.monotonic_ns()):
+            rate.limits, now_ns = caller.user.limits, time.monotonic_ns()
+            if rate.is_flooding(now_ns):
                 self._suspend(router, received, "kept sending far above requests_per_second")
+            elif received.frames[-1][:1] not in _CHEAP_TYPES and (error := rate.refusal(caller, now_ns)):
+                self._refuse(router, received, error)
+                yield self._engine.refuse(received.frames, error)
             else:
                 authorize = partial(self._authorize, router, received, caller, rate)
                 yield from self._engine.on_request(received.frames, time.time_ns(), authorize)
 
     def subscriptions(self, xpub: Socket, canary: SubscriptionCanary, handle: Handler) -> Iterator[Command]:
         """Yield the commands for the waiting subscriptions; ``handle`` puts one into force."""
+        refusals = self._refusals
         for _ in range(_BURST):
             if (received := self._authenticator.receive(xpub)) is None:
-                self._is_misaligned = False
                 return
             frames = received.frames
-            if len(frames) != 1 or frames[0][:1] not in (b"\x00", b"\x01"):
-                # libzmq queues a peer for each subscription, but takes one off for each message. Until its queue is
-                # empty, accepting a subscription would therefore give the topic to a different peer.
+            if is_stray(frames):
                 self._is_misaligned = True
                 self._suspend(xpub, received, "sent something other than a subscription")
             elif self._is_misaligned:
@@ -93,6 +100,12 @@ class Admission:
                 yield from self._subscription(xpub, received, received.caller, received.connection, handle)
             elif frames[0][0] == 0:
                 yield from handle(frames)
+            if self._is_misaligned and not xpub.poll(0):
+                self._is_misaligned = False
+                # Not earlier: a mark that is repeated at once would keep the queue from ever emptying.
+                canary.ask()
+            if self._refusals != refusals:
+                return  # Ticks and requests go ahead of the next refusal.
 
     def ticks(self, fast_path: Socket, messages_max: int) -> Iterator[list[bytes]]:
         """Yield the published messages that are valid and within their ingestor's ticker list."""
@@ -141,10 +154,11 @@ class Admission:
         if received.connection is not None:
             self._authenticator.disconnect(received.connection)
         if not received.public and canary.is_mark(received.frames):
-            canary.ask()
+            return ()
         return self._engine.on_subscription(received.frames)[2] if received.frames[0][0] == 0 else ()
 
     def _refuse(self, socket: Socket, received: Received, reason: object) -> None:
+        self._refusals += 1
         self._counters.add("access.refused")
         self._authenticator.refused(socket, received, reason)
 

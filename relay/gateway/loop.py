@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
+from typing import cast
 
 import structlog
 
@@ -25,6 +26,7 @@ from relay.gateway.engine.commands import (
 from relay.gateway.engine.router import GatewayEngine
 from relay.gateway.managers import ManagerLinks
 from relay.gateway.settings import GatewaySettings
+from relay.gateway.subscription_queue import SubscriptionQueue
 from relay.observability import Counters
 from relay.observability.shared_counters import SHARED_MEMORY_OFF
 from relay.protocol.topics import DEMAND_PREFIX, SBE_DEMAND_PREFIX
@@ -125,7 +127,9 @@ class GatewayLoop:
                 for endpoint in split_endpoints(settings.manager_request_endpoint)
             }
             self._managers = ManagerLinks(dealers, engine, counters)
+            bound = cast("bytes", self.xpub.last_endpoint).decode()
             self._canary = SubscriptionCanary(context, self.xpub)
+            self._subscriptions = SubscriptionQueue(self.xpub, bound, self._canary, engine)
             opened.callback(self._canary.close)
             self._opened = opened.pop_all()
         self._fast_forwarder = SocketForwarder(
@@ -241,7 +245,10 @@ class GatewayLoop:
         if self._admission is not None and socket is self.xpub:
             self._execute(self._admission.subscriptions(socket, self._canary, handle))
             return
-        for _ in range(_SUBSCRIPTIONS_BURST if socket is self.xpub else _BURST):
+        if socket is self.xpub:
+            self._execute(self._subscriptions.take(handle, _SUBSCRIPTIONS_BURST))
+            return
+        for _ in range(_BURST):
             if socket is self.router and self._settings.udp_unicast_clients:
                 # A stream goes only to the address of the TCP connection, so a request cannot aim it at a third party.
                 frames, self._requester = receive_with_peer(socket)

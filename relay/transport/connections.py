@@ -8,10 +8,13 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
 
+import zmq
+
 from relay.access.rates import TokenBucket
 from relay.access.table import Role
+from relay.transport.sockets import Socket, receive
 
-__all__ = ["Connection", "Connections", "PortRules"]
+__all__ = ["Connection", "Connections", "PortRules", "receive_and_disconnect"]
 
 _HEARTBEAT_BYTES_PER_SECOND = 2_048
 _BYTES_RECEIVED = struct.Struct("128xQ")
@@ -140,3 +143,21 @@ class Connections:
                 connection.disconnect()
         for keys in self.keys_at.values():
             keys.discard(public)
+
+
+def receive_and_disconnect(server: Socket, endpoint: str) -> list[bytes] | None:
+    """Receive without blocking from an untracked socket that is bound to ``endpoint``, and drop the sender."""
+    try:
+        frame = server.recv(zmq.DONTWAIT, copy=False)
+    except zmq.Again:
+        return None
+    with suppress(zmq.ZMQError, OSError, ValueError):
+        borrowed = socket.socket(fileno=int(frame[zmq.SRCFD]))
+        try:
+            # If the sender has left, its descriptor may belong to a connection of another port.
+            name = borrowed.getsockname()
+            if endpoint.endswith(f"://{name}" if borrowed.family == socket.AF_UNIX else f":{name[1]}"):
+                borrowed.shutdown(socket.SHUT_RDWR)
+        finally:
+            borrowed.detach()
+    return [frame.bytes, *((receive(server) or ()) if frame.more else ())]

@@ -7,6 +7,7 @@ import zmq
 from relay.access.owners import new_id
 from relay.gateway.admission import Admission
 from relay.gateway.engine.router import GatewayEngine, GatewayFacts
+from relay.gateway.subscription_queue import SubscriptionQueue
 from relay.observability import Counters
 from relay.protocol.envelope import EnvelopeLimits, encode
 from relay.protocol.v1 import request_pb2, trigger_pb2
@@ -21,6 +22,7 @@ from relay.transport import (
 from relay.transport.authenticator import Authenticator
 from relay_client import when
 from tests.support.keyed_relay import BTC, START_NS, submission
+from tests.support.processes import wait_until
 
 Trigger = trigger_pb2.CEPTriggerRequest
 PATTERN = when(BTC).crosses("1").build()
@@ -98,3 +100,38 @@ def test_a_stray_message_cannot_shift_a_subscription_to_another_peer(relay):
 
         assert receivers_after((other, b"stray"), (owner, b"\x01private"), (other, b"\x01public")) == []
         assert receivers_after((owner, b"\x01private")) == [owner]
+
+        # The canary's mark behind a stray message must not keep the gateway skipping subscriptions.
+        other.send(b"stray")
+        assert xpub.poll(60_000)
+        canary.is_mark([b"\x01\xffcanary"])
+        canary.ask()
+        xpub.poll(0)
+        receivers_after()
+        assert other in receivers_after((other, b"\x01private"))
+
+
+def test_without_keys_subscriptions_behind_a_stray_message_reach_their_own_peers():
+    with new_context() as context, ExitStack() as opened:
+        keep = opened.enter_context
+        xpub = keep(open_socket(context, SocketKind.XPUB, bind=["tcp://127.0.0.1:*"], options=[MANUAL_SUBSCRIPTIONS]))
+        endpoint = xpub.last_endpoint.decode()
+        canary = keep(closing(SubscriptionCanary(context, xpub)))
+        engine = GatewayEngine(GatewayFacts(1, "test"), EnvelopeLimits(1024, 8), Counters().add)
+        queue = SubscriptionQueue(xpub, endpoint, canary, engine)
+        peers = {topic: keep(open_socket(context, SocketKind.XSUB, connect=[endpoint])) for topic in (b"a", b"b")}
+        for topic, peer in peers.items():
+            peer.send(b"stray")
+            peer.send(b"\x01" + topic)
+            # Best effort to queue everything together; any other order must pass as well.
+            peer.poll(100)
+            assert xpub.poll(60_000)
+
+        def all_receive():
+            list(queue.take(lambda one: accept_subscription(xpub, one[0][1:], on=one[0][0] == 1) or (), 32))
+            for topic in peers:
+                xpub.send(topic)
+            return sum(bool(peer.poll(0)) for peer in peers.values()) == len(peers)
+
+        wait_until(all_receive, what="both subscriptions")
+        assert [peer.recv() for peer in peers.values()] == list(peers)

@@ -8,7 +8,9 @@ import pytest
 import zmq
 
 from relay.access.owners import new_id
-from relay.errors import AccessError
+from relay.access.policy import RequestRate
+from relay.access.table import LOCAL, Limits
+from relay.errors import AccessError, RetryableError
 from relay.protocol.envelope import decode, encode
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import request_pb2, trigger_pb2
@@ -97,3 +99,23 @@ def test_the_event_port_suspends_such_a_key_too(relay):
         with suppress(zmq.Again):
             dealer.send(b"", zmq.NOBLOCK)
     relay.audited("suspended", who=key.name, port="events")
+
+
+def test_a_flood_is_recognized_after_the_burst_and_512_refusals():
+    rate, handled = RequestRate(Limits()), 0
+    while not rate.is_flooding(0):
+        handled += 1
+        if not rate.refusal(LOCAL, 0):
+            rate.charge(LOCAL, 0)
+    assert handled == 612
+    assert not rate.is_flooding(60 * 10**9)
+
+
+def test_the_sdk_is_not_suspended_for_a_large_batch(relay):
+    key = relay.user(limits={"requests_per_second": 1, "request_burst": 5})
+    client, listing = relay.client(key), trigger_pb2.CEPTriggerRequest(action=trigger_pb2.CEPTriggerRequest.LIST)
+    assert client.triggers.list() == []
+    for call in [client._context.ask(listing, 2) for _ in range(1_500)]:
+        with suppress(RetryableError):
+            call.future.result()
+    assert client.triggers.list() == []

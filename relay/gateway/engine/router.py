@@ -175,6 +175,14 @@ class GatewayEngine:
         body = encode(message)[1] if changed else envelope.body
         return [SendToManager((*envelope.routing, VERSION_FRAME, body), otherwise)]
 
+    def refuse(self, frames: list[bytes], error: RelayError) -> Command:
+        """Refuse a request without validating it; it is decoded only for its id."""
+        try:
+            envelope = decode(frames, Channel.CLIENT_REQUEST, limits=self._limits)
+        except EnvelopeError:
+            return SendToClient((*reply_routing(frames), *refusal(error, None)))
+        return SendToClient((*envelope.routing, *refusal(error, envelope.message)))
+
     def on_reply(self, frames: list[bytes]) -> list[Command]:
         """Handle one reply of the manager; its routing frames lead to the client."""
         if len(frames) < 3 or frames[-2] != VERSION_FRAME or frames[-1][:1] == b"" or frames[-1][0] not in _REPLY_IDS:

@@ -95,6 +95,7 @@ class Session:
             reply_ns=settings.reply_timeout_ms * _MS,
             heartbeat_ns=settings.heartbeat_timeout_ms * _MS,
             status_ns=settings.status_query_ms * _MS,
+            window=32 if key else 0,
         )
         self._engine = SessionEngine(
             self.client_id,

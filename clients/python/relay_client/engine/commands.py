@@ -147,6 +147,7 @@ class SessionTimes:
         status_ns: how often the status of an awaited request is asked.
         backoff_ns, backoff_max_ns: wait after "try again", doubled each time.
         unsent_ns: wait after a message that could not go out (not connected yet).
+        window: most requests in flight, so that a batch is not taken for a flood; 0 for no limit.
     """
 
     reply_ns: int = 2_000 * _MS
@@ -155,6 +156,7 @@ class SessionTimes:
     backoff_ns: int = 250 * _MS
     backoff_max_ns: int = 5_000 * _MS
     unsent_ns: int = 20 * _MS
+    window: int = 0
 
     def backoff(self, failures: int) -> int:
         """Return the wait after so many failures in a row (1 for the first)."""

@@ -29,6 +29,9 @@ __all__ = ["NOBODY", "RequestTracker"]
 NOBODY = 0
 """Key of questions that the engine asks for itself."""
 _CORRELATIONS = 2**32
+_WINDOW_NS = 1_000_000_000
+"""A refusal comes at once, so a request that is unanswered for this long need not hold up others."""
+_HELD_NS = 10_000_000
 _Submit = request_pb2.SubmitHistoricalRequest
 _Query = request_pb2.RequestStatusQuery
 
@@ -45,6 +48,8 @@ class _Ask:
     failures: int = 0
     last_text: str = ""
     limit_code: str = ""
+    in_window_until_ns: int = 0
+    is_held: bool = False
 
     @property
     def request_id(self) -> str:
@@ -130,7 +135,7 @@ class RequestTracker:
         """A message could not go out; it counts as not sent."""
         ask = self._asks.get(correlation)
         if ask is not None:
-            ask.sent -= 1
+            ask.sent, ask.in_window_until_ns = ask.sent - 1, 0
             ask.due_ns = now_ns + self._times.unsent_ns
 
     def on_tick(self, now_ns: int, *, in_force: bool) -> list[Command]:
@@ -140,11 +145,18 @@ class RequestTracker:
             commands += self._tick_watch(watch, now_ns)
         awaited = {watch.request_id for watch in self._watches.values()}
         self._asks = {c: a for c, a in self._asks.items() if a.key != NOBODY or a.request_id in awaited}
+        window = self._times.window
+        room = window - sum(a.in_window_until_ns > now_ns for a in self._asks.values()) if window else len(self._asks)
         for correlation, ask in list(self._asks.items()):
             if now_ns >= ask.deadline_ns:
                 del self._asks[correlation]
                 commands += _failed(ask.key, _unanswered(ask))
             elif now_ns >= ask.due_ns and (in_force or isinstance(ask.message, request_pb2.Probe)):
+                ask.is_held = room <= 0 and not isinstance(ask.message, request_pb2.Probe)
+                if ask.is_held:
+                    ask.due_ns = now_ns + _HELD_NS
+                    continue
+                room, ask.in_window_until_ns = room - 1, now_ns + _WINDOW_NS
                 commands.append(Send(correlation, ask.next_message()))
                 ask.sent += 1
                 ask.due_ns = now_ns + self._times.reply_ns
@@ -155,6 +167,7 @@ class RequestTracker:
         ask = self._asks.get(correlation)
         if ask is None:
             return []
+        ask.in_window_until_ns, ask.is_held = 0, False
         if is_away(answer):
             return self._again(ask, answer, now_ns)
         if isinstance(ask.message, _Submit):
@@ -199,7 +212,9 @@ class RequestTracker:
                 ask.limit_code = answer.error_code
             if answer.retry_after_ms:
                 self._interval_ns = answer.retry_after_ms * 1_000_000
-                ask.due_ns = self._next_turn(now_ns) if self._paced_until_ns < ask.deadline_ns else ask.deadline_ns
+                for one in (ask, *(held for held in self._asks.values() if held.is_held)):
+                    one.is_held, one.limit_code, one.last_text = False, ask.limit_code, ask.last_text
+                    one.due_ns = self._next_turn(now_ns) if self._paced_until_ns < one.deadline_ns else one.deadline_ns
         return []
 
     def _on_submitted(
