@@ -10,6 +10,8 @@ from relay_client.engine.live_values import FeedRules, ReplayQuestion
 
 __all__ = ["Join", "JoinPhase"]
 
+_REREADS = 4
+
 
 class JoinPhase(Enum):
     """::
@@ -50,7 +52,7 @@ class Join:
         self._is_asked = False
         self._due_ns = self._failing_ns = 0
         self._failures = 0
-        self._ended_ns = 0
+        self._ended_ns = self._asked_ns = self._logged_ns = 0
         self.phase = JoinPhase.WAITING
         self.held: list[tuple[Tick, int | None]] = []
         self._lowest: int | None = None
@@ -65,6 +67,7 @@ class Join:
         """The subscription is in force at the relay: what is published from now on is held."""
         if self.phase is JoinPhase.WAITING:
             self.phase, self._due_ns, self._failing_ns = JoinPhase.READING, now_ns, now_ns
+            self._logged_ns = now_ns + self._rules.log_delay_ns
 
     def hold(self, tick: Tick, number: int | None) -> list[tuple[Tick, int | None]]:
         """Hold a tick; returns those that must be forgotten, for there are too many: history will bring them."""
@@ -109,7 +112,7 @@ class Join:
         """Return the next page to ask for."""
         if self.phase is not JoinPhase.READING or self._is_asked or now_ns < self._due_ns:
             return None
-        self._is_asked = True
+        self._is_asked, self._asked_ns = True, now_ns
         return ReplayQuestion(self._topic, "time", self._start_ns, 0, cursor=self._cursor)
 
     def on_page(self, next_from: int, numbers: Sequence[int], now_ns: int) -> None:
@@ -122,6 +125,10 @@ class Join:
         has_met = self._has_met or len(before) < len(numbers)
         if before:
             self.newest = max(before) if self.newest is None else max(self.newest, *before)
+        if self.newest is None and not (next_from or has_met or self._texts) and self._asked_ns < self._logged_ns:
+            # Without an id to count from, only reading again finds the ticks that were still on their way to the log.
+            self._due_ns = now_ns + self._rules.log_delay_ns // _REREADS
+            return
         if not next_from or next_from <= self._cursor or has_met:
             self._close(now_ns)
         self._cursor = next_from

@@ -225,6 +225,7 @@ class FeedRules:
         order_wait_ns, order_max: what ``order="strict"`` holds back, at most.
         hold_max: live ticks held while history is read; more are dropped and read as history.
         join_wait_ns: after the end of history, how long a first heartbeat or tick is awaited.
+        log_delay_ns: how long a published tick may take to the log; each heartbeat flushes its ticker's batch.
         spans_max: islands of trade ids remembered against repeats.
         is_repairing: else losses are only reported.
     """
@@ -242,3 +243,4 @@ class FeedRules:
     join_wait_ns: int = 3_000 * _MS
     spans_max: int = 4_096
     is_repairing: bool = True
+    log_delay_ns: int = 1_200 * _MS

@@ -311,6 +311,25 @@ def test_a_trade_that_the_log_does_not_have_yet_is_waited_for_before_the_live_on
     assert model.delivered == [1, 2, 3, 4]
 
 
+def test_history_that_is_wholly_in_an_unflushed_batch_is_waited_for():
+    model = FeedModel(start_ns=START_NS)
+    batch = [model.stamped(number, is_logged=False) for number in (1, 2)]
+    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.trade(3, is_logged=False)
+    model.run(0.25)
+    for message in batch:
+        model.log.append(message)
+    model.run(1)
+    assert model.delivered == [1, 2, 3]
+
+
+def test_an_empty_history_ends_once_the_log_must_have_caught_up():
+    model = FeedModel(start_ns=START_NS)
+    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.run(2)
+    assert [(joined.count, joined.is_complete) for joined in model.out] == [(0, True)]
+
+
 def test_history_of_a_quiet_market_ends_with_the_beat():
     model = FeedModel(start_ns=START_NS)
     model.trade(1, 2, is_lost=True)
