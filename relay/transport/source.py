@@ -62,7 +62,8 @@ class SocketReader:
     """A SUB socket as a :class:`RecordSource`. ZeroMQ hides loss and reconnects; stamps and heartbeats reveal them."""
 
     def __init__(self, socket: Socket, native: Forwarder | None = None) -> None:
-        self.descriptor, self._native = socket, native
+        # The accelerator is installed separately, so it may be older than this package.
+        self.descriptor, self._native = socket, native if hasattr(native, "receive_records") else None
         self.is_lapped = self.is_corrupt = False
 
     def take_batch(self) -> list[bytes] | Batch:

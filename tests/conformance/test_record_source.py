@@ -85,6 +85,14 @@ def test_records_arrive_whole_and_in_order(link):
     assert (list(link.source.take_batch()), link.source.spin(0)) == ([], False)
 
 
+def test_a_socket_is_read_in_python_if_the_accelerator_is_too_old():
+    with ExitStack() as opened:
+        link = over_tcp(opened, native=object())
+        opened.callback(link.source.close)
+        link.publish(record_of(TOPIC, b"tick"))
+        assert link.take(1) == [record_of(TOPIC, b"tick")]
+
+
 def test_a_record_wakes_a_poller(link):
     assert link.source.arm(60_000) > 0
     link.publish(record_of(TOPIC, b""))
