@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from relay.errors import SettingsError
-from relay.supervisor.data_folder import DataFolder, check_data_folder, read_state
+from relay.supervisor.data_folder import DataFolder, check_data_folder, read_state, tick_records_of
 from relay.supervisor.kafka_server import property_text
 
 
@@ -158,3 +158,14 @@ def test_simulated_and_real_data_never_share_a_folder(tmp_path, is_live):
     with pytest.raises(SettingsError, match="pass --data"):
         folder.claim(is_live=not is_live)
     folder.release()
+
+
+@pytest.mark.parametrize(
+    ("found", "expected"), [("relay.toml", "batched"), ("lake/catalog.db", "single"), ("kafka/log", "single")]
+)
+def test_only_a_folder_without_data_starts_with_tick_batches_and_restarts_keep_the_choice(tmp_path, found, expected):
+    for name in (found, "lake/catalog.db"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
+        DataFolder(tmp_path).release()
+        assert tick_records_of(tmp_path) == expected
