@@ -39,7 +39,8 @@ def run(*, quick: bool) -> Report:
 
 def _rust(folder: Path, mode: str, count: int) -> list[float]:
     program = Path(os.environ.get("CARGO_TARGET_DIR", _ACCELERATOR / "target"), "release/examples/log_rate")
-    return [float(word) for word in subprocess.check_output([program, folder / "rust", mode, str(count)]).split()]
+    output = subprocess.check_output([program, folder / "rust", mode, str(count)], timeout=120)
+    return [float(word) for word in output.split()]
 
 
 def _in_process(report: Report, folder: Path, *, scale: int) -> None:
@@ -73,7 +74,9 @@ def _batches(log: Log, count: int) -> list[float]:
         publisher.publish_batch(_BATCH)
     written = time.perf_counter()
     while received < count:
-        received += subscriber.poll_batch(count).to_arrow().num_rows
+        if not (rows := subscriber.poll_batch(count).to_arrow().num_rows):
+            raise RuntimeError(f"expected {count} records, got {received}")
+        received += rows
     read = time.perf_counter()
     log.delete_topic("batches")
     return [count / (written - started), count / (read - written)]
@@ -87,7 +90,7 @@ def _singles(log: Log, count: int) -> list[float]:
             publisher.publish(value)
     written = time.perf_counter()
     for _ in range(count):
-        subscriber.poll()
+        subscriber.poll(0)
     return [count / (written - started), count / (time.perf_counter() - written)]
 
 
@@ -97,6 +100,6 @@ def _latency(log: Log, count: int) -> list[float]:
     for _ in range(count):
         started = time.perf_counter_ns()
         publisher.publish(_BATCH[0])
-        subscriber.poll()
+        subscriber.poll(0)
         times.append((time.perf_counter_ns() - started) / 1000)
     return [statistics.median(times), statistics.quantiles(times, n=100)[98]]

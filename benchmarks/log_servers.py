@@ -31,7 +31,8 @@ __all__ = ["compare_servers"]
 _PARTITIONS = 6
 _RECORDS_BY_SIZE = {100: 400_000, 1024: 100_000}
 _PACED_PER_SECOND = 20_000
-_LATENCY_S_MAX = 6
+_LATENCY_S_MAX = 4
+_THROUGHPUT_S_MAX = 3
 _DEFAULT = "1 shard, syscalls"
 _BARE = """
 import signal, sys
@@ -62,12 +63,13 @@ class _Server:
     def run(self) -> Iterator[psutil.Process]:
         """Yield the process once its port is open, and end it with SIGKILL."""
         with running(self.command, log=self.output) as process:
-            while process.status() != psutil.STATUS_ZOMBIE:
+            deadline = time.monotonic() + 120
+            while process.status() != psutil.STATUS_ZOMBIE and time.monotonic() < deadline:
                 with suppress(OSError), socket.create_connection(("127.0.0.1", self.port)):
                     break
                 time.sleep(0.005)
             else:
-                raise RuntimeError(self.output.read_text()[-2000:])
+                raise RuntimeError(f"the server did not start: {self.output.read_text()[-2000:]}")
             yield process
             process.kill()
 
@@ -158,7 +160,7 @@ def _under_load(server: _Server, scale: int, *, warm_ups: int) -> dict[str, _Fig
         for topic, config in server.topics.items():
             admin.create_topics(
                 [NewTopic(topic, _PARTITIONS, config=config | {"message.timestamp.type": "LogAppendTime"})]
-            )[topic].result()
+            )[topic].result(60)
         for _ in range(warm_ups):
             _latency(server, "buffered", 10_000 // scale, pause_s=0)
             _throughput(server, process, "buffered", 4 * scale)
@@ -180,17 +182,20 @@ def _throughput(server: _Server, process: psutil.Process, topic: str, scale: int
     with server.clients(topic, linger_ms=5) as (producer, consumer):
         for size, full_count in _RECORDS_BY_SIZE.items():
             for name, count, step_s in (("paced", _PACED_PER_SECOND, 1 / _PACED_PER_SECOND), ("full", full_count, 0)):
-                value, total, received = os.urandom(size), count // scale, 0
+                value, sent, received = os.urandom(size), 0, 0
                 started, cpu_before = time.perf_counter(), _cpu_seconds(process)
-                for sent in range(0, total, 100):
+                while sent < count // scale and time.perf_counter() - started < _THROUGHPUT_S_MAX:
                     if (early_s := started + sent * step_s - time.perf_counter()) > 0:
                         time.sleep(early_s)
                     for index in range(100):
                         producer.produce(topic, value, partition=index % _PARTITIONS)
                     producer.poll(0)
-                    received += len(consumer.consume(1000, 60 if sent - received > 30_000 else 0))
-                _receive(consumer, total - received)
-                figures[f"{name}_{size}_B_per_cpu_s"] = total / (_cpu_seconds(process) - cpu_before)
+                    sent, received = sent + 100, received + len(consumer.consume(1000, 0))
+                    if sent - received > 30_000:
+                        _receive(consumer, 1000)
+                        received += 1000
+                _receive(consumer, sent - received)
+                figures[f"{name}_{size}_B_per_cpu_s"] = sent / (_cpu_seconds(process) - cpu_before)
     return figures
 
 
