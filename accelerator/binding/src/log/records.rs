@@ -23,20 +23,26 @@ struct Binary {
 }
 
 impl Binary {
-    #[inline]
+    #[inline(always)]
+    #[allow(clippy::inline_always, reason = "a call costs more than the work for a null")]
     fn push(&mut self, row: usize, value: Option<&[u8]>) {
-        if self.bounds.is_empty() {
-            if value.is_none() {
-                return;
+        if let Some(value) = value {
+            if self.bounds.len() <= row {
+                self.pad(row);
             }
-            self.bounds.resize(row + 1, [0; 8]);
+            self.data.extend_from_slice(value);
+            self.bounds.push(self.data.len().to_ne_bytes());
         }
-        if self.validity.len() <= row / 8 {
-            self.validity.resize(row / 8 + 64, 0);
+    }
+
+    /// Adds nulls until there are `rows`. Validity bits are set by default, so that values need not touch them.
+    #[cold]
+    fn pad(&mut self, rows: usize) {
+        self.validity.resize(rows.div_ceil(8), 0xFF);
+        for row in self.bounds.len().saturating_sub(1)..rows {
+            self.validity[row / 8] &= !(1 << (row % 8));
         }
-        self.validity[row / 8] |= u8::from(value.is_some()) << (row % 8);
-        self.data.extend_from_slice(value.unwrap_or_default());
-        self.bounds.push(self.data.len().to_ne_bytes());
+        self.bounds.resize(rows + 1, self.data.len().to_ne_bytes());
     }
 
     fn get(&self, row: usize) -> Option<&[u8]> {
@@ -66,20 +72,27 @@ impl Records {
         }
         all.next_offset = for_each_record(batches, offset, |record| {
             let (row, mut time_ns) = (all.offsets.len(), record.time_ms.saturating_mul(1_000_000));
-            for_each_header(record.headers, |name, value| {
-                // An append time overrides the publisher's.
-                let exact = value
-                    .filter(|_| name == "relay.ns")
-                    .and_then(|bytes| bytes.try_into().ok())
-                    .map(i64::from_le_bytes);
-                time_ns = exact.filter(|exact| exact / 1_000_000 == record.time_ms).unwrap_or(time_ns);
-            });
+            if !record.headers.is_empty() {
+                for_each_header(record.headers, |name, value| {
+                    // An append time overrides the publisher's.
+                    let exact = value
+                        .filter(|_| name == "relay.ns")
+                        .and_then(|bytes| bytes.try_into().ok())
+                        .map(i64::from_le_bytes);
+                    time_ns = exact.filter(|exact| exact / 1_000_000 == record.time_ms).unwrap_or(time_ns);
+                });
+                all.headers.push(row, Some(record.headers));
+            }
             all.offsets.push(record.offset.to_ne_bytes());
             all.times_ns.push(time_ns.to_ne_bytes());
             all.keys.push(row, record.key);
             all.values.push(row, record.value);
-            all.headers.push(row, Some(record.headers).filter(|headers| !headers.is_empty()));
         })?;
+        for column in [&mut all.keys, &mut all.values, &mut all.headers] {
+            if !column.bounds.is_empty() {
+                column.pad(all.offsets.len());
+            }
+        }
         Ok(all)
     }
 

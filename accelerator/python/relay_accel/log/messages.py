@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
+from functools import cache
 from typing import Any, NamedTuple
 
 from relay_accel._log import Records, xxh3
@@ -86,21 +87,26 @@ class MessageBatch:
 
     def to_arrow(self) -> Any:
         """Return a ``pyarrow.RecordBatch`` of ``offset``, ``timestamp``, ``key`` and ``value``, without copying."""
-        try:
-            import pyarrow as pa  # type: ignore[import-untyped, unused-ignore]
-        except ImportError as error:
-            raise ImportError("Arrow batches need pyarrow; install relay-accel[arrow]") from error
+        pa, schema, kinds, nulls = _arrow()
+        count, start = len(self._rows), self._rows.start
 
         def column(kind: Any, buffers: list[Any]) -> Any:
-            if not buffers[1].size:
-                return pa.nulls(len(self), kind)
-            return pa.Array.from_buffers(kind, len(self), buffers, offset=self._rows.start)
+            if buffers[1].size:
+                return pa.Array.from_buffers(kind, count, buffers, offset=start)
+            return nulls.slice(0, count) if 0 < count <= len(nulls) else pa.nulls(count, kind)
 
         offsets, times, *binary = map(pa.py_buffer, self._records.buffers())
-        columns = [
-            column(pa.int64(), [None, offsets]),
-            column(pa.timestamp("ns", "UTC"), [None, times]),
-            column(pa.large_binary(), binary[:3]),
-            column(pa.large_binary(), binary[3:]),
-        ]
-        return pa.RecordBatch.from_arrays(columns, names=["offset", "timestamp", "key", "value"])
+        columns = map(column, kinds, ([None, offsets], [None, times], binary[:3], binary[3:]))
+        return pa.RecordBatch.from_arrays(list(columns), schema=schema)
+
+
+@cache
+def _arrow() -> tuple[Any, Any, list[Any], Any]:
+    """Return pyarrow, the schema of a batch, its types, and a column of nulls for batches without keys to share."""
+    try:
+        import pyarrow as pa  # type: ignore[import-untyped, unused-ignore]
+    except ImportError as error:
+        raise ImportError("Arrow batches need pyarrow; install relay-accel[arrow]") from error
+    binary = pa.large_binary()
+    schema = pa.schema({"offset": pa.int64(), "timestamp": pa.timestamp("ns", "UTC"), "key": binary, "value": binary})
+    return pa, schema, schema.types, pa.nulls(1 << 14, binary)
