@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,16 @@ def require_accelerator() -> None:
             f"the embedded event log needs the accelerator ({error}); install Rust 1.88 or later and run "
             "`make accelerator`, or use Kafka"
         ) from error
+
+
+def _import_structlog_without_rich() -> None:
+    """structlog loads rich for colored tracebacks if it can, which is a quarter of this server's start time."""
+    if "rich" not in sys.modules:
+        sys.modules["rich"] = None  # type: ignore[assignment]
+        try:
+            import structlog  # noqa: F401
+        finally:
+            del sys.modules["rich"]
 
 
 @click.command("eventlog")
@@ -49,6 +60,7 @@ def command(*, config: Path | None, log_level: str, parent_pid: int | None, **ov
     Exits with 0 on SIGTERM or Ctrl-C, 1 if the folder is in use or damaged, 2 for wrong settings or a taken port.
     """
     require_accelerator()
+    _import_structlog_without_rich()
     from relay.config import load_settings
     from relay.logserver.process import run_log_server
     from relay.logserver.settings import EventLogSettings
