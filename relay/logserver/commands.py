@@ -50,7 +50,8 @@ def _reported() -> Iterator[None]:
             advice = "; reach a running server with --server" if error.code == "LOCK_BUSY" else ""
             raise StorageError(f"{error}{advice}") from error
         kind = SettingsError if error.code in ("INVALID_ARGUMENT", "NOT_INSTALLED") else PeerError
-        raise kind(str(error), code=error.code) from error
+        advice = "; --from first starts at the oldest message" if error.code == "OFFSET_OUT_OF_RANGE" else ""
+        raise kind(f"{error}{advice}", code=error.code) from error
 
 
 def _require_log(folder: Path) -> None:
@@ -173,12 +174,15 @@ def tail(
     from relay.logserver.transports.http_api import message_json
     from relay_accel.log import Subscriber
 
-    if group and start:
-        raise click.UsageError("a group continues from its offsets; give either --group or --from")
     auto_commit: Any = "after" if group else "off"
     with Subscriber(log, topic, group=group, auto_commit=auto_commit, commit_every=1000, commit_interval=0.5) as reader:
         if not group:
             _seek(reader, start or "-10")
+        elif start:
+            if len(reader.positions()) < log.partition_count(topic):
+                raise PeerError("the group has other members; stop them before moving it", code="GROUP_IN_USE")
+            _seek(reader, start)
+            reader.commit()
         ends = [partition.end for partition in log.topic(topic).partitions]
         for message in islice(reader if follow else _until(reader, ends), count):
             if as_json:
@@ -193,7 +197,7 @@ def _seek(reader: Subscriber, start: Any) -> None:
         if start in ("first", "end"):
             reader.seek(start)
         elif start.removeprefix("-").isdecimal():
-            reader.seek(int(start))
+            reader.seek("end" if start == "-0" else int(start))
         else:
             moment = datetime.fromisoformat(start)
             elapsed = moment.replace(tzinfo=moment.tzinfo or UTC) - datetime.fromtimestamp(0, UTC)

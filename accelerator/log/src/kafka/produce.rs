@@ -21,6 +21,13 @@ pub(super) fn no_transactions() -> Error {
 pub(super) fn produce(call: &mut Call<'_>, v: i16, r: &mut Reader<'_>, w: &mut Writer) -> Option<Reply> {
     let (transactional_id, acks, _timeout) = (r.when(v >= 3, Reader::nullable_string)?, r.i16()?, r.i32()?);
     let topics = r.structs(|r| Some((r.string()?, r.structs(|r| r.i32().zip(r.bytes()))?)))?;
+    // Each batch may decompress to megabytes, so repeats of one partition could occupy the shard for minutes.
+    let mut places: Vec<_> =
+        topics.iter().flat_map(|(name, batches)| batches.iter().map(move |(index, _)| (index, name))).collect();
+    places.sort_unstable();
+    if places.windows(2).any(|pair| pair[0] == pair[1]) {
+        return None;
+    }
     call.session.record_bytes = topics.iter().flat_map(|(_, batches)| batches).map(|(_, batch)| batch.len()).sum();
     let append = |topic: &Result<Arc<Topic>>, index, batch| -> Outcome {
         ensure!((ACKS_ALL..=1).contains(&acks), InvalidRequiredAcks);

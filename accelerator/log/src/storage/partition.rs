@@ -61,9 +61,11 @@ impl Partition {
         let state = Mutex::new(State { store, waiters: Waiters::default(), interval_start_ms: now_ms });
         let partition = Self { context: context.clone(), disk, state, sync_finished: Condvar::new() };
         let (bounds, mut window) = (partition.bounds()?, Window::default());
+        // Records with producers' times do not say when they were stored, but none is younger than the last write.
+        let written_ms = partition.with(|store| store.segments().fold(0, |last, one| one.last_write_ms.max(last)))?;
         partition.scan(bounds.start.max(bounds.end - config.dedup_entries as i64), |record| {
             if let Some(id) = message_id(&record) {
-                window.insert(id, if config.uses_append_time { record.time_ms } else { now_ms });
+                window.insert(id, if config.uses_append_time { record.time_ms } else { written_ms });
             }
         })?;
         partition.with(|store| store.dedup = window)?;
@@ -308,13 +310,14 @@ impl Partition {
 impl Store {
     /// `None` at the end.
     fn segment_of(&self, offset: i64) -> Result<Option<&Segment>> {
-        let (start, end) = (self.start, self.visible);
+        // A producer with acks=1 learns offsets before they are visible. An error would reset a reader that seeks one.
+        let (start, end) = (self.start, self.end());
         ensure!(
             (start..=end).contains(&offset),
             OffsetOutOfRange,
             "expected an offset from {start} to {end}, got {offset}"
         );
-        Ok((offset < end).then(|| {
+        Ok((offset < self.visible).then(|| {
             self.sealed.get(self.sealed.partition_point(|segment| segment.end.offset <= offset)).unwrap_or(&self.open)
         }))
     }

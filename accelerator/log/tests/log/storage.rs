@@ -119,3 +119,11 @@ fn ids_are_remembered_across_a_restart_within_count_and_age() {
         assert_eq!(stored(&partition, ids.as_bytes(), now_ms), count, "{ids} at {now_ms}");
     }
 }
+
+#[test]
+fn a_reader_may_wait_at_an_offset_that_is_written_and_not_yet_synced() {
+    let (log, partition) = open(&FaultyDisk::default(), &options(&[])).unwrap();
+    partition.append(&batch([0, 1], Producer::NONE), 0).unwrap();
+    let read = |offset| partition.read(offset, 0, log.pool()).map(|bytes| bytes.len()).map_err(|error| error.code);
+    assert_eq!([1, 2, 3].map(read), [Ok(0), Ok(0), Err(Code::OffsetOutOfRange)]);
+}

@@ -11,7 +11,7 @@ from relay_accel._log import BatchBuilder
 from relay_accel.archive.catalog import SegmentInfo
 from relay_accel.archive.entries import PAYLOAD_BYTES_MAX, key_of
 from relay_accel.archive.recorder import Recorder, Source
-from relay_accel.archive.replay import Replay
+from relay_accel.archive.replay import FOREVER, Replay
 from relay_accel.log import Log, RemoteLog
 from relay_accel.log.errors import invalid
 from relay_accel.log.headers import encode
@@ -20,7 +20,6 @@ __all__ = ["Recording", "recordings"]
 
 _STREAM = "archive"
 _BATCH_BYTES = 512 << 10
-_FOREVER = (1 << 63) - 1
 # The log always syncs a segment that it seals.
 _SYNC = {"every_batch": "ack", "periodic": "interval", "every_segment": "none", "none": "none"}
 
@@ -93,7 +92,7 @@ class Recording:
 
         It ends with what is recorded now. With ``follow`` it continues with each live message as it is recorded.
         """
-        if not all(0 <= (number or 0) <= _FOREVER for number in (start_ns, end_ns, stream_id, limit)):
+        if not all(0 <= (number or 0) <= FOREVER for number in (start_ns, end_ns, stream_id, limit)):
             raise invalid("expected start_ns, end_ns, stream_id and limit from 0 to 2**63 - 1")
         if follow and end_ns is not None:
             raise invalid("a replay that follows has no end; give either follow or end_ns")
@@ -105,8 +104,8 @@ class Recording:
         if start_ns is not None:
             found = self._log.find_time(self.topic, 0, start_ns // 1_000_000)
             first = max(first, stored.stop if found is None else found)
-        times = range(start_ns or 0, _FOREVER + 1 if end_ns is None else end_ns)
-        positions = range(first, _FOREVER if follow else stored.stop)
+        times = range(start_ns or 0, FOREVER + 1 if end_ns is None else end_ns)
+        positions = range(first, FOREVER if follow else stored.stop)
         return Replay(self._log, self.topic, positions, times=times, stream_id=stream_id, limit=limit)
 
     def catalog(

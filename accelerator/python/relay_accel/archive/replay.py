@@ -13,8 +13,9 @@ from relay_accel.archive.entries import KEY, Entry
 from relay_accel.log import Backend
 from relay_accel.net import Publication
 
-__all__ = ["Replay"]
+__all__ = ["FOREVER", "Replay"]
 
+FOREVER = (1 << 63) - 1
 _FETCH_BYTES = 512 << 10
 _WAIT_S = 0.1
 
@@ -100,6 +101,9 @@ class Replay:
                 self._take(position, time_ns, key, payload)
             if self._left:
                 self._skip_to(min(found[1].next_offset, self._end))
+            # Other streams can keep a following replay busy for ever. In a finite one, no entries must mean the end.
+            if self._end == FOREVER and monotonic() >= deadline:
+                break
         return bool(self._ready)
 
     def _is_too_late(self, records: Records) -> bool:

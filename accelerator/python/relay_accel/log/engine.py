@@ -16,7 +16,7 @@ from relay_accel.log.errors import invalid
 from relay_accel.log.publisher import flush_publishers
 from relay_accel.log.server import Server, ServerOptions, User
 
-__all__ = ["Log", "Settings", "as_text"]
+__all__ = ["Log", "Settings", "as_text", "check_offsets"]
 
 _LOG = logging.getLogger("relay_accel.log")
 Settings = Mapping[str, str | int]
@@ -27,6 +27,13 @@ def as_text(settings: Settings | None) -> dict[str, str]:
     return {
         name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in (settings or {}).items()
     }
+
+
+def check_offsets(offsets: Mapping[TopicPartition, int | None]) -> None:
+    """Refuse offsets from which no group could continue."""
+    for place, offset in offsets.items():
+        if offset is not None and offset < 0:
+            raise invalid(f"expected an offset of at least 0 for {place}, or None to delete it, got {offset}")
 
 
 class Log:
@@ -193,6 +200,7 @@ class Log:
 
     def commit(self, group: str, offsets: Mapping[TopicPartition, int | None], *, member: str = "") -> None:
         """Store durably where a group continues; None deletes an offset."""
+        check_offsets(offsets)
         self._handle.commit(group, member, [(*place, offset) for place, offset in offsets.items()])
 
     def committed(self, group: str) -> dict[TopicPartition, int]:

@@ -42,7 +42,7 @@ class Publisher:
     """Collects messages into batches and stores them in order. Safe to share between threads.
 
     A message goes to the given partition, else to the CRC-32 of its key modulo the partition count. Batches without
-    either take the partitions in turn.
+    either take the partitions in turn. Both use the count at the publisher's creation, so a key keeps its order.
 
     Args:
         log: where the topic is.
@@ -68,6 +68,7 @@ class Publisher:
         BatchBuilder().build(compression)  # Refuses an unknown codec before any message is accepted.
         described = log.topic(topic)
         self.log, self._topic, self._partitions = log, topic, len(described.partitions)
+        self._known = self._partitions
         # Compression can enlarge random data.
         limit = int(described.settings.get("max.message.bytes", _BULK_BYTES)) * 7 // 8
         self._batch_bytes, self._bulk_bytes = min(batch_bytes, limit) if linger else 0, min(_BULK_BYTES, limit)
@@ -155,8 +156,10 @@ class Publisher:
             raise RuntimeError("this publisher is closed")
         if partition is None:
             return self._turn if key is None else zlib.crc32(key) % self._partitions
-        if not (isinstance(partition, int) and 0 <= partition < self._partitions):
-            raise invalid(f"topic {self._topic} has partitions 0 to {self._partitions - 1}, got {partition!r}")
+        if not (isinstance(partition, int) and 0 <= partition < self._known):
+            self._known = self.log.partition_count(self._topic)
+            if not (isinstance(partition, int) and 0 <= partition < self._known):
+                raise invalid(f"topic {self._topic} has partitions 0 to {self._known - 1}, got {partition!r}")
         return partition
 
     def _queue(

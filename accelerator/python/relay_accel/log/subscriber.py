@@ -79,6 +79,8 @@ class Subscriber:
 
     def subscribe(self, *topics: str) -> None:
         """Add topics, which must exist."""
+        if not all(isinstance(topic, str) for topic in topics):
+            raise invalid("expected each topic name as an argument of its own; unpack a list with *")
         self._refresh(sorted({*self._topics, *topics}))
 
     def unsubscribe(self, *topics: str) -> None:
@@ -213,6 +215,10 @@ class Subscriber:
                 self._positions[topic, index] = committed.get(
                     (topic, index), first if self._start == "first" or is_new else end
                 )
+            if self._start == "end" and self._auto_commit != "off":
+                # Without a commit, the next owner would start at a later end and miss what lies between.
+                with suppress(BusyError):
+                    self._commit({place: self._positions[place] for place in added if place not in committed})
         self._topics, self._refresh_s = topics, monotonic() + _REFRESH_S
 
     def _is_commit_due(self, now_s: float) -> bool:

@@ -4,6 +4,7 @@ import re
 import struct
 import subprocess
 import sys
+import time
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -17,7 +18,7 @@ from tests.support.processes import wait_until
 accelerator()
 from relay_accel import ArgumentError, BusyError, StorageError  # noqa: E402
 from relay_accel._log import xxh3  # noqa: E402
-from relay_accel.log import Kind, Log, Publisher, Subscriber, Typed, verify  # noqa: E402
+from relay_accel.log import Kind, Log, Publisher, RemoteLog, Subscriber, Typed, verify  # noqa: E402
 
 VALUES = [b"%04d" % n for n in range(100)]
 
@@ -78,6 +79,7 @@ def test_a_message_keeps_its_key_id_time_and_typed_headers(log):
         pa.array([None] * 9 + [b"a", None, b""]),
         pa.chunked_array([["a"], ["b", "c"]]),
         pa.array([b"", b""]),
+        pa.array([None] * 3 + [b"a"] * 600 + [None, b"b"] * 100),
     ],
 )
 def test_arrow_goes_in_and_comes_out(log, array):
@@ -225,3 +227,39 @@ def test_the_manuals_example_prints_what_it_shows(tmp_path, monkeypatch, capsys)
     monkeypatch.chdir(tmp_path)
     exec(code, {})
     assert capsys.readouterr().out == output
+
+
+@pytest.mark.parametrize("mode", ["before", "after"])
+def test_a_group_that_starts_at_the_end_misses_nothing_between_its_members(log, mode):
+    publish_singly(log, [b"old"])
+    Subscriber(log, "t", group="g", start="end", auto_commit=mode).close()
+    publish_singly(log, [b"new"])
+    successor = Subscriber(log, "t", group="g", start="end", auto_commit=mode)
+    assert successor.poll_batch(timeout=0).values() == [b"new"]
+
+
+def test_a_publisher_can_name_a_partition_that_was_added_later(log):
+    publisher = Publisher(log, "t")
+    log.update_topic("t", partitions=2)
+    assert publisher.publish_batch([b"x"], partition=1) == [(1, range(1))]
+    with pytest.raises(ArgumentError, match="partitions 0 to 1, got 2"):
+        publisher.publish(b"x", partition=2)
+
+
+def test_a_negative_offset_cannot_be_committed(log, server):
+    with RemoteLog(server.address) as remote:
+        for backend in (log, remote):
+            with pytest.raises(ArgumentError, match="at least 0"):
+                backend.commit("g", {("t", 0): -5})
+    assert log.committed("g") == {}
+
+
+def test_a_restart_does_not_revive_expired_message_ids(log, tmp_path):
+    log.update_topic("t", settings={"relay.dedup.entries": 10, "relay.dedup.ms": 200})
+    Publisher(log, "t", linger=0).publish(b"first", message_id=1)
+    expiry = time.time() + 0.21
+    log.close()
+    wait_until(lambda: time.time() > expiry, what="the id's expiry")
+    with Log(tmp_path / "log") as again:
+        Publisher(again, "t", linger=0).publish(b"second", message_id=1)
+        assert stored(again) == [b"first", b"second"]

@@ -194,3 +194,12 @@ def test_an_import_reports_every_damaged_byte_and_reads_the_other_segments(fille
             assert (messages, "at byte 30" in damaged, missing) == (11, True, f"{second}: missing")
     (out / "catalog.zbct").write_bytes((out / "catalog.zbct").read_bytes()[:-56])
     assert "count fits its size" in import_files(out, recording).problems[0]
+
+
+def test_a_following_replay_keeps_its_timeout_while_other_streams_are_busy(recording):
+    for _ in range(3):
+        recording.append(bytes(600_000), stream_id=1)
+    recording.append(b"wanted", stream_id=2)
+    replay = recording.replay(stream_id=2, follow=True)
+    assert replay.poll_batch(timeout=0) == []
+    assert next(replay).payload == b"wanted"

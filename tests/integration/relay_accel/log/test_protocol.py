@@ -185,3 +185,12 @@ def test_a_stalled_request_gives_the_pool_up_and_idle_connections_are_closed(log
 def test_beyond_loopback_a_server_needs_users(log):
     with pytest.raises(ArgumentError, match="expected users"):
         log.serve(ServerOptions(host="0.0.0.0", port=0))
+
+
+def test_a_request_cannot_multiply_the_decompression_limit_by_repeating_a_partition(log, server):
+    records = batch(bytes(1 << 20), "zstd")
+    entries = (struct.pack(">ii", 0, len(records)) + records) * 20
+    with connect(server) as connection:
+        connection.sendall(frame(0, 3, struct.pack(">hhiih1si", -1, -1, 0, 1, 1, b"t", 20) + entries))
+        assert response(connection) == b""
+    assert log.topic("t").partitions[0].size == 0

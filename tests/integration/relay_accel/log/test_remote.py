@@ -124,3 +124,16 @@ def test_the_commands(log, server, tmp_path, monkeypatch, is_served):
     assert f"{segment} is damaged at position 0" in relay("verify", code=1)
     relay("delete s.a --yes")
     assert not segment.exists()
+
+
+def test_tail_can_move_a_group_whose_records_were_deleted(log, server):
+    def tail(*options):
+        return run_command(["log", "tail", "t", "--json", f"--server={server.address}", *options], environment={})
+
+    Publisher(log, "t").publish_batch([b"a", b"b", b"c"])
+    log.commit("g", {("t", 0): 1})
+    log.delete_records("t", before=2)
+    assert "--from first" in tail("--group=g").stderr
+    assert tail("--group=g", "--from=first", "--count=0").returncode == 0
+    assert json.loads(tail("--group=g").stdout)["value"] == "c"
+    assert tail("--from=-0").stdout == ""

@@ -15,7 +15,7 @@ from uuid import UUID
 from relay_accel._log import BatchBuilder, Records
 from relay_accel._native import StorageError
 from relay_accel.log.backend import GroupInfo, MemberInfo, PartitionInfo, TopicInfo, TopicPartition
-from relay_accel.log.engine import Settings, as_text
+from relay_accel.log.engine import Settings, as_text, check_offsets
 from relay_accel.log.errors import invalid
 from relay_accel.log.publisher import flush_publishers
 from relay_accel.log.remote.connections import Connections
@@ -218,6 +218,7 @@ class RemoteLog:
 
     def commit(self, group: str, offsets: Mapping[TopicPartition, int | None], *, member: str = "") -> None:
         """See :meth:`Log.commit`."""
+        check_offsets(offsets)
         if stored := {place: offset for place, offset in offsets.items() if offset is not None}:
             self._member(group, member).commit(stored)
         if deleted := [(topic, [index]) for topic, index in offsets.keys() - stored.keys()]:
