@@ -5,6 +5,7 @@ from __future__ import annotations
 import getpass
 import json
 import os
+import re
 import secrets
 import sys
 import time
@@ -238,6 +239,10 @@ def _split(text: str) -> list[str]:
 
 
 def _lists(options: dict[str, str | None]) -> dict[str, object]:
+    for pattern in _split(options.get("tickers") or ""):
+        if re.search("[a-z]", pattern) or not re.search(r"[*?\[]|/.+\.", pattern):
+            advice = "use upper case and name the exchange, as in BTC/USDT.BINANCE or BTC/USDT.*"
+            click.echo(f"warning: {pattern!r} matches no ticker; {advice}", err=True)
     return {name: _split(text) for name, text in options.items() if text is not None}
 
 

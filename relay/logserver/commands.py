@@ -24,6 +24,11 @@ if TYPE_CHECKING:
 __all__ = ["command"]
 
 _LINE_BYTES_MAX = 96 << 20
+_ADVICE = {
+    "LOGIN_FAILED": "; the login comes from --user NAME, or from EVENTLOG_URL=tcp://NAME@HOST:PORT?token=TOKEN",
+    "NOT_FOUND": "; `relay log list` shows the topics",
+    "OFFSET_OUT_OF_RANGE": "; --from first starts at the oldest message",
+}
 _json = click.option("--json", "as_json", is_flag=True, help="Print one JSON object a line.")
 
 
@@ -50,13 +55,15 @@ def _reported() -> Iterator[None]:
             advice = "; reach a running server with --server" if error.code == "LOCK_BUSY" else ""
             raise StorageError(f"{error}{advice}") from error
         kind = SettingsError if error.code in ("INVALID_ARGUMENT", "NOT_INSTALLED") else PeerError
-        advice = "; --from first starts at the oldest message" if error.code == "OFFSET_OUT_OF_RANGE" else ""
+        advice = _ADVICE.get(error.code, "")
         raise kind(f"{error}{advice}", code=error.code) from error
 
 
 def _require_log(folder: Path) -> None:
     if not (folder / "catalog").is_dir():
-        raise SettingsError(f"expected the folder of a log, but {folder} holds none")
+        inner = folder / "eventlog"
+        advice = f"; use --data {inner}" if (inner / "catalog").is_dir() else ""
+        raise SettingsError(f"expected the folder of a log, but {folder} holds none{advice}")
 
 
 def _with_log(function: Callable[..., None]) -> Callable[..., None]:

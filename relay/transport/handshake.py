@@ -36,7 +36,8 @@ def refusal_of(endpoint: str, key: KeyFile | None, server: str, *, is_part: bool
             advice = "set RELAY_KEYS to a folder with access.toml and this part's key"
         return AccessError(f"{endpoint} expects a key; {advice}") if mechanism == b"CURVE" else None
     if mechanism == b"NULL":
-        advice = "set RELAY_KEYS for both or for neither" if is_part else "set RELAY_CLIENT_KEY=off"
+        for_clients = "set RELAY_CLIENT_KEY=off, or restart the platform if it started before `relay keys init`"
+        advice = "set RELAY_KEYS for both or for neither" if is_part else for_clients
         return AccessError(f"{endpoint} has no keys, but this client uses {key.name}; {advice}")
     if mechanism != b"CURVE":
         return None

@@ -199,3 +199,10 @@ def test_a_removed_name_is_reserved_until_it_is_released(run, folder):
     run("release bob")
     run("add bob/b")
     assert folder.table().users["root"].recipients == ("eve",)
+
+
+@pytest.mark.parametrize("line", ["add ann/pc", "allow root"])
+def test_a_ticker_pattern_that_cannot_match_gets_a_warning(run, line):
+    result = CliRunner().invoke(command, f"{line} --tickers 'BTC/USDT,eth/*,BTC/*,*.KRAKEN,ETH/USDT.BINANCE,*'")
+    assert result.exit_code == 0
+    assert [warning.split("'")[1] for warning in result.stderr.splitlines()] == ["BTC/USDT", "eth/*"]

@@ -137,3 +137,11 @@ def test_tail_can_move_a_group_whose_records_were_deleted(log, server):
     assert tail("--group=g", "--from=first", "--count=0").returncode == 0
     assert json.loads(tail("--group=g").stdout)["value"] == "c"
     assert tail("--from=-0").stdout == ""
+
+
+def test_the_commands_say_what_to_do_about_a_wrong_topic_or_folder(server, tmp_path):
+    missing = run_command(["log", "tail", "nothing", f"--server={server.address}"], environment={})
+    assert "`relay log list`" in missing.stderr
+    (tmp_path / "eventlog" / "catalog").mkdir(parents=True)
+    outer = run_command(["log", "list", f"--data={tmp_path}"], environment={})
+    assert f"use --data {tmp_path}/eventlog" in outer.stderr
