@@ -72,6 +72,9 @@ def run(*, quick: bool) -> Report:
             )
     with TickPath(tickers) as path, path.consumer("ccxt"):
         ccxt = _trial(report, "ccxt", path, _COMPARED_RATE, seconds // 6)
+    if ccxt.failure:
+        report.notes["ccxt"] = "not compared: it did not deliver the offered rate"
+        return report
     report.ratio("live_cpu_to_ccxt_at_10000_a_second", compared.cpu_of(*_LIVE_PATH) / ccxt.cpu_of(), goal_max=0.5)
     report.ratio("live_cpu_at_capacity_to_ccxt", best.cpu_of(*_LIVE_PATH) / ccxt.cpu_of(), goal_max=0.5)
     return report

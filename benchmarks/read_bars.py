@@ -99,7 +99,7 @@ def _measure(report: Report, where: TableSettings, count: int, *, rounds: int) -
         ("arrow", "SDK to Arrow", "pyarrow, Parquet files to Arrow"),
         ("pandas", "SDK to pandas", "pyarrow, Parquet files to pandas (Arrow-backed)"),
     ):
-        report.ratio(f"{kind}_to_pyarrow", taken[mine] / taken[theirs], goal_max=1.5)
+        report.ratio(f"{kind}_to_pyarrow", taken[mine] / taken[theirs], goal_max=1.3 if kind == "arrow" else 1.5)
     report.notes["files"] = f"{len(paths)} Parquet files"
 
 

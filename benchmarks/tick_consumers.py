@@ -70,7 +70,12 @@ async def _ccxt(tally: _Tally, address: str, symbols: Sequence[str]) -> None:
     # With these as its only addresses and markets, it contacts nothing else.
     exchange.urls["api"] = {"ws": {"spot": address}}
     exchange.streaming = exchange.streaming | {"keepAlive": 10**9}
-    kind = {"type": "spot", "spot": True, "quote": "USDT", "contract": False, "option": False}
+    kind = {
+        "type": "spot",
+        "spot": True,
+        "quote": "USDT",
+        **dict.fromkeys(("contract", "option", "inverse", "linear", "swap", "future", "margin"), False),
+    }
     ids = {symbol: symbol.replace("/", "") for symbol in symbols}
     exchange.set_markets(
         [{"id": i, "lowercaseId": i.lower(), "symbol": s, "base": s[:5], **kind} for s, i in ids.items()]

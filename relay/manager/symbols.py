@@ -112,7 +112,7 @@ class SymbolService:
         for exchange in () if found.stored_count and is_arriving and not due else exchanges:
             self._awaited.add(exchange)
             commands += self._fetch(exchange, now_ns=now_ns)
-        text = f"symbols of {', '.join(exchanges) or 'no exchange'} are being fetched; ask again after METADATA_UPDATE"
+        text = f"symbols of {', '.join(exchanges) or 'no exchange'} are being fetched; ask again in a few seconds"
         return [*commands, _reply(question.routing, _Reply.PENDING, "", text)]
 
     def fail(self, failed: Failed) -> list[Command]:
