@@ -82,7 +82,9 @@ def run(*, quick: bool) -> Report:
 
 def _search(report: Report, name: str, path: TickPath, rate: float, seconds: int) -> _Trial:
     """Raise the rate in short trials until one fails, then lower it until a long trial holds."""
-    _trial(report, f"{name}, warm-up", path, int(rate / 4), seconds // 6)
+    # The first batch imports libraries, which can end the first trial early.
+    for warm_up_s in (1, seconds // 6):
+        _trial(report, f"{name}, warm-up", path, int(rate / 4), warm_up_s)
     while not _trial(report, name, path, int(rate), max(2, seconds // 5)).failure:
         rate *= _UP
     while rate > _IDLE_RATE:
