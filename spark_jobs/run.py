@@ -84,7 +84,8 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
             )
         )
         sockets = new_context(key=settings.own_key())
-        opened.callback(sockets.term)
+        # libzmq's thread blocks in name lookups, for a minute when the manager's container has stopped first.
+        opened.callback(threading.Thread(target=sockets.term, name="sockets-close", daemon=True).start)
         queries = []
         for name in names:
             if name == MAINTENANCE:

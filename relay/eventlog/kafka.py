@@ -219,11 +219,14 @@ class KafkaEventLog:
     def identity(self, topic: str) -> LogIdentity:
         admin = self._admin_client()
         try:
-            cluster = admin.describe_cluster(request_timeout=_ADMIN_TIMEOUT_S).result()
+            # Not describe_cluster: librdkafka aborts the process when a fenced broker lists no broker.
+            cluster = admin.list_topics(topic, timeout=_ADMIN_TIMEOUT_S)
             described = admin.describe_topics(TopicCollection([topic]), request_timeout=_ADMIN_TIMEOUT_S)
             found = described[topic].result()
         except KafkaException as error:
             raise _unavailable(f"describing {topic}", error) from error
+        if not cluster.cluster_id:
+            raise RetryableError(f"describing {topic}: the event log has no cluster id yet", code=ErrorCode.UNAVAILABLE)
         return LogIdentity(str(cluster.cluster_id), str(found.topic_id), len(found.partitions))
 
     def close(self) -> None:
