@@ -42,7 +42,10 @@ def test_the_documented_installation_starts_the_platform(tmp_path, script):
         subprocess.run(["make", "dist", f"DIST={tmp_path}/dist"], cwd=ROOT, check=True)
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     environment = os.environ | {f"RELAY_UP_PORTS__{name.upper()}": str(free_port()) for name in Ports.model_fields}
-    environment |= {"PATH": f"{tmp_path}/venv/bin:{os.environ['PATH']}", "REPO": ROOT.as_uri()}
+    environment |= {
+        "PATH": f"{tmp_path}/venv/bin:{os.environ['PATH']}",
+        "REPO": ROOT.as_uri().replace("://", "://localhost"),
+    }
     done = subprocess.run(
         ["sh", "-ec", script], cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
     )
