@@ -201,7 +201,7 @@ def test_an_outcome_waits_for_a_listener_and_late_relays_get_it_again(
         ([b"client", b"", VERSION_FRAME, b""], Submit.INVALID, "empty_frame"),
         ([b"client", b"", VERSION_FRAME, b"\x10\xff\xff"], Submit.INVALID, "undecodable"),
         ([b"client", b"", VERSION_FRAME, b"\x7f"], Submit.INVALID, "unknown_type"),
-        ([b"client", b"", VERSION_FRAME, b"\x20"], Submit.INVALID, "wrong_channel"),
+        ([b"client", b"", VERSION_FRAME, b"\x22"], Submit.INVALID, "wrong_channel"),
         ([b"client", b"", VERSION_FRAME, b"\x07"], Submit.UNSUPPORTED, "retired_type"),
         ([b"client", b"", VERSION_FRAME, b"\x10" + bytes(65 * 1024)], Submit.INVALID, "frame_too_large"),
     ],
