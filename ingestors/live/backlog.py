@@ -15,13 +15,15 @@ __all__ = ["FrameBacklog", "FrameHandler"]
 
 _SLICE_BYTES = 128 * 1024
 """Processed in one turn of the loop: about four hundred JSON trades."""
-_DISCOUNT_BYTES = 280
-"""Most of what the shortest real trade message is charged."""
 _OVERHEAD_BYTES = 144
 """Memory of a waiting frame beside its payload."""
 
 FrameHandler = Callable[[int, list[bytes], int], None]
 """Called with the connection's number, the payloads of one read and the receive time."""
+
+
+def _size(data: list[bytes]) -> int:
+    return sum(map(len, data)) + _OVERHEAD_BYTES * max(len(data), 1)
 
 
 class FrameBacklog:
@@ -45,7 +47,7 @@ class FrameBacklog:
 
     def put(self, handle: FrameHandler, number: int, data: list[bytes], received_ns: int) -> None:
         """Process frames, now or in a later turn of the loop."""
-        size = sum(map(len, data)) + _OVERHEAD_BYTES * max(len(data), 1)
+        size = _size(data)
         if not self._waiting:
             if self._credit > 0:
                 self._credit -= size
@@ -58,9 +60,9 @@ class FrameBacklog:
             self.is_full = True
             self._set_reading(False)
 
-    def discount(self, frames: int) -> None:
-        """Lengthen the slice for frames that took little time."""
-        self._credit = min(self._credit + frames * _DISCOUNT_BYTES, _SLICE_BYTES)
+    def discount(self, data: list[bytes]) -> None:
+        """Charge only an eighth for frames that took little time."""
+        self._credit += _size(data) * 7 // 8
 
     def clear(self) -> None:
         """Drop what waits."""

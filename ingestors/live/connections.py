@@ -167,7 +167,7 @@ class LiveConnections:
             if self.lanes is not None:
                 end, time_ns = self.lanes.publish(messages, start, received_ns, self._clock.wall_ns())
                 if end > start:
-                    self._backlog.discount(end - start)
+                    self._backlog.discount(messages[start:end])
                     self._plan.on_alive(number, received_ns, self._clock.monotonic_ns(), trade_ns=time_ns)
             if end < len(messages):
                 self._on_message(number, messages[end], received_ns)

@@ -21,3 +21,19 @@ async def test_a_burst_leaves_the_loop_its_turns_and_pauses_reading_above_the_bo
         assert 0 < len(seen) - before <= 100
     assert seen == list(range(5_000))
     assert (reading, backlog.size_bytes, backlog.age_ns(10_000)) == ([False, True], 0, 0)
+
+
+@in_loop
+async def test_a_slice_of_discounted_frames_is_longer_but_ends_however_short_they_are():
+    seen = []
+    backlog = FrameBacklog(bytes_max=10**9, set_reading=lambda _: None)
+
+    def handle(number, data, _received_ns):
+        seen.append(number)
+        backlog.discount(data)
+
+    for n in range(10_000):
+        backlog.put(handle, n, [b"x" * 112], n)
+    assert len(seen) == 8 * 512
+    await asyncio.sleep(0)
+    assert seen == list(range(2 * 8 * 512))
