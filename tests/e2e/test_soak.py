@@ -20,8 +20,8 @@ from tests.support.processes import wait_until
 SOAK_SECONDS = int(os.environ.get("MARKET_RELAY_SOAK_SECONDS", "7200"))
 pytestmark = [pytest.mark.e2e, pytest.mark.spark, pytest.mark.kafka, pytest.mark.timeout(SOAK_SECONDS + 900)]
 
-SMOKE_SECONDS = 60
-RATE = 400
+SMOKE_SECONDS = 120
+RATE = 200
 SYMBOL, NATIVE, TICKER = "XRP/ETH", "XRPETH", "XRP/ETH.BINANCE"
 FLAT = ("gateway", "manager", "ingestor")
 """Parts in Python alone; the heaps of Kafka and Spark are bounded by their settings and fill as the JVM likes."""

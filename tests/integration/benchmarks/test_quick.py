@@ -27,14 +27,14 @@ needs_cargo = pytest.mark.skipif(not shutil.which("cargo"), reason="no cargo: th
         pytest.param("fan_out_local", 8, "relay sleeps, p50 of shared memory, asleep to tcp", marks=pytest.mark.soak),
         pytest.param("keys", 8, "rate_to_proxy_2", marks=pytest.mark.soak),
         pytest.param("churn", 10, "proxy_rate_to_relay_subscribing_200_topics", marks=pytest.mark.soak),
-        pytest.param("web", 2, "http_to_sdk_1440_bars", marks=pytest.mark.soak),
-        pytest.param("import_files", 4, "read_to_pyarrow", marks=pytest.mark.soak),
+        ("web", 2, "http_to_sdk_1440_bars"),
+        ("import_files", 4, "read_to_pyarrow"),
         ("decode_merge", 2, "decode_to_parquet_write"),
         ("live_parse", 16, "time_Binance_to_plain"),
         pytest.param("rings", 42, "in_turn_ours_to_ceiling", marks=needs_accelerator),
         pytest.param("udp", 8, "pyzmq_to_python_rate", marks=[needs_accelerator, needs_cargo, pytest.mark.soak]),
         pytest.param("log", 19, "synced_append_to_raw", marks=[needs_accelerator, needs_cargo, pytest.mark.soak]),
-        pytest.param("codecs", 23, "python_decode_to_struct", marks=[needs_accelerator, needs_cargo, pytest.mark.soak]),
+        pytest.param("codecs", 23, "python_decode_to_struct", marks=[needs_accelerator, needs_cargo]),
     ],
 )
 def test_a_quick_run_writes_every_case_and_a_ratio_to_its_baseline(name, cases, ratio, tmp_path):
