@@ -56,7 +56,7 @@ class IngestorSettings(LogClientSettings):
     spill_bytes_max: int = Field(default=1024 * 1024 * 1024, ge=1024 * 1024)
     """Size limit of the spill; trades beyond it are fetched again later."""
     tick_records: Literal["single", "batched"] = "single"
-    """Ticks in the log: one record each, or up to 100 (format 3, far cheaper; upgrade the log's readers first)."""
+    """Ticks in the log: one record each, or up to 100 (format 3; upgrade the log's readers first)."""
     native_ticks: bool = True
     """Let the accelerator, if installed, parse and publish trades that arrive in order."""
     gap_wait_ms: int = Field(default=50, ge=0, le=60_000)

@@ -32,7 +32,7 @@ __all__ = ["TickFileWriter", "TickFiles"]
 
 _KEY = ("ticker", "trade_number")
 _FEW_VALUES = ["ticker", "price", "log_partition", "log_offset", "imported_from"]
-"""Trying a dictionary on the other columns, as PyIceberg does, takes most of the time of a write."""
+"""Only these get a dictionary, which is wasted work on columns whose values rarely repeat."""
 _DISORDER_NS = 60_000_000_000
 """How far trade times may be out of the order of their ids."""
 
