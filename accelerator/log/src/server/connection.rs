@@ -12,11 +12,13 @@ use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
 use super::Shared;
 use crate::kafka::{Broker, Reply, Session, Turn};
-use crate::{Buffer, Pool, lock};
+use crate::{Buffer, Pool, lock, monotonic_ms};
 
 /// What a connection may buffer even when the pool is exhausted.
 const INPUT_BYTES: usize = 16 << 10;
 const READS_PER_TURN: usize = 8;
+/// One read can hold many small requests that each decompress to megabytes.
+const TURN_MS: i64 = 5;
 const IN_FLIGHT_MAX: usize = 256;
 /// No further request is handled while the unsent responses and waiting requests are larger than this.
 const BACKLOG_BYTES_MAX: usize = 64 << 10;
@@ -55,6 +57,7 @@ pub(super) struct Connection {
     delegated: Option<mpsc::Receiver<Option<Reply>>>,
     in_flight: VecDeque<InFlight>,
     output: VecDeque<Buffer>,
+    /// Input is left for a later turn, which `respond` asks for. A wakeup from `receive` would be spent on `respond`.
     is_paused: bool,
     opened_ms: i64,
     /// When a transfer last began or ended.
@@ -123,7 +126,7 @@ impl Connection {
 
     /// Reads and handles requests.
     pub(super) fn receive(&mut self, now_ms: i64) -> Option<()> {
-        let mut reads = 0;
+        let (mut reads, end_ms) = (0, monotonic_ms() + TURN_MS);
         loop {
             let needed = self.next_frame_bytes()?;
             self.is_paused = self.has_backlog();
@@ -131,10 +134,14 @@ impl Connection {
                 break;
             } else if self.filled >= needed {
                 self.handle(needed, now_ms)?;
+                if monotonic_ms() > end_ms {
+                    self.is_paused = true;
+                    break;
+                }
             } else if matches!(self.state, Input::Drained | Input::Ended) {
                 break;
             } else if reads == READS_PER_TURN {
-                self.waker.wake_by_ref();
+                self.is_paused = true;
                 break;
             } else if self.make_room(needed, now_ms) {
                 self.read()?;

@@ -194,3 +194,13 @@ def test_a_request_cannot_multiply_the_decompression_limit_by_repeating_a_partit
         connection.sendall(frame(0, 3, struct.pack(">hhiih1si", -1, -1, 0, 1, 1, b"t", 20) + entries))
         assert response(connection) == b""
     assert log.topic("t").partitions[0].size == 0
+
+
+@pytest.mark.parametrize(("size", "compression", "count"), [(4_000, "none", 5_000), (8 << 20, "zstd", 20)])
+def test_pipelined_requests_that_exceed_one_turn_are_handled_without_further_input(
+    log, server, size, compression, count
+):
+    log.update_topic("t", settings={"relay.sync": "none"})
+    with connect(server) as connection:
+        connection.sendall(produce(batch(bytes(size), compression), acks=0) * count)
+        wait_until(lambda: log.topic("t").partitions[0].end == count, what="every record")
