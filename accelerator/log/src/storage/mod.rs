@@ -11,6 +11,7 @@ mod retention;
 mod segment;
 mod store;
 mod verify;
+mod write_times;
 
 use std::sync::Arc;
 

@@ -6,12 +6,12 @@ use std::task::{Poll, Waker};
 
 use relay_accel_disk::Disk;
 
-use super::Context;
 use super::cursor::{Cursor, Place, SCAN_BYTES};
 use super::dedup::{Window, message_id};
 use super::recovery::recover;
 use super::segment::{INDEX_INTERVAL_BYTES, Segment, file_name};
 use super::store::{Appended, Store, SyncTicket};
+use super::{Context, write_times};
 use crate::batch::{Batch, Record, for_each_record, gap_marker};
 use crate::config::TopicConfig;
 use crate::error::ensure;
@@ -61,11 +61,12 @@ impl Partition {
         let state = Mutex::new(State { store, waiters: Waiters::default(), interval_start_ms: now_ms });
         let partition = Self { context: context.clone(), disk, state, sync_finished: Condvar::new() };
         let (bounds, mut window) = (partition.bounds()?, Window::default());
-        // Records with producers' times do not say when they were stored, but none is younger than the last write.
-        let written_ms = partition.with(|store| store.segments().fold(0, |last, one| one.last_write_ms.max(last)))?;
+        let written_ms = write_times::load(&*partition.disk)?;
         partition.scan(bounds.start.max(bounds.end - config.dedup_entries as i64), |record| {
-            if let Some(id) = message_id(&record) {
-                window.insert(id, if config.uses_append_time { record.time_ms } else { written_ms });
+            if let Some(time_ms) = written_ms(record.offset).filter(|time_ms| now_ms - time_ms < config.dedup_ms)
+                && let Some(id) = message_id(&record)
+            {
+                window.insert(id, time_ms);
             }
         })?;
         partition.with(|store| store.dedup = window)?;

@@ -11,6 +11,7 @@ use super::dedup::Window;
 use super::producers::Producers;
 use super::segment::{Segment, file_name};
 use super::store::{RESERVED, START, SYNCED, Store, open_mark};
+use super::write_times::WriteTimes;
 use super::{Context, Damage, IndexCache};
 use crate::batch::{Batch, gap_marker};
 use crate::config::TopicConfig;
@@ -115,6 +116,7 @@ pub(super) fn recover(context: Arc<Context>, disk: Arc<dyn Disk>, config: TopicC
         reserved,
         recent: VecDeque::new(),
         dedup: Window::default(),
+        write_times: WriteTimes::default(),
         is_syncing: false,
         checkpoint_position: 0,
         failure: None,

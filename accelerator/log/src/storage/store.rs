@@ -10,6 +10,7 @@ use super::cursor::Place;
 use super::dedup::Window;
 use super::producers::{Producers, Verdict};
 use super::segment::{Checkpoint, Segment, file_name};
+use super::write_times::WriteTimes;
 use super::{Context, IndexCache};
 use crate::batch::Batch;
 use crate::config::TopicConfig;
@@ -54,6 +55,7 @@ pub(super) struct Store {
     pub recent: VecDeque<Place>,
     pub producers: Producers,
     pub dedup: Window,
+    pub write_times: WriteTimes,
     pub start: i64,
     pub visible: i64,
     pub synced: SyncMark,
@@ -174,6 +176,11 @@ impl Store {
             self.reserved = header.end_offset() + RESERVED_OFFSETS;
         }
         let at = self.open.end;
+        if self.config.dedup_entries > 0 {
+            self.write_times
+                .record(&*self.disk, &self.config, at.offset, now_ms)
+                .map_err(|error| self.refuse(error))?;
+        }
         if let Err(error) = self.file.write_pair_at(at.position, &header.0, batch.body) {
             let is_full = matches!(
                 error.kind(),

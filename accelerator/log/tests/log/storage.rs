@@ -101,22 +101,36 @@ fn a_batch_cannot_overtake_one_that_a_full_disk_refused() {
     assert_eq!(contents(&partition).unwrap(), [(0, 0), (1, 1)].into());
 }
 
+/// Appends a record for each id, and returns how many were kept.
+fn kept(partition: &Partition, ids: &[u8], now_ms: i64) -> i64 {
+    let mut builder = BatchBuilder::default();
+    for id in ids.chunks(1) {
+        builder.push(&Record { headers: &encode_headers([("relay.id", Some(id))].into_iter()), ..Record::default() });
+    }
+    let appended = partition.append(&builder.build(Compression::Lz4, Producer::NONE).unwrap(), now_ms).unwrap();
+    appended.end - appended.offset
+}
+
+#[test]
+fn ids_keep_their_age_through_a_crash() {
+    let (disk, options) = (FaultyDisk::default(), options(&[("relay.dedup.entries", "1000")]));
+    let (_, partition) = open(&disk, &options).unwrap();
+    for second in 1..=200_u8 {
+        assert_eq!(kept(&partition, &[second], i64::from(second) * 1000), 1);
+    }
+    assert_eq!(kept(&partition, &[1], 200_000), 1);
+    let log = relay_accel_log::Log::open(std::sync::Arc::new(disk), options, 230_000).unwrap();
+    let partition = log.topic("t").unwrap().partitions[0].clone();
+    assert_eq!([1, 2, 170, 172, 200].map(|id| kept(&partition, &[id], 230_000)), [0, 1, 1, 0, 0]);
+}
+
 #[test]
 fn ids_are_remembered_across_a_restart_within_count_and_age() {
-    let stored = |partition: &Partition, ids: &[u8], now_ms| {
-        let mut builder = BatchBuilder::default();
-        for id in ids.chunks(1) {
-            builder
-                .push(&Record { headers: &encode_headers([("relay.id", Some(id))].into_iter()), ..Record::default() });
-        }
-        let appended = partition.append(&builder.build(Compression::Lz4, Producer::NONE).unwrap(), now_ms).unwrap();
-        appended.end - appended.offset
-    };
     let (disk, options) = (FaultyDisk::default(), options(&[("relay.dedup.entries", "3")]));
-    assert_eq!(stored(&open(&disk, &options).unwrap().1, b"abab", 0), 2);
+    assert_eq!(kept(&open(&disk, &options).unwrap().1, b"abab", 0), 2);
     let (_, partition) = open(&disk, &options).unwrap();
     for (ids, now_ms, count) in [("ab", 0, 0), ("bcd", 0, 2), ("ab", 0, 1), ("d", 59_999, 0), ("d", 60_000, 1)] {
-        assert_eq!(stored(&partition, ids.as_bytes(), now_ms), count, "{ids} at {now_ms}");
+        assert_eq!(kept(&partition, ids.as_bytes(), now_ms), count, "{ids} at {now_ms}");
     }
 }
 
