@@ -70,7 +70,14 @@ class FeedRecords:
         return _GAP_ID + message.SerializeToString()
 
     def heartbeat(
-        self, state: FeedPhase, *, reached_ns: int, last_number: int | None, now_ns: int, lag_ms: int = 0
+        self,
+        state: FeedPhase,
+        *,
+        reached_ns: int,
+        last_number: int | None,
+        now_ns: int,
+        lag_ms: int = 0,
+        last_ns: int = 0,
     ) -> bytes:
         """Return type id and serialised Heartbeat."""
         heartbeat = market_pb2.Heartbeat(
@@ -82,6 +89,7 @@ class FeedRecords:
             state=state.value,
             attempt=self.attempt,
             lag_ms=lag_ms,
+            last_trade_time=last_ns,
         )
         if reached_ns:
             heartbeat.exchange_time_reached = reached_ns

@@ -194,6 +194,7 @@ class FeedRuntime:
             self._engine.state,
             reached_ns=self._engine.exchange_time_reached_ns,
             last_number=self._engine.last_number,
+            last_ns=self.newest_ns,
             lag_ms=max(1, self.age_ms) if self._is_lagging else 0,
             now_ns=self._shared.wall_ns(),
         )

@@ -26,7 +26,7 @@ _TEXTS = (
     )
     | st.decimals(allow_nan=False, allow_infinity=False, places=8).map(lambda number: format(number, "f"))
 )
-NOT_IN_SBE = ("Heartbeat.lag_ms", "Heartbeat.reason", "Heartbeat.manager_term")
+NOT_IN_SBE = ("Heartbeat.lag_ms", "Heartbeat.reason", "Heartbeat.manager_term", "Heartbeat.last_trade_time")
 
 
 def body_of(message: Message) -> bytes:

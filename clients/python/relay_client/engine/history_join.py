@@ -52,7 +52,8 @@ class Join:
         self._is_asked = False
         self._due_ns = self._failing_ns = 0
         self._failures = 0
-        self._ended_ns = self._asked_ns = self._logged_ns = 0
+        self._ended_ns = self._asked_ns = self._begun_ns = 0
+        self._expects_ticks = False
         self.phase = JoinPhase.WAITING
         self.held: list[tuple[Tick, int | None]] = []
         self._lowest: int | None = None
@@ -67,11 +68,16 @@ class Join:
         """The subscription is in force at the relay: what is published from now on is held."""
         if self.phase is JoinPhase.WAITING:
             self.phase, self._due_ns, self._failing_ns = JoinPhase.READING, now_ns, now_ns
-            self._logged_ns = now_ns + self._rules.log_delay_ns
+            self._begun_ns = now_ns
+
+    def on_published(self, time_ns: int) -> None:
+        """Note the time of a published tick. If it is after the start, an empty history means that the log lags."""
+        self._expects_ticks = self._expects_ticks or time_ns >= max(self._start_ns, 1)
 
     def hold(self, tick: Tick, number: int | None) -> list[tuple[Tick, int | None]]:
         """Hold a tick; returns those that must be forgotten, for there are too many: history will bring them."""
         self.held.append((tick, number))
+        self.on_published(tick.time_ns)
         self._is_mixed = self._is_mixed or tick.origin is not Origin.LIVE
         if number is None:
             self._texts.add(tick.trade_id)
@@ -125,10 +131,14 @@ class Join:
         has_met = self._has_met or len(before) < len(numbers)
         if before:
             self.newest = max(before) if self.newest is None else max(self.newest, *before)
-        if self.newest is None and not (next_from or has_met or self._texts) and self._asked_ns < self._logged_ns:
+        if self.newest is None and not (next_from or has_met or self._texts):
             # Without an id to count from, only reading again finds the ticks that were still on their way to the log.
-            self._due_ns = now_ns + self._rules.log_delay_ns // _REREADS
-            return
+            patience_ns = self._rules.repair_ns if self._expects_ticks else self._rules.log_delay_ns
+            if self._asked_ns < self._begun_ns + patience_ns:
+                self._due_ns = now_ns + self._rules.log_delay_ns // _REREADS
+                return
+            if self._expects_ticks:
+                self.text = "the event log holds none of the ticks published since the start; check `relay status`"
         if not next_from or next_from <= self._cursor or has_met:
             self._close(now_ns)
         self._cursor = next_from

@@ -225,7 +225,7 @@ class FeedRules:
         order_wait_ns, order_max: what ``order="strict"`` holds back, at most.
         hold_max: live ticks held while history is read; more are dropped and read as history.
         join_wait_ns: after the end of history, how long a first heartbeat or tick is awaited.
-        log_delay_ns: how long a published tick may take to the log; each heartbeat flushes its ticker's batch.
+        log_delay_ns: how long an empty history waits for a tick or heartbeat that shows the log to be behind.
         spans_max: islands of trade ids remembered against repeats.
         is_repairing: else losses are only reported.
     """

@@ -115,6 +115,7 @@ class TickFeed:
             return
         self._close_lane()
         if self._join is not None:
+            self._join.on_published(heartbeat.last_trade_time)
             self._join.heartbeat = number if self._join.heartbeat is None else max(number, self._join.heartbeat)
         elif self._ids.newest is None:
             # Subscribed in silence: whatever is published after this heartbeat is ours.

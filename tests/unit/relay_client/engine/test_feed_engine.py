@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -311,21 +312,30 @@ def test_a_trade_that_the_log_does_not_have_yet_is_waited_for_before_the_live_on
     assert model.delivered == [1, 2, 3, 4]
 
 
-def test_history_that_is_wholly_in_an_unflushed_batch_is_waited_for():
+@pytest.mark.parametrize("is_quiet", [False, True])
+@pytest.mark.parametrize(("lag_s", "history"), [(0.25, [1, 2]), (8, [1, 2]), (60, [])])
+def test_history_that_has_not_reached_the_log_is_waited_for_or_reported(is_quiet, lag_s, history):
     model = FeedModel(start_ns=START_NS)
     batch = [model.stamped(number, is_logged=False) for number in (1, 2)]
     model.feed.on_in_force(model.now_ns, was_cut=False)
-    model.trade(3, is_logged=False)
-    model.run(0.25)
+    live = [] if is_quiet else [3]
+    model.trade(*live, is_logged=False)
+    if is_quiet:
+        model.feed.on_heartbeat(
+            market_pb2.Heartbeat(last_trade_id="2", last_trade_time=batch[1].timestamp), model.now_ns
+        )
+    model.run(lag_s)
     for message in batch:
         model.log.append(message)
     model.run(1)
-    assert model.delivered == [1, 2, 3]
+    assert model.delivered == history + live
+    assert [one.is_complete for one in model.out if isinstance(one, HistoryJoined)] == [bool(history)]
 
 
 def test_an_empty_history_ends_once_the_log_must_have_caught_up():
     model = FeedModel(start_ns=START_NS)
     model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_heartbeat(market_pb2.Heartbeat(last_trade_id="7", last_trade_time=START_NS - 1), model.now_ns)
     model.run(2)
     assert [(joined.count, joined.is_complete) for joined in model.out] == [(0, True)]
 
