@@ -37,6 +37,7 @@ from relay.tables.markets import market_of_row
 from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask, latest_tick_bars, series_spans
 from relay.tables.offsets import HISTORY_JOB, SourceOffsets, covered_offsets, stored_offsets
 from relay.tables.port import CoverageRow, PrematureRange, SeriesRange
+from relay.tables.scan_cache import read_cached
 from relay.tables.scans import read_scan
 from relay.tables.schema import (
     COVERAGE_COLUMNS,
@@ -97,11 +98,7 @@ class LakeTables:
         return premature_ranges(self._coverage_rows(AlwaysTrue(), PREMATURE_FIELDS), settling_seconds=settling_seconds)
 
     def job_coverage(self, job_ids: Sequence[str]) -> Sequence[CoverageRow]:
-        with storage_errors("reading market.coverage"):
-            table = open_table(self._catalog.current(), COVERAGE_TABLE)
-            if table is None or not job_ids:
-                return []
-            found = table.scan(row_filter=jobs_filter(job_ids)).to_arrow()
+        found = self._coverage_rows(jobs_filter(job_ids), tuple(COVERAGE_COLUMNS.names))
         return [coverage_row(row) for row in found.to_pylist()]
 
     def log_reached(self, cluster_id: str, topic_id: str) -> Mapping[int, int]:
@@ -327,11 +324,7 @@ class LakeTables:
         columns = pa.schema([COVERAGE_COLUMNS.field(name) for name in fields])
         with storage_errors("reading market.coverage"):
             table = open_table(self._catalog.current(), COVERAGE_TABLE)
-            if table is None:
-                return columns.empty_table()
-            # Readers may start before the history job has added the columns of format version 2.
-            present = tuple(field.name for field in table.schema().fields if field.name in fields)
-            return fitted(table.scan(row_filter=matching, selected_fields=present).to_arrow(), columns)
+            return columns.empty_table() if table is None else read_cached(table, matching, columns)
 
     def _starts(self, ticker: str, period_seconds: int, within: Range) -> pa.Array:
         with storage_errors("reading market.ohlc"):

@@ -12,6 +12,7 @@ from pyiceberg.manifest import FileFormat
 from pyiceberg.table import DataScan, FileScanTask
 from pyiceberg.utils.concurrent import ExecutorFactory
 
+from relay.tables.scan_cache import plan_files
 from relay.tables.schema import fitted
 
 __all__ = ["read_scan"]
@@ -28,7 +29,7 @@ def read_scan(scan: DataScan, columns: pa.Schema, *, order_by: str) -> pa.Table:
     schema = scan.table_metadata.schema()
     matching = expression_to_pyarrow(bind(schema, scan.row_filter, case_sensitive=True), schema)
     ids = {field.name: b"%d" % field.field_id for field in schema.fields if field.name in columns.names}
-    tasks = list(scan.plan_files())
+    tasks = plan_files(scan)
 
     def read(task: FileScanTask) -> pa.Table | None:
         if task.delete_files or task.file.file_format is not FileFormat.PARQUET:

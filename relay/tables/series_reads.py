@@ -15,13 +15,15 @@ from relay.protocol.intervals import IntervalSet
 from relay.protocol.ranges import Range
 from relay.tables.filters import bars_of_filter, coverage_of_filter, union
 from relay.tables.port import SeriesRange
+from relay.tables.scan_cache import read_cached
 from relay.tables.scans import read_scan
-from relay.tables.schema import OHLC_COLUMNS, OHLC_KEY
+from relay.tables.schema import COVERAGE_COLUMNS, OHLC_COLUMNS, OHLC_KEY
 
 __all__ = ["count_bars_of", "coverage_of"]
 
 _SERIES = ["ticker", "period_seconds"]
 _KEY_COLUMNS = pa.schema([OHLC_COLUMNS.field(name) for name in OHLC_KEY])
+_COVERED_COLUMNS = pa.schema([COVERAGE_COLUMNS.field(name) for name in (*_SERIES, "covered")])
 _SPANS_MAX = 8
 """Each term of a filter is evaluated in Python for each file, so more ranges than this are read as their hull."""
 
@@ -30,8 +32,7 @@ def coverage_of(table: Table | None, wanted: Sequence[SeriesRange]) -> list[list
     """Return the covered parts of each range."""
     covered: defaultdict[tuple[str, int], IntervalSet] = defaultdict(IntervalSet)
     if table is not None:
-        scan = table.scan(row_filter=_matching(wanted, coverage_of_filter), selected_fields=(*_SERIES, "covered"))
-        for row in scan.to_arrow().to_pylist():
+        for row in read_cached(table, _matching(wanted, coverage_of_filter), _COVERED_COLUMNS).to_pylist():
             for span in row["covered"] or ():
                 covered[row["ticker"], row["period_seconds"]].add_span(span["start_ns"], span["end_ns"] - 1)
     found = (covered[one[:2]].present(one.within.start_ns, one.within.end_ns - 1) for one in wanted)

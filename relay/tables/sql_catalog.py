@@ -7,9 +7,12 @@ import socket
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from copy import copy
 from typing import Any
 
+from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
+from pyiceberg.table import Table
 from sqlalchemy import event
 from sqlalchemy.exc import DatabaseError
 
@@ -21,7 +24,17 @@ __all__ = ["TimedSqlCatalog"]
 class TimedSqlCatalog(SqlCatalog):
     """An SQL catalog that fails when its server is silent, and that several processes may create at once."""
 
+    def _convert_orm_to_iceberg(self, orm_table: CatalogRow) -> Table:
+        """Parse a table's metadata once for each version; with 200 snapshots that takes longer than a small read."""
+        name = orm_table.table_namespace, orm_table.table_name
+        table = self._loaded.get(name)
+        if table is None or table.metadata_location != orm_table.metadata_location:
+            table = self._loaded[name] = super()._convert_orm_to_iceberg(orm_table)
+        # A commit or a refresh changes the object that it is called on.
+        return copy(table)
+
     def _init_catalog(self) -> None:
+        self._loaded: dict[tuple[str, str], Table] = {}
         if self.engine.dialect.name == "postgresql":
             event.listen(self.engine, "do_connect", self._set_timeouts)
             # PyIceberg takes a failed connection for missing tables, and would wait again to create them.

@@ -26,6 +26,7 @@ from relay.tables.listings import merge_listings
 from relay.tables.merge import contradictions, latest_bars, series_spans
 from relay.tables.offsets import SourceOffsets, covered_offsets, stored_offsets
 from relay.tables.recovery import sync_newest_commit
+from relay.tables.scans import read_scan
 from relay.tables.schema import OHLC_KEY, OHLC_TABLE, SYMBOL_TABLE, TABLE_COLUMNS, TICKS_TABLE, fitted
 from relay.tables.tick_files import TickFiles, TickFileWriter
 from relay.tables.transaction import LeanTransaction
@@ -218,7 +219,7 @@ class IcebergTables:
             nonlocal changed
             if fence.is_passed(table):
                 return
-            existing = fitted(table.scan(row_filter=matching).to_arrow(), columns)
+            existing = read_scan(table.scan(row_filter=matching), columns, order_by=key[-1])
             merged = merge(existing)
             changed = not _same_rows(existing, merged, key)
             if not changed:
