@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, fields
+from dataclasses import fields
 from typing import Any, TypeVar
 
 from google.protobuf.message import DecodeError
@@ -33,11 +33,15 @@ __all__ = [
 ]
 
 T = TypeVar("T")
+# dataclasses.asdict deep-copies every value, which is a large part of the time until a request is acknowledged.
+_encode = json.JSONEncoder(
+    separators=(",", ":"), default=lambda value: {name: getattr(value, name) for name in value.__dataclass_fields__}
+).encode
 
 
 def encode_job(job: Job) -> str:
     """Return a job as text."""
-    return json.dumps(asdict(job), separators=(",", ":"))
+    return _encode(job)
 
 
 def decode_job(text: str) -> Job:
@@ -61,7 +65,7 @@ def decode_job(text: str) -> Job:
 
 def encode_request(request: HistoryRequest) -> str:
     """Return a request as text."""
-    return json.dumps(asdict(request), separators=(",", ":"))
+    return _encode(request)
 
 
 def decode_request(text: str) -> HistoryRequest:
@@ -71,7 +75,7 @@ def decode_request(text: str) -> HistoryRequest:
 
 def encode_realtime(job: RealtimeJob) -> str:
     """Return a live job as text."""
-    return json.dumps(asdict(job), separators=(",", ":"))
+    return _encode(job)
 
 
 def decode_realtime(text: str) -> RealtimeJob:

@@ -29,8 +29,8 @@ from relay.tables.port import CoverageRow, SeriesRange, TableReader
 __all__ = ["Answered", "Failed", "JobsQuestion", "SymbolsFound", "SymbolsQuestion", "TableLookups", "gather_evidence"]
 
 _WAITING_MAX = 10_000
-_REST_S = 0.02
-"""Between two reads for jobs. A read holds the interpreter's lock, so back-to-back reads slow every acknowledgement."""
+_REST_S_PER_JOB, _REST_S_MAX = 0.01, 0.1
+"""Between two reads. A read holds the interpreter's lock and slows acknowledgements, so under load jobs share one."""
 _MARKETS_MAX = 1_000_000
 
 
@@ -137,7 +137,7 @@ class TableLookups:
         ends = tuple(one for one in (newest, oldest) if one is not None)
         time.sleep(max(0.0, self._rested_at - time.monotonic()))
         evidence = tuple(gather_evidence(tables, question.jobs, log_ends=ends))
-        self._rested_at = time.monotonic() + _REST_S
+        self._rested_at = time.monotonic() + min(_REST_S_PER_JOB * len(question.jobs), _REST_S_MAX)
         read_ns = max((one.log_read_ns for one in evidence), default=0)
         is_same_log = oldest is not None and newest is not None and oldest.topic_id == newest.topic_id
         if not is_same_log or (oldest is not None and oldest.asked_ns <= read_ns):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from dataclasses import dataclass
 
 from relay.eventlog import EventLog
@@ -64,21 +64,23 @@ def run_loop(service: ManagerService, sockets: ManagerSockets, waker: Waker, is_
     """Serve until told to stop; what has arrived by then is still handled."""
     poller = Poller([sockets.requests, sockets.work, sockets.notifications, sockets.publish, waker.fileno()])
     while not is_stopping():
-        poller.wait(TICK_MS)
-        waker.drain()
-        turn(service, sockets)
+        ready = poller.wait(TICK_MS)
+        if waker.fileno() in ready:
+            waker.drain()
+        turn(service, sockets, ready)
     turn(service, sockets)
 
 
-def turn(service: ManagerService, sockets: ManagerSockets) -> None:
-    """Handle what is there, a bounded number of messages from each socket, then what is due."""
+def turn(service: ManagerService, sockets: ManagerSockets, ready: Container[object] | None = None) -> None:
+    """Handle a bounded number of messages from each socket that is ``ready`` (None: all), then what is due."""
     now_ns = time.time_ns()
     service.on_subscriptions(now_ns=now_ns)
-    if requests := sockets.receive(sockets.requests):
-        service.on_requests(requests, now_ns=now_ns)
-    if work := sockets.receive(sockets.work):
-        service.on_work(work, now_ns=now_ns)
-    if notifications := sockets.receive(sockets.notifications):
-        service.on_notifications(notifications, now_ns=now_ns)
+    for socket, handle in (
+        (sockets.requests, service.on_requests),
+        (sockets.work, service.on_work),
+        (sockets.notifications, service.on_notifications),
+    ):
+        if (ready is None or socket in ready) and (messages := sockets.receive(socket)):
+            handle(messages, now_ns=now_ns)
     service.on_lookups(now_ns=now_ns)
     service.tick(now_ns=now_ns)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict
 
@@ -24,6 +24,8 @@ __all__ = ["ClusterMember", "open_member"]
 
 _log = structlog.get_logger(__name__)
 _REPORT_NS = 250_000_000
+_APPLY_EVERY_MS = 25
+"""Nobody waits for a follower's table, and entries cost less together. Raft's own threads acknowledge them at once."""
 
 
 @contextmanager
@@ -46,16 +48,8 @@ class ClusterMember:
         sockets = resources.sockets
         self._publisher = Publisher(sockets.publish, epoch=1, counters=resources.counters)
         self._follower = Follower(sockets, self._publisher)
-        self._poller = Poller(
-            [
-                sockets.requests,
-                sockets.work,
-                sockets.notifications,
-                sockets.publish,
-                resources.waker.fileno(),
-                node.fileno(),
-            ]
-        )
+        inputs = sockets.requests, sockets.work, sockets.notifications, sockets.publish
+        self._poller, self._sockets_poller = Poller([*inputs, resources.waker.fileno(), node.fileno()]), Poller(inputs)
         self._service_status: Callable[[], dict[str, object]] = dict
         self._report_due_ns, self._refusal = 0, ""
 
@@ -67,6 +61,8 @@ class ClusterMember:
             if self._node.leader_term is not None:
                 with suppress(NotLeaderError, LeadershipLostError):
                     self._lead(is_stopping)
+            else:
+                self._sockets_poller.wait(_APPLY_EVERY_MS)
 
     def status(self) -> dict[str, object]:
         """Return what ``/status`` shows; called from another thread."""
@@ -87,12 +83,13 @@ class ClusterMember:
             service = resources.new_service(store, pool, Leadership(store.term, store.confirm, self._publisher))
             self._service_status = service.status
             self._follower.promote(service, now_ns=time.time_ns())
+            ready = None
             while not is_stopping() and self._node.leader_term == store.term:
                 # A process that was paused must not publish its backlog before it learns of its successor.
                 if time.monotonic_ns() - store.confirmed_ns > resources.settings.election_timeout_ms * 10**6:
                     store.confirm()
-                turn(service, resources.sockets)
-                self._wait()
+                turn(service, resources.sockets, ready)
+                ready = self._wait()
         finally:
             self._service_status = dict
             if service is not None:
@@ -101,14 +98,15 @@ class ClusterMember:
             # Closing waits for reads in progress, which must not keep this node from following.
             threading.Thread(target=pool.close, name="pool-close", daemon=not is_stopping()).start()
 
-    def _wait(self) -> None:
-        self._poller.wait(TICK_MS)
+    def _wait(self) -> Container[object]:
+        ready = self._poller.wait(TICK_MS)
         self._resources.waker.drain()
         self._node.tick()
         if time.monotonic_ns() >= self._report_due_ns:
             self._report_due_ns = time.monotonic_ns() + _REPORT_NS
             serve_removal(self._resources.settings.raft_folder, self._node)
             self._report()
+        return ready
 
     def _report(self) -> None:
         status, counters = self._node.status(), self._resources.counters
