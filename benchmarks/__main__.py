@@ -20,6 +20,7 @@ NAMES = (
     "import_files",
     "web",
     "history_latency",
+    "history_release",
     "memory",
     "live_parse",
     "websocket_library",

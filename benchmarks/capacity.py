@@ -6,12 +6,14 @@
 from __future__ import annotations
 
 import os
+import sys
 import tempfile
 import time
+from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.processes import wait_for
 from benchmarks.release import RELEASE, install_release
 from benchmarks.report import Report
 from benchmarks.tick_paths import TickPath
@@ -21,7 +23,7 @@ __all__ = ["run"]
 _IDLE_RATE, _COMPARED_RATE = 100, 10_000
 _LAG_MAX_S = {"client": 1.0, "bars": 5.0, "archive": 12.0}
 """Heartbeats move the bars' watermark once a second; the archive commits every five, which may take as long again."""
-_GROWTH_MAX_S = 2.5
+_GROWTH_MAX_S, _STALLED_S = 2.5, 20
 _UP, _DOWN = 1.4, 0.85
 _LIVE_PATH = ("ingestor", "gateway", "client")
 
@@ -36,6 +38,33 @@ class _Trial(NamedTuple):
         return sum(self.cpu_us.get(name, 0) for name in names or self.cpu_us)
 
 
+class _Contender(ExitStack):
+    """A path with its consumer. It is replaced after a trial that it has not recovered from."""
+
+    def __init__(
+        self, name: str, tickers: int, start: Callable[[TickPath], None], consumer: str = "shm batches"
+    ) -> None:
+        super().__init__()
+        self.name, self._tickers, self._start, self._consumer = name, tickers, start, consumer
+        self._path: TickPath | None = None
+
+    def trial(self, report: Report, rate: int, seconds: int) -> _Trial:
+        if self._path is None:
+            self._path = self.enter_context(TickPath(self._tickers))
+            self._start(self._path)
+            self.enter_context(self._path.consumer(self._consumer))
+            # The first batch imports libraries, which can end the first trial early.
+            for warm_up_s in (1, min(seconds, 10)):
+                _trial(self._path, rate // 4, warm_up_s)
+        trial, case = _trial(self._path, rate, seconds), f"{self.name}, {rate:,} a second, {seconds} s"
+        report.add(case, result=trial.failure or "sustained", cpu_us_a_tick=trial.cpu_us)
+        sys.stderr.write(f"{case}: {trial.failure or 'sustained'}\n")
+        if "missing" in trial.failure:
+            self.close()
+            self._path = None
+        return trial
+
+
 def run(*, quick: bool) -> Report:
     """Measure this checkout, version 0.1.0, a plain proxy and ccxt, one after another on the same feed."""
     tickers = int(os.environ.get("CAPACITY_TICKERS", "200"))
@@ -46,32 +75,25 @@ def run(*, quick: bool) -> Report:
         durability="every tick goes to Kafka and Iceberg and into bars; the proxy and ccxt store nothing",
     )
     seconds = 6 if quick else 60
-    with TickPath(tickers) as path:
-        path.start_platform()
-        with path.consumer("shm batches"):
-            best = _search(report, "current", path, 100_000, seconds)
-            compared = _trial(report, "current", path, _COMPARED_RATE, seconds // 6)
-            idle = _trial(report, "current", path, _IDLE_RATE, seconds // 3)
+    with _Contender("current", tickers, TickPath.start_platform) as current:
+        best = _search(report, current, 100_000, seconds)
+        compared = current.trial(report, _COMPARED_RATE, seconds // 6)
+        idle = current.trial(report, _IDLE_RATE, seconds // 3)
     report.ratio("memory_to_2_gib", sum(best.memory_mib.values()) / 2048, goal_max=1.0)
     report.notes["memory at the sustained rate, MiB"] = best.memory_mib
-    with tempfile.TemporaryDirectory() as folder, TickPath(tickers) as path:
+    with tempfile.TemporaryDirectory() as folder:
         if (release := install_release(Path(folder))) is None:
             report.notes["0.1.0"] = f"not measured: this clone lacks commit {RELEASE}"
         else:
-            path.start_platform(release)
-            with path.consumer("shm batches"):
-                old = _search(report, "0.1.0", path, 7_000, seconds)
-                old_idle = _trial(report, "0.1.0", path, _IDLE_RATE, seconds // 3)
+            with _Contender("0.1.0", tickers, lambda path: path.start_platform(release)) as released:
+                old = _search(report, released, 7_000, seconds)
+                old_idle = released.trial(report, _IDLE_RATE, seconds // 3)
             report.ratio("sustained_rate_to_0.1.0", best.rate / old.rate, goal_min=10)
             report.ratio("cpu_at_100_a_second_to_0.1.0", idle.cpu_of() / old_idle.cpu_of(), goal_max=0.3)
-    with TickPath(tickers) as path:
-        path.start_proxy()
-        with path.consumer("plain"):
-            report.ratio(
-                "sustained_rate_to_plain_proxy", best.rate / _search(report, "proxy", path, 50_000, seconds // 6).rate
-            )
-    with TickPath(tickers) as path, path.consumer("ccxt"):
-        ccxt = _trial(report, "ccxt", path, _COMPARED_RATE, seconds // 6)
+    with _Contender("proxy", tickers, TickPath.start_proxy, "plain") as proxy:
+        report.ratio("sustained_rate_to_plain_proxy", best.rate / _search(report, proxy, 50_000, seconds // 6).rate)
+    with _Contender("ccxt", tickers, lambda _: None, "ccxt") as library:
+        ccxt = library.trial(report, _COMPARED_RATE, seconds // 6)
     if ccxt.failure:
         report.notes["ccxt"] = "not compared: it did not deliver the offered rate"
         return report
@@ -80,21 +102,18 @@ def run(*, quick: bool) -> Report:
     return report
 
 
-def _search(report: Report, name: str, path: TickPath, rate: float, seconds: int) -> _Trial:
+def _search(report: Report, contender: _Contender, rate: float, seconds: int) -> _Trial:
     """Raise the rate in short trials until one fails, then lower it until a long trial holds."""
-    # The first batch imports libraries, which can end the first trial early.
-    for warm_up_s in (1, seconds // 6):
-        _trial(report, f"{name}, warm-up", path, int(rate / 4), warm_up_s)
-    while not _trial(report, name, path, int(rate), max(2, seconds // 5)).failure:
+    while not contender.trial(report, int(rate), max(2, seconds // 5)).failure:
         rate *= _UP
     while rate > _IDLE_RATE:
         rate *= _DOWN
-        if not (trial := _trial(report, name, path, int(rate), seconds)).failure:
+        if not (trial := contender.trial(report, int(rate), seconds)).failure:
             return trial
-    raise RuntimeError(f"{name} sustains no rate")
+    raise RuntimeError(f"{contender.name} sustains no rate")
 
 
-def _trial(report: Report, name: str, path: TickPath, rate: int, seconds: int) -> _Trial:
+def _trial(path: TickPath, rate: int, seconds: int) -> _Trial:
     """Offer a rate until the time is over or a lag passes its limit, and let the path catch up afterwards."""
     received, stored = path.received()["ticks"], (path.job_counters() or {}).get("ticks.rows", 0)
     cpu, sent, began = path.cpu_seconds(), path.exchange.set_rate(rate), time.monotonic()
@@ -115,24 +134,20 @@ def _trial(report: Report, name: str, path: TickPath, rate: int, seconds: int) -
         min(one[p] for one in lags[-20:]) > min(one[p] for one in lags[20:40]) + _GROWTH_MAX_S for p in lags[0]
     ):
         failure = failure or "lag grows"
-    missing = _catch_up(path, sent=sent, received=received, stored=stored)
-    failure = failure or (f"{missing} ticks missing" if missing else "")
-    report.add(f"{name}, {rate:,} a second, {seconds} s", result=failure or "sustained", cpu_us_a_tick=cpu_us)
+    if missing := _catch_up(path, sent=sent, received=received, stored=stored):
+        failure = f"{failure} {missing} ticks missing".strip()
     return _Trial(rate, failure, cpu_us, memory)
 
 
 def _catch_up(path: TickPath, *, sent: int, received: int, stored: int) -> int:
-    """Return how many ticks of a trial have not reached the consumer once it is quiet and all are archived."""
+    """Return how many ticks of a trial the consumer or the archive lacks once neither makes progress."""
     path.exchange.set_rate(0)
-    count = -1
-    while count != (count := path.received()["ticks"]):
+    last, moved_at = None, time.monotonic()
+    while True:
         time.sleep(0.5)
-    total = path.exchange.set_rate(0) - sent
-
-    def is_archived() -> bool:
-        time.sleep(0.2)
-        jobs = path.job_counters()
-        return jobs is None or jobs.get("ticks.rows", 0) - stored >= total
-
-    wait_for(is_archived, what="every tick to be archived", within_s=180)
-    return max(0, total - (path.received()["ticks"] - received))
+        total, jobs = path.exchange.set_rate(0) - sent, path.job_counters()
+        counts = path.received()["ticks"] - received, total if jobs is None else jobs.get("ticks.rows", 0) - stored
+        if counts != last:
+            last, moved_at = counts, time.monotonic()
+        elif min(counts) >= total or time.monotonic() - moved_at > _STALLED_S:
+            return max(0, total - min(counts))

@@ -45,6 +45,8 @@ __all__ = ["run"]
 
 _SECOND_NS = 10**9
 _TICKERS, _RATE, _PERIODS = 200, 5_000, (1, 60)
+_LIVE_RATE = 2_000
+"""Version 0.1.0 must keep up with it, or its backlog would be measured."""
 _Start = Callable[..., TimedJob]
 
 
@@ -179,7 +181,7 @@ def _latency(report: Report, kafka: RunningKafka, folder: Path, *, quick: bool) 
     for version, program in programs.items():
         world = JobWorld(kafka, folder / version, bars_periods=_PERIODS)
         with closing(world.log), world.driver("history", "ticks", "bars", "triggers", program=program):
-            latency = _final_bars(world, rate=200 if quick else _RATE, seconds=3 if quick else 20)
+            latency = _final_bars(world, rate=200 if quick else _LIVE_RATE, seconds=3 if quick else 20)
         p95[version] = latency.p_us(95)
         report.add(f"final bars, live, {version}", count=latency.count, p50_us=latency.p_us(50), p95_us=p95[version])
     if p95.get("0.1.0") and p95["current"]:

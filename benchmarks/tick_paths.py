@@ -8,25 +8,18 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any
 
 import psutil
 
-from benchmarks.processes import RELAY, cpu_seconds, endpoint, peer, running, wait_for
+from benchmarks.platform_process import running_platform, status_of
+from benchmarks.processes import cpu_seconds, endpoint, peer, running, wait_for
 from benchmarks.rendered_exchange import rendered_exchange
 from relay.supervisor.data_folder import read_state
-from relay.supervisor.settings import Ports
 
 __all__ = ["TickPath"]
-
-_RELEASED_PORTS = (
-    "request subscribe fast_path manager_publish manager_request notification work kafka kafka_controller simulation "
-    "gateway_status manager_status ingestor_status history_status"
-)
 
 
 class TickPath(ExitStack):
@@ -42,25 +35,20 @@ class TickPath(ExitStack):
         self.exchange = self.enter_context(rendered_exchange(tickers, self._folder))
         self.processes: dict[str, psutil.Process] = {}
         self._url = f"ws://127.0.0.1:{self.exchange.port}"
-        self._address, self._jobs_url, self._release = f"{self._url}/ws", "", dict[str, str]()
+        self._address, self._jobs_port, self._release = f"{self._url}/ws", "", dict[str, str]()
 
     def start_platform(self, release: Mapping[str, str] | None = None) -> None:
         """Run ``relay up``: this checkout's, or that which an environment selects."""
         self._release = dict(release or {})
-        names = _RELEASED_PORTS.split() if release else Ports.model_fields
-        ports = {name: endpoint().rpartition(":")[2] for name in names}
-        environment = {f"RELAY_UP_PORTS__{name.upper()}": port for name, port in ports.items()} | {
-            "RELAY_UP_DATA_FOLDER": str(self._folder / "data"),
+        settings = {
             "RELAY_UP_EXCHANGES": '["BINANCE"]',
             "RELAY_INGESTOR_BINANCE_BASE_URL": f"http://127.0.0.1:{self.exchange.port}",
             "RELAY_INGESTOR_BINANCE_SOCKET_URL": self._url,
             "RELAY_INGESTOR_OTHER_REALTIME_SLOTS": str(len(self.exchange.symbols)),
         }
-        command = [*RELAY, "up", "--no-first-request"]
-        self.enter_context(running(command, log=self._folder / "up.log", environment=environment | self._release))
+        ports = self.enter_context(running_platform(self._folder / "data", release=self._release, settings=settings))
         self._address = f"{ports['request']},{ports['subscribe']}"
-        self._jobs_url = f"http://127.0.0.1:{ports['history_status']}/status"
-        wait_for(lambda: self._jobs().get("ready"), what="the platform", within_s=300)
+        self._jobs_port = ports["history_status"]
         parts = (read_state(self._folder / "data") or {})["parts"]
         self.processes |= {p["name"]: psutil.Process(p["pid"]) for p in parts if p["pid"] and p["name"] != "simulation"}
 
@@ -97,7 +85,7 @@ class TickPath(ExitStack):
 
     def job_counters(self) -> Mapping[str, int] | None:
         """Return the counters of the Spark jobs; None on a path that stores nothing."""
-        return self._jobs().get("counters", {}) if self._jobs_url else None
+        return status_of(self._jobs_port).get("counters", {}) if self._jobs_port else None
 
     def cpu_seconds(self) -> dict[str, float]:
         """Return the CPU time of each process."""
@@ -117,10 +105,3 @@ class TickPath(ExitStack):
 
     def _trees(self) -> list[tuple[str, psutil.Process]]:
         return [(name, one) for name, top in self.processes.items() for one in (top, *top.children(recursive=True))]
-
-    def _jobs(self) -> dict[str, Any]:
-        try:
-            with urllib.request.urlopen(self._jobs_url, timeout=30) as answer:
-                return dict(json.load(answer))
-        except OSError:
-            return {}

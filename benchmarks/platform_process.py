@@ -1,0 +1,44 @@
+"""``relay up`` of this checkout or of version 0.1.0, on free ports."""
+
+from __future__ import annotations
+
+import json
+import urllib.request
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from benchmarks.processes import RELAY, endpoint, running, wait_for
+from relay.supervisor.settings import Ports
+
+__all__ = ["running_platform", "status_of"]
+
+_RELEASED_PORTS = (
+    "request subscribe fast_path manager_publish manager_request notification work kafka kafka_controller simulation "
+    "gateway_status manager_status ingestor_status history_status"
+)
+
+
+@contextmanager
+def running_platform(
+    folder: Path, *, release: Mapping[str, str], settings: Mapping[str, str] | None = None
+) -> Iterator[dict[str, str]]:
+    """Yield the ports by name once the jobs are ready. ``release`` is the environment that selects 0.1.0, or empty."""
+    ports = {
+        name: endpoint().rpartition(":")[2] for name in (_RELEASED_PORTS.split() if release else Ports.model_fields)
+    }
+    environment = {f"RELAY_UP_PORTS__{name.upper()}": port for name, port in ports.items()}
+    environment |= {"RELAY_UP_DATA_FOLDER": str(folder), **release, **(settings or {})}
+    with running([*RELAY, "up", "--no-first-request"], log=folder.with_suffix(".log"), environment=environment):
+        wait_for(lambda: status_of(ports["history_status"]).get("ready"), what="the platform", within_s=300)
+        yield ports
+
+
+def status_of(port: str) -> dict[str, Any]:
+    """Return a process's status page; empty while it does not answer."""
+    try:
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/status", timeout=30) as answer:
+            return dict(json.load(answer))
+    except OSError:
+        return {}
