@@ -2,6 +2,8 @@
 //!
 //! Order comes from the positions around them: a producer's release store follows, a consumer's acquire load precedes.
 
+use std::mem::MaybeUninit;
+
 use crate::sync::{AtomicU64, Ordering};
 
 /// Bytes of one word.
@@ -87,18 +89,21 @@ pub(crate) fn append(bytes: &mut Vec<u8>, words: &[AtomicU64], length: usize) {
     let words = &words[..length.div_ceil(WORD)];
     bytes.reserve(words.len() * WORD);
     let start = bytes.len();
-    let (blocks, rest) = words.as_chunks::<BLOCK>();
-    for block in blocks {
-        let mut values = [[0; WORD]; BLOCK];
-        for (value, word) in values.iter_mut().zip(block) {
-            *value = word.load(Ordering::Relaxed).to_le_bytes();
+    // Through a buffer on the stack, wide loads would wait for the narrow stores before them.
+    let (values, _) = bytes.spare_capacity_mut()[..words.len() * WORD].as_chunks_mut::<WORD>();
+    let copy = |values: &mut [[MaybeUninit<u8>; WORD]], words: &[AtomicU64]| {
+        for (value, word) in values.iter_mut().zip(words) {
+            *value = word.load(Ordering::Relaxed).to_le_bytes().map(MaybeUninit::new);
         }
-        bytes.extend_from_slice(values.as_flattened());
+    };
+    let (value_blocks, value_rest) = values.as_chunks_mut::<BLOCK>();
+    let (word_blocks, word_rest) = words.as_chunks::<BLOCK>();
+    for (values, block) in value_blocks.iter_mut().zip(word_blocks) {
+        copy(values, block);
     }
-    for word in rest {
-        bytes.extend_from_slice(&word.load(Ordering::Relaxed).to_le_bytes());
-    }
-    bytes.truncate(start + length);
+    copy(value_rest, word_rest);
+    // SAFETY: `length` bytes behind `start`, rounded up to whole words, were reserved and written above.
+    unsafe { bytes.set_len(start + length) };
 }
 
 /// Stores zero into every word.
