@@ -84,7 +84,8 @@ pub(crate) fn copy_out(words: &[AtomicU64], bytes: &mut [u8]) {
 ///
 /// # Panics
 /// If `words` is shorter than `length`.
-#[inline]
+#[inline(always)]
+#[allow(clippy::inline_always, reason = "the call is a quarter of the time for a short message")]
 pub(crate) fn append(bytes: &mut Vec<u8>, words: &[AtomicU64], length: usize) {
     let words = &words[..length.div_ceil(WORD)];
     bytes.reserve(words.len() * WORD);
