@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+import statistics
 import subprocess
 import tempfile
 import time
@@ -86,14 +87,15 @@ def _measure(report: Report, where: TableSettings, count: int, *, rounds: int) -
         "SDK to pandas": lambda: _pandas(read(everything)),
         "SDK to Arrow, one day of it": lambda: read(middle),
     }
-    taken: dict[str, float] = {}
+    # In alternation, so that both sides of a ratio see the same machine.
+    turns = [{name: _seconds(way) for name, way in ways.items()} for _ in range(rounds)]
+    taken = {name: statistics.median(turn[name] for turn in turns) for name in ways}
     for name, way in ways.items():
         found = way()
         expected = 1_440 if name.endswith("one day of it") else count
         if len(found) != min(expected, count):
             raise RuntimeError(f"{name}: expected {expected} bars, got {len(found)}")
         del found
-        taken[name] = _median(way, rounds)
         report.add(name, seconds=round(taken[name], 3), rows_per_second=int(expected / taken[name]))
     for kind, mine, theirs in (
         ("arrow", "SDK to Arrow", "pyarrow, Parquet files to Arrow"),
@@ -124,7 +126,7 @@ def _measure_reader(report: Report, where: TableSettings, count: int, *, rounds:
         try:
             if not read(remote).equals(read(direct)):
                 raise RuntimeError("the reader returned other bars than a direct read")
-            pairs = [(_median(lambda: read(remote), 1), _median(lambda: read(direct), 1)) for _ in range(rounds)]
+            pairs = [(_seconds(lambda: read(remote)), _seconds(lambda: read(direct))) for _ in range(rounds)]
             status = Path(f"/proc/{reader.pid}/status").read_text()
         finally:
             reader.terminate()
@@ -153,10 +155,7 @@ def _pandas(table: pa.Table) -> Any:
     return table.to_pandas(types_mapper=kept.get).set_index("start")
 
 
-def _median(work: Callable[[], object], rounds: int) -> float:
-    taken = []
-    for _ in range(rounds):
-        started = time.perf_counter()
-        work()
-        taken.append(time.perf_counter() - started)
-    return sorted(taken)[len(taken) // 2]
+def _seconds(work: Callable[[], object]) -> float:
+    started = time.perf_counter()
+    work()
+    return time.perf_counter() - started

@@ -54,6 +54,8 @@ def _platform(report: Report, folder: Path, count: int, *, bare: str, durable: s
     with manager(inner, folder=folder) as managing, gateway(addresses, folder=folder) as relaying:
         ours = addresses["request"]
         until_available(ours)
+        # The manager imports its table reader in the background.
+        time.sleep(3)
         for in_flight in (1, 16):
             measured: dict[str, Latency] = {}
             before = cpu_seconds(relaying), cpu_seconds(managing)
