@@ -116,6 +116,20 @@ def test_an_outbox_file_outlives_an_outage_and_one_in_memory_reports_its_loss(wo
     assert waiting(world, "late") == [1]
 
 
+def test_an_outbox_file_serves_another_user_only_when_it_is_empty(world, tmp_path):
+    down, path = ClientSettings(request_port=free_port(), subscribe_port=free_port()), tmp_path / "outbox"
+    first = UserEvents(user="former", outbox=path, settings=down)
+    first.send(LOG, 1, event_id="fill")
+    first.close(timeout=0.01)
+    with pytest.raises(SettingsError, match="found 1 unsent for former"):
+        world.producer("latter", outbox=path)
+    for user in ("former", "latter"):
+        with world.producer(user, outbox=path) as events:
+            events.send(LOG, 2, event_id="fill")
+            events.flush()
+    assert (waiting(world, "former"), waiting(world, "latter")) == ([1], [2])
+
+
 def test_the_example_and_the_command(world, monkeypatch, capsys):
     for name in ("request", "subscribe"):
         monkeypatch.setenv(f"RELAY_CLIENT_{name.upper()}_PORT", str(world.ports[0][name]))

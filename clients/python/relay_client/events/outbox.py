@@ -34,6 +34,16 @@ class Outbox:
     def __len__(self) -> int:
         return self._count
 
+    def check_user(self, user: str) -> None:
+        """Refuse to mix users: event ids are unique only within an inbox, and a denied event blocks later ones."""
+        with self._errors():
+            newest = self._db.execute("SELECT body FROM outbox ORDER BY position DESC LIMIT 1").fetchone()
+        if newest and (found := UserEvent.FromString(newest[0]).user_id) != user:
+            raise SettingsError(
+                f"expected events for {user} in the outbox {self._path}, found {self._count} unsent for {found}; "
+                f"use one file for each user, send them first with user={found!r}, or delete the file to discard them"
+            )
+
     def add(self, event: UserEvent) -> None:
         """Append an event, unless one with its id is waiting."""
         body = event.SerializeToString()

@@ -60,6 +60,7 @@ class UserEvents:
             self._outbox = opened.enter_context(closing(Outbox(outbox)))
             self._gateways = [opened.enter_context(closing(ClientContext(one))) for one in each]
             self.user = user_of(self._gateways[0], user)
+            self._outbox.check_user(self.user)
             self._delivery = opened.enter_context(
                 closing(Delivery(self._gateways, self.user, self._outbox, trusted_network=trusted_network))
             )
