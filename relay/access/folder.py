@@ -25,6 +25,7 @@ __all__ = ["KeysFolder"]
 
 _LOG = structlog.get_logger(__name__)
 _RELOAD_S = 0.25
+_REVOKED_KEYS_MAX = 200
 
 
 class KeysFolder:
@@ -89,8 +90,7 @@ class KeysFolder:
                     f"{min(reused)} was removed, and a new user of that name would get their events and trigger "
                     f"notifications; choose another name, or accept that with: relay keys release {min(reused)}"
                 )
-            values["removed"] = sorted({*table.removed, *table.users} - {*values["users"], release})
-            self.write(_validate(values, "invalid change"))
+            self.write(_with_removals(_validate(values, "invalid change"), table, release))
             self.audit.record(action, who=who, detail=detail)
         finally:
             os.close(lock)
@@ -113,9 +113,24 @@ class KeysFolder:
         return _validate(values, f"invalid {self.table_path}")
 
 
+def _with_removals(new: AccessTable, old: AccessTable, release: str) -> AccessTable:
+    """Record the users and keys that a change removes."""
+    gone = {name: user.mark for name, user in old.users.items() if name not in new.users}
+    kept = {key.public for user in new.users.values() for key in user.keys.values()}
+    revoked = [(public, name) for public, name in old.key_names.items() if public not in kept]
+    return new.model_copy(
+        update={
+            "removed": tuple(sorted({*old.removed, *gone} - {*new.users, release})),
+            "removed_marks": (*old.removed_marks, *gone.values()),
+            "revoked_keys": dict(revoked[-_REVOKED_KEYS_MAX:]),
+        }
+    )
+
+
 def _validate(values: dict[str, Any], what: str) -> AccessTable:
     try:
         return AccessTable.model_validate(values)
     except ValidationError as error:
         faults = "; ".join(f"{'.'.join(map(str, one['loc']))}: {one['msg']}" for one in error.errors())
+        faults = faults.replace(".[key]:", ":").replace("Value error, ", "")
         raise SettingsError(f"{what}: {faults}") from None

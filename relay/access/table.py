@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
@@ -9,7 +10,7 @@ from fnmatch import fnmatchcase
 from functools import cached_property
 from typing import Annotated, Literal, Self
 
-from pydantic import AwareDatetime, BaseModel, Field, PositiveInt, model_validator
+from pydantic import AfterValidator, AwareDatetime, BaseModel, Field, PositiveInt, model_validator
 
 from relay.access.owners import mark_of
 from relay.access.passwords import ScramVerifier, token_hash
@@ -19,8 +20,22 @@ from relay.protocol.codes import ErrorCode
 
 __all__ = ["CLIENT_ROLES", "LOCAL", "AccessTable", "Caller", "Key", "Limits", "Role", "Token", "User"]
 
-UserName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9_.-]{2,49}$")]
-Label = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9_.-]{0,49}$")]
+
+def _name_of(what: str, length_min: int) -> AfterValidator:
+    def check(name: str) -> str:
+        if len(name) < length_min or not re.fullmatch("[a-z0-9][a-z0-9_.-]{0,49}", name):
+            raise ValueError(
+                f"expected a {what} name of {length_min} to 50 lower-case letters, digits, '_', '.' or '-' that starts "
+                f"with a letter or digit, found {name[:60]!r}; choose another name"
+            )
+        return name
+
+    return AfterValidator(check)
+
+
+UserName = Annotated[str, _name_of("user", 3)]
+Label = Annotated[str, _name_of("device or token", 1)]
+Mark = Annotated[str, Field(pattern="^[0-9a-f]{15}$")]
 _NOBODY = ScramVerifier(salt="00", iterations=16_384, stored_key="0" * 128, server_key="0" * 128)
 
 
@@ -85,7 +100,7 @@ class Token(_Expiring, frozen=True):
 class User(BaseModel, frozen=True, extra="forbid"):
     """A person, or a part of the platform. ``recipients`` are the other users that it may send events to."""
 
-    mark: str = Field(pattern="^[0-9a-f]{15}$")
+    mark: Mark
     roles: tuple[Role, ...] = ()
     tickers: tuple[Annotated[str, Field(min_length=1, max_length=200)], ...] = ("*",)
     recipients: tuple[UserName, ...] = ()
@@ -182,6 +197,8 @@ class AccessTable(BaseModel, frozen=True, extra="forbid"):
     version: int = 0
     host: str = ""
     removed: tuple[UserName, ...] = ()
+    removed_marks: tuple[Mark, ...] = ()
+    revoked_keys: dict[str, str] = {}
     users: dict[UserName, User] = {}
 
     @model_validator(mode="after")
@@ -210,6 +227,16 @@ class AccessTable(BaseModel, frozen=True, extra="forbid"):
         """Return the holder of a public key, unless it is unknown or has expired."""
         caller = self._keys.get(public)
         return caller if caller and caller.user.keys[caller.credential].is_valid(now_ns) else None
+
+    @cached_property
+    def key_names(self) -> dict[str, str]:
+        """``user/device`` by public key, including expired and revoked keys; only for the audit log."""
+        return self.revoked_keys | {public: str(caller) for public, caller in self._keys.items()}
+
+    @cached_property
+    def former_marks(self) -> frozenset[str]:
+        """Marks of removed users. A mark that is merely unknown may belong to a user of a newer table."""
+        return frozenset(self.removed_marks).difference(self._marks)
 
     def by_token(self, token: str, now_ns: int) -> Caller | None:
         """Return the holder of a token, unless it is unknown or has expired."""

@@ -141,7 +141,7 @@ def list_users(admin: Admin, *, parts: bool, as_json: bool) -> None:
 @click.argument("name", metavar="USER[/NAME]")
 @click.pass_obj
 def revoke(admin: Admin, name: str) -> None:
-    """Remove a key or token, or a whole user, and drop its connections."""
+    """Remove a key or token, or a whole user with their triggers, and drop its connections."""
     admin.revoke(name)
     click.echo(f"Revoked {name}. It applies where /status shows access_version {admin.folder.table().version}.")
 

@@ -10,7 +10,7 @@ import click
 
 from relay import __version__
 from relay.access.redaction import redact
-from relay.errors import PeerError, RelayError, RetryableError, SettingsError
+from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 
 __all__ = ["main", "root"]
@@ -95,7 +95,7 @@ def _of_the_machine(error: OSError | UnicodeError) -> str:
 def _exit_code(error: RelayError) -> int:
     if isinstance(error, SettingsError):
         return EXIT_SETTINGS
-    if isinstance(error, PeerError):
+    if isinstance(error, PeerError | AccessError):
         return EXIT_REQUEST
     return EXIT_RETRY if isinstance(error, RetryableError) else EXIT_FAILED
 

@@ -157,7 +157,8 @@ class Authenticator:
         """Put a refusal into the audit log, and suspend a key that causes them without pause."""
         if not self.has_keys:
             return
-        self._report("refused", message.caller or message.public, message.address, self._ports[socket], reason)
+        who = message.caller or self.table.key_names.get(message.public, message.public)
+        self._report("refused", who, message.address, self._ports[socket], reason)
         if message.caller is not None and Role.PROXY not in message.caller.user.roles:
             budget = self._refusals.setdefault(message.public, TokenBucket(_REFUSALS_PER_SECOND, _REFUSALS_BURST))
             if budget.take(time.monotonic_ns()):
@@ -248,7 +249,7 @@ class Authenticator:
             port.keys_at.setdefault(address, set()).add(public)
             self._report("connected", caller, address, port)
             return _ADMITTED, b"", f"{public} {self._serial}".encode()
-        self._report("connection_refused", caller or "", address, port, reason)
+        self._report("connection_refused", self.table.key_names.get(public, ""), address, port, reason)
         return status, b"", b""
 
     def _watch(self) -> None:

@@ -6,7 +6,9 @@ import zmq
 from relay.errors import AccessError
 from relay.protocol.envelope import decode
 from relay.protocol.registry import Channel
+from relay_client import when
 from tests.support.keyed_relay import BTC, ETH
+from tests.support.processes import wait_until
 
 
 def test_a_revoked_key_loses_stream_requests_and_reconnects_while_others_go_on(relay):
@@ -26,6 +28,7 @@ def test_a_revoked_key_loses_stream_requests_and_reconnects_while_others_go_on(r
     with pytest.raises(AccessError, match="revoked"):
         client.triggers.list()
     assert not relay.is_admitted(zmq.SUB, "subscribe", key)
+    relay.audited("connection_refused", who=key.name)
 
 
 @pytest.mark.parametrize(
@@ -40,6 +43,7 @@ def test_expiry_also_drops_a_connection_that_never_sent_anything(relay, kind, po
     relay.keys.update(key.user, keys={"laptop": {"public": key.public, "expires": "2020-01-01T00:00:00Z"}})
     monitor.recv_multipart()
     assert not relay.is_admitted(kind, port, key)
+    relay.audited("connection_refused", who=key.name)
 
 
 def test_a_narrower_ticker_list_applies_to_subscriptions_in_force(relay):
@@ -49,3 +53,15 @@ def test_a_narrower_ticker_list_applies_to_subscriptions_in_force(relay):
     assert decode(sub.recv_multipart()[1:], Channel.MARKET_DATA).message.error_code == "DENIED"
     relay.stream()()
     assert not relay.barrier(sub)
+
+
+def test_a_removed_user_loses_their_triggers(relay):
+    key, admin = relay.user(), relay.client(relay.user(roles=["admin", "triggers"]))
+    trigger = relay.client(key).triggers.register(when(ETH).crosses("1").build(), listen=False)
+
+    def is_listed():
+        return trigger.trigger_id in [one.trigger_id for one in admin.triggers.list()]
+
+    assert is_listed()
+    relay.keys.revoke(key.user)
+    wait_until(lambda: not is_listed(), what="the cancellation")

@@ -52,6 +52,9 @@ class Quotas:
         self, trigger_id: str, tickers: Sequence[str], tickers_of: Callable[[str], list[tuple[str, ...]]]
     ) -> None:
         """Check a new trigger; ``tickers_of`` returns the tickers of each active trigger with a mark."""
+        # A gateway may still have a table that lists the user.
+        if mark_of(trigger_id) in self.former_marks:
+            raise AccessError("the owner of this trigger was removed; ask an operator for a new key")
         if (owner := self._owner(trigger_id)) is None:
             return
         active = tickers_of(owner.user.mark)
@@ -59,6 +62,11 @@ class Quotas:
             raise self._refusal(owner, "triggers", "cancel a trigger")
         if len(set(tickers).union(*active)) > owner.user.limits.live_tickers:
             raise self._refusal(owner, "live_tickers", "cancel triggers on other tickers")
+
+    @property
+    def former_marks(self) -> frozenset[str]:
+        """Marks of removed users."""
+        return self._table().former_marks
 
     def _owner(self, private_id: str) -> Caller | None:
         return self._table().owner_of(private_id) if mark_of(private_id) else None

@@ -94,6 +94,7 @@ class TriggerRegistry:
         self._fired: set[str] = set()
         self.notified: dict[str, tuple[str, int]] = {}
         """By trigger id, the user to notify and the registration time. Firings may arrive after a trigger's end."""
+        self._former_marks: frozenset[str] = frozenset()
         self._republish_due_ns = 0
         self._has_demand_changed = False
 
@@ -155,8 +156,12 @@ class TriggerRegistry:
             self._fired.add(trigger_id)
 
     def on_tick(self, now_ns: int) -> list[Command]:
-        """End triggers that have fired or expired, and republish all when that is due."""
+        """End triggers that have fired, expired or lost their owner, and republish all when that is due."""
         commands: list[Command] = []
+        if (marks := self._quotas.former_marks) != self._former_marks:
+            self._former_marks = marks
+            for trigger_id in [one for one in self._ids if mark_of(one) in marks]:
+                commands += self._end(trigger_id, _State.CANCELLED, now_ns=now_ns)
         fired, self._fired = self._fired, set()
         for trigger_id in sorted(fired & self._active.keys()):
             commands += self._end(trigger_id, _State.FIRED, now_ns=now_ns)

@@ -17,11 +17,13 @@ from relay.access.owners import mark_of, owned_id
 from relay.access.rates import TokenBucket
 from relay.cli.doctor import _settings
 from relay.cli.keys import command
+from relay.cli.main import _exit_code
 from relay.errors import SettingsError, StorageError
 from relay.protocol.topics import is_uuid_text
 from relay.supervisor.keys import open_keys
 from relay.supervisor.settings import UpSettings
 from relay_client import ClientSettings
+from relay_client.common.errors import error_for
 from tests.support.keys import Keys
 
 
@@ -206,3 +208,14 @@ def test_a_ticker_pattern_that_cannot_match_gets_a_warning(run, line):
     result = CliRunner().invoke(command, f"{line} --tickers 'BTC/USDT,eth/*,BTC/*,*.KRAKEN,ETH/USDT.BINANCE,*'")
     assert result.exit_code == 0
     assert [warning.split("'")[1] for warning in result.stderr.splitlines()] == ["BTC/USDT", "eth/*"]
+
+
+@pytest.mark.parametrize("line", ["add al/pc", "add alice/PC", "token root/-", "allow root --recipients al"])
+def test_an_invalid_name_is_explained_in_words(run, line):
+    with pytest.raises(SettingsError, match=r": expected a .* name of [13] to 50 .*, found '.+'; choose another"):
+        run(line)
+
+
+@pytest.mark.parametrize("code", ["DENIED", "QUOTA"])
+def test_a_refusal_has_exit_code_3(code):
+    assert _exit_code(error_for(code, "")) == 3

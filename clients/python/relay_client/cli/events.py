@@ -36,7 +36,7 @@ def command(
 
     \b
     Strategies send them with UserEvents, and so do triggers with notify=True.
-    Exit codes: 0 done, 2 wrong arguments, 4 try again.
+    Exit codes: 0 done, 2 wrong arguments, 3 refused, 4 try again.
     """
     shown = 0
     with open_client(**options) as client, suppress(KeyboardInterrupt):

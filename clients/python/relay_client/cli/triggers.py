@@ -36,7 +36,7 @@ def list_triggers(client_id: str, timeout: int | None, *, as_json: bool, **optio
     """Show the active triggers, ascending by id: what each waits for, and its rules.
 
     \b
-    Exit codes: 0 done, 2 wrong arguments, 4 try again.
+    Exit codes: 0 done, 2 wrong arguments, 3 refused, 4 try again.
     """
     with open_client(**options) as client:
         found = client.triggers.list(client_id=client_id, timeout=timeout)

@@ -9,18 +9,22 @@ from dataclasses import replace
 
 import pytest
 
+from relay.access.owners import new_id
+from relay.access.table import AccessTable
 from relay.errors import RetryableError
 from relay.eventlog import CONTROL_TOPIC, LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.manager.control_publisher import ControlPublisher
 from relay.manager.engine.commands import Command, DropTrigger, PublishTrigger, SaveTrigger, SendReply
 from relay.manager.engine.model import TriggerState
+from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.triggers import LIST_MAX, TriggerRegistry, TriggerRules
 from relay.manager.store_memory import MemoryJobStore
 from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import trigger_pb2
 from relay_client import when
 from relay_client.triggers.flows import Trigger
+from tests.support.keys import Keys
 
 Request, Ack = trigger_pb2.CEPTriggerRequest, trigger_pb2.CEPTriggerAck
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
@@ -46,10 +50,11 @@ class World:
     def __init__(self, **rules: int) -> None:
         self.store, self.rules, self.now_ns = MemoryJobStore(), TriggerRules(**rules), NOW
         self.told: list[tuple[str, bool]] = []
+        self.access = AccessTable()
         self.restart()
 
     def restart(self) -> None:
-        self.table = TriggerRegistry(self.rules, exchanges={"BINANCE"})
+        self.table = TriggerRegistry(self.rules, exchanges={"BINANCE"}, quotas=Quotas(lambda: self.access))
         self.table.restore(self.store.load().triggers)
 
     def run(self, commands: Sequence[Command]) -> list[trigger_pb2.CEPTriggerAck]:
@@ -365,3 +370,26 @@ def test_a_trigger_that_this_version_refuses_is_listed_with_the_others() -> None
     trigger = Trigger.of(other)
     assert (trigger.trigger_id, trigger.tickers) == (ONE, ())
     assert trigger.pattern() == other.pattern
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_only_the_removal_of_its_owner_cancels_a_trigger(tmp_path, restarts):
+    keys, world = Keys(tmp_path), World()
+    stale = keys.folder.table()
+    leaver, stayer = (new_id(keys.add(name).mark) for name in ("leaver", "stayer"))
+    for request in (register(leaver, pattern=when(ETH).crosses("1").build()), register(stayer), register(ONE)):
+        world.ask(request)
+    keys.revoke("stayer/laptop")
+    for world.access in (keys.folder.table(), stale, AccessTable()):
+        world.tick()
+        assert len(world.listed()) == 3
+    keys.revoke("leaver")
+    keys.release("leaver")
+    keys.add("leaver")
+    world.access = keys.folder.table()
+    if restarts:
+        world.restart()
+    assert (leaver, False) in world.tick()
+    assert world.states()[leaver] is TriggerState.CANCELLED
+    assert "was removed" in world.ask(register(leaver)).error_message
+    assert (set(world.listed()), world.table.tickers) == ({stayer, ONE}, {BTC})
