@@ -10,7 +10,8 @@ from contextlib import ExitStack, closing
 
 import structlog
 
-from relay.access.table import CLIENT_ROLES
+from relay.access.redaction import redact
+from relay.access.table import CLIENT_ROLES, Caller
 from relay.errors import RelayError
 from relay.observability import StatusServer, is_orphaned, new_counters
 from relay.protocol.envelope import EnvelopeLimits, decode, encode
@@ -99,7 +100,7 @@ class ReaderServer:
                 code = error.code if isinstance(error, RelayError) else None
                 refusal = RelayError("the reader could not read the tables; its log has the cause", code=code)
                 if isinstance(error, RelayError) and not self._authenticator.has_keys:
-                    refusal = error
+                    refusal = RelayError(redact(str(error)), code=code)
                 self._refuse(read.peer, read.request.read_id, refusal)
         for read, header, data in self._queue.sendable(time.monotonic_ns()):
             if send_bulk(self._socket, [read.peer, data, *encode(header)]):
@@ -108,10 +109,21 @@ class ReaderServer:
             else:
                 self._queue.drop(read)
         while len(self._scans) < self._settings.scans_max and (due := self._queue.start_next()):
-            scan = self._pool.submit(self._scan, due.request)
-            self._scans[scan] = due
-            scan.add_done_callback(lambda _: self._waker.wake())
+            self._start(due)
         self.counters.set("reader.reads_open", len(self._queue))
+
+    def _start(self, read: Read) -> None:
+        try:
+            # The reads ahead of this one may have used up the quota.
+            if user := self._authenticator.table.users.get(read.user):
+                self._policy.check(Caller(read.user, user), read.request, time.time_ns())
+        except RelayError as error:
+            self._queue.drop(read)
+            self._refuse(read.peer, read.request.read_id, error)
+            return
+        scan = self._pool.submit(self._scan, read.request)
+        self._scans[scan] = read
+        scan.add_done_callback(lambda _: self._waker.wake())
 
     def _scan(self, request: ReadRequest) -> _Page:
         # Imported on first use: a reader that nobody asks stays small and does not slow the platform's start.

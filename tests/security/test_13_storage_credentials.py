@@ -10,9 +10,12 @@ import pytest
 from pyarrow.fs import FileSelector, S3FileSystem
 
 from relay.errors import AccessError, SettingsError
+from relay.protocol.envelope import encode
 from relay.protocol.ranges import Range
+from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
 from relay.tables import TableSettings
 from relay.tables.writer import open_writable_tables
+from relay.transport import SocketKind, new_context, open_socket
 from tests.support.keys import Keys
 from tests.support.lake import add_ticks, lake_in
 from tests.support.object_store import running_object_store
@@ -97,3 +100,24 @@ def test_a_reader_without_keys_stays_on_loopback(tmp_path):
         running_reader(lake_in(tmp_path), f"tcp://0.0.0.0:{free_port()}"),
     ):
         pass
+
+
+def test_queued_reads_do_not_get_past_the_daily_quota(tmp_path):
+    keys = Keys(tmp_path / "keys")
+    key = keys.add("carol", limits={"read_bytes_per_day": 1, "reads": 1})
+    add_ticks(open_writable_tables(lake_in(tmp_path)), range(10))
+    with (
+        running_reader(lake_in(tmp_path), keys_folder=keys.path) as at,
+        new_context(key=key) as context,
+        open_socket(context, SocketKind.DEALER, server="reader") as dealer,
+    ):
+        dealer.connect(at)
+        for number in range(10):
+            dealer.send_multipart(encode(ReadRequest(read_id=number, kind="TICKS", ticker=BTC, end=EVER.end_ns)))
+        codes = []
+        while len(codes) < 10 and dealer.poll(60_000):
+            part = ReadPart.FromString(dealer.recv_multipart()[-1][1:])
+            codes.append(part.error_code)
+            if not part.error_code:
+                dealer.send_multipart(encode(ReadMore(read_id=part.read_id, received=1)))
+    assert codes == ["", *["QUOTA"] * 9]
