@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from urllib.parse import quote
+from urllib.parse import quote, quote_plus
 
 __all__ = ["redact", "remember_secret"]
 
@@ -18,7 +18,9 @@ _secrets: set[str] = set()
 def remember_secret(secret: str) -> None:
     """Mask this value from now on, also in its JSON, URL and ``repr`` spellings."""
     if len(secret) >= _LENGTH_MIN:
-        for spelling in (secret, quote(secret, safe=""), repr(secret)[1:-1]):
+        # repr escapes a single quote only if the surrounding text has a double one.
+        in_quotes = repr(f'"{secret}')[2:-1]
+        for spelling in (secret, quote(secret, safe=""), quote_plus(secret), repr(secret)[1:-1], in_quotes):
             _secrets.update((spelling, json.dumps(spelling)[1:-1]))
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import sys
+import threading
 import traceback
 
 import structlog
@@ -25,6 +26,12 @@ class _RedactingFormatter(structlog.stdlib.ProcessorFormatter):
 
 def _print_uncaught(_kind: object, error: BaseException, _traceback: object) -> None:
     sys.stderr.write(redact("".join(traceback.format_exception(error))))
+
+
+def _print_uncaught_in_thread(failure: threading.ExceptHookArgs) -> None:
+    if failure.exc_value is not None and failure.exc_type is not SystemExit:
+        sys.stderr.write(f"Exception in thread {threading.current_thread().name}:\n")
+        _print_uncaught(None, failure.exc_value, None)
 
 
 def configure_logging(*, process: str, level: str = "INFO") -> None:
@@ -53,6 +60,9 @@ def configure_logging(*, process: str, level: str = "INFO") -> None:
         )
     )
     sys.excepthook = _print_uncaught
+    if threading.excepthook is threading.__excepthook__:
+        threading.excepthook = _print_uncaught_in_thread
+    logging.captureWarnings(capture=True)
     logging.basicConfig(handlers=[handler], level=level, force=True)
     for name in _TALKATIVE:
         logging.getLogger(name).setLevel(max(logging.WARNING, logging.getLevelNamesMapping()[level]))

@@ -113,6 +113,7 @@ def test_users_passwords_and_tokens(web, root, new_user, relay):
     listing = web.get("/api/users", headers=token)
     assert [(user["name"], user["tokens"]) for user in listing.json()] == [("carl", {"ci": {"expires": None}})]
     assert "stored_key" not in listing.text
+    assert "log in with your password" in web.post("/api/users/carl/tokens", json={"name": "x"}, headers=token).text
     for who, method, path, body, status in (
         (carl, "PATCH", "/carl", {"roles": ["admin"]}, 403),
         (carl, "POST", "/other/tokens", {"name": "x"}, 403),

@@ -3,14 +3,22 @@
 import os
 import subprocess
 import sys
+from urllib.parse import quote_plus
+
+import pytest
 
 from relay.access.key_file import KeyFile
+from relay.access.redaction import redact, remember_secret
+from relay.errors import RelayError, RetryableError
+from relay_client.web.problems import api_error
 from tests.support.keys import ROOT_PASSWORD
+from tests.support.lake import lake_in
 from tests.support.platform import RELAY
+from tests.support.reader import remote_tables, running_reader
 
 SECRET = 'planted"s3cr3t\\value'
 CARELESS = """
-import logging, structlog
+import logging, structlog, threading, warnings
 from relay.config import load_settings
 from relay.manager.settings import ManagerSettings
 from relay.observability import Counters, StatusServer, configure_logging
@@ -23,7 +31,13 @@ logging.getLogger("library").error("%s", leak)
 structlog.get_logger().error("own", leak=leak)
 server = StatusServer(address="127.0.0.1", port=0, counters=Counters(), status=lambda: {"error": leak})
 print(settings, get_json(f"http://127.0.0.1:{server.port}/status"))
-raise RuntimeError(leak)
+warnings.warn(str(leak))
+def fail():
+    raise RuntimeError(leak)
+thread = threading.Thread(target=fail)
+thread.start()
+thread.join()
+fail()
 """
 
 
@@ -42,7 +56,7 @@ def test_planted_secrets_are_masked_even_where_code_prints_them(tmp_path):
         (tmp_path / name).write_text(text + "\n")
         values[f"{name}_FILE"] = str(tmp_path / name)
     environment = os.environ | {f"RELAY_MANAGER_{name}": value for name, value in values.items()}
-    for command, masks in (([sys.executable, "-c", CARELESS], 16), ([*RELAY, "config", "manager", "--json"], 3)):
+    for command, masks in (([sys.executable, "-c", CARELESS], 24), ([*RELAY, "config", "manager", "--json"], 3)):
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         assert "s3cr3t" not in done.stdout + done.stderr
         assert (done.stdout + done.stderr).count("***") >= masks, done.stderr
@@ -56,3 +70,20 @@ def test_no_key_or_password_is_in_logs_status_table_or_audit(relay):
     assert not [
         text for key in keys for text in (key.secret, key.password, ROOT_PASSWORD) if text in output + repr(key)
     ]
+
+
+def test_a_secret_is_masked_in_a_query_and_between_quotes():
+    remember_secret(secret := "it's a s3cr3t")
+    assert "s3cr3t" not in redact(quote_plus(secret) + repr(f'password="{secret}"'))
+
+
+def test_errors_that_the_reader_and_the_web_pass_on_are_masked(tmp_path, monkeypatch):
+    error = RetryableError("cannot open postgresql://lake:s3cr3t@127.0.0.1/lake", code="STORAGE")
+
+    def fail(*_):
+        raise error
+
+    monkeypatch.setattr("relay.reader.scans.scan", fail)
+    with running_reader(lake_in(tmp_path)) as at, remote_tables(at) as remote, pytest.raises(RelayError) as raised:
+        remote.bars_snapshot_id()
+    assert ["lake:***@" in text for text in (str(raised.value), api_error(error).problem.message)] == [True, True]

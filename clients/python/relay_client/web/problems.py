@@ -10,6 +10,7 @@ from fastapi.responses import JSONResponse
 from pydantic import BaseModel
 from starlette.exceptions import HTTPException
 
+from relay.access.redaction import redact
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
 
 __all__ = ["ApiError", "Problem", "api_error", "parameter"]
@@ -32,7 +33,7 @@ class ApiError(Exception):
     def __init__(self, status: int, code: str, message: str, field: str | None = None) -> None:
         super().__init__(message)
         # JSON input may hold lone surrogates, which UTF-8 cannot encode.
-        text = message[:_MESSAGE_MAX].encode(errors="replace").decode()
+        text = redact(message)[:_MESSAGE_MAX].encode(errors="replace").decode()
         self.status, self.problem = status, Problem(code=code, message=text, field=field)
 
     def response(self) -> JSONResponse:

@@ -81,8 +81,9 @@ def user_routes(keys: KeysFolder, check_password: PasswordCheck) -> APIRouter:
 
     @router.post("/{name}/tokens", status_code=201)
     def create_token(name: str, token: NewToken) -> dict[str, str]:
-        """Create a token, which is shown only once. Needs a password login, so that no token can outlive itself."""
-        editor = admin(name, may_be_own=not CALLER.get().credential)
+        """Create a token, which is shown only once. Needs your own password login, or `manage_users`."""
+        editor = admin(name, may_be_own=True)
+        _check_token_creator()
         return {"token": editor.add_token(name, token.name, days=token.days)}
 
     @router.delete("/{name}/tokens/{label}", status_code=204)
@@ -91,3 +92,9 @@ def user_routes(keys: KeysFolder, check_password: PasswordCheck) -> APIRouter:
         admin(name, may_be_own=True).revoke(f"{name}/{label}", kinds=("tokens",))
 
     return router
+
+
+def _check_token_creator() -> None:
+    caller = CALLER.get()
+    if caller.credential and not caller.is_permitted("manage_users"):
+        raise AccessError("a token cannot create tokens, which could outlive it; log in with your password")
