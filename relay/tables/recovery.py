@@ -29,6 +29,7 @@ __all__ = [
     "check_avro",
     "earlier_versions",
     "is_intact",
+    "is_whole_avro",
     "local_tables",
     "point_to",
     "roll_back",
@@ -108,11 +109,15 @@ def is_intact(path: Path, *, newest_only: bool = False) -> bool:
 
 def check_avro(path: Path) -> None:
     """Raise ValueError for a truncated Avro file: PyIceberg's decoder would read past its end."""
-    data = path.read_bytes()
+    if not is_whole_avro(path.read_bytes()):
+        raise ValueError(f"{path} is truncated")
+
+
+def is_whole_avro(data: bytes) -> bool:
+    """Return whether an Avro file ends where its header or a block ends."""
     marker = data[-_AVRO_SYNC_BYTES:]
     # The header's map ends with a zero byte, then comes the marker that also ends each block.
-    if not data.startswith(_AVRO_MAGIC) or not any(marker) or b"\0" + marker not in data:
-        raise ValueError(f"{path} is truncated")
+    return data.startswith(_AVRO_MAGIC) and any(marker) and b"\0" + marker in data
 
 
 def sync_newest_commit(table: Table) -> None:

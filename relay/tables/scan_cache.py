@@ -17,6 +17,8 @@ from pyiceberg.manifest import ManifestContent, ManifestEntry, ManifestFile
 from pyiceberg.table import DataScan, FileScanTask, ManifestGroupPlanner, Table
 from pyiceberg.table.snapshots import Snapshot
 
+from relay.tables.catalog import DamagedTableError
+from relay.tables.recovery import is_whole_avro
 from relay.tables.schema import fitted
 
 __all__ = ["plan_files", "read_cached"]
@@ -38,12 +40,29 @@ class _CachedManifest(ManifestFile):
     lock=threading.Lock(),
 )
 def _live_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
+    _check_whole(io, manifest.manifest_path, size_min=manifest.manifest_length)
     return ManifestFile.fetch_manifest_entry(manifest, io)
 
 
 @cached(LRUCache(_SNAPSHOTS_MAX), key=lambda snapshot, _: snapshot.manifest_list, lock=threading.Lock())
 def _manifests(snapshot: Snapshot, io: FileIO) -> list[_CachedManifest]:
-    return [_CachedManifest(*manifest._data) for manifest in snapshot.manifests(io)]
+    _check_whole(io, snapshot.manifest_list)
+    manifests = snapshot.manifests(io)
+    if not manifests and snapshot.summary and int(snapshot.summary["added-data-files"] or 0):
+        raise _truncated(snapshot.manifest_list)
+    return [_CachedManifest(*manifest._data) for manifest in manifests]
+
+
+def _check_whole(io: FileIO, path: str, *, size_min: int = 0) -> None:
+    """PyIceberg can read a truncated file as one with fewer entries, which would stay cached after a restore."""
+    with io.new_input(path).open() as source:
+        data = source.read()
+    if len(data) < size_min or not is_whole_avro(data):
+        raise _truncated(path)
+
+
+def _truncated(path: str) -> DamagedTableError:
+    return DamagedTableError(f"a table is damaged: {path} is truncated; restore the table's folder from a backup")
 
 
 def plan_files(scan: DataScan) -> list[FileScanTask]:
