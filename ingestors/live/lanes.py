@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
+import structlog
+
 from ingestors.engine.tick_batcher import TradeRecord
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_parsing import Scale
@@ -12,6 +14,8 @@ from relay.observability import Counters
 from relay.transport.sinks import TickSink
 
 __all__ = ["ExchangeLanes", "TickerLane"]
+
+_LOG = structlog.get_logger(__name__)
 
 
 class TickerLane(NamedTuple):
@@ -65,6 +69,10 @@ class ExchangeLanes:
         """Publish messages up to the first that needs Python; return its index, and the last trade's time."""
         end, records, time_ns = self.native.take(messages, start, received_ns, now_ns)
         if count := len(records):
-            self._sink.publish_records(records)
+            try:
+                self._sink.publish_records(records)
+            except Exception:  # noqa: BLE001 - the lanes keep these ticks for the log, from which clients replay them
+                self._counters.add("live.publish.dropped", count)
+                _LOG.exception("live_publish_failed", ticks=count)
             self._counters.add("live.ticks", count)
         return end, time_ns

@@ -23,6 +23,7 @@ from ingestors.live.lanes import ExchangeLanes
 from relay.observability import Counters
 from relay.protocol.stamps import Stamper
 from relay.protocol.tickers import parse_ticker
+from relay.protocol.v1 import market_pb2
 from relay.transport.broadcast import record_of
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import messages_of
@@ -161,3 +162,36 @@ def test_every_combination_publishes_and_logs_the_same(dialect, seed):
             expected.feed.emitted,
         )
         assert (found.counters.get("live.ticks.native") > found.feed.emitted / 2) == is_native
+
+
+def receive_trades(ingestor, numbers):
+    for ingestor.number in numbers:
+        ingestor.receive(message("coinbase", [ingestor.number], random.Random(ingestor.number)))
+    ingestor.feed.heartbeat()
+    return [one for one in ingestor.logged if isinstance(one, market_pb2.Tick)]
+
+
+@pytest.mark.parametrize("is_native", [False, True])
+def test_a_heartbeat_names_the_time_of_the_newest_published_tick(is_native):
+    async def scenario():
+        ingestor = Ingestor("coinbase", is_native=is_native, is_batched=True)
+        ingestor.feed.heartbeat()
+        assert ingestor.logged[-1].last_trade_time == 0
+        ticks = receive_trades(ingestor, range(100, 120))
+        assert ingestor.logged[-1].last_trade_time == max(tick.timestamp for tick in ticks)
+
+    asyncio.run(scenario())
+
+
+def test_ticks_are_logged_once_when_the_fast_path_fails():
+    def fail(_records):
+        raise OSError("the ring is damaged")
+
+    async def scenario():
+        ingestor = Ingestor("coinbase", is_native=True, is_batched=True)
+        ingestor.publish_records = fail
+        ticks = receive_trades(ingestor, range(100, 120))
+        assert [(tick.stamp.topic_sequence, int(tick.trade_id)) for tick in ticks] == [*enumerate(range(100, 120), 1)]
+        assert ingestor.counters.get("live.publish.dropped") == ingestor.counters.get("live.ticks.native") > 0
+
+    asyncio.run(scenario())
