@@ -6,6 +6,7 @@ import pickle
 import threading
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -14,11 +15,12 @@ from hypothesis import strategies as st
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.intervals import IntervalSet
 from relay.protocol.v1 import market_pb2
-from relay_client import ClientSettings, FeedState, Overrun, Tick
+from relay_client import ClientSettings, FeedState, Gap, Loss, Overrun, Repaired, Subscription, Tick
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
 from relay_client.engine.items import Origin, bar_of
 from relay_client.engine.liveness import Liveness
 from relay_client.live.batches import record_batch
+from relay_client.live.event_queue import EventQueue
 from relay_client.live.options import new_plan
 from tests.support.client_world import BTC
 from tests.support.live_world import tick
@@ -93,6 +95,28 @@ def test_a_full_buffer_can_end_the_subscription():
     assert [i for i in ids(buffer.take()) if not isinstance(i, Overrun)] == [1, 2]
     with pytest.raises(RetryableError, match="slower than the feed"):
         buffer.take()
+
+
+def test_batches_warn_of_an_overrun_and_deliver_every_buffered_tick_before_the_error(caplog):
+    subscription = Subscription(session := Mock(), plan(buffer_max=2, policy="raise"), Mock())
+    session.follow.call_args.args[0].buffer.push(ticks(1, 2, 3))
+    batches = subscription.batches(max_seconds=3600)
+    assert next(batches)["trade_id"].to_pylist() == ["1", "2"]
+    with pytest.raises(RetryableError, match="slower than the feed"):
+        next(batches)
+    assert "missed data: Overrun(count=1)" in caplog.text
+    assert subscription.events() == [Overrun(1)]
+
+
+def test_losses_are_logged_at_a_limited_rate_until_events_are_read(caplog):
+    queue, loss = EventQueue(), Loss(BTC, 2, 0, 0, 0, "4", "5", "timeout")
+    beginning, gap = (Gap(BTC, "UNFILLABLE", "SEQUENCE", first, "9", 0, 0) for first in ("", "8"))
+    events = {0: beginning, 1: Repaired(BTC, 1), 2: loss, 11: Overrun(1), 12: gap}
+    for now_s, event in events.items():
+        queue.add(event, now_s)
+    assert queue.take() == list(events.values())
+    queue.add(loss, 100)
+    assert [record.args for record in caplog.records] == [(loss,), (gap,)]
 
 
 def test_case_91_each_conflating_subscriber_gets_its_own_newest():

@@ -10,7 +10,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from relay.errors import SettingsError
+from relay.errors import RelayError, SettingsError
 from relay.protocol.scaled import STORED_DECIMALS, from_scaled
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.items import Origin, Tick, TickRun
@@ -54,7 +54,12 @@ def batches(
     due, rows = 0.0, 0
     while True:
         left_s = max(0.0, due - time.monotonic()) if ticks else None
-        taken = take(left_s, max_rows - rows)
+        try:
+            taken = take(left_s, max_rows - rows)
+        except RelayError:
+            if ticks:
+                yield _mixed_batch(ticks, is_scaled=is_scaled)
+            raise
         fresh = [item for item in taken or () if isinstance(item, Tick | TickRun)]
         if fresh and not ticks:
             due = time.monotonic() + max_seconds

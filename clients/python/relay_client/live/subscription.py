@@ -6,9 +6,7 @@ import logging
 import threading
 import time
 import weakref
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import fields
 from functools import partial
 from types import TracebackType
@@ -23,6 +21,7 @@ from relay_client.engine.feed_group import FeedGroup
 from relay_client.engine.items import Tick, TickRun
 from relay_client.engine.live_values import CallbackFailed, FeedEvent, Gap
 from relay_client.engine.loss_tracker import FeedCounters
+from relay_client.live.event_queue import EventQueue
 from relay_client.live.options import Plan, TopicsLike, plan_of, topics_of
 from relay_client.values.bar import Bar
 from relay_client.values.statistics import ExchangeStatistics
@@ -39,7 +38,6 @@ FeedItem = Tick | Bar | Gap | Symbol | ExchangeStatistics
 """Data of a subscription: what its topics carry. A :class:`Gap` is data on a topic ``|gap`` and an event elsewhere."""
 
 _LOG = logging.getLogger(__name__)
-_EVENTS_MAX = 10_000
 _DATA = (Tick, TickRun, Bar, Symbol, ExchangeStatistics)
 
 
@@ -57,7 +55,7 @@ class SubscriptionCore:
         self.buffer = ItemBuffer(plan.buffer_max, plan.policy, is_conflating=plan.is_conflating)
         self._group = FeedGroup(plan.rules, is_scaled=plan.is_scaled, is_strict=plan.is_strict)
         self._feed = LiveFeed(self._group, self.buffer)
-        self._events: deque[FeedEvent] = deque(maxlen=_EVENTS_MAX)
+        self.event_queue = EventQueue()
         self._is_open = False
 
     @property
@@ -101,20 +99,16 @@ class SubscriptionCore:
             if isinstance(item, _DATA) or (isinstance(item, Gap) and f"{item.ticker}|gap" in self._topics):
                 data.append(item)
             else:
-                self._events.append(item)
+                self.note(item)
         return data
 
     def note(self, event: FeedEvent) -> None:
         """Note an event."""
-        self._events.append(event)
+        self.event_queue.add(event, time.monotonic())
 
     def events(self) -> list[FeedEvent]:
         """Return the events noted since the last call."""
-        found = []
-        with suppress(IndexError):
-            while True:
-                found.append(self._events.popleft())
-        return found
+        return self.event_queue.take()
 
     def counters(self) -> Mapping[str, int]:
         """Return totals over all topics, also those removed since."""
@@ -274,6 +268,7 @@ class Subscription:
         if self._thread is not None or self._is_direct:
             raise SettingsError("expected one callback a subscription, got a second; make another subscription")
         core = self._core
+        core.event_queue.has_reader |= on_event is not None
         if flag("direct", direct):
             if core.plan.is_conflating:
                 raise SettingsError("expected direct without conflate: nothing waits that a newer one could replace")
