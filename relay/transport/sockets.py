@@ -92,7 +92,8 @@ class SocketLimits:
         send_queue_max, receive_queue_max: messages for each peer (high-water marks); 0 would mean no bound
             and is refused. What SUB and XSUB send are subscriptions, which have a wide bound of their own.
         frame_bytes_max: a peer that sends a bigger frame is disconnected by libzmq; None for no bound.
-        heartbeat_ms: ZMTP heartbeat interval; a peer that is silent for three of them is dropped.
+        heartbeat_ms: ZMTP heartbeat interval; a peer that is silent for three of them is dropped. With 0, TCP
+            keepalive finds a dead peer within seconds instead.
         immediate: queue only for peers that are connected (a DEALER towards one server).
     """
 
@@ -324,7 +325,10 @@ def _configure(
     socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 3 * limits.heartbeat_ms)
     socket.setsockopt(zmq.HEARTBEAT_TTL, 3 * limits.heartbeat_ms)
     socket.setsockopt(zmq.TCP_KEEPALIVE, 1)
-    socket.setsockopt(zmq.TCP_KEEPALIVE_IDLE, 30)
+    socket.setsockopt(zmq.TCP_KEEPALIVE_IDLE, 30 if limits.heartbeat_ms else 2)
+    if not limits.heartbeat_ms:
+        socket.setsockopt(zmq.TCP_KEEPALIVE_INTVL, 1)
+        socket.setsockopt(zmq.TCP_KEEPALIVE_CNT, 3)
     socket.setsockopt(zmq.HANDSHAKE_IVL, 10_000)
     socket.setsockopt(zmq.RECONNECT_IVL, 50)
     socket.setsockopt(zmq.RECONNECT_IVL_MAX, 2_000)
