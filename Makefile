@@ -19,8 +19,8 @@ help:            ## show these targets
 up: $(READY)     ## run the whole platform on this machine (make up ARGS=--once)
 	@$(BIN)/relay up $(ARGS)
 
-down: $(READY)   ## stop it
-	@$(BIN)/relay down
+down: $(if $(wildcard $(BIN)/relay),,$(READY)) ## stop it (make down ARGS="--data FOLDER")
+	@$(BIN)/relay down $(ARGS)
 
 test: $(READY)   ## run the tests (make test ARGS="tests/unit -k relay")
 	@sh tests/run.sh $(BIN)/pytest $(ARGS)

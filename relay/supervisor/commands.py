@@ -111,7 +111,7 @@ def down(*, config: Path | None, **overrides: Any) -> None:
     settings = load_settings(UpSettings, overrides=overrides, config_file=config)
     state = read_state(settings.data_folder)
     if state is None:
-        click.echo(f"the platform is not running in {settings.data_folder.resolve()}")
+        click.echo(f"the platform is not running in {settings.data_folder.resolve()} (--data names another folder)")
         return
     if state["pid"] is None:
         raise RetryableError(f"the relay up on {settings.data_folder.resolve()} is starting or stopping; try again")
@@ -142,7 +142,8 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
         click.echo(json.dumps({"running": state is not None, "parts": parts}))
     elif state is None:
         click.echo(
-            f"the platform is not running in {settings.data_folder.resolve()}; start it with: {own_command()} up"
+            f"the platform is not running in {settings.data_folder.resolve()} (--data names another folder); "
+            f"start it with: {own_command()} up"
         )
     else:
         table_console().print(parts_table(parts))
