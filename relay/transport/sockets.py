@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import secrets
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, IntEnum
 
 import zmq
@@ -168,9 +168,13 @@ def open_socket(
     Raises:
         SettingsError: an address cannot be bound; names the process that holds the port when it can be seen.
     """
+    limits = limits or SocketLimits()
+    if connect and kind in (SocketKind.SUB, SocketKind.XSUB):
+        # A ping times out while the queue is full, and libzmq aborts after the reconnect (zeromq/libzmq#3937).
+        limits = replace(limits, heartbeat_ms=0)
     socket = context.socket(kind)
     try:
-        _configure(socket, limits or SocketLimits(), [*_credentials(context, server), *options])
+        _configure(socket, limits, [*_credentials(context, server), *options])
         _attach(socket, bind, connect)
     except BaseException:
         socket.close(0)

@@ -19,9 +19,6 @@ def open_sockets(context: Context, settings: ClientSettings) -> tuple[Socket, So
     receiver = SocketLimits(
         receive_queue_max=settings.receive_queue_max,
         frame_bytes_max=settings.published_bytes_max,
-        # A ping times out while the queue is full, and libzmq then aborts the process (zeromq/libzmq#3937).
-        # The gateway's own heartbeats show whether this connection lives.
-        heartbeat_ms=0,
     )
     dealer = open_socket(context, SocketKind.DEALER, connect=[settings.requests_at], limits=asking, server="gateway")
     try:
