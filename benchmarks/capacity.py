@@ -135,12 +135,12 @@ def _trial(path: TickPath, rate: int, seconds: int) -> _Trial:
     ):
         failure = failure or "lag grows"
     if missing := _catch_up(path, sent=sent, received=received, stored=stored):
-        failure = f"{failure} {missing} ticks missing".strip()
+        failure = f"{failure} {missing}".strip()
     return _Trial(rate, failure, cpu_us, memory)
 
 
-def _catch_up(path: TickPath, *, sent: int, received: int, stored: int) -> int:
-    """Return how many ticks of a trial the consumer or the archive lacks once neither makes progress."""
+def _catch_up(path: TickPath, *, sent: int, received: int, stored: int) -> str:
+    """Say which ticks of a trial the consumer or the archive lacks once neither makes progress."""
     path.exchange.set_rate(0)
     last, moved_at = None, time.monotonic()
     while True:
@@ -149,5 +149,9 @@ def _catch_up(path: TickPath, *, sent: int, received: int, stored: int) -> int:
         counts = path.received()["ticks"] - received, total if jobs is None else jobs.get("ticks.rows", 0) - stored
         if counts != last:
             last, moved_at = counts, time.monotonic()
-        elif min(counts) >= total or time.monotonic() - moved_at > _STALLED_S:
-            return max(0, total - min(counts))
+        elif min(counts) >= total:
+            return ""
+        elif time.monotonic() - moved_at > _STALLED_S:
+            reported = sum(path.received().get(name, 0) for name in ("lost", "overrun"))
+            client, archive = (total - count for count in counts)
+            return f"(missing: {client} at the client, which reported {reported}; {archive} in the archive)"

@@ -22,6 +22,7 @@ class _Tally:
         self.ticks = 0
         self.ages_ns: list[int] = []
         self.is_ready: Callable[[], bool] = lambda: False
+        self.reported: Callable[[], dict[str, int]] = dict
 
     def add(self, scheduled_ns: int, count: int = 1) -> None:
         self.ages_ns.append(time.time_ns() - scheduled_ns)
@@ -32,7 +33,9 @@ class _Tally:
             ages, self.ages_ns = self.ages_ns or [0], []
             ages = sorted(ages[:: len(ages) // 20_000 + 1])
             latency = {f"p{p}_us": ages[len(ages) * p // 100] // 1000 for p in (50, 99)}
-            sys.stdout.write(json.dumps({"ticks": self.ticks, "is_ready": self.is_ready(), **latency}) + "\n")
+            sys.stdout.write(
+                json.dumps({"ticks": self.ticks, "is_ready": self.is_ready(), **latency, **self.reported()}) + "\n"
+            )
             sys.stdout.flush()
         os._exit(0)
 
@@ -44,6 +47,7 @@ def _sdk(tally: _Tally, address: str, symbols: Sequence[str], *, transport: str,
     with Client(settings=ClientSettings.model_validate(ports | {"transport": transport})) as client:
         feed = client.subscribe([f"{symbol}.BINANCE" for symbol in symbols], timeout=300, numbers="scaled")
         tally.is_ready = lambda: feed.transport == transport and {*map(str.upper, feed.states.values())} == {"UP"}
+        tally.reported = lambda: {name: count for name, count in feed.counters().items() if name in ("lost", "overrun")}
         for batch in feed.batches(max_seconds=0.1) if in_batches else ():
             tally.add(batch["time"][-1].value, len(batch))
         for tick in feed:
