@@ -270,7 +270,7 @@ class FeedRuntime:
             elif full := self._batcher.add(trade, shared.stamper.sequence(topic), now_ns, is_backfill=is_backfill):
                 self._log_trades(full)
         self.emitted += len(command.trades)
-        self.newest_ns = max(self.newest_ns, command.trades[-1].time_ns)
+        self.newest_ns = max(self.newest_ns, *(trade.time_ns for trade in command.trades))
         self._shared.counters.add("live.ticks", len(command.trades))
 
     def _emit_gap(self, gap: EmitGap) -> None:
