@@ -26,7 +26,7 @@ def run(monkeypatch: pytest.MonkeyPatch, command: click.Command) -> int:
         (SettingsError("s"), 2),
         (PeerError("p"), 3),
         (RetryableError("r"), 4),
-        (AccessError("a"), 1),
+        (AccessError("a"), 3),
         (RelayError("e"), 1),
         (click.UsageError("u"), 2),
         (click.exceptions.Exit(5), 5),
