@@ -1,6 +1,7 @@
 """What do executors take off the driver, how do the jobs scale with cores, and is latency on one machine kept?
 
-``SPARK_SCALING_ROUNDS=3`` repeats the large micro-batches in alternation and reports medians.
+``SPARK_SCALING_ROUNDS=5`` repeats the large micro-batches in alternation and reports medians. On a shared machine the
+ratio of two cores to one needs that.
 """
 
 from __future__ import annotations
