@@ -231,7 +231,7 @@ class FeedRuntime:
         self._shared.stamper.skip(self._tick_topic, count)
         self._shared.counters.add("live.ticks.native", count)
         self.emitted += count
-        self.newest_ns = max(self.newest_ns, record.newest_ns)
+        self.newest_ns = max(self.newest_ns, *(one.newest_ns for one in records))
         return True
 
     def _flush_batcher(self) -> bool:
