@@ -33,7 +33,7 @@ __all__ = [
 ]
 
 T = TypeVar("T")
-# dataclasses.asdict deep-copies every value, which is a large part of the time until a request is acknowledged.
+# dataclasses.asdict would deep-copy every value while a request waits for its acknowledgement.
 _encode = json.JSONEncoder(
     separators=(",", ":"), default=lambda value: {name: getattr(value, name) for name in value.__dataclass_fields__}
 ).encode

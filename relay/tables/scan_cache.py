@@ -1,6 +1,6 @@
 """Keeps decoded manifests and small data files. Iceberg never changes a file, so a path identifies its content.
 
-Every history request scans the same few dozen files several times, and opening one takes milliseconds in Python.
+Every history request scans the same files several times.
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ class TimedSqlCatalog(SqlCatalog):
     """An SQL catalog that fails when its server is silent, and that several processes may create at once."""
 
     def _convert_orm_to_iceberg(self, orm_table: CatalogRow) -> Table:
-        """Parse a table's metadata once for each version; with 200 snapshots that takes longer than a small read."""
+        """Parse a table's metadata once for each version; the cost grows with its snapshots."""
         name = orm_table.table_namespace, orm_table.table_name
         table = self._loaded.get(name)
         if table is None or table.metadata_location != orm_table.metadata_location:
