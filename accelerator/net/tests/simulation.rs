@@ -2,8 +2,6 @@
 
 mod world;
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-
 use relay_accel_net::publication::FlowControl;
 use relay_accel_net::{Engine, Event, MILLISECOND, Refusal, SECOND};
 use relay_accel_sim::{Link, Random, for_each_seed};
@@ -102,19 +100,24 @@ fn messages_are_missing_only_inside_reported_losses() {
 
 #[test]
 fn damaged_datagrams_cause_no_crash_and_no_lasting_stall() {
-    let unnoticed = AtomicU64::new(0);
     for_each_seed(200, |seed| {
         let random = &mut Random(seed);
         let mut world = World::connected(random_plan(random), LAN);
         world.network.connect(0, 1, Link { damage: 0.2, ..random_link(random) });
-        (world.is_checked, world.to_send) = (false, 400);
-        world.run_for(2 * SECOND);
+        world.is_checked = false;
+        // Damage to a payload cannot be seen, so a rare seed needs more traffic until a header is hit.
+        for _ in 0..20 {
+            world.to_send = 400;
+            world.run_for(2 * SECOND);
+            let counts = world.readers[0].engine.report().counts;
+            if counts.invalid + counts.ignored > 0 {
+                break;
+            }
+        }
         world.network.connect(0, 1, LAN);
         world.run_for(35 * SECOND);
         let counts = world.readers[0].engine.report().counts;
-        // Damage to a payload cannot be seen, so a rare seed counts nothing.
-        unnoticed.fetch_add(u64::from(counts.invalid + counts.ignored == 0), Relaxed);
-        assert!(unnoticed.load(Relaxed) <= seed / 200);
+        assert!(counts.invalid + counts.ignored > 0);
         let before = world.readers[0].delivered;
         world.to_send += 50;
         world.run_for(5 * SECOND);
