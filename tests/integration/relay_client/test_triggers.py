@@ -6,6 +6,7 @@ import asyncio
 import os
 import subprocess
 import sys
+import threading
 import time
 import uuid
 from collections.abc import Iterator
@@ -22,6 +23,7 @@ from relay.manager.engine.triggers import TriggerRegistry, TriggerRules
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
 from relay_client import AsyncClient, Client, PatternError, Trigger, TriggerEvent, TriggerLoss, when
+from relay_client.engine.trigger_feed import TriggerFeed
 from tests.support.client_world import BTC, GatewayWorld
 from tests.support.processes import wait_until
 
@@ -115,6 +117,26 @@ def test_a_firing_right_behind_the_registration_is_received_though_nobody_reads_
         assert numbers(events, 1) == ["2"], "repeats are dropped"
         assert (events.next(timeout=0), events.losses()) == (None, [])
     assert list(events) == []
+
+
+def test_a_firing_that_arrives_during_the_call_of_events_is_delivered(desk, client, monkeypatch) -> None:
+    arrived, opened, take = threading.Event(), threading.Event(), TriggerFeed.take
+
+    def take_after_events(*arguments):
+        arrived.set()
+        opened.wait()
+        take(*arguments)
+
+    monkeypatch.setattr(TriggerFeed, "take", take_after_events)
+    trigger = client.triggers.register(CROSSES)
+    desk.fire(trigger.trigger_id, 1)
+    arrived.wait()
+    events = client.triggers.events(trigger)
+    opened.set()
+    client.triggers.list()  # Its answer shows that the client's thread has switched streams.
+    desk.fire(trigger.trigger_id, 2)
+    assert numbers(events, 1) == ["1"]
+    assert numbers(events, 1) == ["2"]
 
 
 def test_a_lost_answer_registers_no_second_trigger_and_ids_may_be_chosen(desk: Desk, client: Client) -> None:

@@ -132,7 +132,8 @@ class TriggerStream:
         self._feed = LiveFeed(group, self.buffer)
         self._session.follow(self._feed, self._topics, start_ns=start_ns)
         for stream in before.values():
-            stream.close()
+            # Its buffer stays open: the client's thread may add a firing before it gets to the handover.
+            stream.detach()
 
     def rest(self) -> Iterator[Any]:
         """Yield what nobody has read; called in the client's thread."""
@@ -140,10 +141,14 @@ class TriggerStream:
         while taken := self.buffer.take(timeout_s=0):
             yield from taken
 
-    def close(self) -> None:
-        """End it; what is buffered may still be taken."""
+    def detach(self) -> None:
+        """Unsubscribe, after what the client's thread has been given to do so far."""
         self._session.unfollow(self._feed, self._topics)
         self._session.leave(self._feed)
+
+    def close(self) -> None:
+        """End it; what is buffered may still be taken."""
+        self.detach()
         self.buffer.close()
 
 
