@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 
-from relay.errors import RelayError
+from relay.errors import RelayError, RetryableError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC, TRIGGER_TOPIC, EventLog
+from relay.eventlog.port import partition_of
 from relay.manager.engine.commands import SendReply
 from relay.manager.engine.model import Route
 from relay.manager.engine.replay import ReplayCollector, ReplayWanted
@@ -18,7 +21,9 @@ from relay.protocol.v1 import request_pb2
 
 __all__ = ["ReplayService", "replay", "unavailable"]
 
-_WAITING_MAX = 256
+_WAITING_MAX = 4_096
+_SHARING_MAX = 128
+"""Replays in one scan, each of which collects up to a page."""
 _TOPIC_OF = {"tick": TICK_TOPIC, "gap": TICK_TOPIC, "ohlc": HISTORY_TOPIC, "trigger": TRIGGER_TOPIC}
 _WINDOWS_NS = (*(seconds * NANOSECONDS for seconds in (5, 20, 60, 200, 600, 2_000, 6_000, 21_600)), None)
 """How far back to look for numbers, step by step; None for as far as the log goes. Nearly every loss is seconds old,
@@ -27,12 +32,17 @@ _CLOCK_SLACK_NS = 60 * NANOSECONDS
 """An exchange's clock may run ahead of ours by less than this, so a record may be older than its trade."""
 _STEP_RECORDS = 20_000
 """Each step connects to the log again, which takes as long as reading thousands of records."""
-_BATCH_STEP_RECORDS = 2_000
+_BATCH_STEP_RECORDS = 5_000
 _SCAN_RECORDS_MAX = 500_000
+"""Of one key; a tick batch counts as ten."""
+_Answers = dict[ReplayWanted, request_pb2.ReplayResponse]
 
 
 class ReplayService:
-    """Scans the log on the worker pool; identical requests share one scan."""
+    """Scans the log on the worker pool, oldest request first.
+
+    A stall makes a client lose ticks of all its tickers at once, so the waiting replays of a partition share one scan.
+    """
 
     def __init__(self, pool: WorkerPool, *, topic_prefix: str) -> None:
         self._pool, self._lane, self._topic_prefix = pool, pool.lane("replay_failed"), topic_prefix
@@ -46,18 +56,41 @@ class ReplayService:
         routes = self._waiting.get(wanted, {})
         if routing not in routes and len(routes or self._waiting) >= _WAITING_MAX:
             return SendReply(routing, unavailable("too many replays are waiting; retry later", ErrorCode.OVERLOADED))
-        if not routes:
-            self._waiting[wanted] = routes
-            topic = self._topic_prefix + _TOPIC_OF[wanted.topic.kind]
-            self._lane.submit(lambda: replay(self._pool.log(), topic, wanted), partial(self._on_read, wanted))
-        routes[routing] = None
+        self._waiting[wanted], routes[routing] = routes, None
+        if not self._lane.tasks:
+            self._start()
         return None
 
-    def _on_read(
-        self, wanted: ReplayWanted, result: request_pb2.ReplayResponse | RelayError, _: int
+    def _start(self) -> None:
+        oldest = next(iter(self._waiting))
+        similar = [one for one in self._waiting if _scan_start(one) == _scan_start(oldest)]
+        self._step(self._serve(similar), similar)
+
+    def _serve(self, similar: Sequence[ReplayWanted]) -> Iterator[_Answers]:
+        log, topic = self._pool.log(), self._topic_prefix + _TOPIC_OF[similar[0].topic.kind]
+        if len(similar) == 1:
+            yield from _replay_together(log, topic, None, similar)
+            return
+        partitions = len(log.end_offsets(topic))
+        partition = partition_of(similar[0].key, partitions)
+        sharing = [one for one in similar if partition_of(one.key, partitions) == partition]
+        yield from _replay_together(log, topic, partition, sharing[:_SHARING_MAX])
+
+    def _step(self, scan: Iterator[_Answers], similar: Sequence[ReplayWanted]) -> None:
+        self._lane.submit(lambda: next(scan, None), partial(self._on_step, scan, similar))
+
+    def _on_step(
+        self, scan: Iterator[_Answers], similar: Sequence[ReplayWanted], result: _Answers | RelayError | None, _: int
     ) -> list[SendReply]:
-        response = unavailable(str(result), result.code) if isinstance(result, RelayError) else result
-        return [SendReply(routing, response) for routing in self._waiting.pop(wanted)]
+        if isinstance(result, RelayError):
+            failed = similar if isinstance(result, RetryableError) else similar[:1]
+            result = dict.fromkeys(failed, unavailable(str(result), result.code))
+        if result is None:
+            if self._waiting:
+                self._start()
+            return []
+        self._step(scan, [one for one in similar if one not in result])
+        return [SendReply(route, answer) for wanted, answer in result.items() for route in self._waiting.pop(wanted)]
 
 
 def unavailable(text: str, code: str = ErrorCode.UNAVAILABLE) -> request_pb2.ReplayResponse:
@@ -73,40 +106,62 @@ def replay(log: EventLog, topic: str, wanted: ReplayWanted) -> request_pb2.Repla
     Raises:
         RetryableError: the log is away.
     """
-    if wanted.by == "time":
-        collector = ReplayCollector(wanted)
-        from_ns = None if wanted.cursor else max(0, wanted.first - _CLOCK_SLACK_NS)
-        _scan(log, topic, wanted, collector, from_offset=wanted.cursor // ROWS_MAX or None, from_time_ns=from_ns)
-        return collector.answer()
-    # One for all steps: what a short one has found, a long one that is cut off must not lose again.
-    collector = ReplayCollector(wanted)
-    for window_ns in _WINDOWS_NS:
-        from_ns = None if window_ns is None else time.time_ns() - window_ns
-        _scan(log, topic, wanted, collector, from_offset=None, from_time_ns=from_ns)
-        if collector.is_complete or (collector.lowest is not None and collector.lowest < wanted.first):
-            break
-    return collector.answer()
+    return next(filter(None, _replay_together(log, topic, None, [wanted])))[wanted]
+
+
+def _scan_start(wanted: ReplayWanted) -> tuple[object, ...]:
+    """Return a value that is equal for replays whose scans start at about the same place."""
+    start = (wanted.cursor, wanted.first // _CLOCK_SLACK_NS) if wanted.by == "time" else None
+    return _TOPIC_OF[wanted.topic.kind], start
+
+
+def _replay_together(
+    log: EventLog, topic: str, partition: int | None, replays: Sequence[ReplayWanted]
+) -> Iterator[_Answers]:
+    """Yield the finished answers after each scan, so that none waits for a replay that has to look further back."""
+    # One collector for all windows: a long scan that is cut off must not lose what a short one has found.
+    pending = {wanted: ReplayCollector(wanted) for wanted in replays}
+    scan, cursor = partial(_scan, log, topic, partition, pending), replays[0].cursor
+    if replays[0].by == "time":
+        from_ns = None if cursor else max(0, min(one.first for one in replays) - _CLOCK_SLACK_NS)
+        scan(from_offset=cursor // ROWS_MAX or None, from_time_ns=from_ns)
+    else:
+        for window_ns in _WINDOWS_NS:
+            scan(from_offset=None, from_time_ns=None if window_ns is None else time.time_ns() - window_ns)
+            yield {one: pending.pop(one).answer() for one in list(pending) if pending[one].has_reached_start}
+            if not pending:
+                return
+    yield {wanted: collector.answer() for wanted, collector in pending.items()}
 
 
 def _scan(
     log: EventLog,
     topic: str,
-    wanted: ReplayWanted,
-    collector: ReplayCollector,
+    partition: int | None,
+    collectors: Mapping[ReplayWanted, ReplayCollector],
     *,
     from_offset: int | None,
     from_time_ns: int | None,
 ) -> None:
-    key, scanned, step = wanted.key, 0, min(_STEP_RECORDS, _BATCH_STEP_RECORDS)
-    while not (collector.is_full or collector.is_complete) and scanned < _SCAN_RECORDS_MAX:
-        records = log.read(topic, key=key, from_offset=from_offset, from_time_ns=from_time_ns, limit=step)
-        collector.take((record.position.offset, record.value) for record in records)
+    pending = {collector: wanted.key for wanted, collector in collectors.items()}
+    scanned, step = Counter[bytes](), min(_STEP_RECORDS, _BATCH_STEP_RECORDS)
+    while keys := set(pending.values()):
+        only = next(iter(keys)) if len(keys) == 1 else None
+        records = log.read(
+            topic, key=only, partition=partition, from_offset=from_offset, from_time_ns=from_time_ns, limit=step
+        )
+        by_key: defaultdict[bytes, list[tuple[int, bytes]]] = defaultdict(list)
+        for record in records:
+            if record.key in keys:
+                by_key[record.key].append((record.position.offset, record.value))
+                scanned[record.key] += 10 if record.value.startswith(BATCH_PREFIX) else 1
+        for collector, key in pending.items():
+            collector.take(by_key[key])
         if len(records) < step:
             return
-        has_batches = any(record.value.startswith(BATCH_PREFIX) for record in records)
-        scanned, step = (
-            (scanned + _STEP_RECORDS, _BATCH_STEP_RECORDS) if has_batches else (scanned + step, _STEP_RECORDS)
-        )
+        step = _BATCH_STEP_RECORDS if any(one.value.startswith(BATCH_PREFIX) for one in records) else _STEP_RECORDS
         from_offset, from_time_ns = records[-1].position.offset + 1, None
-    if scanned >= _SCAN_RECORDS_MAX and from_offset is not None:
-        collector.pause(from_offset)
+        for collector, key in list(pending.items()):
+            if collector.is_full or collector.is_complete or scanned[key] >= _SCAN_RECORDS_MAX:
+                collector.pause(from_offset)
+                del pending[collector]

@@ -20,6 +20,7 @@ __all__ = [
     "ROWS_MAX",
     "TAKER_BUY",
     "TickRow",
+    "batch_ends",
     "batch_epoch",
     "batch_rows",
     "tick_of_row",
@@ -53,6 +54,11 @@ class TickRow(NamedTuple):
 def batch_epoch(value: bytes) -> int:
     """Return the publisher epoch of a batch whose length was checked."""
     return int(HEADER.unpack_from(value)[1])
+
+
+def batch_ends(value: bytes) -> tuple[TickRow, TickRow]:
+    """Return the first and the last row of a batch whose length was checked."""
+    return TickRow._make(ROW.unpack_from(value, HEADER.size)), TickRow._make(ROW.unpack_from(value, -ROW.size))
 
 
 def batch_rows(value: bytes) -> Iterator[TickRow]:

@@ -13,14 +13,14 @@ from relay.transport.broadcast import record_of
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
 from relay_client.connection.dispatcher import LiveFeed, LiveFeeds
 from relay_client.engine.feed_group import FeedGroup
-from relay_client.engine.live_values import FeedRules
+from relay_client.engine.live_values import FeedRules, Loss, Repaired
 from relay_client.live.batches import batches
 
 accelerator = pytest.importorskip("relay_accel")
 TICKERS = ("BTC/USDT.BINANCE", "ETH/USDT.BINANCE", "SOL/USDT.BINANCE")
 
 
-def records(chance):
+def records(chance, log):
     counts, epoch = dict.fromkeys(TICKERS, 5), 7
     while True:
         ticker = chance.choice(TICKERS)
@@ -39,6 +39,9 @@ def records(chance):
             backfill=chance.random() < 0.01,
             stamp={"publisher_epoch": epoch, "topic_sequence": counts[ticker]},
         )
+        log.append(tick)
+        if chance.random() < 0.003:
+            continue
         body = encode(tick)[1]
         yield record_of(f"{ticker}|tick".encode(), body[: chance.randrange(60)] if chance.random() < 0.002 else body)
         if chance.random() < 0.03:
@@ -46,10 +49,21 @@ def records(chance):
             yield record_of(f"{ticker}|heartbeat".encode(), encode(heartbeat)[1])
 
 
-def play(seed, *, is_native, items_max=10**6, policy=BufferPolicy.DROP_OLDEST):
+def answer_replays(group, log, now_ns):
+    for feed, asked in list(group.questions(now_ns)):
+        own = [tick for tick in log if asked.topic == f"{tick.ticker}|tick"]
+        if asked.by == "sequence":
+            numbered = {t.stamp.topic_sequence: t for t in own if t.stamp.publisher_epoch == asked.epoch}
+        else:
+            numbered = {int(tick.trade_id): tick for tick in own}
+        feed.on_records(asked, [tick for n, tick in numbered.items() if asked.first <= n <= asked.last], 0, now_ns)
+
+
+def play(seed, *, is_native, is_repairing=False, items_max=10**6, policy=BufferPolicy.DROP_OLDEST):
     chance, live = random.Random(seed), LiveFeeds(lambda _: Future(), lambda _: None)
-    source, (transmitter, receiver) = records(chance), accelerator.Broadcast.heap(1 << 16)
-    first, second = (LiveFeed(FeedGroup(FeedRules(is_repairing=False)), ItemBuffer(items_max, policy)) for _ in "12")
+    log, rules = [], FeedRules(is_repairing=is_repairing, repair_ns=5 * 10**9)
+    source, (transmitter, receiver) = records(chance, log), accelerator.Broadcast.heap(1 << 16)
+    first, second = (LiveFeed(FeedGroup(rules), ItemBuffer(items_max, policy)) for _ in "12")
     topics = [parse_market_topic(f"{ticker}|tick") for ticker in TICKERS[:2]]
     for topic in topics:
         live.add(first, topic, None, 0)
@@ -62,6 +76,8 @@ def play(seed, *, is_native, items_max=10**6, policy=BufferPolicy.DROP_OLDEST):
         batch = receiver.poll_batch()
         live.take_records(batch if is_native else batch.payloads(), step * 10**8)
         first.group.on_tick(step * 10**8)
+        if step % 10 == 0:
+            answer_replays(first.group, log, step * 10**8)
         live.flush()
     assert (first.group.lane_ticks > 1_000) == is_native
     first.end(None)
@@ -77,6 +93,13 @@ def test_items_and_overruns_are_the_same(seed, items_max, policy):
         return list(iter(lambda: buffer.take(items_max=13), None))
 
     assert chunks(is_native=True) == chunks(is_native=False)
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_lanes_stay_open_during_repairs_and_give_the_same_items(seed):
+    native, python = (play(seed, is_native=one, is_repairing=True).take(items_max=10**6) for one in (True, False))
+    assert native == python
+    assert {Repaired, Loss} & set(map(type, native))
 
 
 @pytest.mark.parametrize("is_scaled", [False, True])

@@ -12,7 +12,7 @@ from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import VERSION, encode_record
 from relay.protocol.registry import MessageType
-from relay.protocol.tick_batch import BATCH_PREFIX, ROWS_MAX, TickRow, batch_epoch, batch_rows, tick_of_row
+from relay.protocol.tick_batch import BATCH_PREFIX, ROWS_MAX, TickRow, batch_ends, batch_epoch, batch_rows, tick_of_row
 from relay.protocol.topics import MarketTopic, TriggerTopic, is_uuid_text, parse_market_topic
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
 
@@ -146,11 +146,16 @@ class ReplayCollector:
         is_numbered = wanted.by == "sequence" or (wanted.by == "trade_id" and wanted.topic.kind == "tick")
         return is_numbered and len(self._found) == wanted.last - wanted.first + 1
 
+    @property
+    def has_reached_start(self) -> bool:
+        """Whether looking further back for numbers is needless."""
+        return self.is_complete or (self.lowest is not None and self.lowest < self._wanted.first)
+
     def take(self, records: Iterable[tuple[int, bytes]]) -> None:
         """Take (offset, value) of the ticker's records in log order; stop when :attr:`is_full`."""
         for offset, row, value in self._messages(records):
             number = self._number(offset, value)
-            if number is None or number in self._found:
+            if number is None or number in self._found or not self._fits_page(number):
                 continue
             is_over = len(self._found) >= self._wanted.limit or self._bytes + len(value) > REPLAY_BYTES_MAX
             # A page holds one record at least, however long, or the next question would be the same.
@@ -200,19 +205,33 @@ class ReplayCollector:
                 continue
             with suppress(PeerError, ValueError):
                 rows, epoch = batch_rows(value), batch_epoch(value)
-                for index, row in enumerate(rows):
-                    if offset * ROWS_MAX + index >= wanted.cursor and self._is_row_asked(row, epoch):
+                for index, row in enumerate(rows if self._is_batch_asked(value, epoch) else ()):
+                    if offset * ROWS_MAX + index >= wanted.cursor and self._is_row_asked(row):
                         yield offset, index, encode_record(tick_of_row(ticker, epoch, row))
 
-    def _is_row_asked(self, row: TickRow, epoch: int) -> bool:
+    def _is_batch_asked(self, value: bytes, epoch: int) -> bool:
+        """Numbers ascend within a batch, so its ends decide."""
         wanted = self._wanted
         if wanted.by == "time":
-            return wanted.first <= row.time_ns < wanted.last
+            return True
         if wanted.by == "sequence" and epoch != wanted.epoch:
             return False
-        number = self._in_range(row.number if wanted.by == "trade_id" else row.topic_sequence)
-        # One more than a page, so that the answer can say where the next page starts.
-        return number is not None and (len(self._found) <= wanted.limit or number < self._highest)
+        low, high = map(self._row_number, batch_ends(value))
+        self._in_range(low)
+        return low <= wanted.last and high >= wanted.first and self._fits_page(low)
+
+    def _is_row_asked(self, row: TickRow) -> bool:
+        if self._wanted.by == "time":
+            return self._wanted.first <= row.time_ns < self._wanted.last
+        number = self._in_range(self._row_number(row))
+        return number is not None and number not in self._found
+
+    def _row_number(self, row: TickRow) -> int:
+        return row.number if self._wanted.by == "trade_id" else row.topic_sequence
+
+    def _fits_page(self, number: int) -> bool:
+        """One more than a page is kept, so that the answer can say where the next page starts."""
+        return len(self._found) <= self._wanted.limit or number < self._highest
 
     def _number(self, offset: int, value: bytes) -> int | None:
         """Return what identifies a wanted record, None for any other."""

@@ -180,6 +180,7 @@ class TickFeed:
 
     def on_tick(self, now_ns: int) -> None:
         """Do what is due."""
+        self._close_lane()
         if self._tail is not None:
             self._check_tail(now_ns)
         if self._losses:
@@ -191,13 +192,17 @@ class TickFeed:
             for first, last in lost:
                 self._order.skip(self._ids.wanted(first, last), now_ns)
             self._order.on_tick(now_ns)
+        self._open_lane()
 
     def _open_lane(self) -> None:
-        """Open it if the next ticks can have no other effect than to be delivered."""
+        """Open it if the next ticks can have no other effect than to be delivered.
+
+        It stays open during a repair: a client that slowed down then would lose more. :meth:`on_tick` catches up.
+        """
         stream, newest = self._stream, self._ids.newest
         if self._lane is None or stream is None or newest is None or stream.next > INT64_MAX:
             return
-        if self._is_direct and not (self.is_busy or self._is_rejoining or self._ids.lost.present(newest, INT64_MAX)):
+        if self._is_direct and not (self._is_rejoining or self._ids.lost.present(newest, INT64_MAX)):
             self._lane.open(stream.epoch, stream.next, newest + 1)
             self._lane_start = stream, newest + 1
 

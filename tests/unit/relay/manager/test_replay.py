@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from relay.errors import PeerError
+from relay.errors import PeerError, RetryableError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC, LogRecord, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.manager.engine.replay import read_replay
@@ -252,3 +252,50 @@ def test_ticks_whose_ids_are_no_numbers_are_all_replayed_by_time() -> None:
         log.append(BTC, "tick", market_pb2.Tick(trade_id=trade_id, ticker=BTC, timestamp=T0))
     assert log.ask(start=T0)[:2] == (Status.OK, ["a", "b", "9" * 5_000, ""])
     assert log.ask(from_trade_id="1", to_trade_id="2")[0] == Status.GONE
+
+
+def many_tickers(**fields):
+    """A log of three partitions with ten ticks of 60 tickers, and a replay for each."""
+    log, tickers = Log(), [f"C{n}/USD.BINANCE" for n in range(60)]
+    log.log = SlowLog()
+    log.log.ensure_topics(platform_topics(prefix="", partitions=3, retention_hours=1))
+    for number in range(1, 11):
+        for ticker in tickers:
+            log.append(ticker, "tick", market_pb2.Tick(trade_id=str(number), ticker=ticker, timestamp=T0 + number))
+    return log.log, [read_replay(request_pb2.ReplayRequest(topic=f"{one}|tick", **fields)) for one in tickers]
+
+
+@pytest.mark.parametrize("step", [7, 1_000])
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"publisher_epoch": 7, "from_sequence": 3, "to_sequence": 5},
+        {"from_trade_id": "2", "to_trade_id": "99", "limit": 3},
+        {"start": T0 + 4, "limit": 3},
+    ],
+)
+def test_replays_of_one_partition_share_a_scan_and_get_their_own_answers(new_pool, monkeypatch, fields, step) -> None:
+    monkeypatch.setattr("relay.manager.replays._STEP_RECORDS", step)
+    log, asked = many_tickers(**fields)
+    replays = ReplayService(pool := new_pool(log), topic_prefix="")
+    for wanted in asked:
+        assert replays.ask(wanted, (wanted.key,)) is None
+    log.go.set()
+    answers = {answer.routing[0]: answer.message for answer in pool.finish()}
+    assert step == 7 or log.reads == 1 + 3, "the first request alone, then each partition"
+    assert answers == {wanted.key: replay(log, TICK_TOPIC, wanted) for wanted in asked}
+    assert {len(answer.records) for answer in answers.values()} == {3}
+
+
+def test_an_unreachable_log_fails_all_waiting_replays_and_later_ones_are_served(new_pool, monkeypatch) -> None:
+    def fail(*_, **__):
+        raise RetryableError("no broker")
+
+    log, asked = many_tickers(from_trade_id="1", to_trade_id="2")
+    replays = ReplayService(pool := new_pool(log), topic_prefix="")
+    log.go.set()
+    for read, status in ((fail, Status.UNAVAILABLE), (log.read, Status.OK)):
+        monkeypatch.setattr(log, "read", read)
+        for wanted in asked:
+            replays.ask(wanted, (wanted.key,))
+        assert [answer.message.status for answer in pool.finish()] == [status] * 60
