@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 import time
 from collections import OrderedDict
@@ -56,7 +57,7 @@ class BarPublisher:
         self._source = source
         self._notifier, self._counters = notifier, counters
         self._output = OutputTopic(log, topic, market_pb2.OHLC, what="bars")
-        self._last: OrderedDict[BarKey, market_pb2.OHLC] = OrderedDict()
+        self._last: OrderedDict[BarKey, bytes] = OrderedDict()
         self._lock = threading.Lock()
         self._unannounced: dict[BarKey, market_pb2.OHLC] = {}
         self._read_own(starts, announced or {})
@@ -116,19 +117,24 @@ class BarPublisher:
     def _revised(self, made: list[FinalBar], stored: LastStored | None) -> list[market_pb2.OHLC]:
         unknown = [key_of(one.bar) for one in made if key_of(one.bar) not in self._last]
         if stored is not None and unknown:
-            self._last.update(stored(unknown))
+            for known in stored(unknown).values():
+                self._remember(known)
         fresh = []
         for bar, offset, partition in made:
             epoch = partition << 32 | self._source
-            last = self._last.get(key_of(bar))
+            last = market_pb2.OHLC.FromString(data) if (data := self._last.get(key_of(bar))) else None
             if last is not None and (
                 (stored is None and _is_replayed(bar, last, epoch, offset)) or is_same_bar(bar, last)
             ):
                 continue
             bar.stamp.publisher_epoch, bar.stamp.topic_sequence = epoch, offset + 1
-            self._last[key_of(bar)] = revised(bar, last)
+            self._remember(revised(bar, last))
             fresh.append(bar)
         return fresh
+
+    def _remember(self, bar: market_pb2.OHLC) -> None:
+        """Keep it encoded, because a message object takes several times the memory."""
+        self._last[sys.intern(bar.ticker), bar.period_seconds, bar.timestamp] = bar.SerializeToString()
 
     def _append(self, bars: Sequence[market_pb2.OHLC]) -> None:
         made_ns = time.time_ns()
@@ -141,7 +147,7 @@ class BarPublisher:
             if not bar.is_final:
                 continue
             key, at = key_of(bar), record.position
-            self._last[key] = bar
+            self._remember(bar)
             if at.offset >= announced.get(at.partition, at.offset + 1):
                 self._unannounced.pop(key, None)
                 self._unannounced[key] = bar
