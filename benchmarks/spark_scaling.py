@@ -33,7 +33,7 @@ from relay.observability import Counters
 from relay.protocol.envelope import encode_record
 from relay.protocol.ranges import Range
 from relay.protocol.times import TIME_NS_MAX
-from relay.transport import new_context
+from relay.transport import Socket, new_context, receive
 from spark_jobs.batch.selection import BarSelection
 from spark_jobs.batch.tick_sums import bars_from_ticks
 from spark_jobs.runtime.notifier import ManagerNotifier
@@ -77,7 +77,7 @@ def _backlog(report: Report, world: JobWorld, *, ticks: int, cores: int) -> None
         ticks, start_ns=start_ns, step_ns=_SECOND_NS // _RATE
     )
     with ExitStack() as opened:
-        opened.enter_context(pulling(world.pull_port))
+        pull = opened.enter_context(pulling(world.pull_port))
         session = open_session(world.settings, name="benchmark")
         opened.callback(session.stop)
         # Spark logs a stack trace for each query that is stopped in a micro-batch.
@@ -85,19 +85,22 @@ def _backlog(report: Report, world: JobWorld, *, ticks: int, cores: int) -> None
         notifier = ManagerNotifier(new_context(), world.settings.manager_notification_endpoint, Counters())
         opened.callback(notifier.close)
         start = partial(TimedJob, world, session, notifier)
-        _memory(report, start, ticks)
+        _memory(report, start, ticks, pull)
         _small_batches(report, start, ticks)
         timings, archive = _large_batches(report, start, ticks, cores)
         _goals(report, timings)
         _rebuild(report, session, archive, ticks, folded_s=timings["bars", 0].seconds)
 
 
-def _memory(report: Report, start: _Start, ticks: int) -> None:
+def _memory(report: Report, start: _Start, ticks: int, pull: Socket) -> None:
     """Work off a backlog of ten batch limits, which also warms Spark up."""
     with closing(start("bars", cores=2, records=ticks // 10)) as job:
         used = []
         for number in range(1, 11):
             job.batch()
+            # The manager's stand-in is in this process, so its queue would count as the driver's memory.
+            while receive(pull) is not None:
+                pass
             if number in (2, 10):
                 used.append(job.driver_mib())
     report.add("driver memory, backlog of ten batches", after_2_mib=used[0], after_10_mib=used[1])

@@ -59,6 +59,8 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
     properties = {
         "spark.redaction.regex": "(?i)secret|password|token|access[.-]?key|credential|jaas",
         "spark.ui.enabled": "false",
+        # Even without a UI, the driver keeps the plans and metrics of a thousand of each.
+        **dict.fromkeys(("spark.ui.retainedJobs", "spark.ui.retainedStages", "spark.sql.ui.retainedExecutions"), "20"),
         "spark.sql.session.timeZone": "UTC",
         "spark.ui.showConsoleProgress": str(is_batch and sys.stderr.isatty()).lower(),
         # A batch job on a cluster keeps Spark's 200; on one machine that many tasks take minutes even without data.
