@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
+import statistics
 import tempfile
 import time
 from collections.abc import Iterator
@@ -50,9 +52,8 @@ def run(*, quick: bool) -> Report:
     )
     plan = {1: 5_000, 10: 1_000} if quick else {1: 100_000, 10: 50_000, 100: 5_000}
     for subscribers, count in plan.items():
-        measured = {}
+        measured = _measure(subscribers, count, rounds=2 if quick else 7)
         for way in _WAYS:
-            measured[way] = _measure(way, subscribers, count, rounds=2 if quick else 5)
             wall_s, cpu_s, load_s = measured[way]
             report.add(
                 f"{way}, {subscribers} subscribers",
@@ -72,26 +73,31 @@ def run(*, quick: bool) -> Report:
     return report
 
 
-def _measure(way: str, subscribers: int, count: int, *, rounds: int) -> tuple[float, float, float]:
-    """Return seconds of the median round, mean processor seconds of the forwarder a round, and their ratio."""
-    with tempfile.TemporaryDirectory() as name, _chain(way, Path(name), subscribers) as (publisher, report, forwarder):
-        found = []
-        for number in range(rounds + 1):
+def _measure(subscribers: int, count: int, *, rounds: int) -> dict[str, tuple[float, float, float]]:
+    """Return for each way the seconds of the median round, the forwarder's mean CPU seconds, and their ratio."""
+    found: dict[str, list[tuple[float, float]]] = {way: [] for way in _WAYS}
+    with contextlib.ExitStack() as opened:
+        keep = opened.enter_context
+        chains = {way: keep(_chain(way, Path(keep(tempfile.TemporaryDirectory())), subscribers)) for way in _WAYS}
+        # In alternation, because the machine's speed drifts.
+        for number, (way, (publisher, report, forwarder)) in itertools.product(range(rounds + 1), chains.items()):
+            if way == "relay, publisher side":
+                _until_all_hear(publisher, report, subscribers)  # The gateway reconnects to a silent manager.
             cpu_s, started = cpu_seconds(forwarder), time.perf_counter()
             message = (_TOPIC, VERSION_FRAME, _BODY)
-            publisher.send_multipart(_BEAT)
             for _ in range(count):
                 publisher.send_multipart(message)
             publisher.send_multipart((_TOPIC, VERSION_FRAME, _BODY[:1] + b"END"))
-            received = int(report.recv())
+            received = int(next(one for one in iter(report.recv, None) if one != READY))
             wall_s = time.perf_counter() - started
             if received != count * subscribers:
                 raise RuntimeError(f"{way}: expected {count * subscribers} deliveries, got {received}")
             if number:  # the first one warms up
-                found.append((wall_s, cpu_seconds(forwarder) - cpu_s))
-    wall_s, cpu_s = sorted(found)[len(found) // 2]
-    cpu_s = sum(cpu for _, cpu in found) / len(found)  # the kernel counts in steps of 10 ms
-    return wall_s, max(cpu_s, 1e-6), cpu_s / wall_s
+                found[way].append((wall_s, cpu_seconds(forwarder) - cpu_s))
+    walls = {way: statistics.median(wall for wall, _ in times) for way, times in found.items()}
+    # The mean, because the kernel counts in steps of 10 ms.
+    cpus = {way: max(statistics.mean(cpu for _, cpu in times), 1e-6) for way, times in found.items()}
+    return {way: (walls[way], cpus[way], cpus[way] / walls[way]) for way in _WAYS}
 
 
 @contextlib.contextmanager

@@ -150,7 +150,8 @@ class _Bench:
         path, log = self._folder / f"{user}.key", self._folder / f"{user}.log"
         self._admin.add_key(f"{user}/key", new_key_pair(), limits={"subscriptions": 1_000}).write(path)
         time.sleep(0.4)
-        command = ["nice", "-n", "19", *_PEER, case, str(path), self._at["request"], self._at["subscribe"]]
+        # A merely niced process keeps a core until the next timer tick, which would count as the gateway's delay.
+        command = ["chrt", "--idle", "0", *_PEER, case, str(path), self._at["request"], self._at["subscribe"]]
         opened.enter_context(running(command, log=log))
         wait_for(lambda: "started" in log.read_text(), what="the offender", within_s=300)
 

@@ -25,7 +25,6 @@ from relay.transport.connections import Connection
 
 __all__ = ["Admission", "port_rules"]
 
-_BURST = 16
 _CHEAP_TYPES = (bytes([MessageType.PROBE]), bytes([MessageType.SYMBOL_QUERY]))
 """These may cost less than a whole request."""
 Handler = Callable[[list[bytes]], Iterable[Command]]
@@ -42,7 +41,7 @@ def port_rules(settings: GatewaySettings) -> tuple[PortRules, PortRules, PortRul
 
 
 class Admission:
-    """Receives a bounded burst from a socket, and passes on what its senders may do."""
+    """Receives one message for each of the given turns, and passes on what its senders may do."""
 
     def __init__(self, authenticator: Authenticator, engine: GatewayEngine, counters: Counters) -> None:
         self._authenticator, self._engine, self._counters = authenticator, engine, counters
@@ -50,7 +49,6 @@ class Admission:
         self._subscribers: dict[Connection, Subscriber] = {}
         self._tickers: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self._is_misaligned = self._checks_ingestors = False
-        self._refusals = 0
         self._table: AccessTable | None = None
 
     def poll(self) -> bool:
@@ -62,9 +60,9 @@ class Admission:
             self._checks_ingestors = any(Role.INGEST in u.roles and "*" not in u.tickers for u in table.users.values())
         return self._checks_ingestors
 
-    def requests(self, router: Socket) -> Iterator[Command]:
+    def requests(self, router: Socket, turns: Iterable[object]) -> Iterator[Command]:
         """Yield the commands for the waiting requests."""
-        for _ in range(_BURST):
+        for _ in turns:
             if (received := self._authenticator.receive(router)) is None:
                 return
             if (caller := received.caller) is None:
@@ -82,10 +80,11 @@ class Admission:
                 authorize = partial(self._authorize, router, received, caller, rate)
                 yield from self._engine.on_request(received.frames, time.time_ns(), authorize)
 
-    def subscriptions(self, xpub: Socket, canary: SubscriptionCanary, handle: Handler) -> Iterator[Command]:
+    def subscriptions(
+        self, xpub: Socket, canary: SubscriptionCanary, handle: Handler, turns: Iterable[object]
+    ) -> Iterator[Command]:
         """Yield the commands for the waiting subscriptions; ``handle`` puts one into force."""
-        refusals = self._refusals
-        for _ in range(_BURST):
+        for _ in turns:
             if (received := self._authenticator.receive(xpub)) is None:
                 return
             frames = received.frames
@@ -104,8 +103,6 @@ class Admission:
                 self._is_misaligned = False
                 # Not earlier: a mark that is repeated at once would keep the queue from ever emptying.
                 canary.ask()
-            if self._refusals != refusals:
-                return  # Ticks and requests go ahead of the next refusal.
 
     def ticks(self, fast_path: Socket, messages_max: int) -> Iterator[list[bytes]]:
         """Yield the published messages that are valid and within their ingestor's ticker list."""
@@ -158,7 +155,6 @@ class Admission:
         return self._engine.on_subscription(received.frames)[2] if received.frames[0][0] == 0 else ()
 
     def _refuse(self, socket: Socket, received: Received, reason: object) -> None:
-        self._refusals += 1
         self._counters.add("access.refused")
         self._authenticator.refused(socket, received, reason)
 

@@ -27,6 +27,7 @@ from relay.gateway.engine.router import GatewayEngine
 from relay.gateway.managers import ManagerLinks
 from relay.gateway.settings import GatewaySettings
 from relay.gateway.subscription_queue import SubscriptionQueue
+from relay.gateway.time_slice import time_slice
 from relay.observability import Counters
 from relay.observability.shared_counters import SHARED_MEMORY_OFF
 from relay.protocol.topics import DEMAND_PREFIX, SBE_DEMAND_PREFIX
@@ -61,8 +62,7 @@ __all__ = ["GatewayLoop"]
 
 _LOG = structlog.get_logger(__name__)
 _BURST = 256
-_SUBSCRIPTIONS_BURST = 32
-"""Subscriptions, and topics asked about, in one turn: a thousand clients that leave at once hold up no tick."""
+_RECHECKS = 4
 _TICK_MS = 100
 _POLL_NS = 50_000_000
 _SUBSCRIPTION_BYTES_MAX = 512
@@ -196,8 +196,6 @@ class GatewayLoop:
         drain_until: float | None = None
         while drain_until is None or (self._engine.in_flight and time.monotonic() < drain_until):
             ready = self._forward_ticks(poller)
-            if self.published in ready:
-                self._forward_published()
             for socket, handle in handlers:
                 if socket in ready:
                     self._drain(socket, handle)
@@ -209,9 +207,9 @@ class GatewayLoop:
                 poller.remove(self.router)
 
     def _forward_ticks(self, poller: Poller) -> set[Socket | int]:
-        """Serve the fast path alone until something else has input or is due; return what has input."""
+        """Forward published messages alone until something else has input or is due; return what has input."""
         rings, count = self._rings, self._counters.add
-        own = {self.fast_path, *(reader.descriptor for reader in (rings.readers if rings else ()))}
+        own = {self.fast_path, self.published, *(reader.descriptor for reader in (rings.readers if rings else ()))}
         used: tuple[Socket, ...] | None = None
         while True:
             ready, used = poller.wait(self._sleep_ms(), used), (self.xpub,)
@@ -220,6 +218,9 @@ class GatewayLoop:
             if self.fast_path in ready:
                 used = self.xpub, self.fast_path
                 count("fast_path.forwarded", self._turn_fast_path(_BURST)[1])
+            if self.published in ready:
+                used = *used, self.published
+                self._forward_published()
             if not ready <= own or time.monotonic_ns() >= self._poll_due_ns:
                 return ready
 
@@ -240,13 +241,13 @@ class GatewayLoop:
     def _drain(self, socket: Socket, handle: Callable[[list[bytes]], Iterable[Command]]) -> None:
         """Handle a bounded burst, so that no socket starves another."""
         if self._admission is not None and socket is self.router:
-            self._execute(self._admission.requests(socket))
+            self._execute(self._admission.requests(socket, time_slice()))
             return
         if self._admission is not None and socket is self.xpub:
-            self._execute(self._admission.subscriptions(socket, self._canary, handle))
+            self._execute(self._admission.subscriptions(socket, self._canary, handle, time_slice()))
             return
         if socket is self.xpub:
-            self._execute(self._subscriptions.take(handle, _SUBSCRIPTIONS_BURST))
+            self._execute(self._subscriptions.take(handle, time_slice()))
             return
         for _ in range(_BURST):
             if socket is self.router and self._settings.udp_unicast_clients:
@@ -337,7 +338,9 @@ class GatewayLoop:
 
     def _recheck(self) -> list[Command]:
         """Ask about topics that are in doubt; at most once for many unsubscriptions."""
-        unsure = [self._unsure.pop() for _ in range(min(len(self._unsure), _SUBSCRIPTIONS_BURST))]
+        # A share of the backlog, so that the backlog stays bounded however fast topics are dropped.
+        count = min(len(self._unsure), _RECHECKS + len(self._unsure) // 512)
+        unsure = [self._unsure.pop() for _ in range(count)]
         if self._unsure:
             self._canary.ask()
         commands: list[Command] = []

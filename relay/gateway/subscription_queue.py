@@ -28,9 +28,9 @@ class SubscriptionQueue:
         self._xpub, self._endpoint, self._canary, self._engine = xpub, endpoint, canary, engine
         self._is_misaligned = False
 
-    def take(self, handle: Callable[[list[bytes]], Iterable[Command]], messages_max: int) -> Iterator[Command]:
+    def take(self, handle: Callable[[list[bytes]], Iterable[Command]], turns: Iterable[object]) -> Iterator[Command]:
         """Yield the commands for the waiting subscriptions; ``handle`` puts one into force."""
-        for _ in range(messages_max):
+        for _ in turns:
             frames = receive_and_disconnect(self._xpub, self._endpoint) if self._is_misaligned else receive(self._xpub)
             if frames is None:
                 return

@@ -68,7 +68,10 @@ class Publisher:
     def read_subscriptions(self) -> list[bytes]:
         """Take over subscriptions that arrived; return the topics that were subscribed, also repeatedly."""
         subscribed, self._resubscribed = self._resubscribed, []
-        while (frames := receive(self._socket)) is not None:
+        # Bounded, so that requests go on. The caller's work grows with the topics held, so the bound does too.
+        for _ in range(16 + len(self._subscriptions) // 64):
+            if (frames := receive(self._socket)) is None:
+                break
             first, topic = frames[0][:1], frames[0][1:]
             if len(frames) > 1 or first not in (b"\x00", b"\x01") or len(topic) > TOPIC_BYTES_MAX:
                 self._counters.add(f"manager.publish.rejected.{RejectReason.PUSHED_INTO_XPUB}")

@@ -93,7 +93,9 @@ def test_a_stray_message_cannot_shift_a_subscription_to_another_peer(relay):
                 peer.send(message)
                 assert xpub.poll(60_000)
             list(
-                admission.subscriptions(xpub, canary, lambda one: accept_subscription(xpub, one[0][1:], on=True) or ())
+                admission.subscriptions(
+                    xpub, canary, lambda one: accept_subscription(xpub, one[0][1:], on=True) or (), range(16)
+                )
             )
             xpub.send(b"private")
             return [peer for peer in (owner, other) if peer.poll(0)]
@@ -128,7 +130,7 @@ def test_without_keys_subscriptions_behind_a_stray_message_reach_their_own_peers
             assert xpub.poll(60_000)
 
         def all_receive():
-            list(queue.take(lambda one: accept_subscription(xpub, one[0][1:], on=one[0][0] == 1) or (), 32))
+            list(queue.take(lambda one: accept_subscription(xpub, one[0][1:], on=one[0][0] == 1) or (), range(32)))
             for topic in peers:
                 xpub.send(topic)
             return sum(bool(peer.poll(0)) for peer in peers.values()) == len(peers)

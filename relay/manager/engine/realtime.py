@@ -53,6 +53,7 @@ class RealtimeTable:
         self._wanted: frozenset[str] = frozenset()
         self._unwanted_ns: dict[str, int] = {}
         self._refused: set[str] = set()
+        self._admitting: tuple[frozenset[str], int] | None = None
 
     @property
     def refused_count(self) -> int:
@@ -105,8 +106,11 @@ class RealtimeTable:
     def on_tick(self, now_ns: int) -> list[Command]:
         """Stop what nobody has wanted for the grace; start what is wanted of an exchange that is known by now."""
         commands: list[Command] = []
-        for ticker in [t for t in self._refused if self._is_admitted(t)]:
-            commands += self._want(ticker, now_ns=now_ns)
+        # This runs for every request, so one client's refused tickers must not be gone through each time.
+        if self._refused and (admitting := (frozenset(self._exchanges), len(self._jobs))) != self._admitting:
+            self._admitting = admitting
+            for ticker in [t for t in self._refused if self._is_admitted(t)]:
+                commands += self._want(ticker, now_ns=now_ns)
         for job_id, since_ns in list(self._unwanted_ns.items()):
             if now_ns - since_ns >= self._rules.stop_ns:
                 del self._unwanted_ns[job_id]
@@ -194,6 +198,7 @@ class RealtimeTable:
         if job is None:
             if not self._is_admitted(ticker):
                 self._refused.add(ticker)
+                self._admitting = None
                 return []
             self._refused.discard(ticker)
             job = RealtimeJob(self._new_id(), ticker, _exchange_of(ticker), now_ns)
