@@ -34,7 +34,7 @@ STORED_DECIMALS = 18
 _STORED_BELOW = 10**20
 
 _NUMBER = re.compile(r"-?[0-9]{1,60}(\.[0-9]{1,60})?([eE][+-]?[0-9]{1,3})?", re.ASCII)
-_EXACT = Context(prec=130, traps=[Inexact, InvalidOperation])
+_EXACT = Context(prec=130, capitals=1, traps=[Inexact, InvalidOperation])
 
 
 def parse_number(text: str) -> Decimal:
@@ -55,8 +55,10 @@ def decimals_needed(numbers: Iterable[Decimal]) -> int:
     """Return the smallest count of decimals at which every number is exact."""
     needed = 0
     for number in numbers:
-        exponent = number.normalize(_EXACT).as_tuple().exponent
-        if isinstance(exponent, int) and -exponent > needed:
+        # Several times as fast as `as_tuple`, and every fetched number comes through here.
+        if "E" not in (text := _EXACT.to_sci_string(number)):
+            needed = max(needed, len(text.partition(".")[2].rstrip("0")))
+        elif isinstance(exponent := number.normalize(_EXACT).as_tuple().exponent, int) and -exponent > needed:
             needed = -exponent
     return needed
 

@@ -84,12 +84,25 @@ class Slot:
         """Name of the slot."""
         return self.assignment.ingestor_id, self.assignment.slot_id
 
+    @property
+    def kind(self) -> tuple[str, int]:
+        """Its exchange and slot type."""
+        return self.assignment.exchange, self.assignment.slot_type
+
+    @property
+    def active_ns(self) -> int:
+        """When it was last offered or changed its state."""
+        return max(self.last_seen_ns, self.since_ns)
+
 
 class SlotBoard:
     """All slots, and which ingestors' exchanges are parked."""
 
     def __init__(self) -> None:
         self._slots: dict[SlotKey, Slot] = {}
+        # Ingestors offer hundreds of live slots, which a turn of the loop must not go through.
+        self._free: dict[tuple[str, int], dict[SlotKey, Slot]] = {}
+        self._quiet_since_ns = 0
         self._parked: dict[tuple[str, str], int] = {}
 
     def __iter__(self) -> Iterator[Slot]:
@@ -104,11 +117,22 @@ class SlotBoard:
 
     def put(self, slot: Slot) -> None:
         """Set a slot."""
+        self._unlist(slot.key)
         self._slots[slot.key] = slot
+        self._quiet_since_ns = min(self._quiet_since_ns, slot.active_ns)
+        if slot.state is SlotState.FREE:
+            self._free.setdefault(slot.kind, {})[slot.key] = slot
 
     def drop(self, key: SlotKey) -> None:
         """Forget a slot until it is offered again."""
+        self._unlist(key)
         self._slots.pop(key, None)
+
+    def _unlist(self, key: SlotKey) -> None:
+        if (slot := self._slots.get(key)) is not None and slot.state is SlotState.FREE:
+            del self._free[slot.kind][key]
+            if not self._free[slot.kind]:
+                del self._free[slot.kind]
 
     def spend(self, key: SlotKey, *, job_id: str, attempt: int, state: SlotState, now_ns: int) -> None:
         """The attempt is over, by its worker's word (SPENT) or ours (LAPSED): the slot waits for its next offer."""
@@ -129,17 +153,11 @@ class SlotBoard:
 
     def find_free(self, exchange: str, slot_type: int, *, now_ns: int) -> Slot | None:
         """Return the slot to use: its exact type before ANY, then the longest free."""
-        found = [
-            slot
-            for slot in self._slots.values()
-            if slot.state is SlotState.FREE
-            and slot.assignment.exchange == exchange
-            and slot.assignment.slot_type in (slot_type, work_pb2.WorkerReady.ANY)
-            and not self.is_parked(slot, now_ns=now_ns)
-        ]
-        if not found:
-            return None
-        return min(found, key=lambda s: (s.assignment.slot_type == work_pb2.WorkerReady.ANY, s.since_ns, s.key))
+        for wanted in (slot_type, work_pb2.WorkerReady.ANY):
+            free = self._free.get((exchange, wanted), {}).values()
+            if found := [slot for slot in free if not self.is_parked(slot, now_ns=now_ns)]:
+                return min(found, key=lambda slot: (slot.since_ns, slot.key))
+        return None
 
     def is_parked(self, slot: Slot, *, now_ns: int) -> bool:
         """Return whether the slot may not be used yet."""
@@ -149,8 +167,11 @@ class SlotBoard:
     def prune(self, *, now_ns: int, free_ttl_ns: int, spent_ttl_ns: int) -> list[Slot]:
         """Drop slots that were not offered for long and parkings that are over; return the dropped slots."""
         self._parked = {key: until for key, until in self._parked.items() if until > now_ns}
+        if now_ns - self._quiet_since_ns <= min(free_ttl_ns, spent_ttl_ns):
+            return []
         ttl = {SlotState.FREE: free_ttl_ns, SlotState.SPENT: spent_ttl_ns, SlotState.LAPSED: spent_ttl_ns}
-        silent = [s for s in self if s.state in ttl and now_ns - max(s.last_seen_ns, s.since_ns) > ttl[s.state]]
+        silent = [s for s in self if s.state in ttl and now_ns - s.active_ns > ttl[s.state]]
         for slot in silent:
             self.drop(slot.key)
+        self._quiet_since_ns = min((s.active_ns for s in self if s.state in ttl), default=now_ns)
         return silent
