@@ -21,6 +21,8 @@ NAMES = (
     "web",
     "history_latency",
     "history_release",
+    "history_scale",
+    "first_up",
     "memory",
     "live_parse",
     "websocket_library",

@@ -64,6 +64,20 @@ class _Contender(ExitStack):
             self._path = None
         return trial
 
+    def stall(self, report: Report, rate: int) -> None:
+        """Stop the gateway for a second, so that the client has to replay ticks of every ticker."""
+        if (path := self._path) is None:
+            return
+        received, stored = path.received()["ticks"], (path.job_counters() or {}).get("ticks.rows", 0)
+        sent = path.exchange.set_rate(rate)
+        time.sleep(2)
+        path.processes["gateway"].suspend()
+        time.sleep(1)
+        path.processes["gateway"].resume()
+        time.sleep(20)
+        missing = _catch_up(path, sent=sent, received=received, stored=stored)
+        report.add(f"{self.name}, {rate:,} a second, gateway stopped for 1 s", result=missing or "nothing lost")
+
 
 def run(*, quick: bool) -> Report:
     """Measure this checkout, version 0.1.0, a plain proxy and ccxt, one after another on the same feed."""
@@ -79,6 +93,7 @@ def run(*, quick: bool) -> Report:
         best = _search(report, current, 100_000, seconds)
         compared = current.trial(report, _COMPARED_RATE, seconds // 6)
         idle = current.trial(report, _IDLE_RATE, seconds // 3)
+        current.stall(report, best.rate * 3 // 4)
     report.ratio("memory_to_2_gib", sum(best.memory_mib.values()) / 2048, goal_max=1.0)
     report.notes["memory at the sustained rate, MiB"] = best.memory_mib
     with tempfile.TemporaryDirectory() as folder:
