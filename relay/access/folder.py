@@ -67,7 +67,12 @@ class KeysFolder:
     def write(self, table: AccessTable) -> None:
         """Replace the file."""
         values = {"format": table.format} | table.model_dump(mode="json", exclude_defaults=True)
-        write_private(self.table_path, tomlkit.dumps(values), mode=0o640)
+        try:
+            write_private(self.table_path, tomlkit.dumps(values), mode=0o640)
+        except OSError as error:
+            raise SettingsError(
+                f"cannot write {self.table_path}: {error.strerror}; run `relay keys` where the folder is writable"
+            ) from error
         self._reload_at = 0.0
 
     @contextmanager

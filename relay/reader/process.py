@@ -118,6 +118,7 @@ class ReaderServer:
             if user := self._authenticator.table.users.get(read.user):
                 self._policy.check(Caller(read.user, user), read.request, time.time_ns())
         except RelayError as error:
+            self._authenticator.refused_later(self._socket, read.user, error)
             self._queue.drop(read)
             self._refuse(read.peer, read.request.read_id, error)
             return

@@ -164,6 +164,10 @@ class Authenticator:
             if budget.take(time.monotonic_ns()):
                 self.suspend(socket, message, "kept sending despite refusals")
 
+    def refused_later(self, socket: Socket, user: str, reason: object) -> None:
+        """Put the refusal of a queued request into the audit log."""
+        self._report("refused", user, "", self._ports.get(socket), reason)
+
     def suspend(self, socket: Socket, message: Received, reason: str) -> None:
         """Disconnect the sender's key from all ports of this process, and refuse it for a minute."""
         with self._lock:

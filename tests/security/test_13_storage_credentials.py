@@ -120,4 +120,6 @@ def test_queued_reads_do_not_get_past_the_daily_quota(tmp_path):
             codes.append(part.error_code)
             if not part.error_code:
                 dealer.send_multipart(encode(ReadMore(read_id=part.read_id, received=1)))
+        audit = keys.path / "audit"
+        wait_until(lambda: any("read_bytes_per_day" in one.read_text() for one in audit.iterdir()), what="the audit")
     assert codes == ["", *["QUOTA"] * 9]
