@@ -10,7 +10,7 @@ from google.protobuf.message import DecodeError
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.envelope import VERSION, encode_record
+from relay.protocol.envelope import VERSION
 from relay.protocol.registry import MessageType
 from relay.protocol.tick_batch import BATCH_PREFIX, ROWS_MAX, TickRow, batch_ends, batch_epoch, batch_rows, tick_of_row
 from relay.protocol.topics import MarketTopic, TriggerTopic, is_uuid_text, parse_market_topic
@@ -28,6 +28,7 @@ _ID_OF = {
     "trigger": MessageType.CEP_TRIGGER_EVENT,
 }
 _DIGITS_MAX = 18
+_TICK_HEAD = bytes((VERSION, MessageType.TICK))
 _STATUS = request_pb2.ReplayResponse
 Live = market_pb2.Tick | market_pb2.Gap | market_pb2.OHLC | trigger_pb2.CEPTriggerEvent
 _READ: dict[str, Callable[[bytes], Live]] = {
@@ -153,8 +154,7 @@ class ReplayCollector:
 
     def take(self, records: Iterable[tuple[int, bytes]]) -> None:
         """Take (offset, value) of the ticker's records in log order; stop when :attr:`is_full`."""
-        for offset, row, value in self._messages(records):
-            number = self._number(offset, value)
+        for offset, row, number, value in self._messages(records):
             if number is None or number in self._found or not self._fits_page(number):
                 continue
             is_over = len(self._found) >= self._wanted.limit or self._bytes + len(value) > REPLAY_BYTES_MAX
@@ -196,18 +196,19 @@ class ReplayCollector:
         status = _STATUS.OK if self.is_complete and not next_from else _STATUS.PARTIAL
         return request_pb2.ReplayResponse(status=status, records=records, next_from=next_from)
 
-    def _messages(self, records: Iterable[tuple[int, bytes]]) -> Iterator[tuple[int, int, bytes]]:
-        """Yield offset, row and value. Of a tick batch only the wanted rows are encoded."""
+    def _messages(self, records: Iterable[tuple[int, bytes]]) -> Iterator[tuple[int, int, int | None, bytes]]:
+        """Yield offset, row, number and value. Of a tick batch only the wanted rows are encoded."""
         wanted, ticker = self._wanted, self._wanted.key.decode()
         for offset, value in records:
             if wanted.topic.kind != "tick" or not value.startswith(BATCH_PREFIX):
-                yield offset, 0, value
+                yield offset, 0, self._number(offset, value), value
                 continue
             with suppress(PeerError, ValueError):
                 rows, epoch = batch_rows(value), batch_epoch(value)
                 for index, row in enumerate(rows if self._is_batch_asked(value, epoch) else ()):
                     if offset * ROWS_MAX + index >= wanted.cursor and self._is_row_asked(row):
-                        yield offset, index, encode_record(tick_of_row(ticker, epoch, row))
+                        body = tick_of_row(ticker, epoch, row).SerializeToString()
+                        yield offset, index, self._row_number(row), _TICK_HEAD + body
 
     def _is_batch_asked(self, value: bytes, epoch: int) -> bool:
         """Numbers ascend within a batch, so its ends decide."""
@@ -227,7 +228,7 @@ class ReplayCollector:
         return number is not None and number not in self._found
 
     def _row_number(self, row: TickRow) -> int:
-        return row.number if self._wanted.by == "trade_id" else row.topic_sequence
+        return row.topic_sequence if self._wanted.by == "sequence" else row.number
 
     def _fits_page(self, number: int) -> bool:
         """One more than a page is kept, so that the answer can say where the next page starts."""

@@ -50,6 +50,7 @@ _IDLE_TICK_NS = 500_000_000
 _TICK_SHARE = 20
 """Ticks take at most one part in so many of the thread's time, however many topics there are."""
 _REPLAYS_MAX = 16
+_REPLAY_NS, _EACH_REPLAY_NS, _REPLAY_MAX_NS = 5_000_000_000, 250_000_000, 60_000_000_000
 _DOUBLES_MAX = 100_000
 """What is not remembered comes twice, and is dropped and counted by the feeds."""
 _NEVER_NS = 2**62
@@ -148,6 +149,11 @@ class LiveFeeds:
         self._replays = 0
         self._doubles: set[bytes] | None = None
         self._lanes, self._has_broadcast, self._pause_ns = open_lanes(), False, _TICK_NS
+
+    @property
+    def replay_timeout_ns(self) -> int:
+        """Grows with the replays in flight: they queue at the manager, and giving one up wastes its scan."""
+        return min(_REPLAY_MAX_NS, _REPLAY_NS + (self._replays - 1) * _EACH_REPLAY_NS)
 
     def due_ns(self) -> int:
         """Return when the next tick matters."""
@@ -274,7 +280,8 @@ class LiveFeeds:
         for feed in self._feeds:
             feed.group.on_tick(now_ns)
             if feed.group.is_busy and self._replays < _REPLAYS_MAX:
-                for asking, question in list(feed.group.questions(now_ns)):
+                self._replays += len(questions := list(feed.group.questions(now_ns)))
+                for asking, question in questions:
                     self._replay(asking, question)
         self.flush()
         self._pause_ns = max(_TICK_NS, _TICK_SHARE * (time.monotonic_ns() - now_ns))
@@ -304,7 +311,6 @@ class LiveFeeds:
         feed.on_records(question, self._records(question, response), response.next_from if is_more else 0, now_ns)
 
     def _replay(self, feed: Feed, question: ReplayQuestion) -> None:
-        self._replays += 1
         self._count("replays.asked")
         self._ask(question.to_wire()).add_done_callback(
             lambda answer: self.on_replayed(feed, question, answer, time.monotonic_ns())

@@ -64,7 +64,6 @@ _BURST = 256
 _IDLE_NS = 1_000_000_000
 _JOIN_S = 10.0
 _MS = 1_000_000
-_REPLAY_NS = 5_000 * _MS
 SessionTask = Callable[[int], Iterable[Command]]
 
 
@@ -233,7 +232,7 @@ class Session:
         """Put a question of the live side, in the client's thread."""
         key, future, now_ns = next(self._keys), Future[Message](), time.monotonic_ns()
         self._futures[key] = future
-        self._execute(self._engine.ask(key, message, deadline_ns=now_ns + _REPLAY_NS, now_ns=now_ns))
+        self._execute(self._engine.ask(key, message, deadline_ns=now_ns + self._live.replay_timeout_ns, now_ns=now_ns))
         return future
 
     def _run(self) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from relay.protocol.intervals import Span
 from relay_client.engine.live_values import FeedRules, Loss, Repaired, ReplayQuestion
@@ -13,6 +13,8 @@ from relay_client.engine.trade_ids import TradeIds
 __all__ = ["FeedCounters", "LossTracker"]
 
 _PROBES_MAX = 3
+_PROBE_LIMIT = 50
+"""Of a probe's first page, which on a busy topic holds only what arrives live anyway."""
 _HULL_MAX = 5_000
 _END = 2**62
 
@@ -130,6 +132,11 @@ class LossTracker:
         if self._rules.is_repairing and not any(h.is_probe and h.epoch == epoch for h in self._gaps):
             self._gaps.append(_Gap(epoch, next_sequence, _END, now_ns, now_ns, is_probe=True))
 
+    def end_probe(self, epoch: int) -> None:
+        """Live ticks of an epoch arrive again, so stamps and heartbeats show what is missing."""
+        if self._gaps:
+            self._gaps = [gap for gap in self._gaps if not (gap.is_probe and gap.was_asked and gap.epoch == epoch)]
+
     def is_waiting_for(self, first: int, last: int) -> bool:
         """Return whether trade ids of a span are still being looked for."""
         return any(h.ids is not None and h.ids[0] <= last and h.ids[1] >= first for h in self._gaps)
@@ -150,7 +157,8 @@ class LossTracker:
         for gap in gaps:
             gap.was_asked = True
         self._asked = _Asked(gaps, sum(map(self._left, gaps)), last)
-        return ReplayQuestion(self._topic, method, max(first, head.cursor), last, epoch=head.epoch)
+        question = ReplayQuestion(self._topic, method, max(first, head.cursor), last, epoch=head.epoch)
+        return replace(question, limit=_PROBE_LIMIT) if head.is_probe and not head.cursor else question
 
     def on_answer(self, next_from: int, now_ns: int) -> None:
         """Take note of an answer whose records have been taken already; ``next_from`` says where to go on."""
@@ -158,6 +166,9 @@ class LossTracker:
         if asked is None:
             return
         has_progressed = sum(map(self._left, asked.gaps)) < asked.left
+        if has_progressed or asked.gaps[0].is_probe:
+            for gap in self._gaps:
+                gap.renewed_ns = gap.renewed_ns if gap.was_asked else now_ns
         for gap in asked.gaps:
             if has_progressed:
                 gap.renewed_ns, gap.failures = now_ns, 0
@@ -193,6 +204,8 @@ class LossTracker:
             if not self._left(gap):
                 self._gaps.remove(gap)
                 repaired += gap.size if gap.was_asked else 0
+            elif self._asked is not None and not gap.was_asked:
+                continue  # It waits for its turn.
             elif now_ns - gap.renewed_ns >= self._rules.repair_ns and not self.is_away:
                 self._drop(gap)
         if repaired:
@@ -258,7 +271,8 @@ class LossTracker:
 
     def _drop(self, gap: _Gap) -> None:
         """Give up: report what is left of a gap."""
-        self._gaps.remove(gap)
+        if gap in self._gaps:
+            self._gaps.remove(gap)
         if gap.is_probe:
             return
         reason = gap.reason or "the log did not have it in time"

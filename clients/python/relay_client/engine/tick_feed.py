@@ -97,6 +97,8 @@ class TickFeed:
         elif stamp.publisher_epoch:
             self._on_stamp(message, Origin.LIVE, now_ns)
         self._admit(message, Origin.LIVE, now_ns)
+        if self._losses and self._ids.newest is not None:
+            self._losses.end_probe(stamp.publisher_epoch)
         self._open_lane()
 
     def on_gap(self, gap: market_pb2.Gap, now_ns: int) -> None:
@@ -214,6 +216,7 @@ class TickFeed:
             stream.next += count
             self._ids.take_span(first, first + count - 1)
             self._lane_ticks += count
+            self._losses.end_probe(stream.epoch)
 
     def _on_stamp(self, message: market_pb2.Tick, origin: Origin, now_ns: int) -> None:
         epoch, sequence = message.stamp.publisher_epoch, message.stamp.topic_sequence
