@@ -39,6 +39,17 @@ _Answers = dict[ReplayWanted, request_pb2.ReplayResponse]
 
 
 class ReplayService:
+    """Gap messages are rare, so a search for them goes far back; it has its own queue and delays no tick."""
+
+    def __init__(self, pool: WorkerPool, *, topic_prefix: str) -> None:
+        self._gaps, self._others = (_ReplayQueue(pool, topic_prefix=topic_prefix) for _ in range(2))
+
+    def ask(self, wanted: ReplayWanted, routing: Route) -> SendReply | None:
+        """Queue a replay; return an answer at once if it is refused."""
+        return (self._gaps if wanted.topic.kind == "gap" else self._others).ask(wanted, routing)
+
+
+class _ReplayQueue:
     """Scans the log on the worker pool, oldest request first.
 
     A stall makes a client lose ticks of all its tickers at once, so the waiting replays of a partition share one scan.
@@ -127,8 +138,13 @@ def _replay_together(
         scan(from_offset=cursor // ROWS_MAX or None, from_time_ns=from_ns)
     else:
         for window_ns in _WINDOWS_NS:
-            scan(from_offset=None, from_time_ns=None if window_ns is None else time.time_ns() - window_ns)
-            yield {one: pending.pop(one).answer() for one in list(pending) if pending[one].has_reached_start}
+            from_ns = None if window_ns is None else time.time_ns() - window_ns
+            scan(from_offset=None, from_time_ns=from_ns)
+            yield {
+                wanted: pending.pop(wanted).answer()
+                for wanted, collector in list(pending.items())
+                if collector.has_reached_start or (from_ns or 0) < wanted.published_after_ns
+            }
             if not pending:
                 return
     yield {wanted: collector.answer() for wanted, collector in pending.items()}

@@ -57,6 +57,7 @@ class ReplayWanted:
     epoch: int = 0
     cursor: int = 0
     limit: int = _LIMIT_DEFAULT
+    published_after_ns: int = 0
 
     @property
     def key(self) -> bytes:
@@ -76,7 +77,14 @@ def read_replay(message: request_pb2.ReplayRequest) -> ReplayWanted:
     if message.publisher_epoch:
         return _checked(
             ReplayWanted(
-                topic, "sequence", message.from_sequence, message.to_sequence, message.publisher_epoch, 0, limit
+                topic,
+                "sequence",
+                message.from_sequence,
+                message.to_sequence,
+                message.publisher_epoch,
+                0,
+                limit,
+                message.published_after,
             )
         )
     if message.from_trade_id or message.to_trade_id:

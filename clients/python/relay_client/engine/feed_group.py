@@ -237,8 +237,10 @@ class FeedGroup:
         self._emit(line.liveness.on_heartbeat(heartbeat, now_ns))
         if (lag := line.liveness.on_lag(heartbeat)) is not None:
             self.out.append(lag)
-        if line.ticks is not None and heartbeat.source == market_pb2.Heartbeat.INGESTOR:
-            line.ticks.on_heartbeat(heartbeat, now_ns)
+        if heartbeat.source == market_pb2.Heartbeat.INGESTOR:
+            line.gaps.on_heartbeat(heartbeat.stamp.published_at)
+            if line.ticks is not None:
+                line.ticks.on_heartbeat(heartbeat, now_ns)
 
     def _deliver_bar(self, counters: FeedCounters, message: market_pb2.OHLC) -> None:
         counters.received += 1

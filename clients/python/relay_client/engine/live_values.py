@@ -198,10 +198,11 @@ class ReplayQuestion:
     epoch: int = 0
     cursor: int = 0
     limit: int = 5_000
+    published_after_ns: int = 0
 
     def to_wire(self) -> request_pb2.ReplayRequest:
         """Return the message."""
-        asked = request_pb2.ReplayRequest(topic=self.topic, limit=self.limit)
+        asked = request_pb2.ReplayRequest(topic=self.topic, limit=self.limit, published_after=self.published_after_ns)
         if self.by == "sequence":
             asked.publisher_epoch, asked.from_sequence, asked.to_sequence = self.epoch, self.first, self.last
         elif self.by == "trade_id":

@@ -59,6 +59,7 @@ class _Gap:
     cursor: int = 0
     was_asked: bool = False
     reason: str = ""
+    published_after_ns: int = 0
 
     @property
     def methods(self) -> tuple[str, ...]:
@@ -127,10 +128,12 @@ class LossTracker:
         """Trade ids are missing."""
         self._add(_Gap(0, first, last, now_ns, now_ns + self._rules.settle_ns, (first, last)))
 
-    def probe(self, epoch: int, next_sequence: int, *, now_ns: int) -> None:
+    def probe(self, epoch: int, next_sequence: int, *, now_ns: int, published_after_ns: int = 0) -> None:
         """Look whether an epoch went on behind the newest sequence: after a cut nothing else would show it."""
         if self._rules.is_repairing and not any(h.is_probe and h.epoch == epoch for h in self._gaps):
-            self._gaps.append(_Gap(epoch, next_sequence, _END, now_ns, now_ns, is_probe=True))
+            self._gaps.append(
+                _Gap(epoch, next_sequence, _END, now_ns, now_ns, is_probe=True, published_after_ns=published_after_ns)
+            )
 
     def end_probe(self, epoch: int) -> None:
         """Live ticks of an epoch arrive again, so stamps and heartbeats show what is missing."""
@@ -157,7 +160,14 @@ class LossTracker:
         for gap in gaps:
             gap.was_asked = True
         self._asked = _Asked(gaps, sum(map(self._left, gaps)), last)
-        question = ReplayQuestion(self._topic, method, max(first, head.cursor), last, epoch=head.epoch)
+        question = ReplayQuestion(
+            self._topic,
+            method,
+            max(first, head.cursor),
+            last,
+            epoch=head.epoch,
+            published_after_ns=head.published_after_ns,
+        )
         return replace(question, limit=_PROBE_LIMIT) if head.is_probe and not head.cursor else question
 
     def on_answer(self, next_from: int, now_ns: int) -> None:

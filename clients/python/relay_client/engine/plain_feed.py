@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from relay_client.engine.live_values import FeedRules, ReplayQuestion
 from relay_client.engine.loss_tracker import FeedCounters, LossTracker
-from relay_client.engine.sequences import Arrival, SequenceLedger
+from relay_client.engine.sequences import Arrival, SequenceLedger, Stream
 
 __all__ = ["PlainFeed"]
+
+_HEARTBEATS_KEPT = 30
+"""A cut is noticed within fewer heartbeats, with room to spare for clocks that differ."""
 
 
 class PlainFeed:
@@ -34,6 +38,7 @@ class PlainFeed:
     ) -> None:
         self.topic, self._deliver, self._counters = topic, deliver, counters
         self._ledger = SequenceLedger()
+        self._heartbeats_ns: deque[int] = deque([0], maxlen=_HEARTBEATS_KEPT)
         self._losses = LossTracker(topic, rules=rules, ledger=self._ledger, ids=None, counters=counters, out=out)
 
     @property
@@ -56,7 +61,7 @@ class PlainFeed:
             elif arrival is Arrival.JUMP:
                 self._losses.open_sequences(epoch, (first, sequence - 1), between=(None, None), now_ns=now_ns)
             elif arrival is Arrival.NEW_EPOCH and before is not None:
-                self._losses.probe(before.epoch, before.next, now_ns=now_ns)
+                self._probe(before, now_ns)
         self._deliver(message, now_ns)
 
     def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
@@ -64,7 +69,11 @@ class PlainFeed:
         if was_cut:
             self._losses.on_resync(now_ns)
         if was_cut and self._ledger.current is not None:
-            self._losses.probe(self._ledger.current.epoch, self._ledger.current.next, now_ns=now_ns)
+            self._probe(self._ledger.current, now_ns)
+
+    def on_heartbeat(self, published_ns: int) -> None:
+        """Note a heartbeat of the topic's publisher. The last message may be days old; a probe need not go so far."""
+        self._heartbeats_ns.append(published_ns)
 
     def on_relay_away(self) -> None:
         """The relay is silent."""
@@ -89,3 +98,6 @@ class PlainFeed:
     def on_tick(self, now_ns: int) -> None:
         """Do what is due."""
         self._losses.sweep(now_ns)
+
+    def _probe(self, stream: Stream, now_ns: int) -> None:
+        self._losses.probe(stream.epoch, stream.next, now_ns=now_ns, published_after_ns=min(self._heartbeats_ns))

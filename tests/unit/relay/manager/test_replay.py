@@ -299,3 +299,12 @@ def test_an_unreachable_log_fails_all_waiting_replays_and_later_ones_are_served(
         for wanted in asked:
             replays.ask(wanted, (wanted.key,))
         assert [answer.message.status for answer in pool.finish()] == [status] * 60
+
+
+@pytest.mark.parametrize(("age_s", "reads"), [(-3_600, 1), (2_500, 7), (None, 9)])
+def test_a_search_by_sequence_goes_no_further_back_than_asked(age_s, reads) -> None:
+    log, _ = many_tickers(start=1)
+    log.go.set()
+    request = request_pb2.ReplayRequest(topic=f"{BTC}|gap", publisher_epoch=7, from_sequence=2, to_sequence=2**62)
+    request.published_after = 0 if age_s is None else time.time_ns() - age_s * 10**9
+    assert (replay(log, TICK_TOPIC, read_replay(request)).status, log.reads) == (Status.GONE, reads)
