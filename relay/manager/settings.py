@@ -72,6 +72,8 @@ class ManagerSettings(LogClientSettings):
     """File with the secret that all managers share; required except on loopback."""
     election_timeout_ms: int = Field(default=150, ge=30, le=60_000)
     """An election starts after the leader has been silent for one to two times this long."""
+    stall_timeout_seconds: int = Field(default=10, ge=1, le=3600)
+    """A leader whose loop hangs for this long steps down."""
     snapshot_entries: int = Field(default=10_000, ge=1, le=10_000_000)
     """Commits between snapshots of a cluster's job table."""
 

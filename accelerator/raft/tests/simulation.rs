@@ -62,6 +62,23 @@ fn hung_leader_disk(seed: u64) {
     world.expect_commits();
 }
 
+fn hung_application(seed: u64) {
+    let (mut world, hung) = serving(seed, 3);
+    world.on(hung, |engine| engine.keep_alive(500 * MS));
+    world.run(3000);
+    world.expect_commits();
+    let successor = world.leader().unwrap();
+    assert_ne!(successor, hung);
+    // It still votes and stores entries, so the cluster survives one more failure.
+    world.isolate(successor);
+    world.run(3000);
+    world.on(hung, |engine| {
+        assert_eq!(engine.role(), "follower");
+        engine.keep_alive(u64::MAX);
+    });
+    world.expect_commits();
+}
+
 fn entries_replaced_during_their_write(seed: u64) {
     let (mut world, leader) = serving(seed, 3);
     world.isolate(leader);
@@ -118,6 +135,7 @@ fn scenarios_pass() {
         conflicting_tail,
         simultaneous_start,
         hung_leader_disk,
+        hung_application,
         entries_replaced_during_their_write,
         leader_is_asked_to_remove_itself,
     ] {

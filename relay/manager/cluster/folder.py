@@ -77,6 +77,7 @@ def start_node(settings: ManagerSettings, replica: Replica, is_stopping: Callabl
         election_timeout=settings.election_timeout_ms / 1000,
         snapshot_every=settings.snapshot_entries,
         background=False,
+        stall_timeout=settings.stall_timeout_seconds,
     )
     if settings.cluster_join and settings.store_path.exists() and not settings.is_member:
         # Joining would replace this table. With a cluster id of its own, the node refuses any other that answers.

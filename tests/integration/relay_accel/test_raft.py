@@ -10,6 +10,7 @@ import subprocess
 import sys
 import zlib
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 
@@ -90,6 +91,23 @@ def test_members_join_by_snapshot_take_over_and_are_replaced_and_removed(nodes):
     nodes[2].close()
     with pytest.raises(raft.WedgedError, match="removed"):
         nodes.start(2, election_timeout=0.05)
+
+
+def test_a_leader_whose_application_hangs_is_replaced_and_catches_up(nodes):
+    with pytest.raises(accel.ArgumentError, match="stall_timeout"):
+        nodes.start(0, stall_timeout=float("nan"))
+    hung = nodes.start(0, background=False, stall_timeout=0.5, election_timeout=0.3)
+    with ThreadPoolExecutor(1) as pool:
+        others = pool.submit(lambda: [nodes.start(n, election_timeout=0.3) for n in (1, 2)])
+        wait_until(lambda: hung.tick() or others.done(), what="two more members")
+
+    def commits(node):
+        with suppress(raft.NotLeaderError, raft.LeadershipLostError):
+            return node.propose(b"x")
+
+    wait_until(lambda: any(map(commits, others.result())), what="a commit by another node")
+    assert nodes.machines[0].text == b""
+    wait_until(lambda: hung.tick() or nodes.machines[0].text, what="the hung node to apply it")
 
 
 @pytest.mark.parametrize("name", ["vote", "node", FIRST_SEGMENT, "snapshot_1.zbsp"])

@@ -188,6 +188,10 @@ impl NodeHandle {
         py.detach(|| node.save_snapshot(index, state)).map_err(raised)
     }
 
+    fn keep_alive(&self, timeout: u64) -> PyResult<()> {
+        self.node().map(|node| node.with(|engine| engine.keep_alive(timeout)))
+    }
+
     fn wedge(&self, reason: &str) -> PyResult<()> {
         self.node().map(|node| node.with(|engine| engine.wedge(reason)))
     }

@@ -24,6 +24,7 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 _POLL_S = 0.05
 _SNAPSHOT_RETRY_S = 5.0
+_STALL_S_MAX = 86_400
 _UNKNOWN = "this node stopped leading before the command was committed; it may still take effect"
 
 
@@ -55,6 +56,8 @@ class Node(Generic[T]):
         snapshot_every: entries between snapshots.
         background: apply on a thread of the node's own. Otherwise one thread uses the node and calls :meth:`tick`
             whenever :meth:`fileno` is readable.
+        stall_timeout: if :meth:`tick` does not run for so many seconds, the node leaves the leadership to others
+            until it runs again. Without ``background``, call :meth:`tick` more often than that, also when idle.
 
     Raises:
         StorageError: code ``DAMAGED`` names the file; move the folder aside and join again.
@@ -75,7 +78,11 @@ class Node(Generic[T]):
         election_timeout: float = 0.15,
         snapshot_every: int = 10_000,
         background: bool = True,
+        stall_timeout: float | None = None,
     ) -> None:
+        if stall_timeout is not None and not 2 * _POLL_S <= stall_timeout <= _STALL_S_MAX:
+            raise invalid(f"expected a stall_timeout of {2 * _POLL_S} to {_STALL_S_MAX} s, found {stall_timeout}")
+        self._stall_ns = None if stall_timeout is None else int(stall_timeout * 1e9)
         self._machine, self._election_s = machine, election_timeout
         state, seeds = machine.snapshot() if bootstrap else None, [join] if isinstance(join, str) else list(join)
         if not (bootstrap or seeds or any(Path(folder).glob("*"))):
@@ -231,6 +238,8 @@ class Node(Generic[T]):
             self._applied = index
             if not is_snapshot and (future := self._pending.pop((term, index), None)):
                 future.set_result(result)
+        if self._stall_ns is not None:
+            self._handle.keep_alive(self._stall_ns)
         leader_term, is_snapshot_due, self._failure = self._handle.state()
         self._abandon(leader_term)
         if is_snapshot_due and not (self._saver and self._saver.is_alive()):

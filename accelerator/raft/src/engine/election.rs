@@ -8,7 +8,7 @@ use crate::{Body, NodeId, Position, Vote};
 
 impl Engine {
     pub(super) fn may_campaign(&self) -> bool {
-        self.log.members().is_voter(self.id) && !self.is_disk_hung()
+        self.log.members().is_voter(self.id) && !self.is_disk_hung() && !self.is_stalled()
     }
 
     /// While this holds, a node that has lost touch cannot unseat the leader.

@@ -125,7 +125,7 @@ impl Engine {
     pub(super) fn tick_leader(&mut self) {
         let State::Leader(leader) = &self.state else { return };
         let is_cut_off = self.now > self.quorum(leader, self.now, |peer| peer.heard_at) + 2 * self.options.election;
-        if is_cut_off || (self.is_disk_hung() && !Mutant::LeadWithHungDisk.is_on()) {
+        if is_cut_off || self.is_stalled() || (self.is_disk_hung() && !Mutant::LeadWithHungDisk.is_on()) {
             return self.step_down();
         }
         let State::Leader(leader) = &mut self.state else { return };

@@ -62,6 +62,8 @@ pub struct Engine {
     options: Options,
     now: u64,
     election_at: u64,
+    /// When the application counts as hung.
+    stalled_at: u64,
     vote: Vote,
     state: State,
     log: Log,
@@ -82,6 +84,7 @@ impl Engine {
             options,
             now,
             election_at: now,
+            stalled_at: u64::MAX,
             vote: stored.vote.unwrap_or_default(),
             state: State::Follower(follower::Follower::default()),
             commit: log.snapshot_index(),
@@ -153,6 +156,11 @@ impl Engine {
         if self.failure().is_none() {
             self.state = State::Wedged(reason.into());
         }
+    }
+
+    /// The application is alive. Unless it says so again within `timeout`, the node stops leading and campaigning.
+    pub fn keep_alive(&mut self, timeout: u64) {
+        self.stalled_at = self.now.saturating_add(timeout);
     }
 
     /// Advances the clock and acts on timeouts. Call it several times per heartbeat.
@@ -320,6 +328,10 @@ impl Engine {
 
     fn is_disk_hung(&self) -> bool {
         self.writing.as_ref().is_some_and(|write| self.now - write.since > self.options.disk_timeout())
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.now > self.stalled_at
     }
 
     fn send(&mut self, to: NodeId, body: Body) {
