@@ -15,7 +15,7 @@ _CANCELLATIONS_MAX = 100_000
 
 
 class TermFence:
-    """Keeps a deposed manager's late record from reviving a trigger that its successor has cancelled."""
+    """Ignores a deposed manager's late records about a trigger that its successor has cancelled."""
 
     def __init__(self) -> None:
         self._cancelled: dict[str, int] = {}
@@ -23,11 +23,13 @@ class TermFence:
     def admit(self, request: trigger_pb2.CEPTriggerRequest) -> bool:
         """Return whether a record counts, and remove its term, which is no part of the definition."""
         term, request.manager_term = request.manager_term, 0
+        if 0 < term < self._cancelled.get(request.trigger_id, 0):
+            return False
         if term and request.action == trigger_pb2.CEPTriggerRequest.CANCEL:
             self._cancelled[request.trigger_id] = term
             if len(self._cancelled) > _CANCELLATIONS_MAX:
                 del self._cancelled[next(iter(self._cancelled))]
-        return not 0 < term < self._cancelled.get(request.trigger_id, 0)
+        return True
 
 
 def definition_of(key: bytes, value: bytes) -> trigger_pb2.CEPTriggerRequest | None:

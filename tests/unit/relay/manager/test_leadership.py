@@ -41,12 +41,14 @@ def test_the_highest_term_leads_until_it_resigns_or_falls_silent():
     assert tracker.leader(12) is None
 
 
-def test_a_deposed_leader_cannot_revive_a_cancelled_trigger():
+def test_a_deposed_leader_cannot_revive_a_cancelled_trigger_nor_cancel_its_replacement():
     fence = TermFence()
     for action, term, counts in [
         ("CANCEL", 3, True),
         ("REGISTER", 2, False),
         ("REGISTER", 3, True),
+        ("CANCEL", 2, False),
+        ("REGISTER", 2, False),
         ("REGISTER", 0, True),
     ]:
         request = trigger_pb2.CEPTriggerRequest(trigger_id="a", action=action, manager_term=term)
