@@ -11,8 +11,11 @@ x-ingestor: &ingestor
 
 services:
   manager:
-    command: [manager, --cluster, --address, "manager:5563"]
-    environment: *member
+    command: [manager, --address, "manager:5563"]
+    environment:
+      <<: *member
+      # Only for the first start: a manager that has lost its volume must not found a second cluster.
+      RELAY_MANAGER_CLUSTER: ${FOUND_CLUSTER:-false}
     secrets: [cluster]
 
   manager-2:
