@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import TypeVar
 
 import structlog
@@ -203,8 +204,11 @@ class JobRunner:
                 trades_wanted = command.wanted
                 trades = await self._call(lambda: adapter.fetch_trades_page(known, trades_wanted))
                 return engine.on_trades(trades, self._clock.wall_ns())
-            before_ns = command.before_ns
-            listed_ns = await self._call(lambda: adapter.history_start_ns(known, before_ns=before_ns))
+            listed_ns = await self._call(
+                partial(
+                    adapter.history_start_ns, known, before_ns=command.before_ns, period_seconds=command.period_seconds
+                )
+            )
             return engine.on_listing(listed_ns, self._clock.wall_ns())
         except BannedError:
             # What is fetched is kept: the next attempt starts after it.

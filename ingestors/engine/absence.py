@@ -10,10 +10,12 @@ Each is asked with another window, so that one fault of the endpoint cannot hide
     coarse    |R  R  R  R  .  R  R  R|     a longer period with rows far around: for gaps longer than a window
 
 Where the exchange sends a row for buckets without trades too, a gap is an outage, and one answer more must agree.
+A denied range in which another answer has a row counts for nothing: that is how a page shows that it was cut short.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -55,6 +57,8 @@ class Absence:
 
     def __init__(self, *, is_dense: bool) -> None:
         self._levels: list[list[Range]] = [[] for _ in range(_DENSE_ANSWERS if is_dense else _ANSWERS)]
+        self._denials: list[list[Range]] = []
+        self._rows_ns: list[int] = []
 
     @property
     def proven(self) -> list[Range]:
@@ -63,15 +67,31 @@ class Absence:
 
     def deny(self, empties: Sequence[Range]) -> None:
         """Count one answer that held rows, but none in these ranges."""
+        if not (empties := [empty for empty in empties if not self._has_row(empty)]):
+            return
+        self._denials.append(empties)
         for level in range(len(self._levels) - 1, 0, -1):
             again = [part for empty in empties for part in intersect(empty, self._levels[level - 1])]
             self._levels[level] = union([*self._levels[level], *again])
         self._levels[0] = union([*self._levels[0], *empties])
 
+    def note_rows(self, starts_ns: Sequence[int]) -> None:
+        """Take the buckets for which an answer had rows, and withdraw the denials that they refute."""
+        self._rows_ns = sorted({*self._rows_ns, *starts_ns})
+        if any(self._has_row(empty) for empty in self._levels[0]):
+            denials, self._denials, self._levels = self._denials, [], [[] for _ in self._levels]
+            for empties in denials:
+                self.deny(empties)
+
     def forget_before(self, time_ns: int) -> None:
-        """Drop what is not asked about any more."""
+        """Drop what is not asked about any more. The last row stays: it refutes a denial that reaches over it."""
         rest = Range(time_ns, 2**63)
         self._levels = [intersect(rest, level) for level in self._levels]
+        self._denials = [kept for empties in self._denials if (kept := intersect(rest, empties))]
+        del self._rows_ns[: max(0, bisect_left(self._rows_ns, time_ns) - 1)]
+
+    def _has_row(self, span: Range) -> bool:
+        return bisect_left(self._rows_ns, span.start_ns) < bisect_left(self._rows_ns, span.end_ns)
 
 
 class SearchPlan:

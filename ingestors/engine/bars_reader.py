@@ -245,6 +245,10 @@ class BarsReader:
     def _take_rows(self, stretch: _Stretch, placed: PlacedRows) -> None:
         span = stretch.span
         inside = {b: bar for b, bar in placed.bars.items() if span.start_ns <= b < span.end_ns}
+        if stretch.rounds and inside.keys() - stretch.bars.keys():
+            # Short pages yield a gap piece by piece, so a round that finds rows is not used up.
+            stretch.rounds = 0
+        self._absence.note_rows(placed.buckets)
         stretch.bars.update(inside)
         stretch.bad.update({b: reason for b, reason in placed.bad.items() if span.start_ns <= b < span.end_ns})
         stretch.unplaced.extend(placed.unplaced)

@@ -37,6 +37,7 @@ class FindListing:
     """Ask since when there is data (or any time before ``before_ns`` at which there was)."""
 
     before_ns: int
+    period_seconds: int = 60
 
 
 @dataclass(frozen=True, slots=True)

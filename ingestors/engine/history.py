@@ -135,7 +135,7 @@ class HistoryEngine:
         if self._reader.unserved is not None:
             self._reroute(self._reader.unserved)
         elif settled is None and self._reader.begins_empty and not self._asked_listing:
-            return [FindListing(self._settled_ns)]
+            return [FindListing(self._settled_ns, self._segment.fetch_period_seconds)]
         return self._on_settled(settled, now_ns)
 
     def on_trades(self, page: TradesPage, now_ns: int) -> list[Command]:
@@ -146,7 +146,7 @@ class HistoryEngine:
         except PeerError as error:
             return self.on_failure(error.code, str(error), now_ns)
         if self._reader.wants_listing and not self._asked_listing:
-            return [FindListing(self._settled_ns)]
+            return [FindListing(self._settled_ns, self._segment.fetch_period_seconds)]
         return self._on_settled(settled, now_ns)
 
     def on_listing(self, listed_ns: int | None, now_ns: int) -> list[Command]:
@@ -261,7 +261,7 @@ class HistoryEngine:
         first_ns = settled.bars[0].start_ns if settled.bars else settled.span.end_ns
         if first_ns > settled.span.start_ns and not self._asked_listing and not settled.bad:
             self._pending = settled
-            return [FindListing(settled.span.start_ns)]
+            return [FindListing(settled.span.start_ns, self._segment.fetch_period_seconds)]
         self._asked_listing = True
         return self._accept(settled, now_ns)
 
@@ -283,7 +283,9 @@ class HistoryEngine:
         return Settled(settled.span, settled.bars, settled.bad, tuple(covered), settled.unplaced)
 
     def _first_bucket_ns(self, listed_ns: int) -> int:
-        return align_down_ns(listed_ns, self._job.period_seconds)
+        """A bar whose first parts may have been dropped would be a wrong bar."""
+        align = align_up_ns if self._capabilities.may_drop_old_bars else align_down_ns
+        return align(listed_ns, self._job.period_seconds)
 
     def _is_full(self) -> bool:
         return self._limit is not None and self._writer.rows >= self._limit

@@ -148,6 +148,7 @@ class Capabilities:
         history_rows: candles reach back this many rows only; None when they reach back to the listing.
         trades_by_time: trades can be paged from any time on.
         sends_empty_buckets: a bucket without trades has a row too, so that a gap is an outage.
+        may_drop_old_bars: the oldest bar of a period need not be the market's first.
     """
 
     exchange: str
@@ -163,6 +164,7 @@ class Capabilities:
     trades_by_time: bool = False
     sends_empty_buckets: bool = False
     fidelity: Fidelity = Fidelity.FULL
+    may_drop_old_bars: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,8 @@ from relay.protocol.ranges import Range
 __all__ = ["Fetch", "ListingSearch"]
 
 _DAY, _HOUR, _MINUTE = 86_400, 3_600, 60
+_OPENED_NS = 1_388_534_400 * NANOSECONDS
+"""The start of 2014; Coinbase has no older bars."""
 
 Fetch = Callable[[BarsWanted], Awaitable[BarsPage]]
 
@@ -33,7 +35,7 @@ class ListingSearch:
         return self._listed_ns.get(symbol)
 
     async def find(self, symbol: str, fetch: Fetch, *, before_ns: int, now: Callable[[], Awaitable[int]]) -> int | None:
-        """Return the first bar's time after ``before_ns``, or that of an earlier one when there is any near before it.
+        """Return the first bar's time after ``before_ns``, or that of an earlier one when there is any before it.
 
         Args:
             symbol: native symbol.
@@ -48,10 +50,12 @@ class ListingSearch:
             return seen_ns
         window_ns = self._window_rows_max * _DAY * NANOSECONDS
         cursor_ns = align_down_ns(before_ns, _DAY)
-        earlier_ns = await _first_ns(fetch, _DAY, Range(cursor_ns - window_ns, cursor_ns))
-        if earlier_ns is not None:
-            self._seen_ns[symbol] = earlier_ns
-            return earlier_ns
+        # All the way back, because a market may be suspended for years and listed again.
+        for end_ns in range(cursor_ns, min(_OPENED_NS, cursor_ns - 1), -window_ns):
+            earlier_ns = await _first_ns(fetch, _DAY, Range(end_ns - window_ns, end_ns))
+            if earlier_ns is not None:
+                self._seen_ns[symbol] = earlier_ns
+                return earlier_ns
         now_ns = await now()
         while cursor_ns < now_ns:
             first_ns = await _first_ns(fetch, _DAY, Range(cursor_ns, cursor_ns + window_ns))

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from ingestors.clock import Clock
+from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
@@ -74,8 +75,15 @@ class MarketList:
         self._turn = asyncio.Lock()
 
     async def all(self) -> Listings:
-        """Fetch the list again and return it."""
-        self._listings = await self._fetch()
+        """Fetch the list again and return it.
+
+        Raises:
+            ExchangeError: also for an empty list, which is what ccxt makes of an error page with status 200.
+        """
+        listings = await self._fetch()
+        if not listings and not listings.left_out:
+            raise ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, "expected the exchange's markets, got none"))
+        self._listings = listings
         self._fetched_ns = self._clock.monotonic_ns()
         return self._listings
 

@@ -36,8 +36,11 @@ class ExchangeAdapter(Protocol):
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
         """Ask once for trades from a time or a cursor on."""
 
-    async def history_start_ns(self, listing: Listing, *, before_ns: int) -> int | None:
-        """Return since when there is data, or any time before ``before_ns`` at which there was; None when unknown."""
+    async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
+        """Return since when there is data, or any time before ``before_ns`` at which there was; None when unknown.
+
+        ``period_seconds`` matters where an exchange keeps short bars for less time than long ones.
+        """
 
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]

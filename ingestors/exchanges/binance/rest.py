@@ -124,9 +124,9 @@ class BinanceAdapter:
         cursor = (wanted.cursor or "") if last_id is None else str(last_id + 1)
         return TradesPage(trades, cursor, is_end=len(rows) < _PAGE_ROWS_MAX, bad=bad)
 
-    async def history_start_ns(self, listing: Listing, *, before_ns: int) -> int | None:
+    async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
         """The first kline ever."""
-        del before_ns
+        del before_ns, period_seconds
         symbol = listing.native_symbol
         if symbol not in self._listed_ns:
             # Two answers of different shape: what one fault makes of the first row must not be remembered.

@@ -18,6 +18,7 @@ from ingestors.engine.trades_reader import TradesWanted
 from ingestors.engine.values import BarsPage, Capabilities, FetchedBar, Fidelity, Listing, ListingStatus, TradesPage
 from ingestors.exchanges.ccxt.errors import guard, outcome_of
 from ingestors.exchanges.definition import AdapterContext
+from ingestors.exchanges.host_gate import optional_endpoint
 from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
 from ingestors.exchanges.numbers import decode_json, increment, number, optional_number, read_bars, whole
 from ingestors.exchanges.port import StatisticsCall
@@ -26,13 +27,16 @@ from ingestors.settings import IngestorSettings
 from relay.errors import PeerError, SettingsError
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import WEEK_SECONDS, parse_period
+from relay.protocol.periods import NANOSECONDS, WEEK_SECONDS, parse_period
+from relay.protocol.ranges import Range
 from relay.protocol.times import from_unit
 
 __all__ = ["CcxtAdapter", "keep_numbers_as_text", "open_ccxt", "read_ccxt_row"]
 
 _PAGE_ROWS_MAX = 100
 _MILLISECOND_NS = 1_000_000
+_LONG_AGO_NS = 1_262_304_000 * NANOSECONDS
+"""The start of 2010, before any exchange of ccxt opened."""
 _PRECISION_DECIMAL_PLACES, _PRECISION_TICK_SIZE = 2, 4
 
 
@@ -102,6 +106,7 @@ class CcxtAdapter:
             bounds_end=False,
             sends_rows_before_start=True,
             fidelity=Fidelity.LOWER,
+            may_drop_old_bars=True,
         )
 
     @property
@@ -121,10 +126,13 @@ class CcxtAdapter:
         return read_listings(entries, self._listing, name_key="symbol")
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        since_ms = wanted.window.start_ns // _MILLISECOND_NS
+        """One bar earlier is asked for too, because some exchanges leave out the bar at ``since``."""
+        period_ns = wanted.period_seconds * NANOSECONDS
+        since_ns = max(0, wanted.window.start_ns - period_ns)
+        limit = min(wanted.rows_max + 1, (wanted.window.end_ns - since_ns) // period_ns)
         timeframe = self._timeframes[wanted.period_seconds]
         await self._call("load_markets")
-        rows = await self._call("fetch_ohlcv", listing.native_symbol, timeframe, since_ms, wanted.rows_max)
+        rows = await self._call("fetch_ohlcv", listing.native_symbol, timeframe, since_ns // _MILLISECOND_NS, limit)
         return read_bars(rows, _bar, start_ns=lambda row: from_unit(whole(row[0]), "ms"))
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
@@ -132,9 +140,14 @@ class CcxtAdapter:
         del wanted
         raise ExchangeError(CallOutcome(OutcomeKind.UNKNOWN, f"{listing.ticker}: trades cannot be paged through ccxt"))
 
-    async def history_start_ns(self, listing: Listing, *, before_ns: int) -> int | None:
-        """Unknown."""
-        del listing, before_ns
+    async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
+        """The oldest bar of the period, where a request for any earlier time begins with it; unknown elsewhere."""
+        with optional_endpoint():
+            oldest_ns = await self._first_bar_ns(listing, period_seconds, _LONG_AGO_NS)
+            if oldest_ns is not None and oldest_ns > before_ns:
+                # An exchange that ignores so early a time sends its newest bars, which the second answer shows.
+                next_ns = await self._first_bar_ns(listing, period_seconds, before_ns)
+                return next_ns if next_ns is not None and oldest_ns <= next_ns else None
         return None
 
     def statistics_calls(
@@ -156,6 +169,11 @@ class CcxtAdapter:
 
     async def close(self) -> None:
         await self._client.close()
+
+    async def _first_bar_ns(self, listing: Listing, period_seconds: int, from_ns: int) -> int | None:
+        window = Range(from_ns, from_ns + _PAGE_ROWS_MAX * period_seconds * NANOSECONDS)
+        page = await self.fetch_bars_page(listing, BarsWanted(period_seconds, window, _PAGE_ROWS_MAX))
+        return min((row.start_ns for row in page.rows), default=None)
 
     async def _call(self, method: str, *arguments: object) -> Any:
         try:

@@ -101,8 +101,9 @@ class CoinbaseAdapter:
         newest = max((whole(trade.trade_id) for trade in trades), default=whole(wanted.cursor))
         return TradesPage(trades, str(newest), is_end=newest < after - 1, bad=bad)
 
-    async def history_start_ns(self, listing: Listing, *, before_ns: int) -> int | None:
+    async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
         """Searched for by days, hours, minutes."""
+        del period_seconds
         return await self._search.find(
             listing.native_symbol,
             lambda wanted: self.fetch_bars_page(listing, wanted),

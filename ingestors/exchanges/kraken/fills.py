@@ -10,7 +10,7 @@ from ingestors.engine.feed_values import LiveTrade
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.http import HostClient
-from ingestors.exchanges.kraken.rest import pair_parameters
+from ingestors.exchanges.kraken.rest import cursor_before, pair_parameters
 from ingestors.exchanges.numbers import as_list, as_object, seconds_ns, whole
 from ingestors.exchanges.trade_paging import PAGES_MAX, STEPS_BACK_NS, not_shown, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade
@@ -35,7 +35,7 @@ class KrakenFiller:
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
     ) -> AsyncIterator[Sequence[LiveTrade]]:
         """Cursors go back to the exchange as they came."""
-        since, reached = str(after_time_ns - 1), first - 1
+        since, reached = cursor_before(after_time_ns), first - 1
         if after_time_ns <= 0:
             since = await self._since_before(listing, first)
         if last is None:
@@ -67,7 +67,7 @@ class KrakenFiller:
         """Return a cursor before a trade whose time is not known, without paging through all of history."""
         newest, _ = await self._trades(listing, None)
         if not newest or newest[0].number <= first:
-            return str(newest[0].time_ns - 1) if newest else "0"
+            return cursor_before(newest[0].time_ns) if newest else "0"
         for step_ns in STEPS_BACK_NS:
             since = str(max(0, newest[-1].time_ns - step_ns))
             trades, _ = await self._trades(listing, since, count=1)

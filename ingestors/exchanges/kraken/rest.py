@@ -30,12 +30,14 @@ from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistic
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.tickers import ASSET_ALIASES
 
-__all__ = ["KrakenAdapter", "pair_parameters", "read_kraken_entry"]
+__all__ = ["KrakenAdapter", "cursor_before", "pair_parameters", "read_kraken_entry"]
 
 _PERIODS = (60, 300, 900, 1_800, 3_600, 14_400, 86_400, 1_296_000)
 """Without the week: the exchange's weeks begin on Thursday, ours on Monday, so weeks are rolled up from days."""
 _HISTORY_ROWS = 720
 _TRADES_MAX = 1_000
+_ROUNDING_NS = 100_000
+"""Old trades show four decimals of a second."""
 _LAST_24_H = 1
 """Kraken's pairs of numbers are of today and of the last 24 hours."""
 _TOKENIZED = "tokenized_asset"
@@ -109,12 +111,12 @@ class KrakenAdapter:
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
         """The cursor goes back to the exchange as it came."""
-        since = wanted.cursor if wanted.cursor is not None else str(wanted.start_ns - 1)
+        since = wanted.cursor if wanted.cursor is not None else cursor_before(wanted.start_ns)
         return await self._trades(listing, since=since, count=_TRADES_MAX)
 
-    async def history_start_ns(self, listing: Listing, *, before_ns: int) -> int | None:
+    async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
         """The first trade ever."""
-        del before_ns
+        del before_ns, period_seconds
         symbol = listing.native_symbol
         if symbol not in self._listed_ns:
             # Two answers of different shape: what one fault makes of the first trade must not be remembered.
@@ -178,6 +180,11 @@ class KrakenAdapter:
             min_notional=increment(entry.get("costmin")),
             history_start_ns=self._listed_ns.get(str(entry["altname"])),
         )
+
+
+def cursor_before(time_ns: int) -> str:
+    """Return a cursor that includes the trades of a time. Kraken compares nanoseconds, but shows rounded times."""
+    return str(max(0, time_ns - _ROUNDING_NS))
 
 
 def pair_parameters(listing: Listing) -> dict[str, str]:

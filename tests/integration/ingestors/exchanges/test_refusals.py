@@ -74,7 +74,7 @@ async def test_a_403_without_a_reason_is_waited_out_but_not_for_ever(name, api, 
 @in_loop
 async def test_kraken_is_asked_again_when_it_says(error, seconds):
     def answer(_: web.BaseRequest) -> web.Response:
-        body = {"error": [error] if len(server.asked) <= 3 else [], "result": {}}
+        body = {"error": [error] if len(server.asked) <= 3 else [], "result": {"AB": {"wsname": "A/B"}}}
         return web.json_response(body, headers={"Date": "Tue, 14 Nov 2023 22:13:20 GMT"})
 
     async with stand_in(answer) as server:

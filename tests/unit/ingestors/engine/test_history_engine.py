@@ -137,6 +137,18 @@ def test_answers_with_holes_in_a_row_lose_nothing_case_25(capabilities: Capabili
     assert covered(found) == [minutes(0, 1_200)]
 
 
+@pytest.mark.parametrize("capabilities", [BINANCE_LIKE, COINBASE_LIKE])
+@pytest.mark.parametrize("kept", [slice(70), slice(-70, None)], ids=["first", "last"])
+def test_pages_that_are_always_cut_short_cover_no_bar_that_they_left_out(
+    capabilities: Capabilities, kept: slice
+) -> None:
+    serve = serving_periods([minute(i) for i in range(-400, 1_500)])
+    script = Script(lambda command: BarsPage(serve(command).rows[kept]), listed_ns=0)
+    found, _ = script.play(history(minutes(0, 600), capabilities=capabilities))
+    proven = [ns for span in covered(found) for ns in range(span.start_ns, span.end_ns, MINUTE_NS)]
+    assert [row.timestamp for row in rows(found)] == proven
+
+
 @pytest.mark.parametrize("share", [2, 3])
 def test_a_market_that_is_always_answered_emptily_in_part_is_never_believed_to_be_empty(share: int) -> None:
     bars = [minute(i) for i in range(-400, 1_500)]
