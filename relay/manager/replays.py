@@ -28,6 +28,7 @@ _TOPIC_OF = {"tick": TICK_TOPIC, "gap": TICK_TOPIC, "ohlc": HISTORY_TOPIC, "trig
 _WINDOWS_NS = (*(seconds * NANOSECONDS for seconds in (5, 20, 60, 200, 600, 2_000, 6_000, 21_600)), None)
 """How far back to look for numbers, step by step; None for as far as the log goes. Nearly every loss is seconds old,
 and a step that reaches much too far back would be full before it comes to what is asked for."""
+_RECENT_WINDOWS_NS = _WINDOWS_NS[:4]
 _CLOCK_SLACK_NS = 60 * NANOSECONDS
 """An exchange's clock may run ahead of ours by less than this, so a record may be older than its trade."""
 _STEP_RECORDS = 20_000
@@ -35,27 +36,32 @@ _STEP_RECORDS = 20_000
 _BATCH_STEP_RECORDS = 5_000
 _SCAN_RECORDS_MAX = 500_000
 """Of one key; a tick batch counts as ten."""
-_Answers = dict[ReplayWanted, request_pb2.ReplayResponse]
+_Answers = dict[ReplayWanted, request_pb2.ReplayResponse | None]
+"""None for a replay that has to look further back than its queue does."""
 
 
 class ReplayService:
-    """Gap messages are rare, so a search for them goes far back; it has its own queue and delays no tick."""
+    """Repairs of recent ticks have a queue of their own: any other search may read hours of the log."""
 
     def __init__(self, pool: WorkerPool, *, topic_prefix: str) -> None:
-        self._gaps, self._others = (_ReplayQueue(pool, topic_prefix=topic_prefix) for _ in range(2))
+        self._others = _ReplayQueue(pool, topic_prefix=topic_prefix)
+        self._repairs = _ReplayQueue(pool, topic_prefix=topic_prefix, further=self._others)
 
     def ask(self, wanted: ReplayWanted, routing: Route) -> SendReply | None:
         """Queue a replay; return an answer at once if it is refused."""
-        return (self._gaps if wanted.topic.kind == "gap" else self._others).ask(wanted, routing)
+        is_repair = wanted.topic.kind == "tick" and wanted.by != "time"
+        return (self._repairs if is_repair else self._others).ask(wanted, routing)
 
 
 class _ReplayQueue:
     """Scans the log on the worker pool, oldest request first.
 
     A stall makes a client lose ticks of all its tickers at once, so the waiting replays of a partition share one scan.
+    With a ``further`` queue, this one searches the last minutes only and hands the rest over.
     """
 
-    def __init__(self, pool: WorkerPool, *, topic_prefix: str) -> None:
+    def __init__(self, pool: WorkerPool, *, topic_prefix: str, further: _ReplayQueue | None = None) -> None:
+        self._further, self._windows_ns = further, _WINDOWS_NS if further is None else _RECENT_WINDOWS_NS
         self._pool, self._lane, self._topic_prefix = pool, pool.lane("replay_failed"), topic_prefix
         self._waiting: dict[ReplayWanted, dict[Route, None]] = {}
 
@@ -80,12 +86,12 @@ class _ReplayQueue:
     def _serve(self, similar: Sequence[ReplayWanted]) -> Iterator[_Answers]:
         log, topic = self._pool.log(), self._topic_prefix + _TOPIC_OF[similar[0].topic.kind]
         if len(similar) == 1:
-            yield from _replay_together(log, topic, None, similar)
+            yield from _replay_together(log, topic, None, similar, self._windows_ns)
             return
         partitions = len(log.end_offsets(topic))
         partition = partition_of(similar[0].key, partitions)
         sharing = [one for one in similar if partition_of(one.key, partitions) == partition]
-        yield from _replay_together(log, topic, partition, sharing[:_SHARING_MAX])
+        yield from _replay_together(log, topic, partition, sharing[:_SHARING_MAX], self._windows_ns)
 
     def _step(self, scan: Iterator[_Answers], similar: Sequence[ReplayWanted]) -> None:
         self._lane.submit(lambda: next(scan, None), partial(self._on_step, scan, similar))
@@ -101,7 +107,14 @@ class _ReplayQueue:
                 self._start()
             return []
         self._step(scan, [one for one in similar if one not in result])
-        return [SendReply(route, answer) for wanted, answer in result.items() for route in self._waiting.pop(wanted)]
+        replies = []
+        for wanted, answer in result.items():
+            for route in self._waiting.pop(wanted):
+                if answer is not None:
+                    replies.append(SendReply(route, answer))
+                elif self._further is not None and (refusal := self._further.ask(wanted, route)) is not None:
+                    replies.append(refusal)
+        return replies
 
 
 def unavailable(text: str, code: str = ErrorCode.UNAVAILABLE) -> request_pb2.ReplayResponse:
@@ -117,7 +130,8 @@ def replay(log: EventLog, topic: str, wanted: ReplayWanted) -> request_pb2.Repla
     Raises:
         RetryableError: the log is away.
     """
-    return next(filter(None, _replay_together(log, topic, None, [wanted])))[wanted]
+    steps = _replay_together(log, topic, None, [wanted], _WINDOWS_NS)
+    return next(answer for answers in steps if (answer := answers.get(wanted)) is not None)
 
 
 def _scan_start(wanted: ReplayWanted) -> tuple[object, ...]:
@@ -127,7 +141,7 @@ def _scan_start(wanted: ReplayWanted) -> tuple[object, ...]:
 
 
 def _replay_together(
-    log: EventLog, topic: str, partition: int | None, replays: Sequence[ReplayWanted]
+    log: EventLog, topic: str, partition: int | None, replays: Sequence[ReplayWanted], windows_ns: Sequence[int | None]
 ) -> Iterator[_Answers]:
     """Yield the finished answers after each scan, so that none waits for a replay that has to look further back."""
     # One collector for all windows: a long scan that is cut off must not lose what a short one has found.
@@ -136,18 +150,19 @@ def _replay_together(
     if replays[0].by == "time":
         from_ns = None if cursor else max(0, min(one.first for one in replays) - _CLOCK_SLACK_NS)
         scan(from_offset=cursor // ROWS_MAX or None, from_time_ns=from_ns)
-    else:
-        for window_ns in _WINDOWS_NS:
-            from_ns = None if window_ns is None else time.time_ns() - window_ns
-            scan(from_offset=None, from_time_ns=from_ns)
-            yield {
-                wanted: pending.pop(wanted).answer()
-                for wanted, collector in list(pending.items())
-                if collector.has_reached_start or (from_ns or 0) < wanted.published_after_ns
-            }
-            if not pending:
-                return
-    yield {wanted: collector.answer() for wanted, collector in pending.items()}
+        yield {wanted: collector.answer() for wanted, collector in pending.items()}
+        return
+    for window_ns in windows_ns:
+        from_ns = None if window_ns is None else time.time_ns() - window_ns
+        scan(from_offset=None, from_time_ns=from_ns)
+        yield {
+            wanted: pending.pop(wanted).answer()
+            for wanted, collector in list(pending.items())
+            if collector.has_reached_start or from_ns is None or from_ns < wanted.published_after_ns
+        }
+        if not pending:
+            return
+    yield dict.fromkeys(pending)
 
 
 def _scan(

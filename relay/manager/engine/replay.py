@@ -12,7 +12,16 @@ from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import VERSION
 from relay.protocol.registry import MessageType
-from relay.protocol.tick_batch import BATCH_PREFIX, ROWS_MAX, TickRow, batch_ends, batch_epoch, batch_rows, tick_of_row
+from relay.protocol.tick_batch import (
+    BACKFILL,
+    BATCH_PREFIX,
+    ROWS_MAX,
+    TickRow,
+    batch_ends,
+    batch_epoch,
+    batch_rows,
+    tick_of_row,
+)
 from relay.protocol.topics import MarketTopic, TriggerTopic, is_uuid_text, parse_market_topic
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
 
@@ -225,14 +234,15 @@ class ReplayCollector:
             return True
         if wanted.by == "sequence" and epoch != wanted.epoch:
             return False
-        low, high = map(self._row_number, batch_ends(value))
-        self._in_range(low)
+        first, last = batch_ends(value)
+        low, high = self._row_number(first), self._row_number(last)
+        self._in_range(low, is_backfill=bool(first.flags & BACKFILL))
         return low <= wanted.last and high >= wanted.first and self._fits_page(low)
 
     def _is_row_asked(self, row: TickRow) -> bool:
         if self._wanted.by == "time":
             return self._wanted.first <= row.time_ns < self._wanted.last
-        number = self._in_range(self._row_number(row))
+        number = self._in_range(self._row_number(row), is_backfill=bool(row.flags & BACKFILL))
         return number is not None and number not in self._found
 
     def _row_number(self, row: TickRow) -> int:
@@ -262,7 +272,7 @@ class ReplayCollector:
         elif isinstance(message, market_pb2.Gap):
             is_asked = _touches(message, wanted)
         elif wanted.by == "trade_id":
-            number = self._in_range(_or_zero(message.trade_id))
+            number = self._in_range(_or_zero(message.trade_id), is_backfill=message.backfill)
             is_asked = number is not None
         else:
             # Ticks whose ids are no numbers differ by their places alone.
@@ -276,9 +286,11 @@ class ReplayCollector:
         is_of_topic = isinstance(wanted.topic, MarketTopic) and bar.period_seconds == wanted.topic.period_seconds
         return is_of_topic and bar.is_final and wanted.first <= bar.stamp.published_at < wanted.last
 
-    def _in_range(self, number: int) -> int | None:
+    def _in_range(self, number: int, *, is_backfill: bool = False) -> int | None:
         """Note how far down the scan has come; return the number when it is asked for."""
-        self.lowest = number if self.lowest is None else min(self.lowest, number)
+        # A backfill is logged after higher ids, so its id does not show that the scan began before them.
+        if not (is_backfill and self._wanted.by == "trade_id"):
+            self.lowest = number if self.lowest is None else min(self.lowest, number)
         return number if self._wanted.first <= number <= self._wanted.last else None
 
 

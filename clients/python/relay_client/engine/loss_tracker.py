@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
@@ -15,6 +16,8 @@ __all__ = ["FeedCounters", "LossTracker"]
 _PROBES_MAX = 3
 _PROBE_LIMIT = 50
 """Of a probe's first page, which on a busy topic holds only what arrives live anyway."""
+_HEARTBEATS_KEPT = 30
+"""A cut is noticed within fewer heartbeats, with room to spare for clocks that differ."""
 _HULL_MAX = 5_000
 _END = 2**62
 
@@ -104,6 +107,7 @@ class LossTracker:
         self._counters, self._out = counters, out
         self._gaps: list[_Gap] = []
         self._asked: _Asked | None = None
+        self._heartbeats_ns: deque[int] = deque([0], maxlen=_HEARTBEATS_KEPT)
         self.is_away = False
         self.lost_ids: list[Span] = []
 
@@ -128,11 +132,16 @@ class LossTracker:
         """Trade ids are missing."""
         self._add(_Gap(0, first, last, now_ns, now_ns + self._rules.settle_ns, (first, last)))
 
-    def probe(self, epoch: int, next_sequence: int, *, now_ns: int, published_after_ns: int = 0) -> None:
+    def on_heartbeat(self, published_ns: int) -> None:
+        """Note a heartbeat of the topic's publisher. The last message may be days old; a probe need not go so far."""
+        self._heartbeats_ns.append(published_ns)
+
+    def probe(self, epoch: int, next_sequence: int, *, now_ns: int) -> None:
         """Look whether an epoch went on behind the newest sequence: after a cut nothing else would show it."""
         if self._rules.is_repairing and not any(h.is_probe and h.epoch == epoch for h in self._gaps):
+            after_ns = min(self._heartbeats_ns)
             self._gaps.append(
-                _Gap(epoch, next_sequence, _END, now_ns, now_ns, is_probe=True, published_after_ns=published_after_ns)
+                _Gap(epoch, next_sequence, _END, now_ns, now_ns, is_probe=True, published_after_ns=after_ns)
             )
 
     def end_probe(self, epoch: int) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -11,9 +10,6 @@ from relay_client.engine.loss_tracker import FeedCounters, LossTracker
 from relay_client.engine.sequences import Arrival, SequenceLedger, Stream
 
 __all__ = ["PlainFeed"]
-
-_HEARTBEATS_KEPT = 30
-"""A cut is noticed within fewer heartbeats, with room to spare for clocks that differ."""
 
 
 class PlainFeed:
@@ -38,7 +34,6 @@ class PlainFeed:
     ) -> None:
         self.topic, self._deliver, self._counters = topic, deliver, counters
         self._ledger = SequenceLedger()
-        self._heartbeats_ns: deque[int] = deque([0], maxlen=_HEARTBEATS_KEPT)
         self._losses = LossTracker(topic, rules=rules, ledger=self._ledger, ids=None, counters=counters, out=out)
 
     @property
@@ -72,8 +67,8 @@ class PlainFeed:
             self._probe(self._ledger.current, now_ns)
 
     def on_heartbeat(self, published_ns: int) -> None:
-        """Note a heartbeat of the topic's publisher. The last message may be days old; a probe need not go so far."""
-        self._heartbeats_ns.append(published_ns)
+        """Note a heartbeat of the topic's publisher."""
+        self._losses.on_heartbeat(published_ns)
 
     def on_relay_away(self) -> None:
         """The relay is silent."""
@@ -100,4 +95,4 @@ class PlainFeed:
         self._losses.sweep(now_ns)
 
     def _probe(self, stream: Stream, now_ns: int) -> None:
-        self._losses.probe(stream.epoch, stream.next, now_ns=now_ns, published_after_ns=min(self._heartbeats_ns))
+        self._losses.probe(stream.epoch, stream.next, now_ns=now_ns)

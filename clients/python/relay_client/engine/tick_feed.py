@@ -112,6 +112,7 @@ class TickFeed:
 
     def on_heartbeat(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
         """Compare the newest trade with the one that a heartbeat names: the tail of a loss shows no other way."""
+        self._losses.on_heartbeat(heartbeat.stamp.published_at)
         number = number_of(heartbeat.last_trade_id)
         if number is None:
             return

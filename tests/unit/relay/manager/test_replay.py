@@ -17,7 +17,9 @@ from relay.manager.replays import ReplayService, replay
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import VERSION_FRAME, decode_record, encode
 from relay.protocol.stamps import Stamper
+from relay.protocol.tick_batch import BACKFILL, BATCH_PREFIX, HEADER, ROW
 from relay.protocol.v1 import market_pb2, request_pb2
+from tests.support.processes import wait_until
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 TOPIC = f"{BTC}|tick"
@@ -308,3 +310,52 @@ def test_a_search_by_sequence_goes_no_further_back_than_asked(age_s, reads) -> N
     request = request_pb2.ReplayRequest(topic=f"{BTC}|gap", publisher_epoch=7, from_sequence=2, to_sequence=2**62)
     request.published_after = 0 if age_s is None else time.time_ns() - age_s * 10**9
     assert (replay(log, TICK_TOPIC, read_replay(request)).status, log.reads) == (Status.GONE, reads)
+
+
+class AgedLog(MemoryEventLog):
+    """As if the records before ``young_offset`` were ``age_s`` old. Reads that reach them wait for ``go``."""
+
+    def __init__(self, age_s: int) -> None:
+        super().__init__()
+        self.ensure_topics(platform_topics(prefix="", partitions=1, retention_hours=1))
+        self.age_ns, self.young_offset, self.go = age_s * 10**9, 0, threading.Event()
+
+    def read(self, topic: str, *, from_time_ns: int | None, from_offset: int | None, **how: Any) -> Sequence[LogRecord]:
+        if from_time_ns is not None and time.time_ns() - from_time_ns < self.age_ns:
+            from_offset = self.young_offset
+        else:
+            assert self.go.wait(120)
+        return super().read(topic, from_offset=from_offset, **how)
+
+
+@pytest.mark.parametrize("fields", [{"start": T0}, {"from_trade_id": "1", "to_trade_id": "1"}])
+def test_a_search_far_back_does_not_hold_up_the_repair_of_a_recent_loss(new_pool, fields) -> None:
+    log = Log()
+    log.log = aged = AgedLog(age_s=5_000)
+    log.tick(1)
+    aged.young_offset = 2
+    log.tick(2)
+    replays = ReplayService(pool := new_pool(aged), topic_prefix="")
+    replays.ask(read_replay(request_pb2.ReplayRequest(topic=TOPIC, **fields)), (b"old",))
+    replays.ask(read_replay(request_pb2.ReplayRequest(topic=TOPIC, from_trade_id="2", to_trade_id="2")), (b"new",))
+    try:
+        first = wait_until(lambda: pool.collect(now_ns=0), what="the answer about the recent loss")
+    finally:
+        aged.go.set()
+    answers = [(answer.routing, answer.message.status) for answer in (*first, *pool.finish())]
+    assert answers == [((b"new",), Status.OK), ((b"old",), Status.OK)]
+
+
+@pytest.mark.parametrize("is_batched", [False, True])
+def test_a_late_backfill_does_not_end_the_search_for_newer_ids(is_batched) -> None:
+    log = Log()
+    log.log = aged = AgedLog(age_s=600)
+    log.tick(5, 6)
+    aged.young_offset = 4
+    aged.go.set()
+    if is_batched:
+        row = ROW.pack(2, T0, 1, 1, T0, T0, 3, -1, 0, 0, BACKFILL)
+        aged.append(TICK_TOPIC, key=BTC.encode(), value=HEADER.pack(BATCH_PREFIX, 7) + row)
+    else:
+        log.append(BTC, "tick", market_pb2.Tick(trade_id="2", ticker=BTC, backfill=True))
+    assert log.ask(from_trade_id="5", to_trade_id="6") == (Status.OK, ["5", "6"], 0)

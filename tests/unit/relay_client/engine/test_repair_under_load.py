@@ -2,6 +2,8 @@
 
 from concurrent.futures import Future
 
+import pytest
+
 from relay.protocol.topics import parse_market_topic
 from relay.protocol.v1 import market_pb2
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
@@ -39,9 +41,11 @@ def test_a_probe_is_paged_until_live_ticks_arrive():
     assert not list(group.questions(60 * SECOND))
 
 
-def test_a_probe_for_gaps_reaches_back_before_the_cut_but_not_to_the_last_gap():
+@pytest.mark.parametrize("kind", ["gap", "tick"])
+def test_a_probe_reaches_back_before_the_cut_but_not_to_the_last_message(kind):
     group = subscribed()
-    group.handlers[f"{BTC}|gap".encode()](market_pb2.Gap(ticker=BTC, state="FILLED", stamp=tick(1).stamp), 0)
+    message = tick(1) if kind == "tick" else market_pb2.Gap(ticker=BTC, state="FILLED", stamp=tick(1).stamp)
+    group.handlers[f"{BTC}|{kind}".encode()](message, 0)
     for second in (*range(1, 101), 5_000, 5_001):
         heartbeat = market_pb2.Heartbeat(source="INGESTOR", stamp={"published_at": second * SECOND})
         group.handlers[f"{BTC}|heartbeat".encode()](heartbeat, 0)
