@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from picows import WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WSTransport, ws_connect
+from picows import WSCloseCode, WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WSTransport, ws_connect
 
 from ingestors.engine.outcomes import ERROR_TEXT_MAX, CallOutcome, HttpAnswer, OutcomeKind, classify
 from ingestors.exchanges.proxy import proxy_for
@@ -100,7 +100,7 @@ class LiveSocket(WSListener):
         elif kind == WSMsgType.CLOSE:
             code = frame.get_close_code()
             self._ending = self._ending or f"closed by the exchange with {code} {frame.get_close_reason() or ''}"
-            transport.send_close(code)
+            transport.send_close(code or WSCloseCode.OK)
             transport.disconnect()
         else:
             self._owner.socket_alive(self._number, received_ns)
@@ -128,7 +128,7 @@ class LiveSocket(WSListener):
     def close(self) -> None:
         """Say goodbye and close, without waiting for the exchange's answer."""
         if self._transport is not None and not self._transport.is_disconnected:
-            self._transport.send_close()
+            self._transport.send_close(WSCloseCode.OK)
             self._transport.disconnect(graceful=True)
 
     async def closed(self) -> None:

@@ -342,6 +342,7 @@ def test_closing_while_connected_and_while_connecting_ends_everything() -> None:
             await client.connections.close()
             await eventually(lambda: all(socket.closed for socket in server.sockets), what="the close")
             assert server.handshakes == 1
+            assert WSMsgType.ERROR not in server.control, "the close frame has a valid code"
 
     _play(scenario)
 
