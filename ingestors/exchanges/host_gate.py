@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import Counter
 from collections.abc import Iterator
 
 from ingestors.clock import Clock
@@ -33,7 +34,7 @@ class HostGate:
         self._name, self._clock, self._counters, self._setting = name.lower(), clock, counters, setting
         self._queue, self._background_queue = asyncio.Lock(), asyncio.Lock()
         self._background_due_ns = 0
-        self._unexplained = 0
+        self._unexplained = Counter[str]()
         self.budget = budget
         self.host = name
 
@@ -59,18 +60,21 @@ class HostGate:
                 self._counters.add(f"{self._name}.waits")
                 await self._clock.sleep_ns(wait_ns)
 
-    def check(self, outcome: CallOutcome) -> None:
+    def check(self, outcome: CallOutcome, endpoint: str = "") -> None:
         """Apply an outcome to the whole host.
 
         Raises:
             ExchangeError: unless the outcome is OK.
         """
         now_ns = self._clock.monotonic_ns()
+        # Counted for the host ("") and for the endpoint, which a firewall may refuse while the others answer.
+        scopes = {"", endpoint}
         if not outcome.is_unexplained_403:
-            self._unexplained = 0
+            for scope in scopes:
+                del self._unexplained[scope]
         elif not self.budget.is_paused(now_ns):
-            self._unexplained += 1
-        if outcome.kind is OutcomeKind.BLOCKED or self._unexplained > UNEXPLAINED_403_MAX:
+            self._unexplained.update(scopes)
+        if outcome.kind is OutcomeKind.BLOCKED or any(self._unexplained[one] > UNEXPLAINED_403_MAX for one in scopes):
             outcome = blocked(outcome, host=self.host, setting=self._setting)
         self._counters.add(f"{self._name}.answers.{outcome.kind}")
         if outcome.kind is OutcomeKind.OK:

@@ -125,7 +125,7 @@ class HostClient:
             path: below the base URL.
             params: query.
             weight: of the endpoint as documented; the learned one wins.
-            endpoint: name under which its weight is learned, else the path.
+            endpoint: name under which its weight is learned and its refusals are counted, else the path.
             headers: beside the usual ones.
             is_background: one of many requests that must leave most of the budget to others.
 
@@ -137,7 +137,7 @@ class HostClient:
         async def ask(base_url: str) -> JsonResponse:
             await self.gate.admit(self.budget.weight_of(endpoint, weight), is_background=is_background)
             outcome, response = await self._request(base_url + path, params, endpoint, headers)
-            self.gate.check(outcome)
+            self.gate.check(outcome, endpoint)
             return response
 
         if self.is_on_fallback:

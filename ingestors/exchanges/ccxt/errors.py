@@ -75,7 +75,7 @@ def guard(client: Any, context: AdapterContext) -> HostGate:
             by_status = classify(response, wall_ns=clock.wall_ns(), body_kind=lambda _: outcome.kind)
             is_refusal = response.status in _REFUSALS and outcome.kind is not OutcomeKind.BLOCKED
             outcome = by_status if is_refusal else replace(outcome, wait_ns=by_status.wait_ns)
-        gate.check(outcome)
+        gate.check(outcome, url.partition("?")[0])
         return result
 
     client.on_rest_response, client.fetch = on_response, fetch

@@ -93,7 +93,8 @@ class KrakenAdapter:
     async def _tokenized_pairs(self) -> dict[str, Any]:
         """Return the tokenized shares, which are listed only on request and not in every country."""
         try:
-            return as_object(await self._result("AssetPairs", {"aclass_base": _TOKENIZED}) or {}, "AssetPairs")
+            result = await self._result("AssetPairs", {"aclass_base": _TOKENIZED}, name=_TOKENIZED)
+            return as_object(result or {}, "AssetPairs")
         except ExchangeError as error:
             # A temporary failure must not make them look delisted.
             if error.outcome.kind not in _NOT_OFFERED:
@@ -157,8 +158,8 @@ class KrakenAdapter:
         # Short pages occur in the middle of history, so only an empty one is an end.
         return TradesPage(trades, str(result.get("last", since)), is_end=not rows, bad=bad)
 
-    async def _result(self, endpoint: str, params: Mapping[str, str | int]) -> object:
-        answer = await self._host.get(f"/0/public/{endpoint}", params)
+    async def _result(self, endpoint: str, params: Mapping[str, str | int], *, name: str = "") -> object:
+        answer = await self._host.get(f"/0/public/{endpoint}", params, endpoint=name)
         return as_object(answer.json, "an envelope").get("result")
 
     def _listing(self, entry: Mapping[str, Any]) -> Listing | None:

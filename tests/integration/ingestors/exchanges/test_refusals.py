@@ -63,6 +63,20 @@ async def test_a_403_without_a_reason_is_waited_out_but_not_for_ever(name, api, 
         assert 135 <= sum(used.clock.slept_ns) / SECOND_NS <= 145
 
 
+@in_loop
+async def test_a_403_of_one_endpoint_counts_as_a_block_although_others_answer_in_between():
+    def answer(request: web.BaseRequest) -> object:
+        if len(server.asked) > 30:
+            return web.Response(status=451)
+        if request.query:
+            return web.Response(status=403, text="<html>Forbidden</html>")
+        return {"error": [], "result": {"AB": {"wsname": "A/B"}}}
+
+    async with stand_in(answer) as server:
+        result = await bench("KRAKEN", base_urls={"kraken": server.url}).run(jobs("KRAKEN", "")[1])
+    assert (result.success, result.rows, len(server.asked)) == (True, 1, 12), "only the tokenized shares are refused"
+
+
 @pytest.mark.parametrize(
     ("error", "seconds"),
     [
