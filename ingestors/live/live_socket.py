@@ -100,7 +100,7 @@ class LiveSocket(WSListener):
         elif kind == WSMsgType.CLOSE:
             code = frame.get_close_code()
             self._ending = self._ending or f"closed by the exchange with {code} {frame.get_close_reason() or ''}"
-            transport.send_close(code or WSCloseCode.OK)
+            transport.send_close(WSCloseCode.OK if code == WSCloseCode.NO_INFO else code)
             transport.disconnect()
         else:
             self._owner.socket_alive(self._number, received_ns)
