@@ -83,22 +83,6 @@ class DataFolder:
         self._lock.flush()
         (self.path / STATE_FILE).unlink(missing_ok=True)
 
-    def claim(self, *, is_live: bool) -> None:
-        """Record whether the folder holds real data. A stored range is never fetched again, whatever its origin.
-
-        Raises:
-            SettingsError: the folder holds data of the other kind.
-        """
-        marker, wanted = self.path / "source", "live" if is_live else "simulated"
-        found = marker.read_text().strip() if marker.exists() else ""
-        if not found:
-            marker.write_text(wanted + "\n")
-        elif found != wanted:
-            raise SettingsError(
-                f"expected a folder for {wanted} data, but {self.path} holds {found} data, and invented prices would "
-                f"be served as real; pass --data .data-{wanted}, or delete {marker} to mix them"
-            )
-
     def write_state(self, parts: Sequence[Mapping[str, Any]]) -> None:
         """Replace the state file.
 

@@ -16,6 +16,7 @@ from relay.errors import RelayError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.supervisor.children import Child, is_ready, stop_all
 from relay.supervisor.data_folder import DataFolder
+from relay.supervisor.data_source import claim_source
 from relay.supervisor.event_log import choose_event_log
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
@@ -85,8 +86,8 @@ class Supervisor:
                     f"port {port} ({name}) is taken{holder}; stop it, or set RELAY_UP_PORTS__{name.upper()}"
                 )
         settings = with_free_ports(settings, self._report)
-        self._data.claim(is_live=settings.live)
         adopt_moved_tables(settings.tables(), report=self._report)
+        claim_source(settings)
         java = find_java()
         groups = ("kafka", "spark") if uses_kafka else ("spark",)
         jars = {group: ensure_jars(group, java, report=self._report) for group in groups}

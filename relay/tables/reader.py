@@ -126,6 +126,12 @@ class LakeTables:
         snapshot = table.current_snapshot() if table is not None else None
         return snapshot.snapshot_id if snapshot is not None else 0
 
+    def has_bars(self, ticker: str) -> bool:
+        """Return whether any bar of a ticker is stored, of whatever period."""
+        with storage_errors("reading market.ohlc"):
+            table = open_table(self._catalog.current(), OHLC_TABLE)
+            return table is not None and len(table.scan(tickers_filter([ticker]), ("ticker",), limit=1).to_arrow()) > 0
+
     def count_bars(self, ticker: str, period_seconds: int, *, within: Range) -> int:
         return len(self._starts(ticker, period_seconds, within))
 

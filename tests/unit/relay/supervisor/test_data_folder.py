@@ -150,16 +150,6 @@ def test_a_place_where_nothing_can_be_made_is_told():
         DataFolder(Path("/proc/none"))
 
 
-@pytest.mark.parametrize("is_live", [True, False])
-def test_simulated_and_real_data_never_share_a_folder(tmp_path, is_live):
-    folder = DataFolder(tmp_path)
-    for _ in range(2):
-        folder.claim(is_live=is_live)
-    with pytest.raises(SettingsError, match="pass --data"):
-        folder.claim(is_live=not is_live)
-    folder.release()
-
-
 @pytest.mark.parametrize(
     ("found", "expected"), [("relay.toml", "batched"), ("lake/catalog.db", "single"), ("kafka/log", "single")]
 )
