@@ -78,6 +78,11 @@ def test_history_goes_into_a_file(world, tmp_path, kind):
         assert len(list(csv.reader(path.open()))) == 21
 
 
+def test_without_fetching_missing_bars_are_called_not_stored(world):
+    assert "not stored; leave out --no-fetch" in relay(world, "history", BTC, *SPAN, "--no-fetch").stderr
+    assert not world.manager.submits
+
+
 def test_what_is_missing_is_said_and_strict_makes_it_an_exit_code(world):
     world.manager.script = lambda m: (_Ready.PARTIAL, "BANNED", [minutes(0, 5)])
     loose = relay(world, "history", BTC, *SPAN)

@@ -116,7 +116,8 @@ def _print_notes(bars: History) -> None:
     if bars.warning:
         click.echo(f"because: {bars.warning}", err=True)
     elif bars.missing:
-        click.echo("these bars are not closed yet", err=True)
+        reason = "not closed yet" if bars.query.fetch else "not stored; leave out --no-fetch to fetch them"
+        click.echo(f"these bars are {reason}", err=True)
 
 
 def _span(span: Range) -> str:
