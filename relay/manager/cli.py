@@ -51,6 +51,9 @@ def command(
     overrides["cluster_join"] = join or None
     if rejoin:
         overrides["cluster"] = False
+    if leave_cluster or remove is not None:
+        # These work on the member's files alone, so --store is all that they need.
+        overrides |= {"catalog_uri": "sqlite:///unused", "warehouse": "file:///unused"}
     try:
         settings = load_settings(ManagerSettings, overrides=overrides, config_file=config)
         configure_logging(process="manager", level=settings.log_level)
