@@ -11,12 +11,16 @@ use crate::{Code, Result};
 const REMEMBERED_BATCHES: usize = 5;
 const PRODUCERS_MAX: usize = 10_000;
 const EXPIRY_MS: i64 = 24 * 3_600_000;
+/// The offset of a batch whose records were all duplicates.
+const NOT_STORED: i64 = -1;
 
 pub(super) enum Verdict {
     Append,
     /// Append, although so many of the producer's earlier records were lost.
     AppendAfterLoss(i32),
     Repeated(Stored),
+    /// A repeat of a batch that was dropped.
+    Dropped,
 }
 
 #[derive(Clone, Copy)]
@@ -32,6 +36,8 @@ struct State {
     epoch: i16,
     seen_ms: i64,
     may_skip: bool,
+    /// Recovery cannot see dropped batches, so the next sequence number may be ahead without any loss.
+    may_have_dropped: bool,
     batches: VecDeque<Stored>,
 }
 
@@ -47,7 +53,7 @@ impl Producers {
         let mut expected = 0;
         for stored in state.batches.iter().filter(|_| producer.epoch == state.epoch) {
             if (stored.sequence, stored.span.into()) == (producer.sequence, header.span()) {
-                return Ok(Verdict::Repeated(*stored));
+                return Ok(if stored.offset == NOT_STORED { Verdict::Dropped } else { Verdict::Repeated(*stored) });
             }
             expected = stored.sequence.wrapping_add(stored.span) & i32::MAX;
         }
@@ -55,6 +61,7 @@ impl Producers {
         match producer.sequence.wrapping_sub(expected) << 1 >> 1 {
             0 => Ok(Verdict::Append),
             ahead @ 1.. if state.may_skip => Ok(Verdict::AppendAfterLoss(ahead)),
+            1.. if state.may_have_dropped => Ok(Verdict::Append),
             ahead if producer.epoch == state.epoch && i64::from(ahead) + header.span() <= 0 => {
                 Err(Code::DuplicateSequenceNumber.into())
             }
@@ -64,6 +71,15 @@ impl Producers {
     }
 
     pub(super) fn record(&mut self, header: &Header, now_ms: i64) {
+        self.record_at(header.base_offset(), header, now_ms);
+    }
+
+    /// Advances the sequence over a batch of duplicates, which is not written.
+    pub(super) fn record_dropped(&mut self, header: &Header, now_ms: i64) {
+        self.record_at(NOT_STORED, header, now_ms);
+    }
+
+    fn record_at(&mut self, offset: i64, header: &Header, now_ms: i64) {
         let producer = header.producer();
         if header.is_control() {
             self.allow_gaps();
@@ -74,11 +90,12 @@ impl Producers {
             } else if state.batches.len() == REMEMBERED_BATCHES {
                 state.batches.pop_front();
             }
-            (state.epoch, state.seen_ms, state.may_skip) = (producer.epoch, now_ms, false);
+            (state.epoch, state.seen_ms) = (producer.epoch, now_ms);
+            (state.may_skip, state.may_have_dropped) = (false, false);
             state.batches.push_back(Stored {
                 sequence: producer.sequence,
                 span: header.span() as i32,
-                offset: header.base_offset(),
+                offset,
                 time_ms: header.append_time_ms().unwrap_or(-1),
             });
         }
@@ -89,7 +106,8 @@ impl Producers {
     pub(super) fn expect_retry(&mut self, header: &Header, now_ms: i64) {
         if header.producer().id >= 0 {
             let state = self.state_of(header, now_ms);
-            if state.batches.is_empty() || std::mem::take(&mut state.may_skip) {
+            let may_be_ahead = std::mem::take(&mut state.may_skip) | std::mem::take(&mut state.may_have_dropped);
+            if state.batches.is_empty() || may_be_ahead {
                 state.epoch = header.producer().epoch;
                 state.batches =
                     [Stored { sequence: header.producer().sequence, span: 0, offset: -1, time_ms: -1 }].into();
@@ -113,6 +131,11 @@ impl Producers {
         self.0.values_mut().for_each(|state| state.may_skip = true);
     }
 
+    /// For the recovery of a partition that drops duplicates.
+    pub(super) fn allow_dropped(&mut self) {
+        self.0.values_mut().for_each(|state| state.may_have_dropped = true);
+    }
+
     pub(super) fn expire(&mut self, now_ms: i64) {
         self.0.retain(|_, state| now_ms - state.seen_ms < EXPIRY_MS);
     }
@@ -133,7 +156,13 @@ impl Producers {
         let states = reader.array(|r| {
             Some((
                 r.i64()?,
-                State { epoch: r.i16()?, seen_ms: r.i64()?, may_skip: r.bool()?, batches: r.array(stored)?.into() },
+                State {
+                    epoch: r.i16()?,
+                    seen_ms: r.i64()?,
+                    may_skip: r.bool()?,
+                    may_have_dropped: false,
+                    batches: r.array(stored)?.into(),
+                },
             ))
         })?;
         Some(Self(states.into_iter().collect()))

@@ -102,6 +102,9 @@ pub(super) fn recover(context: Arc<Context>, disk: Arc<dyn Disk>, config: TopicC
         file.sync()?;
     }
     disk.sync()?;
+    if config.dedup_entries > 0 {
+        recovery.producers.allow_dropped();
+    }
     let mut store = Store {
         producers: recovery.producers,
         start: start.max(bases[0]),

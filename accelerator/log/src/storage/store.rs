@@ -124,6 +124,10 @@ impl Store {
                     time_ms: stored.time_ms,
                 });
             }
+            Verdict::Dropped => {
+                monitor.batches_repeated.add(1);
+                return Ok(self.nothing_appended());
+            }
             Verdict::AppendAfterLoss(count) => {
                 monitor.records_lost.add(count as u64);
                 monitor.report(
@@ -141,8 +145,10 @@ impl Store {
         let dropped = header.count() as usize - kept.count();
         let appended = if dropped == 0 && keeps_codec {
             self.stamp_and_write(batch, newest_ms, now_ms)?
-        } else if kept.count() == 0 && header.producer().id < 0 {
-            Appended { offset: self.end(), end: self.end(), time_ms: -1 }
+        } else if kept.count() == 0 {
+            // A batch without records would crash kafka-go's readers, and make KafkaJS fetch it for ever.
+            self.producers.record_dropped(&header, now_ms);
+            self.nothing_appended()
         } else {
             let bytes = kept.build(compression, header.producer())?;
             let rebuilt = Batch::parse(&bytes).ok_or(Code::MessageTooLarge)?;
@@ -153,6 +159,11 @@ impl Store {
         }
         self.context.monitor.records_deduplicated.add(dropped as u64);
         Ok(appended)
+    }
+
+    /// The acknowledgement of duplicates waits for the commit of their originals.
+    fn nothing_appended(&self) -> Appended {
+        Appended { offset: self.end(), end: self.end(), time_ms: -1 }
     }
 
     fn stamp_and_write(&mut self, mut batch: Batch<'_>, newest_ms: i64, now_ms: i64) -> Result<Appended> {

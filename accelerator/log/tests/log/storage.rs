@@ -103,12 +103,39 @@ fn a_batch_cannot_overtake_one_that_a_full_disk_refused() {
 
 /// Appends a record for each id, and returns how many were kept.
 fn kept(partition: &Partition, ids: &[u8], now_ms: i64) -> i64 {
+    offsets_taken(partition, ids, Producer::NONE, now_ms).unwrap()
+}
+
+fn offsets_taken(partition: &Partition, ids: &[u8], producer: Producer, now_ms: i64) -> Result<i64, Code> {
     let mut builder = BatchBuilder::default();
     for id in ids.chunks(1) {
         builder.push(&Record { headers: &encode_headers([("relay.id", Some(id))].into_iter()), ..Record::default() });
     }
-    let appended = partition.append(&builder.build(Compression::Lz4, Producer::NONE).unwrap(), now_ms).unwrap();
-    appended.end - appended.offset
+    let appended = partition.append(&builder.build(Compression::Lz4, producer).unwrap(), now_ms);
+    appended.map(|appended| appended.end - appended.offset).map_err(|error| error.code)
+}
+
+#[test]
+fn a_batch_of_duplicates_is_not_stored_and_its_producer_goes_on_after_a_crash() {
+    let (disk, options) = (FaultyDisk::default(), options(&[("relay.dedup.entries", "10")]));
+    let send =
+        |partition: &Partition, ids: &str, sequence| offsets_taken(partition, ids.as_bytes(), producer(sequence), 0);
+    let (_, partition) = open(&disk, &options).unwrap();
+    for (ids, sequence, taken) in [("ab", 0, 2), ("ab", 2, 0), ("ac", 4, 2), ("ab", 2, 0), ("c", 6, 0)] {
+        assert_eq!(send(&partition, ids, sequence), Ok(taken), "{ids} at {sequence}");
+    }
+    assert_eq!(send(&partition, "d", 8), Err(Code::OutOfOrderSequenceNumber));
+
+    let (_, partition) = open(&disk, &options).unwrap();
+    disk.set_full(true);
+    assert_eq!(send(&partition, "d", 7), Err(Code::Storage));
+    disk.set_full(false);
+    assert_eq!(send(&partition, "e", 8), Err(Code::OutOfOrderSequenceNumber));
+
+    let (log, partition) = open(&disk, &options).unwrap();
+    assert_eq!(send(&partition, "d", 7), Ok(1));
+    assert_eq!(send(&partition, "f", 9), Err(Code::OutOfOrderSequenceNumber));
+    assert!(log.monitor().take_events().iter().all(|(event, _)| *event != "records_lost"));
 }
 
 #[test]

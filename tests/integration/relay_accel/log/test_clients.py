@@ -113,7 +113,7 @@ def test_a_consumer_steps_over_duplicates_and_damage(log, server, tmp_path):
         assert producer.flush(60) == 0
     (segment,) = tmp_path.glob("log/t-0/*.log")
     segment.write_bytes(segment.read_bytes().replace(b"broken", b"BROKEN"))
-    assert read(server, 2) == [(0, b"first"), (3, b"last")]
+    assert read(server, 2) == [(0, b"first"), (2, b"last")]
 
 
 def test_shards_are_pinned(log):
