@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple, Protocol
 from uuid import UUID
 
@@ -64,6 +64,11 @@ class Backend(Protocol):
         self, positions: Sequence[tuple[TopicPartition, int]], bytes_max: int, timeout: float
     ) -> tuple[int, Records] | None:
         """Return the index and the records of the first position that has any. May give up before the timeout."""
+
+    def fetch_each(
+        self, positions: Sequence[tuple[TopicPartition, int]], bytes_max: int, timeout: float
+    ) -> Iterator[tuple[int, Records]]:
+        """Like :meth:`fetch`, but go on with the later positions whose records came in the same answer."""
 
     def find_time(self, topic: str, partition: int, time_ms: int) -> int | None:
         """Return the offset of the first record at or after a time."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from os import PathLike
 from typing import Literal, Self
@@ -186,6 +186,13 @@ class Log:
             )
         return found
 
+    def fetch_each(
+        self, positions: Sequence[tuple[TopicPartition, int]], bytes_max: int, timeout: float
+    ) -> Iterator[tuple[int, Records]]:
+        """See :meth:`Backend.fetch_each`."""
+        if found := self.fetch(positions, bytes_max, timeout):
+            yield found
+
     def find_time(self, topic: str, partition: int, time_ms: int) -> int | None:
         """See :meth:`Backend.find_time`."""
         return self._handle.find_time(topic, partition, time_ms)
@@ -205,4 +212,5 @@ class Log:
 
     def committed(self, group: str) -> dict[TopicPartition, int]:
         """Return where a group continues."""
-        return dict(self._handle.committed(group))
+        # KafkaJS resets a group by committing -1 or -2, which every client reads as no offset.
+        return {place: offset for place, offset in self._handle.committed(group) if offset >= 0}

@@ -59,6 +59,11 @@ class Subscriber:
         # The partition that was read last is last, so that all get their turn.
         self._positions: dict[TopicPartition, int] = {}
         self._place, self._records, self._row = ("", 0), _NOTHING, 0
+        # What remains of the last answer, and the positions that were asked for.
+        self._fetched: Iterator[tuple[int, Records]] = iter(())
+        self._asked: list[tuple[TopicPartition, int]] = []
+        # The positions of the last automatic commit, so that the next one sends only changes.
+        self._auto_committed: dict[TopicPartition, int] = {}
         self._received = self._received_at_commit = 0
         self._refresh_s = self._committed_s = monotonic()
         self._is_closed = False
@@ -188,10 +193,12 @@ class Subscriber:
         return rows
 
     def _fetch(self, timeout: float) -> bool:
-        positions = list(self._positions.items())
-        found = self._log.fetch(positions, _FETCH_BYTES, timeout)
+        if not (found := next(self._fetched, None)):
+            self._asked = list(self._positions.items())
+            self._fetched = self._log.fetch_each(self._asked, _FETCH_BYTES, timeout)
+            found = next(self._fetched, None)
         if found:
-            self._place, self._records, self._row = positions[found[0]][0], found[1], 0
+            self._place, self._records, self._row = self._asked[found[0]][0], found[1], 0
             del self._positions[self._place]
             self._positions[self._place] = self._records.offset(0)
         return found is not None
@@ -202,6 +209,8 @@ class Subscriber:
         else:
             assigned = self._log.poll_group(self._group, self._member, topics)
         places = {(topic, index) for topic, indexes in assigned.items() for index in indexes}
+        if places != self._positions.keys():
+            self._fetched, self._auto_committed = iter(()), {}
         self._positions = {place: offset for place, offset in self._positions.items() if place in places}
         if self._place not in places:
             self._records = _NOTHING
@@ -230,11 +239,14 @@ class Subscriber:
     def _commit_processed(self) -> None:
         if self._auto_commit == "after" and self._received > self._received_at_commit:
             with suppress(BusyError):  # The new owner repeats these messages.
-                self.commit()
+                self._commit(dict(self._positions.items() - self._auto_committed.items()))
+                self._auto_committed = self._positions.copy()
+                self._received_at_commit, self._committed_s = self._received, monotonic()
 
     def _commit(self, offsets: Mapping[TopicPartition, int]) -> None:
         if self._group is None:
             raise invalid("only a subscriber with a group can commit; pass group=")
+        self._auto_committed = {}
         self._log.commit(self._group, offsets, member=self._member)
 
     def _bounds(self, topic: str | None, partition: int | None) -> dict[TopicPartition, tuple[int, int]]:
@@ -257,4 +269,4 @@ class Subscriber:
 
     def _move(self, positions: Mapping[TopicPartition, int]) -> None:
         self._positions.update(positions)
-        self._records = _NOTHING
+        self._records, self._fetched = _NOTHING, iter(())

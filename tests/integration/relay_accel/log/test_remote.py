@@ -145,3 +145,35 @@ def test_the_commands_say_what_to_do_about_a_wrong_topic_or_folder(server, tmp_p
     (tmp_path / "eventlog" / "catalog").mkdir(parents=True)
     outer = run_command(["log", "list", f"--data={tmp_path}"], environment={})
     assert f"use --data {tmp_path}/eventlog" in outer.stderr
+
+
+@pytest.fixture
+def wide(log):
+    log.create_topic("wide", partitions=20)
+    with Publisher(log, "wide") as publisher:
+        for index in range(20):
+            publisher.publish_batch([b"a", b"b"], partition=index)
+
+
+def test_many_partitions_are_read_once_and_only_changed_offsets_are_committed(log, server, wide, monkeypatch):
+    with RemoteLog(server.address) as remote:
+        commit, sizes = remote.commit, []
+
+        def counted(group, offsets, **member):
+            sizes.append(len(offsets))
+            commit(group, offsets, **member)
+
+        monkeypatch.setattr(remote, "commit", counted)
+        with Subscriber(remote, "wide", group="g", auto_commit="after") as subscriber:
+            assert sorted(subscriber.poll_batch(timeout=60).partition for _ in range(20)) == list(range(20))
+    assert log.stats()["bytes_read"] == sum(partition.size for partition in log.topic("wide").partitions)
+    assert (sizes, log.committed("g")) == ([20] + [1] * 19, {("wide", index): 2 for index in range(20)})
+
+
+def test_records_that_were_fetched_ahead_follow_a_seek_and_an_unsubscribe(server, wide):
+    with RemoteLog(server.address) as remote, Subscriber(remote, "wide", "t") as subscriber:
+        subscriber.poll_batch(timeout=60)
+        subscriber.seek(1, topic="wide")
+        assert subscriber.poll_batch(timeout=60).values() == [b"b"]
+        subscriber.unsubscribe("wide")
+        assert subscriber.poll(0) is None

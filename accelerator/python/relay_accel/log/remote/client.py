@@ -6,7 +6,7 @@ import logging
 import math
 import threading
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from os import PathLike
 from typing import Self
@@ -184,9 +184,15 @@ class RemoteLog:
         self, positions: Sequence[tuple[TopicPartition, int]], bytes_max: int, timeout: float
     ) -> tuple[int, Records] | None:
         """See :meth:`Backend.fetch`."""
+        return next(self.fetch_each(positions, bytes_max, timeout), None)
+
+    def fetch_each(
+        self, positions: Sequence[tuple[TopicPartition, int]], bytes_max: int, timeout: float
+    ) -> Iterator[tuple[int, Records]]:
+        """See :meth:`Backend.fetch_each`. A partition's records are decompressed when its turn comes."""
         if not positions:
             time.sleep(timeout)
-            return None
+            return
         rows = [(topic, [(index, offset, bytes_max)]) for (topic, index), offset in positions]
         _, topics = self._call(Api.FETCH, _CONSUMER, math.ceil(timeout * 1000), 1, bytes_max, 0, rows, wait=timeout)
         answers = {(topic, index): (code, data) for topic, parts in topics for index, code, *_, data in parts}
@@ -196,8 +202,7 @@ class RemoteLog:
             if data:
                 if not (records := Records(data, offset)):
                     _LOG.warning("%s has no readable records before offset %d", subject, records.next_offset)
-                return number, records
-        return None
+                yield number, records
 
     def find_time(self, topic: str, partition: int, time_ms: int) -> int | None:
         """See :meth:`Backend.find_time`."""
