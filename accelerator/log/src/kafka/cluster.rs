@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::call::OPERATIONS_OMITTED;
 use super::produce::no_transactions;
-use super::{Call, Reply};
+use super::{COORDINATOR, Call, Reply};
 use crate::access::Action;
 use crate::topic::check_name;
 use crate::wire::{Reader, Writer};
@@ -69,10 +69,12 @@ pub(super) fn find_coordinator(call: &mut Call<'_>, v: i16, r: &mut Reader<'_>, 
     w.throttle_time(v >= 1);
     if v >= 4 {
         return w
-            .structs(keys, |w, key| call.write_node(w.string(key), 0).error_code(&result).error_message(&result))
+            .structs(keys, |w, key| {
+                call.write_node(w.string(key), COORDINATOR).error_code(&result).error_message(&result)
+            })
             .reply();
     }
-    call.write_node(w.error_code(&result).when(v >= 1, |w| w.error_message(&result)), 0).reply()
+    call.write_node(w.error_code(&result).when(v >= 1, |w| w.error_message(&result)), COORDINATOR).reply()
 }
 
 pub(super) fn describe(call: &mut Call<'_>, v: i16, r: &mut Reader<'_>, w: &mut Writer) -> Option<Reply> {
@@ -89,9 +91,8 @@ pub(super) fn describe_log_dirs(call: &mut Call<'_>, v: i16, r: &mut Reader<'_>,
     let asked = r.nullable_structs(|r| Some((r.string()?, r.array(Reader::i32)?)))?;
     let asked: Option<std::collections::HashMap<_, _>> = asked.map(|asked| asked.into_iter().collect());
     let (allowed, ports) = (call.require_anywhere(Action::Inspect), &call.broker.ports);
-    let node = ports.iter().position(|port| *port == call.session.local.port());
     let select = |topic: Arc<Topic>| {
-        let is_here = |index: &usize| node.is_none_or(|node| topic.shard_of(*index, ports.len()) == node);
+        let is_here = |index: &usize| topic.shard_of(*index, ports.len()) == call.session.node;
         let is_asked = |index: &usize| {
             asked
                 .as_ref()

@@ -1,11 +1,13 @@
 //! `DescribeGroups`, `ListGroups` and `DeleteGroups`.
 
 use super::call::OPERATIONS_OMITTED;
-use super::{Call, Reply};
+use super::{COORDINATOR, Call, Reply};
 use crate::wire::{Reader, Writer};
 use crate::{Code, GroupDescription};
 
 const GROUP_TYPE: &str = "classic";
+/// The client id of `RemoteLog`, which sends all requests to one shard.
+const OWN_CLIENT: &str = "relay-accel";
 
 pub(super) fn describe(call: &mut Call<'_>, v: i16, r: &mut Reader<'_>, w: &mut Writer) -> Option<Reply> {
     w.throttle_time(v >= 1).structs(r.array(Reader::string)?, |w, id| {
@@ -34,7 +36,9 @@ pub(super) fn list(call: &mut Call<'_>, v: i16, r: &mut Reader<'_>, w: &mut Writ
     let passes = |filter: &[&str], value: &str| {
         filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
     };
-    let ids = call.log.group_ids().into_iter().filter(|id| call.may_use_group(id));
+    // Kafka's clients ask every node and join the answers, some without removing repeats.
+    let has_groups = call.session.node == COORDINATOR || call.client_id == OWN_CLIENT;
+    let ids = call.log.group_ids().into_iter().filter(|id| has_groups && call.may_use_group(id));
     let mut groups: Vec<_> = ids.filter_map(|id| Some((call.log.describe_group(&id, call.now_ms).ok()?, id))).collect();
     groups.retain(|(group, _)| passes(&states, &group.state) && passes(&types, GROUP_TYPE));
     w.throttle_time(v >= 1).i16(0).structs(groups, |w, (group, id)| {

@@ -31,6 +31,8 @@ use crate::access::Users;
 use crate::wire::Reader;
 use crate::{Code, Log, Partition, Result, random_id};
 
+/// The node that coordinates all groups.
+const COORDINATOR: usize = 0;
 const LOGIN_BYTES_MAX: usize = 8 << 10;
 /// For requests that carry no records.
 const CONTROL_BYTES_MAX: usize = 4 << 20;
@@ -53,6 +55,8 @@ pub struct Broker {
 pub struct Session {
     pub(crate) local: SocketAddr,
     pub(crate) peer: SocketAddr,
+    /// The shard that accepted the connection.
+    pub(crate) node: usize,
     login: Login,
     /// How much of the last request was record batches.
     pub(crate) record_bytes: usize,
@@ -63,7 +67,7 @@ pub struct Session {
 impl Session {
     /// A new connection.
     pub fn new(local: SocketAddr, peer: SocketAddr) -> Self {
-        Self { local, peer, login: Login::Anonymous, record_bytes: 0, written: Vec::new() }
+        Self { local, peer, node: 0, login: Login::Anonymous, record_bytes: 0, written: Vec::new() }
     }
 
     /// Whether the connection must be closed once its responses are sent.

@@ -74,7 +74,8 @@ impl Connection {
     ) -> io::Result<Self> {
         stream.set_nonblocking(true)?;
         stream.set_nodelay(true)?;
-        let session = Session::new(stream.local_addr()?, stream.peer_addr()?);
+        let mut session = Session::new(stream.local_addr()?, stream.peer_addr()?);
+        session.node = shared.ports.iter().position(|port| *port == session.local.port()).unwrap_or_default();
         lock(&shared.peers).insert((session.peer, session.local));
         Ok(Self {
             session,

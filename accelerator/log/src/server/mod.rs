@@ -56,6 +56,8 @@ pub struct ServerOptions {
 struct Shared {
     broker: Arc<Broker>,
     options: ServerOptions,
+    /// The bound port of each shard.
+    ports: Vec<u16>,
     /// Handles the requests that may block.
     admin: Workers,
     peers: Mutex<std::collections::BTreeSet<(SocketAddr, SocketAddr)>>,
@@ -71,7 +73,6 @@ struct ShardHandle {
 /// Serves a log until it is dropped.
 pub struct Server {
     shared: Arc<Shared>,
-    ports: Vec<u16>,
     shards: Vec<ShardHandle>,
 }
 
@@ -118,11 +119,12 @@ impl Server {
         let shared = Arc::new(Shared {
             broker: broker.into(),
             options,
+            ports,
             admin: Workers::start("log-admin", 2)?,
             peers: Mutex::default(),
             is_stopping: false.into(),
         });
-        let mut server = Self { shared: shared.clone(), ports, shards: Vec::new() };
+        let mut server = Self { shared: shared.clone(), shards: Vec::new() };
         for (index, listener) in listeners.into_iter().enumerate() {
             let (wakeups, pool) = (Wakeups::new()?, Pool::new(shared.options.pool_bytes / count));
             let shard = Shard::new(shared.clone(), listener, wakeups.clone(), pool.clone())?;
@@ -142,7 +144,7 @@ impl Server {
 
     /// The port of each shard.
     pub fn ports(&self) -> &[u16] {
-        &self.ports
+        &self.shared.ports
     }
 
     /// See [`Broker::set_users`].

@@ -17,7 +17,7 @@ from tests.support.processes import wait_until
 accelerator()
 from relay_accel import ArgumentError  # noqa: E402
 from relay_accel._log import BatchBuilder  # noqa: E402
-from relay_accel.log import Publisher, ServerOptions, Subscriber  # noqa: E402
+from relay_accel.log import Publisher, RemoteLog, ServerOptions, Subscriber  # noqa: E402
 
 PARTITION_T0 = struct.pack(">ih1sii", 1, 1, b"t", 1, 0)
 FUZZ_SEEDS = Path(__file__).parents[4] / "accelerator/log/tests/requests.hex"
@@ -52,8 +52,8 @@ def fetch(bytes_min=1):
     return frame(1, 4, struct.pack(">iiiib", -1, 300_000, bytes_min, 1, 0) + PARTITION_T0 + struct.pack(">qi", 0, 1))
 
 
-def connect(server):
-    return socket.create_connection(("127.0.0.1", server.ports[0]))
+def connect(server, shard=0):
+    return socket.create_connection(("127.0.0.1", server.ports[shard]))
 
 
 def response(connection):
@@ -204,3 +204,28 @@ def test_pipelined_requests_that_exceed_one_turn_are_handled_without_further_inp
     with connect(server) as connection:
         connection.sendall(produce(batch(bytes(size), compression), acks=0) * count)
         wait_until(lambda: log.topic("t").partitions[0].end == count, what="every record")
+
+
+def test_one_shard_reports_each_group_and_partition_also_behind_a_port_mapping(log):
+    log.create_topic("only-once")
+    log.commit("only-once", {("t", 0): 0})
+    server = log.serve(ServerOptions(port=0, shards="2", advertised_port=1))
+    list_groups, describe_log_dirs = frame(16, 0), frame(35, 0, struct.pack(">i", -1))
+    for request in (list_groups, describe_log_dirs):
+        with connect(server, 0) as first, connect(server, 1) as second:
+            first.sendall(request)
+            second.sendall(request)
+            assert (response(first) + response(second)).count(b"only-once") == 1
+    for port in server.ports:
+        with RemoteLog(f"127.0.0.1:{port}") as remote:
+            assert [group.name for group in remote.groups()] == ["only-once"]
+
+
+def test_a_negative_commit_resets_a_group_for_subscribers_too(log, server):
+    Publisher(log, "t").publish_batch([b"first"])
+    claim = struct.pack(">h1sihq", 1, b"g", -1, 0, -1)
+    with connect(server) as connection:
+        connection.sendall(frame(8, 2, claim + PARTITION_T0 + struct.pack(">qh", -2, 0)))
+        assert response(connection).endswith(b"\0\0")
+    with Subscriber(log, "t", group="g") as subscriber:
+        assert subscriber.poll(60).value == b"first"
