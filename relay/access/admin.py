@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+import re
 import secrets
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from typing import Any, get_args
 
+from pydantic import TypeAdapter, ValidationError
+
 from relay.access.files import write_private
 from relay.access.folder import KeysFolder
 from relay.access.key_file import KeyFile
 from relay.access.passwords import ScramVerifier, token_hash
 from relay.access.permissions import GlobalFlag, Permissions
-from relay.access.table import CLIENT_ROLES, LOCAL, AccessTable, Key, Limits, Role, Token, User
+from relay.access.table import CLIENT_ROLES, LOCAL, AccessTable, Key, Label, Limits, Role, Token, User, UserName
 from relay.errors import SettingsError
 
-__all__ = ["PARTS", "Admin", "describe_user"]
+__all__ = ["PARTS", "Admin", "describe_user", "part_of", "split_key_name"]
 
 _SERVERS = ("gateway", "manager", "reader")
 _PART_KEY = "part"
@@ -47,6 +50,10 @@ class Admin:
         """Create the parts' keys and the user ``root``. The table comes last, so an interrupted run can be repeated."""
         if self.folder.table_path.exists():
             raise SettingsError(f"{self.folder.path} already holds keys; add one with `relay keys add USER/DEVICE`")
+        if not re.fullmatch(r"[\w.-]*|\[[0-9a-fA-F:.]+\]", host, re.ASCII):
+            raise SettingsError(
+                f"expected a host such as relay.example.org or 192.0.2.7, got {host[:100]!r}; leave out scheme and port"
+            )
         root = User(mark=_new_mark(), roles=(*CLIENT_ROLES, Role.ADMIN), password=ScramVerifier.of(root_password))
         users, pairs = {"root": root}, {part: new_pair() for part in PARTS}
         servers = {part: pairs[part][0] for part in _SERVERS}
@@ -69,12 +76,17 @@ class Admin:
 
     def add_key(self, name: str, pair: KeyPair, *, days: int = 0, **fields: object) -> KeyFile:
         """Add the key ``user/device``. A new user is created, with these fields of :class:`User`."""
-        owner, _, device = name.partition("/")
-        if not device:
-            raise SettingsError(f"expected a key name such as alice/laptop, got {name!r}")
+        owner, device = split_key_name(name)
+        password = secrets.token_hex(32) if part_of(name) else ""
         if owner in PARTS and owner != "ingestor" and device != _PART_KEY:
             raise SettingsError(f"the user {owner} is a part of the platform and has its rights; choose another name")
         with self.folder.edit("key_added", who=self._who, detail=_describe(name, fields)) as users:
+            keyless = [part for part in _SERVERS if part in users and not users[part]["keys"]]
+            if keyless and owner not in _SERVERS:
+                raise SettingsError(
+                    f"a key file needs the key of the {keyless[0]}, which is revoked; run: "
+                    f"relay keys add {keyless[0]}/{_PART_KEY}"
+                )
             if owner not in users:
                 users[owner] = _new_user(owner, fields)
             elif fields:
@@ -82,9 +94,12 @@ class Admin:
             if device in users[owner]["keys"]:
                 raise SettingsError(f"the key {name} exists; revoke it first, or choose another device name")
             users[owner]["keys"][device] = {"public": pair[0], "expires": _expiry(days)}
+            if password:
+                users[owner]["password"] = ScramVerifier.of(password)
+                users[owner]["tokens"][device] = {"sha256": token_hash(password), "expires": _expiry(days)}
         table = self.folder.table()
         servers = {n: key.public for n, user in table.users.items() if n in _SERVERS for key in user.keys.values()}
-        return KeyFile(name, *pair, table.users[owner].mark, servers, table.host)
+        return KeyFile(name, *pair, table.users[owner].mark, servers, "" if password else table.host, password)
 
     def add_user(self, name: str, password: str | None, **fields: object) -> None:
         """Create a user without a key."""
@@ -133,10 +148,15 @@ class Admin:
         with self.change(name, "password_changed") as user:
             user["password"] = ScramVerifier.of(password)
 
-    def add_token(self, name: str, label: str, *, days: int = 0) -> str:
-        """Return a new token; only its hash is stored."""
-        token = secrets.token_hex(32)
-        with self.change(name, "token_added", label) as user:
+    def add_token(self, name: str, label: str, *, days: int = 0, new_user: dict[str, object] | None = None) -> str:
+        """Return a new token; only its hash is stored. ``new_user`` holds the fields of a user to create with it."""
+        token, detail = secrets.token_hex(32), _describe(f"{name} {label}", new_user or {})
+        with self.folder.edit("token_added", who=self._who, detail=detail) as users:
+            if new_user is not None:
+                if name in users:
+                    raise SettingsError(f"the user {name} exists; leave out --monitor to give it another token")
+                users[name] = _new_user(name, new_user) | {"tokens": {}}
+            user = _existing(users, name, "user")
             if label in user["tokens"]:
                 raise SettingsError(f"the token {name}/{label} exists; revoke it first, or choose another name")
             user["tokens"][label] = {"sha256": token_hash(token), "expires": _expiry(days)}
@@ -151,6 +171,9 @@ class Admin:
                 _existing({one: kind for kind in kinds for one in user[kind]}, label, "key or token")
                 for kind in kinds:
                     user[kind].pop(label, None)
+                if part_of(name):
+                    # The part's key file holds it, and it opens the event log.
+                    user["password"] = None
             elif owner in ("root", *PARTS):
                 raise SettingsError(f"the user {owner} is built in; revoke single keys with {owner}/NAME")
             else:
@@ -179,12 +202,36 @@ def describe_user(name: str, user: User) -> dict[str, Any]:
     return {"name": name, **shown, "has_password": user.password is not None}
 
 
+def split_key_name(name: str) -> tuple[str, str]:
+    """Return the user and the device of a valid key name."""
+    owner, _, device = name.partition("/")
+    if not device:
+        raise SettingsError(f"expected a key name such as alice/laptop, got {name[:100]!r}")
+    try:
+        return TypeAdapter(tuple[UserName, Label]).validate_python((owner, device))
+    except ValidationError as error:
+        raise SettingsError(error.errors()[0]["msg"].removeprefix("Value error, ")) from None
+
+
+def part_of(name: str) -> str:
+    """Return the part of the platform whose own key this names; empty for any other key."""
+    owner, _, device = name.partition("/")
+    return owner if owner in PARTS and device == _PART_KEY else ""
+
+
 def _place_of(user: dict[str, Any], right: str, stream: str, topic: str) -> tuple[dict[str, Any], str]:
     if stream and topic:
         raise SettingsError("expected either a stream or a topic, got both")
     if stream or topic:
         return user["permissions"]["streams" if stream else "topics"], stream or topic
-    return (user["permissions"], "server") if right in get_args(GlobalFlag) else (user, "roles")
+    if right in tuple(Role):
+        return user, "roles"
+    if right not in (flags := get_args(GlobalFlag)):
+        raise SettingsError(
+            f"expected a role ({', '.join(Role)}) or a permission flag ({', '.join(flags)}), got {right[:60]!r}; "
+            "other flags need --stream or --topic"
+        )
+    return user["permissions"], "server"
 
 
 def _new_mark() -> str:

@@ -17,7 +17,7 @@ import click
 from rich.markup import escape
 from rich.table import Table
 
-from relay.access.admin import PARTS, Admin, describe_user
+from relay.access.admin import PARTS, Admin, describe_user, part_of, split_key_name
 from relay.access.files import write_private
 from relay.access.folder import KeysFolder
 from relay.access.key_file import default_key_path
@@ -89,17 +89,19 @@ def init(admin: Admin, host: str, password_file: Path | None, *, if_missing: boo
 def add(admin: Admin, /, name: str, days: int, output: Path | None, public: str | None, **rights: str | None) -> None:
     """Add a key, and its user if that is new, and write the key file. `--output -` prints it."""
     pair = (public, "") if public else new_key_pair()
-    path = None if public or output == Path("-") else _new_path(name, output)
-    key = admin.add_key(name, pair, days=days, **_lists(rights))
-    if path is None:
-        click.echo(key.text(), nl=False)
+    if public or output == Path("-"):
+        click.echo(admin.add_key(name, pair, days=days, **_lists(rights)).text(), nl=False)
         return
+    part = part_of(name)
+    path = admin.folder.part_key_path(part) if part and not output else _new_path(name, output)
+    key = admin.add_key(name, pair, days=days, **_lists(rights))
     try:
         key.write(path)
     except OSError:
-        admin.revoke(name, kinds=("keys",))
+        admin.revoke(name, kinds=("keys", "tokens") if part else ("keys",))
         raise
-    click.echo(f"Wrote {path}. Its owner saves it as ~/.config/market-relay/client.key, with mode 600.")
+    advice = "Its owner saves it as ~/.config/market-relay/client.key, with mode 600"
+    click.echo(f"Wrote {path}. {f'The {part} reads it at its next start' if part else advice}.")
 
 
 @command.command()
@@ -107,6 +109,7 @@ def add(admin: Admin, /, name: str, days: int, output: Path | None, public: str 
 @_OUTPUT
 def request(name: str, output: Path | None) -> None:
     """On the user's machine: create a key whose secret never leaves it."""
+    split_key_name(name)
     (public, secret), path = new_key_pair(), _new_path(name, output)
     write_private(path, f'secret = "{secret}"\n')
     click.echo(f"Ask an operator to run this, and append its output to {path}:", err=True)
@@ -168,6 +171,8 @@ def allow(admin: Admin, /, user: str, rights: tuple[str, ...], stream: str, topi
     if not (rights or fields):
         raise SettingsError(f"expected --tickers, --recipients, a permission flag or a role: {', '.join(Role)}")
     admin.grant(user, _split(",".join(rights)), stream=stream, topic=topic, fields=fields)
+    for unknown in sorted(set(_split(lists["recipients"] or "")) - admin.folder.table().users.keys()):
+        click.echo(f"warning: there is no user {unknown!r} yet; `relay keys list` shows them", err=True)
 
 
 @command.command()
@@ -219,9 +224,8 @@ def password(admin: Admin, user: str, *, create: bool) -> None:
 def token(admin: Admin, name: str, days: int, *, monitor: bool) -> None:
     """Print a new personal access token, for HTTP and the log server."""
     user, _, label = name.partition("/")
-    if monitor:
-        admin.add_user(user, None, roles=(), permissions={"server": ["read_servers"]})
-    click.echo(admin.add_token(user, label or "token", days=days))
+    fields: dict[str, object] = {"roles": (), "permissions": {"server": ["read_servers"]}}
+    click.echo(admin.add_token(user, label or "token", days=days, new_user=fields if monitor else None))
 
 
 @command.command()
@@ -247,9 +251,12 @@ def _lists(options: dict[str, str | None]) -> dict[str, object]:
 
 
 def _new_path(name: str, output: Path | None) -> Path:
-    path = output or Path(f"{name.replace('/', '-')}.key")
+    path = output or Path("{}-{}.key".format(*split_key_name(name)))
     if path.exists():
         raise SettingsError(f"{path} exists; move it away, or name another file with --output")
+    # Tried before the table changes, or a second attempt would meet the user that the first one created.
+    write_private(path, "")
+    path.unlink()
     return path
 
 

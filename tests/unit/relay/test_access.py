@@ -106,11 +106,48 @@ def test_a_wrong_command_changes_nothing(run, folder):
         "deny root ingest",
         "allow root manage_users --topic t",
         "token nobody",
+        "token prometheus/BAD --monitor",
+        "token root --monitor",
+        "request Alice/laptop",
+        "request alice --output alice.key",
+        "--data other init --host https://relay.example.org",
+        "--data other init --host relay.example.org:5559",
     ):
         with pytest.raises(SettingsError):
             run(line)
+    with pytest.raises(OSError, match=r"access\.toml"):
+        run(f"add alice/x --roles read --output {folder.table_path}/x.key")
     assert folder.table_path.read_bytes() == before
-    assert not list(Path().glob("*.key"))
+    assert not [*Path().glob("*.key"), *Path().glob("other")]
+
+
+def test_a_misspelled_right_is_answered_with_the_roles_and_the_flags(run):
+    with pytest.raises(SettingsError, match=r"subscribe.*poll_messages.*'poll_mesages'"):
+        run("allow root poll_mesages")
+
+
+def test_a_parts_key_is_replaced_together_with_its_password(run, folder):
+    def logins(key):
+        table, now_ns = KeysFolder(folder.path).table(), time.time_ns()
+        found = table.by_key(key.public, now_ns), table.by_token(key.password, now_ns)
+        return [bool(caller) for caller in (*found, table.by_password("ingestor", key.password))]
+
+    old = KeyFile.read(folder.part_key_path("ingestor"))
+    run("revoke ingestor/part")
+    assert logins(old) == [False] * 3
+    run("add ingestor/part")
+    new = KeyFile.read(folder.part_key_path("ingestor"))
+    assert (logins(old), logins(new)) == ([False] * 3, [True] * 3)
+    assert (new.mark, new.servers, new.host) == (old.mark, old.servers, old.host)
+
+
+def test_no_key_file_is_written_without_the_servers_keys(run):
+    run("revoke gateway/part")
+    with pytest.raises(SettingsError, match="relay keys add gateway/part"):
+        run("add alice/laptop")
+    run("add gateway/part")
+    run("add alice/laptop")
+    assert KeyFile.read(Path("alice-laptop.key")).servers.keys() == {"gateway", "manager", "reader"}
 
 
 def test_concurrent_changes_are_kept_and_tokens_are_bounded_and_cleaned(tmp_path):
@@ -212,7 +249,7 @@ def test_a_ticker_pattern_that_cannot_match_gets_a_warning(run, line):
 
 @pytest.mark.parametrize("line", ["add al/pc", "add alice/PC", "token root/-", "allow root --recipients al"])
 def test_an_invalid_name_is_explained_in_words(run, line):
-    with pytest.raises(SettingsError, match=r": expected a .* name of [13] to 50 .*, found '.+'; choose another"):
+    with pytest.raises(SettingsError, match=r"(^|: )expected a .* name of [13] to 50 .*, found '.+'; choose another"):
         run(line)
 
 
