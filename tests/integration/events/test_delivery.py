@@ -116,6 +116,12 @@ def test_an_outbox_file_outlives_an_outage_and_one_in_memory_reports_its_loss(wo
     assert waiting(world, "late") == [1]
 
 
+def test_an_outbox_may_be_named_from_the_home_folder(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    Outbox("~/outbox.db").close()
+    assert (tmp_path / "outbox.db").exists()
+
+
 def test_an_outbox_file_serves_another_user_only_when_it_is_empty(world, tmp_path):
     down, path = ClientSettings(request_port=free_port(), subscribe_port=free_port()), tmp_path / "outbox"
     first = UserEvents(user="former", outbox=path, settings=down)

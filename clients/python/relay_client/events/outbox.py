@@ -20,7 +20,8 @@ class Outbox:
     """SQLite, synced at each change; in memory without a path. The caller serializes access."""
 
     def __init__(self, path: str | Path | None, *, events_max: int = 100_000, bytes_max: int = 256_000_000) -> None:
-        self._path, self._events_max, self._bytes_max = path or ":memory:", events_max, bytes_max
+        self._path = Path(path).expanduser() if path else ":memory:"
+        self._events_max, self._bytes_max = events_max, bytes_max
         with self._errors():
             self._db = sqlite3.connect(self._path, timeout=1.0, check_same_thread=False)
             try:
