@@ -15,6 +15,7 @@ from relay.eventlog import TRIGGER_TOPIC
 from relay.manager.control_publisher import ControlPublisher
 from relay.manager.engine.broker import Broker
 from relay.manager.engine.commands import Command, EndJob, PublishOutcome, SendReply
+from relay.manager.engine.demand import PeriodGrace
 from relay.manager.engine.driver_leases import DriverLeases
 from relay.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
 from relay.manager.engine.jobs import JobTable
@@ -99,6 +100,7 @@ class ManagerService:
         prefix = settings.topic_prefix
         self._log_watch = LogWatch(pool, topic_prefix=prefix)
         self._control = ControlPublisher(pool, topic_prefix=prefix, term=self._term)
+        self._periods = PeriodGrace(settings.realtime_stop_seconds * NANOSECONDS)
         self._replays = ReplayService(pool, topic_prefix=prefix)
         statistics = StatisticsReader(
             pool, topic_prefix=prefix, found=lambda found, now_ns: self._statistics.found(found, now_ns=now_ns)
@@ -233,7 +235,7 @@ class ManagerService:
         """Publish to new listeners what is unpublished or may have been missed lately; take over live demand."""
         topics = self._publisher.read_subscriptions()
         if topics:
-            self._control.set_periods(self._publisher.periods)
+            self._control.set_periods(self._periods.wanted(self._publisher.periods, now_ns))
         if self._publisher.take_demand_change() | self._triggers.take_demand_change():
             self._execute(self._realtime.demand(self._demand(), now_ns=now_ns), now_ns=now_ns)
         if not any(topic.startswith((b"RESPONSE:", b"HISTORY_READY:")) for topic in topics):
@@ -313,7 +315,7 @@ class ManagerService:
             self._execute(self._symbols.tick(served, now_ns=now_ns), now_ns=now_ns)
             self._publisher.heartbeat(now_ns=now_ns)
             self._publisher.invalidate_demand()
-            self._control.set_periods(self._publisher.periods)
+            self._control.set_periods(self._periods.wanted(self._publisher.periods, now_ns))
             self._report_refused(self._publisher.periods_refused)
             for ticker in self._realtime.unserved():
                 self._publisher.heartbeat_down(ticker, reason=self._realtime.failure_of(ticker), now_ns=now_ns)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from itertools import islice
 
 from relay.errors import PeerError
 from relay.protocol.periods import WANTED_PERIODS_MAX
 from relay.protocol.topics import MarketTopic, parse_market_topic
 
-__all__ = ["DemandTracker"]
+__all__ = ["DemandTracker", "PeriodGrace"]
 
 _WANTED_KINDS = frozenset({"tick", "ohlc", "gap"})
 
@@ -64,6 +65,29 @@ class DemandTracker:
                 if not self._periods[ticker]:
                     del self._periods[ticker]
         return before != (ticker in self._topics)
+
+
+class PeriodGrace:
+    """Keeps periods wanted for a while after their subscribers have gone.
+
+    A gateway that restarts takes all subscriptions with it, and a bar that was not made meanwhile cannot be replayed.
+    """
+
+    def __init__(self, grace_ns: int, *, periods_max: int = WANTED_PERIODS_MAX) -> None:
+        self._grace_ns, self._periods_max = grace_ns, periods_max
+        self._seen_ns: dict[str, dict[int, int]] = {}
+
+    def wanted(self, subscribed: Mapping[str, frozenset[int]], now_ns: int) -> dict[str, frozenset[int]]:
+        """Return the subscribed periods and, as far as the bound leaves room, the recently subscribed ones."""
+        before, self._seen_ns = self._seen_ns, {}
+        for ticker in before.keys() | subscribed.keys():
+            seen = dict.fromkeys(subscribed.get(ticker, ()), now_ns)
+            for period_seconds, seen_ns in before.get(ticker, {}).items():
+                if abs(now_ns - seen_ns) < self._grace_ns and len(seen) < self._periods_max:
+                    seen.setdefault(period_seconds, seen_ns)
+            if seen:
+                self._seen_ns[ticker] = seen
+        return {ticker: frozenset(seen) for ticker, seen in self._seen_ns.items()}
 
 
 def _parsed(topic: bytes) -> MarketTopic | None:

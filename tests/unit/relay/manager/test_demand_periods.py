@@ -9,7 +9,7 @@ from relay.eventlog import CONTROL_TOPIC, LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.eventlog.port import RECORD_BYTES_MAX
 from relay.manager.control_publisher import ControlPublisher
-from relay.manager.engine.demand import DemandTracker
+from relay.manager.engine.demand import DemandTracker, PeriodGrace
 from relay.protocol.envelope import decode_record
 from relay.protocol.periods import PERIOD_SECONDS_MAX, WANTED_PERIODS_MAX
 from relay.protocol.tickers import TICKER_BYTES_MAX
@@ -28,6 +28,13 @@ def test_periods_are_those_of_exact_bar_topics_while_they_are_held() -> None:
     table.changed(f"{BTC}|ohlc:60".encode(), on=False)
     assert table.periods == {}
     assert table.tickers == {BTC, ETH}
+
+
+def test_a_period_outlasts_a_restart_of_the_gateway_but_takes_no_room_from_a_subscribed_one() -> None:
+    grace = PeriodGrace(60, periods_max=2)
+    assert grace.wanted({BTC: frozenset({5}), ETH: frozenset({5})}, 0) == {BTC: {5}, ETH: {5}}
+    assert grace.wanted({ETH: frozenset({7, 9})}, 59) == {BTC: {5}, ETH: {7, 9}}
+    assert grace.wanted({}, 60) == {ETH: {7, 9}}
 
 
 def test_over_the_bound_the_earliest_periods_stay_and_the_next_comes_when_one_ends() -> None:
