@@ -52,6 +52,19 @@ def test_messages_and_arrow_batches_come_back_unchanged(log, topic):
     assert table["value"].to_pylist() == values
 
 
+@pytest.mark.parametrize("options", [{}, {"group": "again", "auto_commit": "after"}])
+def test_a_topic_that_was_created_again_is_read_from_its_beginning(log, topic, options, monkeypatch):
+    monkeypatch.setattr("relay_accel.log.subscriber._REFRESH_S", 0)
+    log.create_topic(topic)
+    Publisher(log, topic).publish_batch(VALUES[:5])
+    with Subscriber(log, topic, **options) as subscriber:
+        assert len(subscriber.poll_batch(timeout=600)) == 5
+        log.delete_topic(topic)
+        log.create_topic(topic)
+        Publisher(log, topic).publish_batch(VALUES[10:])
+        assert [message.value for message in subscriber.poll_batch(timeout=600)] == VALUES[10:]
+
+
 def test_seeking_by_offset_and_time(log, topic):
     log.create_topic(topic)
     with Publisher(log, topic, batch_bytes=400) as publisher:

@@ -166,6 +166,10 @@ class Log:
         """See :meth:`Backend.partition_count`."""
         return len(self.segments(topic))
 
+    def topic_id(self, topic: str) -> UUID:
+        """See :meth:`Backend.topic_id`."""
+        return UUID(int=self._handle.topic(topic)[0])
+
     def append(self, topic: str, partition: int, batch: BatchBuilder, compression: str) -> tuple[int, int]:
         """See :meth:`Backend.append`."""
         return self._handle.append(topic, partition, batch, compression)

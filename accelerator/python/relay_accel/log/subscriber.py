@@ -27,6 +27,7 @@ class Subscriber:
 
     Members of a group share the partitions and continue from the group's committed offsets. A partition moves to
     another member only during a poll, so commit before polling again. A member that does not poll for 30 s is dropped.
+    A topic that is deleted and created again between two polls is read from its beginning.
 
     Args:
         log: where the topics are.
@@ -56,6 +57,7 @@ class Subscriber:
         self._log, self._group, self._member, self._start = log, group, uuid.uuid4().hex, start
         self._auto_commit, self._commit_every, self._commit_interval = auto_commit, commit_every, commit_interval
         self._topics: list[str] = []
+        self._topic_ids: dict[str, uuid.UUID] = {}
         # The partition that was read last is last, so that all get their turn.
         self._positions: dict[TopicPartition, int] = {}
         self._place, self._records, self._row = ("", 0), _NOTHING, 0
@@ -173,6 +175,9 @@ class Subscriber:
         now_s = monotonic()
         deadline_s = math.inf if timeout is None else now_s + timeout
         while True:
+            if now_s >= self._refresh_s:
+                # Before the commit, which would store the old topic's offsets for the new one.
+                self._rewind_recreated()
             if self._auto_commit == "after" and self._is_commit_due(now_s):
                 self._commit_processed()
             if now_s >= self._refresh_s:
@@ -203,7 +208,15 @@ class Subscriber:
             self._positions[self._place] = self._records.offset(0)
         return found is not None
 
+    def _rewind_recreated(self) -> None:
+        for topic, known in self._topic_ids.items():
+            if (current := self._log.topic_id(topic)) != known:
+                self._topic_ids[topic], count = current, self._log.partition_count(topic)
+                self._positions = {(t, n): at for (t, n), at in self._positions.items() if t != topic or n < count}
+                self._move({place: 0 for place in self._positions if place[0] == topic})
+
     def _refresh(self, topics: list[str]) -> None:
+        topic_ids = {topic: self._topic_ids.get(topic) or self._log.topic_id(topic) for topic in topics}
         if self._group is None:
             assigned = {topic: list(range(self._log.partition_count(topic))) for topic in topics}
         else:
@@ -228,7 +241,7 @@ class Subscriber:
                 # Without a commit, the next owner would start at a later end and miss what lies between.
                 with suppress(BusyError):
                     self._commit({place: self._positions[place] for place in added if place not in committed})
-        self._topics, self._refresh_s = topics, monotonic() + _REFRESH_S
+        self._topics, self._topic_ids, self._refresh_s = topics, topic_ids, monotonic() + _REFRESH_S
 
     def _is_commit_due(self, now_s: float) -> bool:
         return (

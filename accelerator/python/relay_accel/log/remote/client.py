@@ -161,6 +161,10 @@ class RemoteLog:
         """See :meth:`Backend.partition_count`."""
         return self._metadata(topic)[1]
 
+    def topic_id(self, topic: str) -> UUID:
+        """See :meth:`Backend.topic_id`."""
+        return self._metadata(topic)[0]
+
     def append(self, topic: str, partition: int, batch: BatchBuilder, compression: str) -> tuple[int, int]:
         """See :meth:`Backend.append`. The server recognises a batch that is repeated after a reconnect."""
         subject = f"partition {partition} of {topic}"
