@@ -190,3 +190,31 @@ def test_closing_before_a_paused_reader_has_room_is_a_loss_and_ends_its_loop():
             subscription.get(timeout=60)
         with pytest.raises(EOFError):
             subscription.get(timeout=60)
+
+
+def test_an_async_iterator_continues_after_a_timeout_and_after_a_loss():
+    async def main():
+        async with net.Subscription(ANY, message_length_max=2000) as subscription:
+            messages = aiter(subscription)
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(anext(messages), 0.001)
+            async with net.Publication(subscription.address) as publication:
+                for message in (b"before", bytes(9000), b"after"):
+                    await publication.put_async(message)
+            assert await anext(messages) == b"before"
+            with pytest.raises(net.LossError):
+                await anext(messages)
+            assert [message async for message in messages] == [b"after"]
+
+    asyncio.run(main())
+
+
+def test_two_threads_may_close_a_publication_that_lingers():
+    with net.Subscription(ANY, background=False) as paused, ThreadPoolExecutor() as pool:
+        publication = net.Publication(paused.address, linger=600, receiver_timeout=600)
+        wait_until(lambda: paused.turn() is None or publication.wait(0), what="the receiver")
+        publication.put(b"unread")
+        lingering = pool.submit(publication.close)
+        wait_until(lambda: publication.offer(b"") == accel.Outcome.CLOSED, what="the end of the stream")
+        super(net.Publication, publication).close()  # what a close that started earlier does when its time is up
+        lingering.result()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import queue
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Literal, NamedTuple, Self
 
 from relay_accel._native import Receiver
@@ -160,7 +161,7 @@ class Publication(UdpEndpoint):
     def close(self) -> None:
         """End the stream, wait up to ``linger`` for receivers to get the rest, and close the socket."""
         try:
-            if not self.closed:
+            with suppress(RuntimeError):  # closed already, or by another thread while this one lingers
                 self._handle.end(self._linger)
         finally:
             super().close()
