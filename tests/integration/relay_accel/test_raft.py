@@ -261,3 +261,42 @@ def test_ten_thousand_seeds_and_clusters_mixed_with_raft_rs(crate):
     command = [shutil.which("cargo"), "test", "--release", "--locked"]
     done = subprocess.run(command, cwd=ROOT / "accelerator" / crate, env=os.environ | {"SIM_SCALE": "20"}, check=False)
     assert done.returncode == 0
+
+
+def test_a_restarted_node_is_ready_only_with_its_earlier_commands(nodes):
+    for count in range(4):
+        with nodes.start(0, join=[], election_timeout=0.03) as node:
+            assert nodes.machines[0].text == b"x" * count
+            node.propose(b"x")
+
+
+def test_a_forked_child_that_leaves_the_block_does_not_close_the_node(tmp_path):
+    code = f"""
+import os
+from relay_accel.raft import Node
+class Machine:
+    apply = restore = snapshot = bytes
+with Node(Machine(), {str(tmp_path)!r}, "127.0.0.1:{free_port()}", bootstrap=True) as node:
+    node.wait_ready(60)
+    if os.fork() == 0:
+        raise SystemExit
+    assert os.wait()[1] == 0
+    assert node.propose(b"alive") == b"alive"
+"""
+    subprocess.run([sys.executable, "-c", code], check=True)
+
+
+@pytest.mark.parametrize(
+    ("options", "text"),
+    [
+        ({"election_timeout": 150}, "election_timeout of 0.03 to 60 seconds, found 150"),
+        ({"election_timeout": float("nan")}, "election_timeout"),
+        ({"snapshot_every": 0}, "snapshot_every"),
+        ({"secret": "s" * 16}, "the secret to be bytes, found str"),
+        ({"join": [], "bootstrap": False}, "holds no node yet"),
+    ],
+)
+def test_a_bad_argument_is_named(nodes, options, text):
+    (nodes.folder / "0" / "lost+found").mkdir(parents=True)
+    with pytest.raises((accel.ArgumentError, TypeError), match=text):
+        nodes.start(0, **options)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import logging
+import os
 import select
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
-from os import PathLike
 from pathlib import Path
 from typing import Any, Generic, Protocol, Self, TypeVar
 
@@ -68,7 +68,7 @@ class Node(Generic[T]):
     def __init__(
         self,
         machine: StateMachine[T],
-        folder: str | PathLike[str],
+        folder: str | os.PathLike[str],
         address: str,
         *,
         join: Sequence[str] = (),
@@ -82,19 +82,24 @@ class Node(Generic[T]):
     ) -> None:
         if stall_timeout is not None and not 2 * _POLL_S <= stall_timeout <= _STALL_S_MAX:
             raise invalid(f"expected a stall_timeout of {2 * _POLL_S} to {_STALL_S_MAX} s, found {stall_timeout}")
+        if not 0.03 <= election_timeout <= 60:
+            raise invalid(f"expected an election_timeout of 0.03 to 60 seconds, found {election_timeout}")
+        if not 1 <= snapshot_every < 2**64:
+            raise invalid(f"expected a snapshot_every of 1 or more entries, found {snapshot_every}")
+        _check_bytes("the secret to be", secret)
         self._stall_ns = None if stall_timeout is None else int(stall_timeout * 1e9)
         self._machine, self._election_s = machine, election_timeout
-        state, seeds = machine.snapshot() if bootstrap else None, [join] if isinstance(join, str) else list(join)
-        if not (bootstrap or seeds or any(Path(folder).glob("*"))):
+        state, seeds = _snapshot_of(machine) if bootstrap else None, [join] if isinstance(join, str) else list(join)
+        if not (bootstrap or seeds or _holds_node(folder)):
             raise invalid(f"{folder} holds no node yet; pass join=[...], or bootstrap=True to found a cluster")
         self._handle = NodeHandle(
-            folder, address, bind, seeds, state, secret, max(0, int(election_timeout * 1e9)), max(0, snapshot_every)
+            folder, address, bind, seeds, state, secret, int(election_timeout * 1e9), snapshot_every
         )
         self._poller = select.poll()
         self._poller.register(self.fileno(), select.POLLIN)
         self._changed, self._closed = threading.Condition(), threading.Event()
         self._pending: dict[tuple[int, int], Future[Any]] = {}
-        self._applied = 0
+        self._applied, self._applied_term, self._pid = 0, 0, os.getpid()
         self._holder: int | None = None
         self._failure: str | None = None
         self._saver: threading.Thread | None = None
@@ -155,11 +160,13 @@ class Node(Generic[T]):
                 yield ticket[0]
 
     def wait_ready(self, timeout: float | None = 30) -> None:
-        """Wait until this node votes, knows a leader, and has applied what it knows to be committed."""
+        """Wait until this node votes, knows a leader, and has applied everything from before that leader's election."""
 
         def is_ready() -> bool:
             status = self.status()
-            return status.role in ("leader", "follower") and bool(status.leader) and status.applied >= status.commit
+            # The commit index is not stored, so it is too low until the leader has committed an entry of its own term.
+            is_current = self._applied_term == status.term and status.applied >= status.commit
+            return status.role in ("leader", "follower") and bool(status.leader) and is_current
 
         self._wait(is_ready, timeout)
 
@@ -209,10 +216,11 @@ class Node(Generic[T]):
 
     def close(self, *, hand_over: bool = True) -> None:
         """Stop; the node remains a member. A leader first hands over, which spares the others an election timeout."""
-        if self._closed.is_set():
+        if self._closed.is_set() or self._pid != os.getpid():
             return
         self._check_may_wait()
-        with suppress(NotLeaderError, ArgumentError, WedgedError):
+        # RuntimeError: another thread has closed the node meanwhile.
+        with suppress(NotLeaderError, ArgumentError, WedgedError, RuntimeError):
             if hand_over:
                 self.transfer()
         self._closed.set()
@@ -235,7 +243,7 @@ class Node(Generic[T]):
             result = None
             if data is not None:
                 result = (self._machine.restore if is_snapshot else self._machine.apply)(data)
-            self._applied = index
+            self._applied, self._applied_term = index, term
             if not is_snapshot and (future := self._pending.pop((term, index), None)):
                 future.set_result(result)
         if self._stall_ns is not None:
@@ -243,9 +251,7 @@ class Node(Generic[T]):
         leader_term, is_snapshot_due, self._failure = self._handle.state()
         self._abandon(leader_term)
         if is_snapshot_due and not (self._saver and self._saver.is_alive()):
-            state: object = self._machine.snapshot()
-            if not isinstance(state, bytes):
-                raise TypeError(f"expected snapshot() to return bytes, found {type(state).__name__}")
+            state = _snapshot_of(self._machine)
             self._saver = threading.Thread(
                 target=self._save, args=(self._applied, state), name="raft-snapshot", daemon=True
             )
@@ -311,12 +317,12 @@ class Node(Generic[T]):
             logging.getLogger(__name__).exception("the Raft node has stopped")
 
 
-def recover(machine: StateMachine[object], folder: str | PathLike[str]) -> None:
+def recover(machine: StateMachine[object], folder: str | os.PathLike[str]) -> None:
     """Load a stopped node's state without its cluster: the way out when a majority is lost for good.
 
     The whole log is applied, committed or not. Only the last leader is sure to hold every acknowledged command.
     """
-    if not any(Path(folder).glob("*")):
+    if not _holds_node(folder):
         raise invalid(f"expected a node's files in {folder}, found none; check the path")
     snapshot, commands = read_folder(folder)
     if snapshot is None:
@@ -324,3 +330,19 @@ def recover(machine: StateMachine[object], folder: str | PathLike[str]) -> None:
     machine.restore(snapshot)
     for command in commands:
         machine.apply(command)
+
+
+def _holds_node(folder: str | os.PathLike[str]) -> bool:
+    """A new folder need not be empty: a volume of its own has ``lost+found``."""
+    return any(any(Path(folder).glob(name)) for name in ("node", "vote", "wal_*", "snapshot_*"))
+
+
+def _snapshot_of(machine: StateMachine[object]) -> bytes:
+    state = machine.snapshot()
+    _check_bytes("snapshot() to return", state)
+    return state
+
+
+def _check_bytes(what: str, value: object) -> None:
+    if not isinstance(value, bytes):
+        raise TypeError(f"expected {what} bytes, found {type(value).__name__}")
