@@ -17,10 +17,10 @@ from pyspark.errors import PySparkException
 from rich.table import Table
 from rich.text import Text
 
-from relay.errors import PeerError, SettingsError, StorageError
+from relay.errors import PeerError, RetryableError, SettingsError, StorageError
 from relay.eventlog.kafka import KafkaEventLog
 from relay.observability.console import table_console
-from relay.protocol.periods import align_up_ns, parse_period
+from relay.protocol.periods import align_up_ns, format_period, parse_period
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import TIME_NS_MAX
@@ -29,7 +29,7 @@ from relay.tables.catalog_file import FollowedCatalog
 from relay.tables.filters import stored_time
 from relay.tables.schema import TICKS_TABLE
 from spark_jobs.batch.audit import audit
-from spark_jobs.batch.rebuild import rebuild_bars, sole_publisher
+from spark_jobs.batch.rebuild import SolePublisher, rebuild_bars, sole_publisher
 from spark_jobs.batch.selection import BarSelection
 from spark_jobs.runtime.session import open_session
 from spark_jobs.runtime.settings import JobSettings
@@ -37,6 +37,8 @@ from spark_jobs.runtime.settings import JobSettings
 __all__ = ["BatchOptions", "run_batch_job"]
 
 _STATUSES = ("new", "changed", "equal", "unfinished", "open gap", "overflow")
+_STORE_PATIENCE_S = 60
+_Report = Mapping[str, Sequence[Mapping[str, Any]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +60,7 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
 
     Raises:
         SettingsError: an option is wrong, or there are no tables.
+        RetryableError: the history job does not store the bars.
     """
     selected, output = _selected(options), _new_folder(options.output)
     with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors("opening market.ticks"):
@@ -71,18 +74,39 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
             )
             store = opened.enter_context(sole_publisher(settings, log))
         session = open_session(settings, name=f"market-relay-{name}", is_batch=True)
-        opened.callback(session.stop)
-        selection = BarSelection(session, settings.catalog_name, *selected)
-        if name == "audit":
-            report = audit(selection, limit=options.limit)._asdict()
+        try:
+            selection = BarSelection(session, settings.catalog_name, *selected)
+            if name == "audit":
+                report = audit(selection, limit=options.limit)._asdict()
+            else:
+                counts = rebuild_bars(selection, output=output, store=store.topic if store else None)
+                report = {"bars": [{"ticker": t, **dict.fromkeys(_STATUSES, 0), **one} for t, one in counts.items()]}
+        finally:
+            session.stop()
+        if options.as_json:
+            click.echo(json.dumps(report))
         else:
-            counts = rebuild_bars(selection, output=output, store=store)
-            report = {"bars": [{"ticker": t, **dict.fromkeys(_STATUSES, 0), **found} for t, found in counts.items()]}
-    if options.as_json:
-        click.echo(json.dumps(report))
-    else:
-        _print(report, options)
+            _print(report)
+        for note in _notes(report, options, selection.tickers):
+            click.echo(note, err=options.as_json)
+        if store is not None:
+            _await_stored(store, _count(report, "new", "changed"), settings, is_json=options.as_json)
     return int(bool(report.get("disagreements")))
+
+
+def _await_stored(store: SolePublisher, count: int, settings: JobSettings, *, is_json: bool) -> None:
+    """Return only when a read would find the bars."""
+    if not count:
+        click.echo("Nothing was stored: no bar is new or changed.", err=is_json)
+        return
+    click.echo("Waiting for the history job to store the bars.", err=True)
+    patience_s = settings.tick_bars_wait_seconds + _STORE_PATIENCE_S
+    if not store.wait_stored(patience_s):
+        raise RetryableError(
+            f"the bars are in the log, but the history job has stored none for {patience_s} s; "
+            "check with `relay status` that it runs. It will store them without this command being repeated"
+        )
+    click.echo(f"Stored {_bars(count)}.", err=is_json)
 
 
 @contextmanager
@@ -104,8 +128,17 @@ def _selected(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
         raise SettingsError(str(error)) from error
     start_ns, end_ns = _time_ns("--start", options.start, 0), _time_ns("--end", options.end, TIME_NS_MAX)
     if start_ns >= end_ns:
-        raise SettingsError(f"expected --start before --end, got {options.start} and {options.end}")
-    return tickers, period, Range(align_up_ns(start_ns, period), align_up_ns(end_ns, period))
+        raise SettingsError(
+            "expected --start before --end, within 1970 to 2099, "
+            f"got {options.start or 'no start'} and {options.end or 'no end'}"
+        )
+    within = Range(align_up_ns(start_ns, period), align_up_ns(end_ns, period))
+    if not within:
+        raise SettingsError(
+            f"no {format_period(period)} bar starts between --start and --end; the next one starts at "
+            f"{stored_time(within.start_ns).isoformat()}. Widen the range or shorten --period"
+        )
+    return tickers, period, within
 
 
 def _time_ns(option: str, text: str | None, default: int) -> int:
@@ -133,19 +166,40 @@ def _new_folder(output: str | None) -> str | None:
     return f"file://{folder}"
 
 
-def _print(report: Mapping[str, Sequence[Mapping[str, Any]]], options: BatchOptions) -> None:
+def _print(report: _Report) -> None:
     for title, rows in report.items():
         if rows:
             table = Table(*(name.replace("_", " ") for name in rows[0]), title=title)
             for row in rows:
                 table.add_row(*map(_cell, row.values()))
             table_console().print(table)
-    if not any(report.values()):
-        click.echo("No finished bars: the tables have no ticks for this selection. Subscribed tickers are recorded.")
-    elif any(day["not_fetched"] for day in report.get("days", ())):
-        click.echo("Some candles were not compared. Fetch them with `relay history` once they are ten minutes old.")
-    elif "bars" in report and not (options.output or options.store):
-        click.echo("Nothing was written. Export the bars with --output FOLDER, or add them to the tables with --store.")
+
+
+def _notes(report: _Report, options: BatchOptions, tickers: Sequence[str]) -> Iterator[str]:
+    rows = report["bars"] if "bars" in report else report["days"]
+    missing = sorted(set(tickers) - {row["ticker"] for row in rows})
+    if missing or not rows:
+        yield (
+            f"No finished bars of {', '.join(missing) or 'any ticker'} in this range. Check the names and times; "
+            "ticks are stored only while a ticker is subscribed."
+        )
+    if any(day["not_fetched"] for day in report.get("days", ())):
+        yield (
+            "Some candles were not compared. If the exchange has this period, fetch them with `relay history` "
+            "once they are ten minutes old."
+        )
+    if options.output:
+        yield f"Wrote {_bars(_count(report, 'new', 'changed', 'equal'))} to {options.output}."
+    elif report.get("bars") and not options.store:
+        yield "Nothing was written. Export the bars with --output FOLDER, or add them to the tables with --store."
+
+
+def _count(report: _Report, *statuses: str) -> int:
+    return sum(row[status] for row in report["bars"] for status in statuses)
+
+
+def _bars(count: int) -> str:
+    return "1 bar" if count == 1 else f"{count:,} bars"
 
 
 def _cell(value: object) -> Text:

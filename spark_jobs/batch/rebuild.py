@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from itertools import islice
+from typing import NamedTuple
 
 from pyspark.sql import DataFrame
 
@@ -22,9 +23,10 @@ from spark_jobs.runtime.checkpoints import lock_checkpoints
 from spark_jobs.runtime.output_topic import OutputTopic
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["rebuild_bars", "sole_publisher"]
+__all__ = ["SolePublisher", "rebuild_bars", "sole_publisher"]
 
 _APPEND_BARS = 5_000
+_POLL_S = 1.0
 _VALUES = ", ".join(BAR_COLUMNS)
 _COMPARED = f"""
 WITH stored AS (
@@ -39,6 +41,24 @@ FROM {{rebuilt}} r LEFT JOIN stored s USING (ticker, start)
 """  # noqa: S608 - column names of the schema
 
 
+class SolePublisher(NamedTuple):
+    """The way into the tables: a topic, and how far the history job has stored it."""
+
+    topic: OutputTopic[market_pb2.OHLC]
+    stored_offsets: Callable[[], Mapping[int, int]]
+
+    def wait_stored(self, patience_s: float) -> bool:
+        """Wait until the tables have every published bar; give up after so long without progress."""
+        reached, deadline = None, 0.0
+        while next(self.topic.read_back(offsets := self.stored_offsets()), None) is not None:
+            if offsets != reached:
+                reached, deadline = offsets, time.monotonic() + patience_s
+            if time.monotonic() >= deadline:
+                return False
+            time.sleep(_POLL_S)
+        return True
+
+
 def rebuild_bars(
     selection: BarSelection, *, output: str | None = None, store: OutputTopic[market_pb2.OHLC] | None = None
 ) -> dict[str, dict[str, int]]:
@@ -46,7 +66,7 @@ def rebuild_bars(
 
     Args:
         output: a new folder for the bars, as Parquet files with a column ``status``.
-        store: from :func:`sole_publisher`; receives the new and changed bars.
+        store: the topic of :func:`sole_publisher`; receives the new and changed bars.
     """
     rebuilt, stored = bars_from_ticks(selection).buckets, selection.bars(TICK_BARS_TABLE)
     compared = selection.session.sql(_COMPARED, rebuilt=rebuilt, stored=stored).persist()
@@ -69,7 +89,7 @@ def rebuild_bars(
 
 
 @contextmanager
-def sole_publisher(settings: JobSettings, log: EventLog) -> Iterator[OutputTopic[market_pb2.OHLC]]:
+def sole_publisher(settings: JobSettings, log: EventLog) -> Iterator[SolePublisher]:
     """Take the bars job's place, so that no revision number is given to two different bars.
 
     Raises:
@@ -86,9 +106,10 @@ def sole_publisher(settings: JobSettings, log: EventLog) -> Iterator[OutputTopic
     with closing(lock), closing(open_tables(settings.tables())) as lake:
         topic = settings.topic_prefix + HISTORY_TOPIC
         output = OutputTopic(log, topic, market_pb2.OHLC, what="bars")
-        if next(output.read_back(stored_bar_offsets(lake, log.identity(topic))), None) is not None:
+        publisher = SolePublisher(output, lambda: stored_bar_offsets(lake, log.identity(topic)))
+        if not publisher.wait_stored(0):
             raise RetryableError("the history job has not stored all published bars yet; let it catch up and try again")
-        yield output
+        yield publisher
 
 
 def _publish(bars: DataFrame, count: int, store: OutputTopic[market_pb2.OHLC]) -> None:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 import random
 import runpy
+import time
 from contextlib import closing
 from decimal import Decimal
 from pathlib import Path
+from unittest.mock import Mock
 
 import pyarrow.parquet as pq
 import pytest
@@ -22,6 +24,7 @@ from relay.protocol.v1 import market_pb2
 from relay.tables.reader import open_tables
 from spark_jobs.bars.messages import message_of_bar
 from spark_jobs.bars.stored_bar import bar_of_ticks, gap_timeline_of
+from spark_jobs.batch.command import BatchOptions, run_batch_job
 from spark_jobs.cli import command
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.checkpoints import lock_checkpoints
@@ -77,7 +80,7 @@ def lake(spark, tmp_path, monkeypatch) -> Lake:
     return lake
 
 
-def test_rebuilt_bars_are_exact_and_are_stored_as_revisions(lake: Lake, tmp_path: Path):
+def test_rebuilt_bars_are_exact_and_are_stored_as_revisions(lake: Lake, tmp_path: Path, monkeypatch, capsys):
     starts, rng = [align_down_ns(BASE_NS, 7) + bucket * 7 * S for bucket in range(9)], lake.rng
     lake.gap("UNFILLABLE", 900, starts[0] - S, starts[0] + 1)
     for _ in range(200):
@@ -98,8 +101,15 @@ def test_rebuilt_bars_are_exact_and_are_stored_as_revisions(lake: Lake, tmp_path
     with closing(lock_checkpoints(str(tmp_path), job="bars")), pytest.raises(SettingsError, match="bars job stopped"):
         lake.run(*rebuild)
 
-    report = json.loads(lake.run(*rebuild, "--json", "--output", str(tmp_path / "out")).stdout)
-    assert report == {"bars": [{"ticker": BTC, "new": 6, "changed": 0, "equal": 0, **skipped}]}
+    with monkeypatch.context() as patch:
+        patch.setattr("spark_jobs.batch.command._STORE_PATIENCE_S", 0)
+        options = BatchOptions(period="7s", store=True, as_json=True, output=str(tmp_path / "out"))
+        capsys.readouterr()
+        with pytest.raises(RetryableError, match="the bars are in the log, but the history job has stored none"):
+            run_batch_job("rebuild-bars", lake.settings, options)
+    printed = capsys.readouterr()
+    assert json.loads(printed.out) == {"bars": [{"ticker": BTC, "new": 6, "changed": 0, "equal": 0, **skipped}]}
+    assert "Wrote 6 bars to" in printed.err
     tables = open_tables(lake.settings.tables())
     gaps, ticks = (
         gap_timeline_of(tables.read_gaps(BTC)),
@@ -113,9 +123,12 @@ def test_rebuilt_bars_are_exact_and_are_stored_as_revisions(lake: Lake, tmp_path
 
     lake.trade(starts[3], 5, 1)
     lake.commit()
-    report = json.loads(lake.run(*rebuild, "--json", "--ticker", BTC).stdout)
-    assert report == {"bars": [{"ticker": BTC, "new": 0, "changed": 1, "equal": 5, **skipped}]}
-    lake.commit()
+    # The history job takes its turn while the command waits.
+    monkeypatch.setattr("spark_jobs.batch.rebuild.time", Mock(wraps=time, sleep=lambda _: lake.commit()))
+    done = lake.run(*rebuild, "--json", "--ticker", BTC, "--ticker", "TYPO/USDT.BINANCE")
+    assert json.loads(done.stdout) == {"bars": [{"ticker": BTC, "new": 0, "changed": 1, "equal": 5, **skipped}]}
+    assert "No finished bars of TYPO/USDT.BINANCE in" in done.stderr
+    assert "Stored 1 bar." in done.stderr
     assert tables.read_bars(BTC, 7, within=Range(0, starts[-1]))["revision"].to_pylist() == [0, 0, 0, 1, 0, 0]
 
 
@@ -162,6 +175,8 @@ def test_a_failure_in_spark_is_reported_in_one_line(lake: Lake):
         (["--ticker", "x' OR 1=1"], "ticker"),
         (["--start", "yesterday"], "expected --start like"),
         (["--start", "2024-02-01", "--end", "2024-01-01"], "before --end"),
+        (["--start", "2204-02-01"], "within 1970 to 2099, got 2204-02-01 and no end"),
+        (["--period", "1w", "--start", "2024-03-01", "--end", "2024-03-03"], "no 1w bar starts .* at 2024-03-04"),
         (["--output", "."], "exists"),
         (["--output", f"{__file__}/bars"], "cannot create"),
         ([], "no table market.ticks"),
