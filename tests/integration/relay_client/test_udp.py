@@ -65,7 +65,10 @@ def test_after_a_killed_gateway_the_new_stream_is_joined_and_nothing_is_missing(
 
 @pytest.mark.parametrize("world", [{"udp_group": ""}], indirect=True)
 def test_insisting_on_udp_fails_where_it_is_off(world, live):
-    with world.client(transport="udp") as client, pytest.raises(SettingsError, match="the relay offers no UDP"):
+    with (
+        world.client(transport="udp") as client,
+        pytest.raises(SettingsError, match=r"no UDP.*RELAY_GATEWAY_UDP_GROUP"),
+    ):
         client.subscribe(BTC).next(timeout=60)
 
 

@@ -26,6 +26,10 @@ __all__ = ["LAPS_MAX", "LAP_WINDOW_NS", "Route"]
 LAPS_MAX, LAP_WINDOW_NS = 3, 10_000_000_000
 """A client that is overtaken so often within so long is too slow for the broadcast: the socket's queues wait longer."""
 _NAMES = {"shm": "shared memory", "udp": "UDP"}
+_NOT_OFFERED = {
+    "shm": "the relay offers no shared memory",
+    "udp": "the relay offers no UDP (start its gateway with RELAY_GATEWAY_UDP_GROUP=239.10.0.1:40123, for example)",
+}
 _PROBE_TOPIC_BYTES_MAX = 32_000
 
 
@@ -109,7 +113,7 @@ class Route:
         if self._refusal:
             return self._refusal
         if self._is_reported and self._offer is None:
-            return f"the relay offers no {_NAMES[self.candidate]}"
+            return _NOT_OFFERED[self.candidate]
         return f"{_NAMES[self.candidate]} is being joined" if self._offer else "the relay has not answered yet"
 
     def is_muted(self, topic: bytes) -> bool:
@@ -149,7 +153,7 @@ class Route:
             return self._end() if self._is_refused else []
         if self._offer is not None:
             return [self._offer]
-        return self.on_refused(f"the relay offers no {_NAMES[self.candidate]}") if self._choice in _NAMES else []
+        return self.on_refused(_NOT_OFFERED[self.candidate]) if self._choice in _NAMES else []
 
     def on_opening(self, udp_port: int) -> None:
         """A UDP socket waits for its stream. With a port, which means unicast, a barrier has to follow."""
