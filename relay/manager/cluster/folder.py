@@ -37,6 +37,8 @@ def explained(settings: ManagerSettings) -> Iterator[None]:
     except OSError as error:
         raise StorageError(f"{error}; check the disk and the permissions of {settings.store_path.parent}") from error
     except AccelError as error:
+        if error.code == "WEDGED" and "removed from its cluster" in str(error):
+            raise StorageError(f"{settings.raft_folder}: {error}; leave it stopped, or {_REJOIN}") from error
         if error.code in ("WEDGED", "SYSTEM", "NO_SPACE"):
             raise StorageError(f"{settings.raft_folder}: {error}; fix the cause and restart, or {_REJOIN}") from error
         advice = {

@@ -9,7 +9,7 @@ from typing import Any
 
 from relay.errors import RetryableError, SettingsError
 from relay_accel import AccelError
-from relay_accel.raft import Node
+from relay_accel.raft import Node, Status
 
 __all__ = ["request_removal", "serve_removal"]
 
@@ -42,17 +42,33 @@ def serve_removal(folder: Path, node: Node[Any]) -> None:
 
 
 def _remove(node: Node[Any], address: str) -> str:
-    members = node.status().members
+    status = node.status()
+    if refusal := _refusal(status, address):
+        return refusal
+    try:
+        node.remove(next(member.id for member in status.members if member.address == address))
+    except AccelError as error:
+        return str(error)
+    return ""
+
+
+def _refusal(status: Status, address: str) -> str:
+    if status.leader is None:
+        return (
+            "no manager leads, so the members cannot change; start a majority of them, "
+            "or if it is lost for good, stop this one and use --leave-cluster"
+        )
+    if status.role != "leader":
+        return f"this manager does not lead; run the command on the machine of the leader, {status.leader}"
+    members = status.members
     target = next((member for member in members if member.address == address), None)
     if target is None:
         return f"expected one of {', '.join(member.address for member in members)}, found {address!r}"
+    if target.id == status.id:
+        return f"{address} leads and cannot remove itself; stop it, then run the command beside the new leader"
     silent = [(member.silent_ns or 0) > 10**9 for member in members if member.is_voter and member != target]
     if silent and 2 * sum(silent) >= len(silent):
         return f"without {address} no majority would be running; remove or restart the dead members first"
-    try:
-        node.remove(target.id)
-    except AccelError as error:
-        return str(error)
     return ""
 
 

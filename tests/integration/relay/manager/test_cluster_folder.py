@@ -7,14 +7,15 @@ from importlib import import_module
 
 import pytest
 
-from relay.errors import SettingsError
+from relay.errors import SettingsError, StorageError
 from relay.manager.settings import ManagerSettings
 from relay.manager.store_sqlite import SqliteJobStore
 from tests.support.accelerator import accelerator
-from tests.support.processes import free_port
+from tests.support.processes import free_port, wait_until
 
 accelerator()
 folder = import_module("relay.manager.cluster.folder")
+removal = import_module("relay.manager.cluster.removal")
 
 
 def founder(path, **changes):
@@ -62,3 +63,25 @@ def test_rejoining_with_an_unreadable_secret_leaves_the_files(tmp_path):
     with pytest.raises(SettingsError, match="typo"):
         folder.set_aside_for_rejoin(settings)
     assert settings.is_member
+
+
+def test_a_refused_removal_and_a_removed_member_say_what_to_do(tmp_path):
+    first = founder(tmp_path / "first", election_timeout_ms=3000, stall_timeout_seconds=600)
+    second = founder(tmp_path / "second", cluster_join=[first.cluster_address], election_timeout_ms=3000)
+    second = second.model_copy(update={"cluster": False})
+
+    def refusal(settings, node, address):
+        (settings.raft_folder / "remove.request").write_text(address)
+        removal.serve_removal(settings.raft_folder, node)
+        return (settings.raft_folder / "remove.reply").read_text()
+
+    with running(first) as leader:
+        leader.wait_ready(60)
+        with running(second) as follower:
+            follower.wait_ready(60)
+            assert f"machine of the leader, {first.cluster_address}" in refusal(second, follower, first.cluster_address)
+            assert "cannot remove itself" in refusal(first, leader, first.cluster_address)
+            wait_until(lambda: not refusal(first, leader, second.cluster_address), what="the removal")
+            with pytest.raises(StorageError, match="leave it stopped"), folder.explained(second):
+                wait_until(follower.tick, what="the removed member to stop")
+            assert "no manager leads" in refusal(second, follower, first.cluster_address)
