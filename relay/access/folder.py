@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 import structlog
-import tomlkit
 from pydantic import ValidationError
 
 from relay.access.audit import AuditLog
@@ -68,6 +67,8 @@ class KeysFolder:
         """Replace the file."""
         values = {"format": table.format} | table.model_dump(mode="json", exclude_defaults=True)
         try:
+            import tomlkit  # Late: every part reads the table at its start, and only `relay keys` writes it.
+
             write_private(self.table_path, tomlkit.dumps(values), mode=0o640)
         except OSError as error:
             raise SettingsError(

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
-import shutil
 import socket
 import sys
 import threading
@@ -15,62 +13,19 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from prometheus_client import CollectorRegistry, generate_latest
-from prometheus_client.core import GaugeMetricFamily, Metric
-from prometheus_client.registry import Collector
-
 from relay.access.folder import KeysFolder
 from relay.access.redaction import redact
 from relay.errors import SettingsError
-from relay.observability.counters import Counters, shown_name
+from relay.observability.counters import Counters
 from relay.observability.hosts import host_name, is_loopback
 
 __all__ = ["StatusServer"]
 
-_NOT_IN_A_METRIC = re.compile("[^a-zA-Z0-9_]")
 _WRONG_HOST = b'{"error": "expected a loopback Host header; add other names to the setting status_hosts"}'
 _NO_TOKEN = b'{"error": "expected a bearer token with read_servers; make one: relay keys token NAME --monitor"}'
 _CONNECTIONS_MAX = 32
 TickerGauges = Mapping[str, Callable[[], Mapping[str, int]]]
 StatusSource = Callable[[], Mapping[str, object]]
-
-
-class _CounterCollector(Collector):
-    def __init__(self, counters: Counters) -> None:
-        self._counters = counters
-
-    def collect(self) -> Iterable[Metric]:
-        metrics: dict[str, tuple[str, int]] = {}
-        for name, value in self._counters.snapshot().items():
-            metric = f"market_{_NOT_IN_A_METRIC.sub('_', name)}"
-            text, before = metrics.get(metric, (shown_name(name), 0))
-            # A name that came twice would make the whole text invalid.
-            metrics[metric] = (text, before + value)
-        for metric, (text, value) in metrics.items():
-            yield GaugeMetricFamily(metric, text, value=value)
-
-
-class _TickerCollector(Collector):
-    def __init__(self, gauges: TickerGauges) -> None:
-        self._gauges = gauges
-
-    def collect(self) -> Iterable[Metric]:
-        for name, read in self._gauges.items():
-            family = GaugeMetricFamily(f"market_{_NOT_IN_A_METRIC.sub('_', name)}", name, labels=["ticker"])
-            for ticker, value in read().items():
-                family.add_metric([ticker], value)
-            yield family
-
-
-class _DiskCollector(Collector):
-    def __init__(self, path: Path) -> None:
-        self._path = path.absolute()
-
-    def collect(self) -> Iterable[Metric]:
-        # The folder may be created only when it is first needed.
-        usage = shutil.disk_usage(next(path for path in (self._path, *self._path.parents) if path.exists()))
-        yield GaugeMetricFamily("market_disk_free_bytes", "free space where the process writes", value=usage.free)
-        yield GaugeMetricFamily("market_disk_total_bytes", "size of that file system", value=usage.total)
 
 
 class _BoundedServer(ThreadingHTTPServer):
@@ -135,11 +90,12 @@ class StatusServer:
         keys: KeysFolder | None = None,
     ) -> None:
         allowed = {host_name(host) for host in (address, "localhost", *hosts)} - {""}
-        registry = CollectorRegistry()
-        registry.register(_CounterCollector(counters))
-        registry.register(_TickerCollector(ticker_gauges or {}))
-        if disk is not None:
-            registry.register(_DiskCollector(disk))
+
+        def metrics() -> bytes:
+            # Imported late: most processes are never scraped, and all would pay for it at their start.
+            from relay.observability.metrics import metrics_text
+
+            return metrics_text(counters, ticker_gauges or {}, disk)
 
         class Handler(BaseHTTPRequestHandler):
             timeout = 5
@@ -154,7 +110,7 @@ class StatusServer:
                     self._answer(401, _NO_TOKEN, "application/json")
                     return
                 if self.path == "/metrics":
-                    self._answer(200, generate_latest(registry), "text/plain; version=0.0.4")
+                    self._answer(200, metrics(), "text/plain; version=0.0.4")
                     return
                 state = dict(status())
                 ready = bool(state.get("ready", False))
