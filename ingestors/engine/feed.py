@@ -161,13 +161,17 @@ class FeedEngine:
 
     def on_interrupted(self, cause: LostCause, now_ns: int) -> list[FeedCommand]:
         """The connection is gone (or silent although there are trades): from here on trades may be missing."""
+        # Holes are declared first: declaring one later would count as the end of this interruption.
+        commands = self._declare(now_ns, everything=True)
         self.state = FeedPhase.MUTE if cause is LostCause.SILENCE else FeedPhase.CONNECTING
         self._poll_due_ns = now_ns if cause is LostCause.SILENCE else None
-        return self._interrupt(cause) if self._has_started and self._interrupted is None else []
+        if self._has_started and self._interrupted is None:
+            commands += self._interrupt(cause)
+        return commands
 
-    def on_dropped(self, first: TradeMark, last: TradeMark, now_ns: int) -> list[FeedCommand]:
+    def on_dropped(self, first: TradeMark, last: TradeMark) -> list[FeedCommand]:
         """Emitted trades could not be kept for the log: they are missing there, and fetched again."""
-        gap = TradeGap(first[0], last[0], first[1], last[1], LostCause.DROPPED, now_ns)
+        gap = TradeGap(first[0], last[0], first[1], last[1], LostCause.DROPPED)
         return self._open(gap)
 
     def on_filled(self, trades: Sequence[LiveTrade]) -> list[FeedCommand]:
@@ -182,6 +186,9 @@ class FeedEngine:
                 self._next += 1
                 if self._buffered:
                     self._release(ready)
+        if trades and trades[-1].number >= self._next and self.state is not FeedPhase.CONNECTING:
+            # A poll lacks an id. The next tick declares one gap from there to the page's end, which is then filled.
+            self._latest = LatestTrade("", trades[-1].number, trades[-1].time_ns), 0
         self._count("feed.backfilled", len(ready))
         if ready:
             self._newest_ns = max(self._newest_ns, ready[-1].time_ns)
@@ -192,12 +199,15 @@ class FeedEngine:
         """The exchange has sent all it has of a range; what did not come does not exist any more."""
         if fill.gap is None:
             self._is_polling = False
-            is_connected = self.state is not FeedPhase.CONNECTING
-            return self._resume(self._next - 1, self.exchange_time_reached_ns) if is_connected else []
+            is_behind = self._latest is not None and self._latest[0].last_number >= self._next
+            # Another poll is due if the ticker was subscribed anew while this one ran.
+            if self.state is FeedPhase.CONNECTING or self._poll_due_ns is not None or is_behind:
+                return []
+            return self._resume(self._next - 1, self.exchange_time_reached_ns)
         return [] if fill.gap not in self._gaps else self._give_up(fill.gap)
 
     def on_fill_failed(self, fill: Fill, now_ns: int, *, is_final: bool) -> list[FeedCommand]:
-        """A fetch failed; it is tried again until the deadline."""
+        """A fetch failed; it is tried again until fetches have brought nothing for the deadline's length."""
         if fill.gap is None:
             self._is_polling = False
             self._poll_due_ns = now_ns + (self._rules.retry_max_ns if is_final else self._rules.retry_ns)
@@ -206,10 +216,12 @@ class FeedEngine:
         if gap not in self._gaps:
             return []
         gap.is_filling = False
+        if not gap.failures:
+            gap.failing_ns = now_ns
         gap.failures += 1
         wait_ns = min(self._rules.retry_ns << min(gap.failures - 1, 16), self._rules.retry_max_ns)
         gap.retry_ns = now_ns + wait_ns
-        if is_final or gap.retry_ns - gap.opened_ns > self._rules.fill_deadline_ns:
+        if is_final or gap.retry_ns - gap.failing_ns > self._rules.fill_deadline_ns:
             return self._give_up(gap)
         return []
 
@@ -222,7 +234,7 @@ class FeedEngine:
             if not gap.is_filling and gap.retry_ns <= now_ns:
                 gap.is_filling = True
                 first, last = gap.missing.spans[0][0], gap.missing.spans[-1][1]
-                commands.append(Fill(first, last, gap.from_ns, gap))
+                commands.append(Fill(first, last, gap.after_ns, gap))
         if self._poll_due_ns is not None and self._poll_due_ns <= now_ns and not self._is_polling:
             self._poll_due_ns = None
             if self._interrupted is not None:
@@ -273,7 +285,7 @@ class FeedEngine:
             self._next += 1
 
     def _late(self, trade: LiveTrade) -> list[FeedCommand]:
-        waiting = [gap for gap in self._gaps if gap.missing.remove(trade.number)]
+        waiting = [gap for gap in self._gaps if gap.take(trade)]
         if not waiting:
             self._count("feed.repeats", 1)
             return []
@@ -293,7 +305,7 @@ class FeedEngine:
             since_ns = min(arrived_ns for _, arrived_ns in self._buffered.values())
             if not everything and now_ns - since_ns < self._rules.hold_ns:
                 return commands
-            commands += self._declare_until(lowest, self._buffered[lowest][0].time_ns, now_ns)
+            commands += self._declare_until(lowest, self._buffered[lowest][0].time_ns)
             ready: list[LiveTrade] = []
             self._release(ready)
             commands += self._emit(ready)
@@ -303,12 +315,12 @@ class FeedEngine:
                 self._latest = None
             elif everything or now_ns - since_ns >= self._rules.hold_ns:
                 self._latest = None
-                commands += self._declare_until(latest.last_number + 1, latest.time_ns, now_ns)
+                commands += self._declare_until(latest.last_number + 1, latest.time_ns)
         return commands
 
-    def _declare_until(self, number: int, to_ns: int, now_ns: int) -> list[FeedCommand]:
+    def _declare_until(self, number: int, to_ns: int) -> list[FeedCommand]:
         cause = LostCause.SEQUENCE if self._interrupted is None else self._interrupted.cause
-        gap = TradeGap(self._next, number - 1, self._newest_ns, to_ns, cause, now_ns)
+        gap = TradeGap(self._next, number - 1, self._newest_ns, to_ns, cause)
         commands = [*self._open(gap), *self._resume(self._next - 1, to_ns)]
         self._next = number
         return commands

@@ -39,7 +39,7 @@ class GapFillRules:
         hold_ns: how long a gap in the ids may hold the later trades up.
         buffered_max: trades buffered at most; over it the gap is declared at once.
         fill_trades_max: a larger gap is not filled but reported as UNFILLABLE.
-        fill_deadline_ns: after it a gap that could not be fetched is UNFILLABLE.
+        fill_deadline_ns: a gap is UNFILLABLE when its fetches have failed for this long without bringing a trade.
         retry_ns, retry_max_ns: wait after a failed fetch, doubled each time.
         poll_ns: so long after a reconnect without a trade the exchange is asked for what was missed.
         quiet_ns: how far behind the newest frame of its connection a silent ticker's time is reported as.

@@ -80,8 +80,13 @@ class TickerWatch:
         self.is_connected = False
         self.stalls += 1
         self.serving.clear()
-        if self.behind_ns is not None:
-            self.behind_ns = now_ns
+        if self.behind_ns is None:
+            return
+        self.behind_ns = now_ns
+        if self.stalls > 1:
+            # A new connection is the last remedy. The feed fetches these trades by REST, and a socket may never repeat
+            # them, so only newer ones are evidence from here on.
+            self.newest, self.behind_ns = self.evidence, None
 
     def patience_ns(self, wait_ns: int) -> int:
         """Return a wait that grows with each stall since the last trade."""

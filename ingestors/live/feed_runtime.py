@@ -176,7 +176,7 @@ class FeedRuntime:
         """Do what is due."""
         if not (self._engine.has_deadline or self._dropped) or self._engine.state is FeedPhase.DOWN:
             return
-        self._declare_dropped(now_ns)
+        self._declare_dropped()
         self._execute(self._current().on_tick(now_ns))
 
     def flush(self) -> bool:
@@ -298,12 +298,12 @@ class FeedRuntime:
             low, high = self._dropped or (first, last)
             self._dropped = min(low, first), max(high, last)
 
-    def _declare_dropped(self, now_ns: int) -> None:
+    def _declare_dropped(self) -> None:
         """Say which trades the log lacks as soon as it takes records again, and fetch them."""
         if self._dropped is None or not self._shared.forwarder.is_straight:
             return
         dropped, self._dropped = self._dropped, None
-        self._execute(self._current().on_dropped(*dropped, now_ns))
+        self._execute(self._current().on_dropped(*dropped))
 
     async def _fill(self, fill: Fill) -> None:
         monotonic_ns = self._shared.monotonic_ns

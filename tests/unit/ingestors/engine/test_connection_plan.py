@@ -481,3 +481,18 @@ def test_closing_ends_everything() -> None:
     assert exchange.opening == {}
     assert exchange.plan.alive_ns(A0) == 0
     assert str(market().ticker) == A0
+
+
+def test_a_trade_that_no_socket_will_repeat_does_not_stall_a_quiet_market_for_ever() -> None:
+    exchange, connection = _connected(0)
+    exchange.say(connection, trades(A0, 7))
+    for _ in range(40):
+        exchange.plan.on_poll(A0, 8, exchange.now_ns)
+        exchange.tick(5)
+        while exchange.opening:
+            connection = exchange.open()
+        exchange.say(connection, Subscribed(A0))
+    assert exchange.told.count(Stalled(A0)) == 2
+    exchange.plan.on_poll(A0, 9, exchange.now_ns)
+    exchange.tick(45)
+    assert exchange.told.count(Stalled(A0)) == 3

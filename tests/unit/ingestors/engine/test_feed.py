@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -220,7 +221,7 @@ def test_an_end_lets_out_what_was_held_and_opens_a_gap() -> None:
 
 def test_trades_dropped_on_the_way_to_the_log_are_fetched_again() -> None:
     feed, _ = begun(*range(1, 10))
-    commands = feed.on_dropped((4, trade(4).time_ns), (6, trade(6).time_ns), SECOND)
+    commands = feed.on_dropped((4, trade(4).time_ns), (6, trade(6).time_ns))
     assert gaps(commands) == [(GapPhase.OPEN, 4, 6)]
     filled = feed.on_filled(trades([4, 5, 6]))
     assert emitted(filled) == [4, 5, 6]
@@ -232,7 +233,7 @@ def test_a_hole_inside_dropped_trades_is_closed_by_its_own_fetch_only() -> None:
     feed.on_trades(trades([13]), 0)
     (inner,) = fills(feed.on_tick(50 * MS))
     feed.on_trades(trades(range(14, 20)), SECOND)
-    (outer,) = fills(feed.on_dropped((8, trade(8).time_ns), (18, trade(18).time_ns), SECOND))
+    (outer,) = fills(feed.on_dropped((8, trade(8).time_ns), (18, trade(18).time_ns)))
     assert gaps(feed.on_fill_done(inner)) == [(GapPhase.UNFILLABLE, 10, 12)]
     assert len(feed._gaps) == 1
     closed = gaps(feed.on_filled(trades(range(8, 19))))
@@ -366,3 +367,46 @@ def test_a_clock_that_jumps_is_not_believed_at_once() -> None:
     for second in range(21, 21 + 3_700):
         feed.on_alive(T0 + second * SECOND + hour, second * SECOND)
     assert feed.exchange_time_reached_ns == T0 + (20 + 3_700) * SECOND + hour - quiet, "a clock that was set for good"
+
+
+@pytest.mark.parametrize("is_by_heartbeat", [False, True])
+def test_a_hole_just_before_a_disconnect_does_not_end_the_interruption(is_by_heartbeat: bool) -> None:
+    feed, _ = begun(1)
+    if is_by_heartbeat:
+        feed.on_latest(LatestTrade("X", 3, trade(3).time_ns), 0)
+    else:
+        feed.on_trades(trades([3]), 0)
+    commands = feed.on_interrupted(LostCause.SEQUENCE, MS) + feed.on_tick(SECOND)
+    assert feed.state is FeedPhase.CONNECTING
+    assert gaps(commands) == [(GapPhase.OPEN, 2, 3 if is_by_heartbeat else 2), (GapPhase.OPEN, 4, None)]
+    feed.on_connected(60 * SECOND)
+    assert fills(feed.on_tick(62 * SECOND))[0].first == 4
+
+
+def test_a_poll_that_lacks_an_id_declares_a_gap_for_the_rest() -> None:
+    feed, _ = begun(1)
+    (poll,) = fills(feed.on_interrupted(LostCause.SILENCE, SECOND) + feed.on_tick(SECOND))
+    commands = feed.on_filled(trades([2, 4, 5])) + feed.on_fill_done(poll) + feed.on_tick(2 * SECOND)
+    assert gaps(commands) == [(GapPhase.OPEN, 3, 5), (GapPhase.FILLED, 2, 2)]
+    assert emitted(commands + feed.on_filled(trades([4, 5]))) == [2, 4, 5]
+
+
+def test_a_poll_from_before_a_reconnect_does_not_vouch_for_the_time_since() -> None:
+    feed, _ = begun(1)
+    (poll,) = fills(feed.on_interrupted(LostCause.SILENCE, 0) + feed.on_tick(0))
+    feed.on_interrupted(LostCause.DISCONNECT, SECOND)
+    feed.on_connected(9 * SECOND)
+    assert feed.on_fill_done(poll) == []
+    assert fills(feed.on_tick(11 * SECOND)) == [poll]
+
+
+def test_a_long_fill_survives_failures_while_it_makes_progress_and_resumes_where_it_was() -> None:
+    feed, _ = begun(1)
+    feed.on_trades(trades([9]), 0)
+    (fill,) = fills(feed.on_tick(SECOND))
+    for hours, number in enumerate((2, 3, 4), start=1):
+        feed.on_filled(trades([number]))
+        assert feed.on_fill_failed(fill, hours * 3_600 * SECOND, is_final=False) == []
+        (fill,) = fills(feed.on_tick((hours * 3_600 + 1) * SECOND))
+        assert fill == Fill(number + 1, 8, trade(number).time_ns)
+    assert gaps(feed.on_fill_failed(fill, 4 * 3_600 * SECOND, is_final=False))[0] == (GapPhase.UNFILLABLE, 5, 8)
