@@ -22,6 +22,7 @@ from ingestors.engine.outcomes import (
 )
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.numbers import decode_json
+from ingestors.exchanges.proxy import proxy_for, unusable_proxy
 from relay.observability import Counters
 from relay.protocol.periods import NANOSECONDS
 
@@ -91,9 +92,9 @@ class HostClient:
         proxy_url: str = "",
     ) -> None:
         self._http = httpx.AsyncClient(
-            proxy=proxy_url or None,
             timeout=timeout_seconds,
-            transport=transport,
+            transport=transport or _transport(base_url, proxy_url),
+            mounts={} if transport else _fallback_mount(base_url, fallback_url, proxy_url),
             headers={"Accept": "application/json", "User-Agent": "market-relay"},
         )
         self._base_url, self._fallback_url = base_url.rstrip("/"), fallback_url.rstrip("/")
@@ -211,6 +212,24 @@ class HostClient:
     def _used_weight(self, headers: Mapping[str, str]) -> int | None:
         text = headers.get(self._dialect.used_weight_header or "", "")
         return int(text) if text.isascii() and text.isdigit() else None
+
+
+def _transport(url: str, proxy_url: str) -> httpx.AsyncHTTPTransport:
+    """httpx's own reading of the environment fails on entries that do not even concern this URL."""
+    proxy = proxy_for(url, proxy_url)
+    try:
+        return httpx.AsyncHTTPTransport(proxy=proxy)
+    except (ImportError, ValueError, httpx.InvalidURL):
+        if proxy is None:
+            raise
+        raise unusable_proxy(proxy) from None
+
+
+def _fallback_mount(base_url: str, fallback_url: str, proxy_url: str) -> dict[str, httpx.AsyncHTTPTransport]:
+    if not fallback_url or proxy_for(fallback_url, proxy_url) == proxy_for(base_url, proxy_url):
+        return {}
+    url = httpx.URL(fallback_url)
+    return {f"{url.scheme}://{url.netloc.decode()}": _transport(fallback_url, proxy_url)}
 
 
 def _json_or_none(body: bytes | bytearray) -> object:

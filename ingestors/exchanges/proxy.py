@@ -1,11 +1,13 @@
-"""Which proxy a connection takes; the rule of httpx, for the libraries that do not read the environment."""
+"""Which proxy a connection takes; one rule for REST, sockets and ccxt."""
 
 from __future__ import annotations
 
 from urllib.parse import urlsplit
 from urllib.request import getproxies, proxy_bypass
 
-__all__ = ["proxy_for"]
+from relay.errors import SettingsError
+
+__all__ = ["proxy_for", "unusable_proxy"]
 
 
 def proxy_for(url: str, configured: str = "") -> str | None:
@@ -17,3 +19,11 @@ def proxy_for(url: str, configured: str = "") -> str | None:
     if not proxy or proxy_bypass(parts.netloc) or proxy_bypass(parts.hostname or ""):
         return None
     return proxy if "://" in proxy else f"http://{proxy}"
+
+
+def unusable_proxy(proxy: str) -> SettingsError:
+    """Return the error for a proxy of the environment; it leaves the URL out, which may hold a password."""
+    return SettingsError(
+        f"expected http://HOST:PORT in HTTPS_PROXY, HTTP_PROXY or ALL_PROXY, got a {proxy.partition('://')[0]} proxy "
+        "that cannot be used; set ingestor.proxy_url to an HTTP proxy, or add the exchange's host to NO_PROXY"
+    )

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from contextvars import ContextVar
 from dataclasses import replace
 from typing import Any
 from urllib.parse import urlsplit
 
+import httpx
+
 from ingestors.engine.budget import BudgetLimits, HostBudget
 from ingestors.engine.outcomes import ERROR_TEXT_MAX, CallOutcome, HttpAnswer, OutcomeKind, classify
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.host_gate import HostGate
-from ingestors.exchanges.proxy import proxy_for
+from ingestors.exchanges.proxy import proxy_for, unusable_proxy
 
 __all__ = ["guard", "outcome_of"]
 
@@ -36,9 +39,11 @@ def outcome_of(error: Exception, exchange: str) -> CallOutcome | None:
     kind = next((kind for name, kind in _KINDS if name in names), None)
     if kind is None and "BaseError" not in names:
         return None
-    return CallOutcome(
-        kind or OutcomeKind.UNKNOWN, f"{exchange} through ccxt: {type(error).__name__}: {str(error)[:200]}"
-    )
+    text = f"{exchange} through ccxt: {type(error).__name__}: {str(error)[:200]}"
+    if (cause := error.__cause__) is not None:
+        # For a failure of the network ccxt names only the URL. The cause may name a proxy with its password.
+        text += re.sub(r"//\S*@", "//", f": {type(cause).__name__} {cause}")[:300]
+    return CallOutcome(kind or OutcomeKind.UNKNOWN, text)
 
 
 def guard(client: Any, context: AdapterContext) -> HostGate:
@@ -59,9 +64,12 @@ def guard(client: Any, context: AdapterContext) -> HostGate:
 
     async def fetch(url: str, *request: object) -> Any:
         gate.host = urlsplit(url).hostname or context.name
+        proxy = proxy_for(url, context.settings.proxy_url.get_secret_value())
+        if proxy and not proxy.lower().startswith("http"):
+            raise unusable_proxy(proxy)
         await gate.admit(1)
         _RESPONSE.set(None)
-        client.aiohttp_proxy = proxy_for(url, context.settings.proxy_url.get_secret_value())
+        client.aiohttp_proxy = proxy
         result, outcome = None, CallOutcome(OutcomeKind.OK)
         try:
             result = await type(client).fetch(client, url, *request)
@@ -79,5 +87,7 @@ def guard(client: Any, context: AdapterContext) -> HostGate:
         return result
 
     client.on_rest_response, client.fetch = on_response, fetch
+    # The same authorities as for the other exchanges; ccxt's own context ignores SSL_CERT_FILE.
+    client.ssl_context = httpx.create_ssl_context()
     client.timeout = context.settings.request_timeout_seconds * 1_000
     return gate
