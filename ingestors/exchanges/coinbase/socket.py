@@ -94,6 +94,7 @@ class CoinbaseProtocol:
         for listing in listings:
             self._scales.pop(listing.native_symbol, None)
             self._pending.pop(listing.native_symbol, None)
+        self._again = [one for one in self._again if one not in listings]
         return [_request("unsubscribe", listings)]
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:

@@ -115,16 +115,13 @@ class CoinbaseAdvancedProtocol:
             self._pending[listing.native_symbol] = listing
             for name in _names(listing):
                 self._scales.setdefault(name, {})[listing.native_symbol] = Scale.of(listing)
-        texts = [_request("subscribe", _TRADES, listings)]
-        if self._wants_heartbeats:
-            self._wants_heartbeats = False
-            texts.append(_request("subscribe", "heartbeats", ()))
-        return texts
+        return [_request("subscribe", _TRADES, listings), *self._heartbeats()]
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
             self._forget(listing)
             self._leaving[listing.native_symbol] = listing
+        self._again = [one for one in self._again if one not in listings]
         # Unsubscribing one name of a shared book may end the other, so it waits until neither is wanted.
         unused = [one for one in self._leaving.values() if not any(self._scales.get(name) for name in _names(one))]
         for listing in unused:
@@ -162,9 +159,15 @@ class CoinbaseAdvancedProtocol:
         return events
 
     def on_tick(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - the port's signature
-        """Ask again for the products of a request that was refused because of others in it."""
+        """Ask again for the products of a request that was refused because of others in it, and for heartbeats."""
         again, self._again = self._again, []
-        return self.subscribe(again) if again else []
+        if again:
+            return self.subscribe(again)
+        return self._heartbeats() if self._scales else []
+
+    def _heartbeats(self) -> list[bytes]:
+        is_wanted, self._wants_heartbeats = self._wants_heartbeats, False
+        return [_request("subscribe", "heartbeats", ())] if is_wanted else []
 
     def _trades(self, event: _Event, received_ns: int, events: list[FeedEvent]) -> None:
         by_ticker: dict[str, list[LiveTrade]] = {}

@@ -73,3 +73,23 @@ def test_a_shared_book_is_unsubscribed_only_when_neither_name_is_wanted(order):
     protocol.subscribe([one, other])
     assert protocol.unsubscribe([one]) == []
     assert set(json.loads(protocol.unsubscribe([other])[0])["product_ids"]) == {"BTC-USD", "BTC-USDC"}
+
+
+def test_coinbase_advanced_asks_for_heartbeats_again_when_only_that_request_was_rejected():
+    plan = ConnectionPlan(CoinbaseAdvancedProtocol, rules=PlanRules(), jitter=no_jitter)
+    plan.add(listing("ABC/USD.X"), 0)
+    plan.on_tick(0)
+    plan.on_opened(1, 0, 0)
+    confirmation = {"channel": "subscriptions", "events": [{"subscriptions": {"market_trades": ["ABC-USD"]}}]}
+    for message in (confirmation, {"type": "error", "message": "rate limit exceeded"}):
+        plan.on_message(1, json.dumps(message).encode(), 0, 0)
+    assert [json.loads(text)["channel"] for text in sent(plan, 1) + sent(plan, 2)] == ["heartbeats"]
+
+
+@pytest.mark.parametrize("protocol", [CoinbaseProtocol, CoinbaseAdvancedProtocol])
+def test_a_market_that_leaves_after_a_refusal_of_another_is_not_subscribed_again(protocol):
+    made, leaving = protocol(), listing("ABC/USD.X")
+    made.subscribe([leaving, listing("BAD/USD.X")])
+    made.on_message(b'{"type":"error","message":"BAD-USD is not a valid product"}', 0)
+    made.unsubscribe([leaving])
+    assert made.on_tick(0) == []
