@@ -25,6 +25,7 @@ __all__ = [
     "OutcomeKind",
     "blocked",
     "classify",
+    "http_date_ns",
     "parse_retry_after",
 ]
 
@@ -144,7 +145,7 @@ def classify(
     kind = _by_status(answer.status)
     if kind not in (OutcomeKind.THROTTLED, OutcomeKind.BANNED, OutcomeKind.BLOCKED):
         kind = body_kind(answer) or kind
-    if retry_at_ns is not None and retry_at_ns > (now_ns := _http_date_ns(answer.date or "") or wall_ns):
+    if retry_at_ns is not None and retry_at_ns > (now_ns := http_date_ns(answer.date or "") or wall_ns):
         wait_ns = max(wait_ns or 0, retry_at_ns - now_ns)
     if ban_until_ns is not None and ban_until_ns > wall_ns:
         kind, wait_ns = OutcomeKind.BANNED, max(wait_ns or 0, ban_until_ns - wall_ns)
@@ -175,15 +176,16 @@ def parse_retry_after(text: str | None, *, date: str | None, wall_ns: int) -> in
     text = text.strip()
     if text.isascii() and text.isdigit():
         return int(text[:9]) * NANOSECONDS
-    until_ns = _http_date_ns(text)
+    until_ns = http_date_ns(text)
     if until_ns is None:
         return None
     # Against the server's own date, so that a wrong local clock does not matter.
-    now_ns = _http_date_ns(date) if date else None
+    now_ns = http_date_ns(date) if date else None
     return max(0, until_ns - (wall_ns if now_ns is None else now_ns))
 
 
-def _http_date_ns(text: str) -> int | None:
+def http_date_ns(text: str) -> int | None:
+    """Return the time of an HTTP date; None when it is unreadable."""
     try:
         instant = parsedate_to_datetime(text)
     except ValueError:

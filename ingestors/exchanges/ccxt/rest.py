@@ -13,7 +13,7 @@ from typing import Any
 from ingestors.clock import system_clock
 from ingestors.engine.bars_reader import BarsWanted
 from ingestors.engine.day_statistics import DayStatistics, StatisticsPage
-from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
+from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind, http_date_ns
 from ingestors.engine.trades_reader import TradesWanted
 from ingestors.engine.values import BarsPage, Capabilities, FetchedBar, Fidelity, Listing, ListingStatus, TradesPage
 from ingestors.exchanges.ccxt.errors import guard, outcome_of
@@ -37,6 +37,8 @@ _PAGE_ROWS_MAX = 100
 _MILLISECOND_NS = 1_000_000
 _LONG_AGO_NS = 1_262_304_000 * NANOSECONDS
 """The start of 2010, before any exchange of ccxt opened."""
+_AHEAD_MAX_NS = 120 * NANOSECONDS
+"""A local clock may be this far ahead of an answer's date, which is coarse and may come from a cache."""
 _PRECISION_DECIMAL_PLACES, _PRECISION_TICK_SIZE = 2, 4
 
 
@@ -97,6 +99,7 @@ class CcxtAdapter:
         self.gate = guard(client, context)
         self._client = client
         self._exchange = exchange
+        self._settling_ns = context.settings.settling_of(exchange).bars_seconds * NANOSECONDS
         self._timeframes = _fixed_timeframes(client.timeframes or {})
         self._capabilities = Capabilities(
             exchange=exchange,
@@ -133,6 +136,8 @@ class CcxtAdapter:
         timeframe = self._timeframes[wanted.period_seconds]
         await self._call("load_markets")
         rows = await self._call("fetch_ohlcv", listing.native_symbol, timeframe, since_ns // _MILLISECOND_NS, limit)
+        if not self._client.has.get("fetchTime"):
+            self._check_clock(wanted.window.end_ns)
         return read_bars(rows, _bar, start_ns=lambda row: from_unit(whole(row[0]), "ms"))
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
@@ -169,6 +174,22 @@ class CcxtAdapter:
 
     async def close(self) -> None:
         await self._client.close()
+
+    def _check_clock(self, end_ns: int) -> None:
+        """Refuse bars that a local clock which is ahead would take for settled, judged by the newest answer's date."""
+        sent = getattr(self._client, "last_response_headers", None) or {}
+        headers = {name.lower(): value for name, value in sent.items()}
+        if (date_ns := http_date_ns(headers.get("date", ""))) is None:
+            return
+        age = headers.get("age", "")
+        date_ns += int(age) * NANOSECONDS if age.isdecimal() else 0
+        ahead_ns = whole(self._client.milliseconds()) * _MILLISECOND_NS - date_ns
+        if ahead_ns > _AHEAD_MAX_NS and end_ns > date_ns - self._settling_ns:
+            text = (
+                f"expected the ingestor's clock to agree with that of {self._exchange}, found it "
+                f"{ahead_ns // NANOSECONDS} s ahead; synchronise it, because it decides which bars are final"
+            )
+            raise ExchangeError(CallOutcome(OutcomeKind.UNKNOWN, text))
 
     async def _first_bar_ns(self, listing: Listing, period_seconds: int, from_ns: int) -> int | None:
         window = Range(from_ns, from_ns + _PAGE_ROWS_MAX * period_seconds * NANOSECONDS)
