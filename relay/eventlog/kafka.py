@@ -78,6 +78,9 @@ class KafkaEventLog:
             | {
                 "enable.idempotence": True,
                 "acks": "all",
+                # A broker takes any first sequence number (KAFKA-15591). If it refused a first batch and took the next
+                # one in flight, librdkafka would report both as stored.
+                "max.in.flight": 1,
                 # Records wait for the log indefinitely; the caller decides when to give up.
                 "message.timeout.ms": 0,
                 # A few milliseconds together make one request of many records: less work for us and for the broker.
