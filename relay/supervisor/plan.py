@@ -43,6 +43,10 @@ def platform_parts(
         **JAVA_ENVIRONMENT,
         **(cluster.environment if cluster else {}),
     }
+    if not settings.live:
+        # A proxy of the environment cannot reach the simulated exchange. The lower-case name takes precedence.
+        exempt = os.environ.get("no_proxy") or os.environ.get("NO_PROXY")
+        shared["no_proxy"] = exempt if exempt == "*" else ",".join(filter(None, (exempt, host)))
 
     def process(name: str, *arguments: str, status_port: int, health: str = "/health", stop_rank: int = 0) -> Part:
         url = f"http://{host}:{status_port}{health}"

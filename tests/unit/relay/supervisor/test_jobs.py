@@ -6,6 +6,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
+import pytest
+
 from relay.supervisor.plan import platform_parts
 from relay.supervisor.settings import UpSettings
 
@@ -23,3 +25,12 @@ def test_the_driver_runs_every_job() -> None:
 def test_a_job_that_is_left_out_is_free_for_a_driver_of_its_own() -> None:
     told = driver(UpSettings(jobs=("history", "ticks", "triggers"), maintenance=False))
     assert " job history ticks triggers --parent-pid" in told
+
+
+@pytest.mark.parametrize(("given", "expected"), [("", "127.0.0.1"), ("lan", "lan,127.0.0.1"), ("*", "*")])
+def test_the_simulated_exchange_is_reached_without_the_environments_proxy(monkeypatch, given, expected):
+    monkeypatch.setenv("no_proxy", "")
+    monkeypatch.setenv("NO_PROXY", given)
+    java = SimpleNamespace(home="/java")
+    parts = platform_parts(UpSettings(), java=java, kafka=None, config_file=Path("relay.toml"))
+    assert next(part for part in parts if part.name == "ingestor").environment["no_proxy"] == expected
