@@ -17,6 +17,8 @@ enum Step {
     WriteBatch(Vec<usize>),
     Commit(usize),
     Abort(usize),
+    /// Messages of one type and length, which a batch reads together: length and count.
+    WriteRun(usize, usize),
     Poll(usize),
     PollBatch(usize),
     PollFrames(usize),
@@ -27,10 +29,11 @@ fn steps(length_max: usize) -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         4 => length.clone().prop_map(Step::Write),
         2 => prop::collection::vec(length.clone(), 0..20).prop_map(Step::WriteBatch),
+        2 => (length.clone(), 0usize..40).prop_map(|(length, count)| Step::WriteRun(length, count)),
         2 => length.clone().prop_map(Step::Commit),
         1 => length.prop_map(Step::Abort),
         3 => (0usize..12).prop_map(Step::Poll),
-        2 => (0usize..12).prop_map(Step::PollBatch),
+        3 => (0usize..50).prop_map(Step::PollBatch),
         1 => (0usize..12).prop_map(Step::PollFrames),
     ];
     prop::collection::vec(step, 0..200)
@@ -68,6 +71,15 @@ impl<G: Geometry> Twin<G> {
         }
     }
 
+    fn write_batch(&mut self, messages: Vec<(i32, Vec<u8>)>) {
+        let (count, refusal) = self.producer.write_batch(messages.iter().map(|(id, bytes)| (*id, &bytes[..])));
+        assert_eq!(refusal.is_none(), count == messages.len());
+        for (at, message) in messages.into_iter().take(count + 1).enumerate() {
+            let outcome = if at < count { Ok(()) } else { Err(refusal.unwrap()) };
+            self.note(message, outcome);
+        }
+    }
+
     fn step(&mut self, step: Step) {
         match step {
             Step::Write(length) => {
@@ -76,13 +88,12 @@ impl<G: Geometry> Twin<G> {
                 self.note(message, outcome);
             }
             Step::WriteBatch(lengths) => {
-                let messages: Vec<_> = lengths.into_iter().map(|length| self.message(length)).collect();
-                let (count, refusal) = self.producer.write_batch(messages.iter().map(|(id, bytes)| (*id, &bytes[..])));
-                assert_eq!(refusal.is_none(), count == messages.len());
-                for (at, message) in messages.into_iter().take(count + 1).enumerate() {
-                    let outcome = if at < count { Ok(()) } else { Err(refusal.unwrap()) };
-                    self.note(message, outcome);
-                }
+                let messages = lengths.into_iter().map(|length| self.message(length)).collect();
+                self.write_batch(messages);
+            }
+            Step::WriteRun(length, count) => {
+                let messages = (0..count).map(|_| (7, self.message(length).1)).collect();
+                self.write_batch(messages);
             }
             Step::Commit(length) => {
                 let message = self.message(length);

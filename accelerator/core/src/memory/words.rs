@@ -2,6 +2,9 @@
 //!
 //! Order comes from the positions around them: a producer's release store follows, a consumer's acquire load precedes.
 
+#![allow(clippy::inline_always, reason = "a call is a quarter of the time for a short message")]
+
+use std::cell::Cell;
 use std::mem::MaybeUninit;
 
 use crate::sync::{AtomicU64, Ordering};
@@ -12,29 +15,35 @@ pub(crate) const WORD: usize = 8;
 /// Words that are copied without a look at the lengths in between: a message of 64 bytes.
 const BLOCK: usize = 8;
 
+/// Calls `copy` for each value and the word at its index. The last block overlaps the one before, which is cheaper than a
+/// loop over the rest, so `copy` may see a pair twice.
+#[inline(always)]
+fn each_pair<T>(words: &[AtomicU64], values: &[T], copy: impl Fn(&AtomicU64, &T)) {
+    let words = &words[..values.len()];
+    let all = |words: &[AtomicU64], values: &[T]| words.iter().zip(values).for_each(|(word, value)| copy(word, value));
+    let Some(last) = values.len().checked_sub(BLOCK) else { return all(words, values) };
+    let mut at = 0;
+    while at < last {
+        all(&words[at..][..BLOCK], &values[at..][..BLOCK]);
+        at += BLOCK;
+    }
+    all(&words[last..][..BLOCK], &values[last..][..BLOCK]);
+}
+
 /// Stores `bytes` into the words from their beginning; the rest of the last word becomes zero.
 ///
 /// # Panics
 /// If `words` is shorter than `bytes`.
-#[inline]
+#[inline(always)]
 pub(crate) fn copy_in(words: &[AtomicU64], bytes: &[u8]) {
-    let words = &words[..bytes.len().div_ceil(WORD)];
     let (values, tail) = bytes.as_chunks::<WORD>();
+    each_pair(words, values, |word, value| word.store(u64::from_le_bytes(*value), Ordering::Relaxed));
     if !tail.is_empty() {
-        let mut value = [0; WORD];
-        value[..tail.len()].copy_from_slice(tail);
-        words[words.len() - 1].store(u64::from_le_bytes(value), Ordering::Relaxed);
-    }
-    let words = &words[..values.len()];
-    let (value_blocks, value_rest) = values.as_chunks::<BLOCK>();
-    let (word_blocks, word_rest) = words.as_chunks::<BLOCK>();
-    for (block, values) in word_blocks.iter().zip(value_blocks) {
-        for (word, value) in block.iter().zip(values) {
-            word.store(u64::from_le_bytes(*value), Ordering::Relaxed);
-        }
-    }
-    for (word, value) in word_rest.iter().zip(value_rest) {
-        word.store(u64::from_le_bytes(*value), Ordering::Relaxed);
+        let value = match bytes.last_chunk() {
+            Some(last) => u64::from_le_bytes(*last) >> (8 * (WORD - tail.len())),
+            None => tail.iter().rfold(0, |value, byte| value << 8 | u64::from(*byte)),
+        };
+        words[values.len()].store(value, Ordering::Relaxed);
     }
 }
 
@@ -67,17 +76,8 @@ pub(crate) fn copy_out(words: &[AtomicU64], bytes: &mut [u8]) {
         let value = words[words.len() - 1].load(Ordering::Relaxed).to_le_bytes();
         tail.copy_from_slice(&value[..tail.len()]);
     }
-    let words = &words[..values.len()];
-    let (value_blocks, value_rest) = values.as_chunks_mut::<BLOCK>();
-    let (word_blocks, word_rest) = words.as_chunks::<BLOCK>();
-    for (block, values) in word_blocks.iter().zip(value_blocks) {
-        for (word, value) in block.iter().zip(values) {
-            *value = word.load(Ordering::Relaxed).to_le_bytes();
-        }
-    }
-    for (word, value) in word_rest.iter().zip(value_rest) {
-        *value = word.load(Ordering::Relaxed).to_le_bytes();
-    }
+    let values = Cell::from_mut(values).as_slice_of_cells();
+    each_pair(words, values, |word, value| value.set(word.load(Ordering::Relaxed).to_le_bytes()));
 }
 
 /// Appends the beginning of `words`, `length` bytes of it. Nothing is filled with zeros first, as a slice would have to be.
@@ -85,26 +85,36 @@ pub(crate) fn copy_out(words: &[AtomicU64], bytes: &mut [u8]) {
 /// # Panics
 /// If `words` is shorter than `length`.
 #[inline(always)]
-#[allow(clippy::inline_always, reason = "the call is a quarter of the time for a short message")]
 pub(crate) fn append(bytes: &mut Vec<u8>, words: &[AtomicU64], length: usize) {
     let words = &words[..length.div_ceil(WORD)];
     bytes.reserve(words.len() * WORD);
     let start = bytes.len();
-    // Through a buffer on the stack, wide loads would wait for the narrow stores before them.
-    let (values, _) = bytes.spare_capacity_mut()[..words.len() * WORD].as_chunks_mut::<WORD>();
-    let copy = |values: &mut [[MaybeUninit<u8>; WORD]], words: &[AtomicU64]| {
-        for (value, word) in values.iter_mut().zip(words) {
-            *value = word.load(Ordering::Relaxed).to_le_bytes().map(MaybeUninit::new);
-        }
-    };
-    let (value_blocks, value_rest) = values.as_chunks_mut::<BLOCK>();
-    let (word_blocks, word_rest) = words.as_chunks::<BLOCK>();
-    for (values, block) in value_blocks.iter_mut().zip(word_blocks) {
-        copy(values, block);
-    }
-    copy(value_rest, word_rest);
+    fill(bytes.spare_capacity_mut(), words);
     // SAFETY: `length` bytes behind `start`, rounded up to whole words, were reserved and written above.
     unsafe { bytes.set_len(start + length) };
+}
+
+/// As [`append`] for each of several records, which have one word of header and `length` bytes. Returns their number.
+pub(crate) fn append_each(bytes: &mut Vec<u8>, records: &[AtomicU64], length: usize) -> usize {
+    let records = records.chunks_exact(1 + length.div_ceil(WORD));
+    let (start, count) = (bytes.len(), records.len());
+    bytes.reserve(count * length + WORD);
+    let spare = bytes.spare_capacity_mut();
+    for (number, record) in records.enumerate() {
+        fill(&mut spare[number * length..], &record[1..]);
+    }
+    // SAFETY: each record wrote at least its `length` bytes, behind those of the one before.
+    unsafe { bytes.set_len(start + count * length) };
+    count
+}
+
+/// Loads all `words` into the beginning of `bytes`. Through a buffer on the stack, wide loads would wait for the narrow
+/// stores before them.
+#[inline(always)]
+fn fill(bytes: &mut [MaybeUninit<u8>], words: &[AtomicU64]) {
+    let (values, _) = bytes[..words.len() * WORD].as_chunks_mut::<WORD>();
+    let values = Cell::from_mut(values).as_slice_of_cells();
+    each_pair(words, values, |word, value| value.set(word.load(Ordering::Relaxed).to_le_bytes().map(MaybeUninit::new)));
 }
 
 /// Stores zero into every word.
@@ -131,6 +141,19 @@ mod tests {
         copy_out(&shared, &mut back);
         assert_eq!(&back, b"hello world\0\0\0\0\0");
         assert_eq!(shared[2].load(Ordering::Relaxed), u64::MAX);
+    }
+
+    #[test]
+    fn every_length_is_stored_exactly_and_touches_no_later_word() {
+        for length in 0..=200_usize {
+            let (shared, bytes) = (words(26), (1..=length as u8).collect::<Vec<_>>());
+            copy_in(&shared, &bytes);
+            let stored: Vec<u8> = shared.iter().flat_map(|word| word.load(Ordering::Relaxed).to_le_bytes()).collect();
+            let mut expected = bytes;
+            expected.resize(length.next_multiple_of(WORD), 0);
+            expected.resize(stored.len(), 255);
+            assert_eq!(stored, expected);
+        }
     }
 
     #[test]

@@ -1,5 +1,8 @@
 //! Many messages in one private buffer: what crosses a language border.
 
+use crate::memory::words::{WORD, append_each};
+use crate::sync::AtomicU64;
+
 /// Payloads end to end, with their types. Reused from poll to poll, it allocates nothing once it has grown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FrameBatch {
@@ -19,7 +22,8 @@ impl FrameBatch {
     #[must_use]
     pub fn with_capacity(messages: usize, payload_bytes: usize) -> Self {
         Self {
-            bytes: Vec::with_capacity(payload_bytes),
+            // Payloads are copied in whole words.
+            bytes: Vec::with_capacity(payload_bytes + WORD * usize::from(messages > 0)),
             ends: Vec::with_capacity(messages),
             type_ids: Vec::with_capacity(messages),
         }
@@ -81,5 +85,13 @@ impl FrameBatch {
         append(&mut self.bytes);
         self.ends.push(self.bytes.len());
         self.type_ids.push(type_id);
+    }
+
+    /// Adds the payloads of whole frames that have the same header.
+    pub(super) fn push_run(&mut self, type_id: i32, payload_length: usize, frames: &[AtomicU64]) {
+        let start = self.bytes.len();
+        let count = append_each(&mut self.bytes, frames, payload_length);
+        self.ends.extend((0..count).map(|before| start + (before + 1) * payload_length));
+        self.type_ids.resize(self.ends.len(), type_id);
     }
 }

@@ -134,8 +134,12 @@ impl<G: Geometry> FrameConsumer<G> {
 
     /// Appends at most `limit` messages to a batch.
     pub fn poll_batch(&mut self, limit: usize, batch: &mut FrameBatch) -> Polled {
-        self.poll_frames(limit, |frame| {
-            batch.push(frame.type_id, |bytes| frame.append_to(bytes));
+        self.poll_runs::<true>(limit, |type_id, length, frames| {
+            if frames.len() * WORD == frame_length(length) {
+                batch.push(type_id, |bytes| append(bytes, &frames[1..], length));
+            } else {
+                batch.push_run(type_id, length, frames);
+            }
         })
     }
 
@@ -155,6 +159,18 @@ impl<G: Geometry> FrameConsumer<G> {
     /// Hands over at most `limit` frames where they lie, to be copied by the caller.
     #[inline]
     pub fn poll_frames(&mut self, limit: usize, mut handle: impl FnMut(Frame<'_>)) -> Polled {
+        self.poll_runs::<false>(limit, |type_id, length, frame| handle(Frame::new(type_id, length, &frame[1..])))
+    }
+
+    /// Hands over type, payload length and whole frames: one at a time, or with `JOIN` all that have the same header.
+    ///
+    /// Comparing the headers of such a run lets the processor fetch them together, instead of each after the last.
+    #[inline]
+    fn poll_runs<const JOIN: bool>(
+        &mut self,
+        limit: usize,
+        mut handle: impl FnMut(i32, usize, &[AtomicU64]),
+    ) -> Polled {
         if !self.end.is_ours() {
             // What was seen before the fork is the parent's to read and to release, too.
             return Polled { frames: 0, stop: Stop::Forked };
@@ -172,13 +188,22 @@ impl<G: Geometry> FrameConsumer<G> {
             let index = geometry.index(reading.head);
             let room = geometry.contiguous(reading.head).min((tail - reading.head) as usize);
             let words = &reading.consumer.buffer.words()[index / WORD..];
-            match Header::parse(words[0].load(Ordering::Relaxed), room, longest) {
+            let header = words[0].load(Ordering::Relaxed);
+            match Header::parse(header, room, longest) {
                 Header::Data { type_id, payload_length } => {
-                    reading.head += frame_length(payload_length) as u64;
-                    reading.frames += 1;
-                    reading.payload_bytes += payload_length as u64;
-                    let words = &words[1..=payload_length.div_ceil(WORD)];
-                    handle(Frame { type_id, payload_length, words });
+                    let (stride, wanted) = (frame_length(payload_length) / WORD, limit - reading.frames);
+                    let (mut count, words_max) = (1, room.min(step as usize) / WORD);
+                    while JOIN
+                        && count < wanted
+                        && (count + 1) * stride <= words_max
+                        && words[count * stride].load(Ordering::Relaxed) == header
+                    {
+                        count += 1;
+                    }
+                    reading.head += (count * stride * WORD) as u64;
+                    reading.frames += count;
+                    reading.payload_bytes += (count * payload_length) as u64;
+                    handle(type_id, payload_length, &words[..count * stride]);
                 }
                 Header::Padding { length } => {
                     reading.skip(length);

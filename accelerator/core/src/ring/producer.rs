@@ -134,16 +134,28 @@ impl<G: Geometry> FrameProducer<G> {
     #[inline]
     pub fn write_batch<'a>(&mut self, messages: impl IntoIterator<Item = (i32, &'a [u8])>) -> (usize, Option<Refusal>) {
         let (mut tail, mut count, mut payload_bytes) = (self.tail, 0, 0);
-        let mut refusal = None;
+        let (mut refusal, longest) = (None, self.payload_length_max);
+        // Empty at first, so that the first message passes all checks. Later ones need only fit.
+        let mut free: &[AtomicU64] = &[];
         for (type_id, payload) in messages {
-            match self.find_place(tail, type_id, payload.len()) {
-                Ok(place) => {
-                    self.write_frame(&place, type_id, payload);
-                    tail = place.end;
-                }
-                Err(reason) => {
-                    refusal = Some(reason);
-                    break;
+            let length = frame_length(payload.len());
+            if type_id > 0
+                && payload.len() <= longest
+                && let Some(([header, words @ ..], rest)) = free.split_at_checked(length / WORD)
+            {
+                header.store(data_header(payload.len(), type_id), Ordering::Relaxed);
+                copy_in(words, payload);
+                (free, tail) = (rest, tail + length as u64);
+            } else {
+                match self.find_place(tail, type_id, payload.len()) {
+                    Ok(place) => {
+                        self.write_frame(&place, type_id, payload);
+                        (free, tail) = (self.free_behind(place.end), place.end);
+                    }
+                    Err(reason) => {
+                        refusal = Some(reason);
+                        break;
+                    }
                 }
             }
             count += 1;
@@ -229,6 +241,13 @@ impl<G: Geometry> FrameProducer<G> {
             self.look_at_head(place.end)?;
         }
         Ok(place)
+    }
+
+    /// The words that may be written from `tail` on, without wrapping or another look at the consumer.
+    #[inline]
+    fn free_behind(&self, tail: u64) -> &[AtomicU64] {
+        let room = self.geometry.contiguous(tail).min((self.head_seen + self.window - tail) as usize);
+        &self.buffer.words()[self.geometry.index(tail) / WORD..][..room / WORD]
     }
 
     #[cold]
