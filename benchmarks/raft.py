@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import select
 import shutil
 import socket
 import statistics
@@ -61,7 +62,8 @@ def run(*, quick: bool) -> Report:
         folder = Path(name)
         with ExitStack() as stack:
             ours = _Cluster("ours", folder, stack)
-            clusters: dict[str, _Measure] = {"ours": ours, "raft-rs": _Cluster("raft-rs", folder, stack)}
+            clusters: dict[str, _Measure] = {"ours": ours}
+            clusters |= {kind: _Cluster(kind, folder, stack) for kind in ("ours-no-snapshots", "raft-rs")}
             if program := shutil.which("etcd"):
                 clusters["etcd"] = stack.enter_context(etcd_cluster(program, folder))
             else:
@@ -77,7 +79,7 @@ def _compare(report: Report, clusters: dict[str, _Measure], folder: Path, scale:
     for in_flight, count in ((1, 1000 // scale), (64, 50_000 // scale)):
         rounds = [
             {name: measure(in_flight, count // (5 if name == "etcd" else 1)) for name, measure in clusters.items()}
-            for _ in range(5)
+            for _ in range(9)
         ]
         for name in clusters:
             rate, median = (statistics.median(one[name][field] for one in rounds) for field in (0, 1))
@@ -86,16 +88,19 @@ def _compare(report: Report, clusters: dict[str, _Measure], folder: Path, scale:
     for name, goal in (("raft-rs", 1.0), ("etcd", 0.5)):
         if name in clusters:
             report.ratio(f"time_per_commit_to_{name}", rates[name, 64] / rates["ours", 64], goal_max=goal)
-    floor_us = _floor_us(folder, 2000 // scale)
+    report.ratio("time_without_snapshots_to_raft-rs", rates["raft-rs", 64] / rates["ours-no-snapshots", 64])
+    floor_us, shared_us = (_floor_us(folder, 2000 // scale, peers=peers) for peers in (1, 3))
     report.add("one fdatasync and one echo", p50_us=int(floor_us))
+    report.add("the second of three at once", p50_us=int(shared_us))
     report.ratio("p50_to_sync_and_echo", medians["ours", 1] / floor_us, goal_max=1.5)
+    report.ratio("p50_to_second_of_three", medians["ours", 1] / shared_us)
 
 
-def _floor_us(folder: Path, count: int) -> float:
-    """An echo over TCP that first syncs into preallocated space, as the log does."""
+def _floor_us(folder: Path, count: int, *, peers: int) -> float:
+    """The time until a majority of TCP echoes; each first syncs into preallocated space, as the log does."""
 
-    def serve() -> None:
-        with listener.accept()[0] as peer, (folder / "floor").open("wb", buffering=0) as file:
+    def serve(peer: socket.socket, path: Path) -> None:
+        with peer, path.open("wb", buffering=0) as file:
             os.pwrite(file.fileno(), bytes(256 * count), 0)
             while data := peer.recv(256):
                 file.write(data)
@@ -103,13 +108,20 @@ def _floor_us(folder: Path, count: int) -> float:
                 peer.sendall(data)
 
     times = []
-    with socket.create_server(("127.0.0.1", 0)) as listener, socket.create_connection(listener.getsockname()) as client:
-        threading.Thread(target=serve, daemon=True).start()
+    with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as stack:
+        clients = [stack.enter_context(socket.create_connection(listener.getsockname())) for _ in range(peers)]
+        for n in range(peers):
+            threading.Thread(target=serve, args=(listener.accept()[0], folder / f"floor-{n}"), daemon=True).start()
         for _ in range(count):
-            started = time.perf_counter()
-            client.sendall(b"x" * 256)
-            client.recv(256)
-            times.append(time.perf_counter() - started)
+            started, waiting, answered = time.perf_counter(), set(clients), []
+            for client in clients:
+                client.sendall(b"x" * 256)
+            while waiting:
+                for client in select.select(waiting, [], [])[0]:
+                    client.recv(256)
+                    waiting.remove(client)
+                    answered.append(time.perf_counter() - started)
+            times.append(answered[peers // 2])
     return statistics.median(times) * 1e6
 
 

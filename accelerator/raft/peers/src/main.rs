@@ -1,4 +1,5 @@
-//! One node of a three-process benchmark cluster: `ours|raft-rs NUMBER FOLDER ADDRESS ADDRESS ADDRESS`.
+//! One node of a three-process benchmark cluster: `KIND NUMBER FOLDER ADDRESS ADDRESS ADDRESS`. The kinds are `ours`,
+//! `raft-rs`, which takes no snapshots, and `ours-no-snapshots`.
 //!
 //! Node 0 leads. For each input line `IN_FLIGHT COUNT` it commits so many commands, and prints commits a second and
 //! the median latency in microseconds.
@@ -6,6 +7,8 @@
 mod theirs;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use relay_accel_raft::engine::{Committed, Options};
@@ -19,20 +22,28 @@ trait Member {
     fn turn(&mut self, proposals: usize) -> usize;
 }
 
-impl Member for Node {
+struct Ours {
+    node: Arc<Node>,
+    saver: Option<JoinHandle<()>>,
+}
+
+impl Member for Ours {
     fn leads_all(&self) -> bool {
-        self.with(|engine| engine.role() == "leader" && engine.log().members().voters().count() == 3)
+        self.node.with(|engine| engine.role() == "leader" && engine.log().members().voters().count() == 3)
     }
 
     fn turn(&mut self, proposals: usize) -> usize {
-        let due = self.with(|engine| {
+        let due = self.node.with(|engine| {
             (0..proposals).for_each(|_| _ = engine.propose(&COMMAND).unwrap());
             engine.is_snapshot_due().then(|| engine.applied())
         });
-        if let Some(index) = due {
-            self.save_snapshot(index, &[]).unwrap();
+        // On a thread, as the Python node saves it.
+        if let Some(index) = due.filter(|_| self.saver.as_ref().is_none_or(JoinHandle::is_finished)) {
+            let node = self.node.clone();
+            self.saver = Some(std::thread::spawn(move || node.save_snapshot(index, &[]).unwrap()));
         }
-        self.poll(Duration::from_millis(20))
+        self.node
+            .poll(Duration::from_millis(20))
             .iter()
             .filter(|one| matches!(one, Committed::Entry(entry) if entry.command().is_some()))
             .count()
@@ -62,7 +73,7 @@ fn main() {
         panic!("expected KIND NUMBER FOLDER ADDRESS...")
     };
     let number: usize = number.parse().unwrap();
-    let config = Config {
+    let mut config = Config {
         folder: folder.into(),
         address: addresses[number].clone(),
         join: addresses.into(),
@@ -70,9 +81,12 @@ fn main() {
         options: Options { election: 2_000_000_000, ..Options::default() },
         ..Config::default()
     };
+    if kind == "ours-no-snapshots" {
+        (config.options.snapshot_entries, config.options.snapshot_bytes) = (1 << 40, usize::MAX);
+    }
     let mut member: Box<dyn Member> = match kind.as_str() {
-        "ours" => Box::new(retry(|| Node::start(config.clone()))),
-        _ => Box::new(theirs::RaftRs::start(number, folder.as_ref(), addresses)),
+        "raft-rs" => Box::new(theirs::RaftRs::start(number, folder.as_ref(), addresses)),
+        _ => Box::new(Ours { node: Arc::new(retry(|| Node::start(config.clone()))), saver: None }),
     };
     while number > 0 || !member.leads_all() {
         member.turn(0);

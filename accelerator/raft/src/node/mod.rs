@@ -59,7 +59,13 @@ impl Shared {
     }
 
     /// Carries out what the engine wants done.
-    fn flush(self: &Arc<Self>, mut guard: MutexGuard<'_, State>) {
+    fn flush(self: &Arc<Self>, guard: MutexGuard<'_, State>) {
+        // Nobody waits for a follower to apply, so its application is woken by the timer and not by every append.
+        let is_urgent = guard.engine.leader() == Some(guard.engine.id());
+        self.carry_out(guard, is_urgent);
+    }
+
+    fn carry_out(self: &Arc<Self>, mut guard: MutexGuard<'_, State>, signals_commits: bool) {
         let State { engine, peers, write, signalled, is_signalled } = &mut *guard;
         let has_write = engine.take_write().map(|next| *write = Some(next)).is_some();
         for message in engine.take_messages() {
@@ -71,7 +77,8 @@ impl Shared {
         }
         peers.flush();
         let current = (engine.role(), engine.term(), engine.leader(), engine.confirmed_round());
-        let has_news = (std::mem::replace(signalled, current) != current || engine.has_committed()) && !*is_signalled;
+        let has_changed = std::mem::replace(signalled, current) != current;
+        let has_news = (has_changed || (signals_commits && engine.has_committed())) && !*is_signalled;
         if has_news {
             *is_signalled = (&self.signal).write_all(&[1]).is_ok();
         }
@@ -90,7 +97,7 @@ impl Shared {
             let State { engine, peers, .. } = &mut *guard;
             if engine.failure().is_some() {
                 peers.close();
-                return self.flush(guard);
+                return self.carry_out(guard, true);
             }
             engine.tick(self.now());
             peers.accept(self, listener);
@@ -111,7 +118,7 @@ impl Shared {
                     None => members.for_each(|address| peers.connect(self, address)),
                 }
             }
-            self.flush(guard);
+            self.carry_out(guard, true);
             thread::sleep(TICK);
         }
     }
