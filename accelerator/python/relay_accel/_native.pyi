@@ -10,7 +10,7 @@ process is proven dead. After a fork an end belongs to the parent: its use in th
 Layouts: proto/spec/0012.
 """
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from types import TracebackType
 from typing import Literal, final
 
@@ -22,6 +22,7 @@ from relay_accel import _raft as _raft
 from relay_accel import _sbe as _sbe
 from relay_accel import _ticks as _ticks
 from relay_accel import _wire as _wire
+from relay_accel.aio import Messages
 
 __all__ = [
     "AccelError",
@@ -578,7 +579,7 @@ class Consumer:
 
     def __iter__(self) -> Self: ...
     def __next__(self) -> bytes: ...
-    def __aiter__(self) -> AsyncIterator[bytes]: ...
+    def __aiter__(self) -> Messages[bytes]: ...
 
 @final
 class FixedRing(_Named):

@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import math
 import queue
-from collections.abc import AsyncIterator
-from typing import Protocol
+from collections.abc import Callable
+from typing import Generic, Protocol, Self, TypeVar
 
-__all__ = ["SleepingReader", "payloads", "ready"]
+__all__ = ["Messages", "SleepingReader", "payloads", "ready"]
 
+T = TypeVar("T")
+U = TypeVar("U")
+T_co = TypeVar("T_co", covariant=True)
 _BURST = 256
 _END_CHECK_S = 0.1
 _BRIEFLY_S = 0.001
@@ -25,6 +28,10 @@ class SleepingReader(Protocol):
 
     def arm(self) -> int:
         """Say that the reader will sleep; see :meth:`relay_accel.Consumer.arm`."""
+
+
+class _Get(Protocol[T_co]):
+    def __call__(self, *, timeout: float | None) -> T_co: ...
 
 
 class _Queue(SleepingReader, Protocol):
@@ -61,14 +68,38 @@ async def ready(reader: SleepingReader, *, timeout: float | None = None) -> bool
         loop.remove_reader(descriptor)
 
 
-async def payloads(consumer: _Queue, has_descriptor: bool) -> AsyncIterator[bytes]:
-    """Implement ``async for`` over a consumer. A ring on the heap has no descriptor and is polled."""
-    while True:
-        try:
-            for _ in range(_BURST):
-                yield consumer.get(timeout=0)
-            await asyncio.sleep(0)  # a ring that is never empty must not starve other tasks
-        except EOFError:
-            return
-        except queue.Empty:
-            await (ready(consumer, timeout=_END_CHECK_S) if has_descriptor else asyncio.sleep(_BRIEFLY_S))
+class Messages(Generic[T]):
+    """``async for`` over a queue. A generator would be finished by a timeout or an error, and then report an end.
+
+    Args:
+        get: returns the next message without waiting, or raises ``queue.Empty`` or ``EOFError``.
+        reader: to wait on. A ring on the heap has no descriptor and is polled.
+    """
+
+    def __init__(self, get: _Get[T], reader: SleepingReader | None) -> None:
+        self._get, self._reader, self._count = get, reader, 0
+
+    def decoded(self, decode: Callable[[T], U]) -> Messages[U]:
+        """Return an iterator over what ``decode`` makes of the messages."""
+        return Messages(lambda *, timeout: decode(self._get(timeout=timeout)), self._reader)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        self._count += 1
+        if self._count % _BURST == 0:
+            await asyncio.sleep(0)  # a queue that is never empty must not starve other tasks
+        while True:
+            try:
+                return self._get(timeout=0)
+            except EOFError:
+                raise StopAsyncIteration from None
+            except queue.Empty:
+                pass
+            await (asyncio.sleep(_BRIEFLY_S) if self._reader is None else ready(self._reader, timeout=_END_CHECK_S))
+
+
+def payloads(consumer: _Queue, has_descriptor: bool) -> Messages[bytes]:
+    """Return the asynchronous iterator of a consumer."""
+    return Messages(consumer.get, consumer if has_descriptor else None)

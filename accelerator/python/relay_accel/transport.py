@@ -93,9 +93,8 @@ class Subscriber(Generic[T]):
     def __iter__(self) -> Iterator[T]:
         return map(self._codec.decode, self.consumer)
 
-    async def __aiter__(self) -> AsyncIterator[T]:
-        async for payload in self.consumer:
-            yield self._codec.decode(payload)
+    def __aiter__(self) -> AsyncIterator[T]:
+        return self.consumer.__aiter__().decoded(self._codec.decode)
 
     def close(self) -> None:
         """Close the consumer."""

@@ -61,6 +61,19 @@ def test_iteration_yields_everything_and_ends_when_the_producer_closes(read, is_
         assert read(consumer) == MESSAGES
 
 
+@pytest.mark.parametrize("is_named", [True, False])
+def test_an_async_iterator_goes_on_after_a_timeout(is_named, folder):
+    async def read(messages):
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(anext(messages), 0.001)
+        producer.put(b"later")
+        return await anext(messages)
+
+    ring = accel.Ring.create("ring", 4096, directory=folder) if is_named else accel.Ring.heap(4096)
+    with ring.producer() as producer, ring.consumer() as consumer:
+        assert asyncio.run(read(aiter(consumer))) == b"later"
+
+
 def test_peeking_and_releasing_reads_everything_across_wraps(ring):
     found = []
     with ThreadPoolExecutor() as pool, ring.consumer() as consumer:

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import queue
+from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import NamedTuple, Self
 
 from relay_accel._native import AccelError, Batch
 from relay_accel._net import SubscriptionHandle
-from relay_accel.aio import ready
+from relay_accel.aio import payloads
 from relay_accel.net.endpoint import UdpEndpoint, countdown, resolve
 
 __all__ = ["ImageState", "LossError", "Subscription", "SubscriptionState"]
-
-_BURST = 256
-_END_CHECK_S = 0.1
 
 
 class LossError(AccelError):
@@ -90,7 +87,7 @@ class Subscription(UdpEndpoint):
     ) -> None:
         control = control and resolve(control)
         self._handle = SubscriptionHandle(resolve(address), locals())
-        self._window, self._async_reads = window, 0
+        self._window = window
 
     def poll_batch(self, limit: int = 1024) -> Batch:
         """Return up to ``limit`` messages without waiting.
@@ -132,22 +129,8 @@ class Subscription(UdpEndpoint):
         except EOFError:
             raise StopIteration from None
 
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> bytes:
-        # A generator would be finished by a timeout or a LossError, which then looks like the end of the stream.
-        self._async_reads += 1
-        if self._async_reads % _BURST == 0:
-            await asyncio.sleep(0)  # a stream that is never empty must not starve other tasks
-        while True:
-            try:
-                return self.get(timeout=0)
-            except EOFError:
-                raise StopAsyncIteration from None
-            except queue.Empty:
-                pass
-            await ready(self, timeout=_END_CHECK_S)
+    def __aiter__(self) -> AsyncIterator[bytes]:
+        return payloads(self, has_descriptor=True)
 
     def state(self) -> SubscriptionState:
         """Return the window in effect and the current publishers."""
