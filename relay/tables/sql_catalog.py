@@ -8,17 +8,26 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from copy import copy
-from typing import Any
+from typing import Any, Self
 
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
-from pyiceberg.table import Table
+from pyiceberg.table import CommitTableResponse, Table
+from pyiceberg.table.metadata import TableMetadataV2
+from pyiceberg.table.update import TableRequirement, TableUpdate
 from sqlalchemy import event
 from sqlalchemy.exc import DatabaseError
 
 from relay.tables.settings import catalog_timeout_s
 
 __all__ = ["TimedSqlCatalog"]
+
+
+class _SharedMetadata(TableMetadataV2):
+    """PyIceberg deep-copies all snapshots for each update, although it never changes them in place."""
+
+    def __deepcopy__(self, memo: dict[int, Any] | None = None) -> Self:
+        return copy(self)
 
 
 class TimedSqlCatalog(SqlCatalog):
@@ -29,9 +38,23 @@ class TimedSqlCatalog(SqlCatalog):
         name = orm_table.table_namespace, orm_table.table_name
         table = self._loaded.get(name)
         if table is None or table.metadata_location != orm_table.metadata_location:
-            table = self._loaded[name] = super()._convert_orm_to_iceberg(orm_table)
+            table = super()._convert_orm_to_iceberg(orm_table)
+            if isinstance(table.metadata, TableMetadataV2):
+                table.metadata = _SharedMetadata.model_construct(**dict(table.metadata))
+            self._loaded[name] = table
         # A commit or a refresh changes the object that it is called on.
         return copy(table)
+
+    def commit_table(
+        self, table: Table, requirements: tuple[TableRequirement, ...], updates: tuple[TableUpdate, ...]
+    ) -> CommitTableResponse:
+        """Commit, and keep the new version, which the next commit would otherwise read back."""
+        response, committed = super().commit_table(table, requirements, updates), copy(table)
+        name = self.namespace_to_string(self.namespace_from(table.name())), self.table_name_from(table.name())
+        if name in self._loaded and response.metadata.properties == table.metadata.properties:
+            committed.metadata, committed.metadata_location = response.metadata, response.metadata_location
+            self._loaded[name] = committed
+        return response
 
     def _init_catalog(self) -> None:
         self._loaded: dict[tuple[str, str], Table] = {}

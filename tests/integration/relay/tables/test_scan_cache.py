@@ -51,6 +51,25 @@ def read(catalog, matching=POSITIVE, column="number"):
     return cached[column].to_pylist()
 
 
+def test_a_commit_changes_no_earlier_version_and_is_remembered_as_it_was_written(catalog, tmp_path):
+    versions = [append(catalog, 1).metadata]
+    texts = [versions[0].model_dump_json()]
+    for change in (
+        lambda table: table.append(pa.table({"number": [2], "text": ["2"]})),
+        lambda table: table.delete(EqualTo("number", 1)),
+        lambda table: table.transaction().set_properties(key="value").commit_transaction(),
+        lambda table: table.update_schema().add_column("more", StringType()).commit(),
+        lambda _: expire_snapshots(catalog, "numbers", older_than=datetime.now(UTC), count_max=1),
+    ):
+        change(catalog.load_table(NAME))
+        versions.append(catalog.load_table(NAME).metadata)
+        texts.append(versions[-1].model_dump_json())
+        with open_catalog(lake_in(tmp_path / "lake")) as other:
+            assert other.load_table(NAME).metadata.model_dump_json() == texts[-1]
+    assert [version.model_dump_json() for version in versions] == texts
+    assert len(set(texts)) == len(texts)
+
+
 @pytest.mark.parametrize("catalog", ["1", "2"], indirect=True)
 def test_appends_deletes_rewrites_and_expiry_by_another_writer_are_seen(catalog, tmp_path):
     with open_catalog(lake_in(tmp_path / "lake")) as other:
