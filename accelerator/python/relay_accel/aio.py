@@ -5,13 +5,11 @@ from __future__ import annotations
 import asyncio
 import math
 import queue
-from collections.abc import Callable
 from typing import Generic, Protocol, Self, TypeVar
 
 __all__ = ["Messages", "SleepingReader", "payloads", "ready"]
 
 T = TypeVar("T")
-U = TypeVar("U")
 T_co = TypeVar("T_co", covariant=True)
 _BURST = 256
 _END_CHECK_S = 0.1
@@ -78,10 +76,6 @@ class Messages(Generic[T]):
 
     def __init__(self, get: _Get[T], reader: SleepingReader | None) -> None:
         self._get, self._reader, self._count = get, reader, 0
-
-    def decoded(self, decode: Callable[[T], U]) -> Messages[U]:
-        """Return an iterator over what ``decode`` makes of the messages."""
-        return Messages(lambda *, timeout: decode(self._get(timeout=timeout)), self._reader)
 
     def __aiter__(self) -> Self:
         return self

@@ -31,6 +31,19 @@ class _Raw:
     decode = encode
 
 
+class _Decoded(Generic[T]):
+    """Not a generator, which a timeout or an error of the codec would finish."""
+
+    def __init__(self, payloads: AsyncIterator[bytes], codec: MessageCodec[T]) -> None:
+        self._payloads, self._codec = payloads, codec
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        return self._codec.decode(await anext(self._payloads))
+
+
 class Publisher(Generic[T]):
     """Encodes messages into a ``Ring``, ``Channel`` or ``MpscRing``. Without a codec, messages are bytes."""
 
@@ -94,7 +107,7 @@ class Subscriber(Generic[T]):
         return map(self._codec.decode, self.consumer)
 
     def __aiter__(self) -> AsyncIterator[T]:
-        return self.consumer.__aiter__().decoded(self._codec.decode)
+        return _Decoded(aiter(self.consumer), self._codec)
 
     def close(self) -> None:
         """Close the consumer."""

@@ -10,6 +10,7 @@ import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 
@@ -72,6 +73,19 @@ def test_an_async_iterator_goes_on_after_a_timeout(is_named, folder):
     ring = accel.Ring.create("ring", 4096, directory=folder) if is_named else accel.Ring.heap(4096)
     with ring.producer() as producer, ring.consumer() as consumer:
         assert asyncio.run(read(aiter(consumer))) == b"later"
+
+
+def test_a_codecs_eof_error_is_not_the_end_of_an_async_iterator(ring):
+    async def read(messages):
+        with pytest.raises(EOFError):
+            await anext(messages)
+        return await anext(messages)
+
+    with ring.producer() as producer, ring.consumer() as consumer:
+        producer.put(b"")
+        producer.put(pickle.dumps("whole"))
+        messages = aiter(accel.Subscriber(consumer, SimpleNamespace(decode=pickle.loads)))
+        assert asyncio.run(read(messages)) == "whole"
 
 
 def test_peeking_and_releasing_reads_everything_across_wraps(ring):
