@@ -65,6 +65,19 @@ def test_a_topic_that_was_created_again_is_read_from_its_beginning(log, topic, o
         assert [message.value for message in subscriber.poll_batch(timeout=600)] == VALUES[10:]
 
 
+def test_an_offset_is_committed_again_for_a_topic_that_was_created_again(log, topic, monkeypatch):
+    monkeypatch.setattr("relay_accel.log.subscriber._REFRESH_S", 0)
+    log.create_topic(topic)
+    with Subscriber(log, topic, group=topic, auto_commit="after") as subscriber:
+        for _ in range(2):
+            Publisher(log, topic).publish_batch(VALUES[:5])
+            assert len(subscriber.poll_batch(timeout=600)) == 5
+            assert subscriber.poll(0) is None
+            assert log.committed(topic) == {(topic, 0): 5}
+            log.delete_topic(topic)
+            log.create_topic(topic)
+
+
 def test_seeking_by_offset_and_time(log, topic):
     log.create_topic(topic)
     with Publisher(log, topic, batch_bytes=400) as publisher:

@@ -214,6 +214,7 @@ class Subscriber:
                 self._topic_ids[topic], count = current, self._log.partition_count(topic)
                 self._positions = {(t, n): at for (t, n), at in self._positions.items() if t != topic or n < count}
                 self._move({place: 0 for place in self._positions if place[0] == topic})
+                self._auto_committed = {}  # The group's offsets were deleted with the topic.
 
     def _refresh(self, topics: list[str]) -> None:
         topic_ids = {topic: self._topic_ids.get(topic) or self._log.topic_id(topic) for topic in topics}
