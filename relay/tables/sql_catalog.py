@@ -12,7 +12,7 @@ from typing import Any, Self
 
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
-from pyiceberg.table import CommitTableResponse, Table
+from pyiceberg.table import CommitTableResponse, StagedTable, Table
 from pyiceberg.table.metadata import TableMetadataV2
 from pyiceberg.table.update import TableRequirement, TableUpdate
 from sqlalchemy import event
@@ -51,7 +51,9 @@ class TimedSqlCatalog(SqlCatalog):
         """Commit, and keep the new version, which the next commit would otherwise read back."""
         response, committed = super().commit_table(table, requirements, updates), copy(table)
         name = self.namespace_to_string(self.namespace_from(table.name())), self.table_name_from(table.name())
-        if name in self._loaded and response.metadata.properties == table.metadata.properties:
+        # The staged table of a creation can be neither scanned nor refreshed.
+        is_loaded = name in self._loaded and not isinstance(table, StagedTable)
+        if is_loaded and response.metadata.properties == table.metadata.properties:
             committed.metadata, committed.metadata_location = response.metadata, response.metadata_location
             self._loaded[name] = committed
         return response

@@ -70,6 +70,15 @@ def test_a_commit_changes_no_earlier_version_and_is_remembered_as_it_was_written
     assert len(set(texts)) == len(texts)
 
 
+def test_a_table_that_is_dropped_and_created_again_in_a_transaction_can_be_read(catalog):
+    append(catalog, 1)
+    catalog.drop_table(NAME)
+    catalog.create_table_transaction(NAME, COLUMNS).commit_transaction()
+    assert read(catalog) == []
+    append(catalog, 2)
+    assert read(catalog) == [2]
+
+
 @pytest.mark.parametrize("catalog", ["1", "2"], indirect=True)
 def test_appends_deletes_rewrites_and_expiry_by_another_writer_are_seen(catalog, tmp_path):
     with open_catalog(lake_in(tmp_path / "lake")) as other:
