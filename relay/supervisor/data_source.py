@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
 from relay.errors import SettingsError
 from relay.protocol.tickers import parse_ticker
 from relay.supervisor.settings import UpSettings
@@ -38,4 +40,5 @@ def _has_bars(tables: TableSettings, ticker: str) -> bool:
     # Imported late: PyIceberg would add a second to every start.
     from relay.tables.reader import open_tables
 
-    return open_tables(tables).has_bars(ticker)
+    with closing(open_tables(tables)) as lake:
+        return lake.has_bars(ticker)
