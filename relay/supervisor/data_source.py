@@ -29,9 +29,10 @@ def claim_source(settings: UpSettings) -> None:
         return
     may_change = (found, kind) == ("simulated", "recorded") and not _has_bars(settings.tables(), ticker)
     if found and not may_change:
+        other = f".data-{kind}-2" if folder.name == f".data-{kind}" else f".data-{kind}"
         raise SettingsError(
             f"expected a folder for {wanted} data, but {folder} holds {found} data, and invented prices would "
-            f"be served as real; pass --data .data-{kind}, or delete {marker} to mix them"
+            f"be served as real; pass --data {other}, or delete {marker} to mix them"
         )
     marker.write_text(wanted + "\n")
 

@@ -39,3 +39,10 @@ def test_a_simulated_folder_without_tables_takes_a_recording(tmp_path):
     for source in ("simulated", "btc"):
         claim_source(UpSettings(data_folder=tmp_path, **SOURCES[source]))
     assert (tmp_path / "source").read_text() == "recorded BTC/USDT.BINANCE\n"
+
+
+def test_the_advice_names_another_folder_than_the_refused_one(tmp_path):
+    (folder := tmp_path / ".data-recorded").mkdir()
+    claim_source(UpSettings(data_folder=folder, **SOURCES["btc"]))
+    with pytest.raises(SettingsError, match=r"--data \.data-recorded-2,"):
+        claim_source(UpSettings(data_folder=folder, **SOURCES["xrp"]))
