@@ -116,6 +116,8 @@ def test_a_firing_right_behind_the_registration_is_received_though_nobody_reads_
         desk.fire(trigger.trigger_id, 2)
         assert numbers(events, 1) == ["2"], "repeats are dropped"
         assert (events.next(timeout=0), events.losses()) == (None, [])
+        desk.fire(trigger.trigger_id, 3)
+        assert wait_until(lambda: events.next(timeout=0), what="a polled firing").match_id == "3"
     assert list(events) == []
 
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from relay_client.connection.buffer import ItemBuffer
 from relay_client.connection.session import Session
 from relay_client.engine.live_values import FeedEvent
+from relay_client.live.cancellation import Items, Startup
 from relay_client.live.options import Plan, TopicsLike, plan_of
 from relay_client.live.subscription import FeedItem, SubscriptionCore
 
@@ -25,7 +26,7 @@ class AsyncSubscription:
     """Live data in a running loop; see :class:`relay_client.Subscription` for what it yields.
 
     It begins when it is iterated, awaited or entered. One task at a time may iterate; a slow one never holds up the
-    client's thread, for the buffer is bounded.
+    client's thread, for the buffer is bounded. Cancelling a wait loses no item.
     """
 
     def __init__(
@@ -38,7 +39,8 @@ class AsyncSubscription:
     ) -> None:
         self._core, self._check, self._timeout = SubscriptionCore(session, plan), check, timeout
         self._chunk: Iterator[Any] = iter(())
-        self._has_started = False
+        self._unsorted: Iterator[Any] = iter(())
+        self._has_started, self._startup = False, Startup()
         self._finalizer = weakref.finalize(self, self._core.close)
 
     @property
@@ -73,8 +75,6 @@ class AsyncSubscription:
         return self
 
     async def __anext__(self) -> FeedItem:
-        if not self._has_started:
-            await self._begin()
         while True:
             for item in self._chunk:
                 return item  # type: ignore[no-any-return]
@@ -83,12 +83,9 @@ class AsyncSubscription:
                 raise StopAsyncIteration
             self._chunk = iter(self._core.sort(taken))
 
-    async def items(self) -> AsyncIterator[FeedItem | FeedEvent]:
+    def items(self) -> AsyncIterator[FeedItem | FeedEvent]:
         """Yield data and events in their common order."""
-        await self._begin()
-        while (taken := await self._take()) is not None:
-            for item in taken:
-                yield item
+        return Items(self._next_unsorted)
 
     def events(self) -> list[FeedEvent]:
         """Return the events met by iterating since the last call; the newest 10,000 are kept."""
@@ -104,6 +101,7 @@ class AsyncSubscription:
         """Subscribe more topics; see :meth:`relay_client.Subscription.add`."""
         self._core.check_start(topics, start)
         plan = plan_of(topics, start=start, like=self._core.plan)
+        await self._begin()
         await self._check(plan, timeout)
         self._core.add(plan)
 
@@ -118,6 +116,7 @@ class AsyncSubscription:
     async def close(self) -> None:
         """End the subscription; buffered items can still be read. Safe to repeat."""
         self._finalizer()
+        self._startup.cancel()
 
     async def __aenter__(self) -> AsyncSubscription:
         return await self._begin()
@@ -127,14 +126,31 @@ class AsyncSubscription:
     ) -> None:
         await self.close()
 
+    @property
+    def _must_begin(self) -> bool:
+        return not self._has_started and self._finalizer.alive
+
     async def _begin(self) -> AsyncSubscription:
-        if not self._has_started:
-            self._has_started = True
+        if self._must_begin:
             await self._check(self._core.plan, self._timeout)
+        # Another task may have begun or closed it during the check.
+        if self._must_begin:
             self._core.open()
+            self._has_started = True
         return self
 
+    async def _next_unsorted(self) -> FeedItem | FeedEvent:
+        while True:
+            for item in self._unsorted:
+                return item  # type: ignore[no-any-return]
+            taken = await self._take()
+            if taken is None:
+                raise StopAsyncIteration
+            self._unsorted = iter(taken)
+
     async def _take(self) -> Sequence[Any] | None:
+        while self._must_begin:
+            await self._startup.wait(self._begin)
         return await take(self._core.buffer)
 
 
@@ -146,10 +162,10 @@ async def take(buffer: ItemBuffer) -> Sequence[Any] | None:
         with suppress(RuntimeError):  # the loop has ended: nobody waits
             loop.call_soon_threadsafe(came.set)
 
+    # Even a full buffer leaves the loop to others. This comes first, because a cancellation would drop taken items.
+    await asyncio.sleep(0)
     taken = buffer.take(timeout_s=0)
     if taken is None or taken:
-        # Even a full buffer leaves the loop to others.
-        await asyncio.sleep(0)
         return taken
     buffer.on_change(wake)
     try:

@@ -10,6 +10,7 @@ from types import TracebackType
 from typing import Any
 
 from relay_client.engine.items import Tick
+from relay_client.live.cancellation import Items, Startup
 from relay_client.live.options import TopicsLike
 from relay_client.live.tick_player import Item, Pace, merged, stored_topics
 from relay_client.values.bar import Bar
@@ -24,7 +25,8 @@ class AsyncTickPlayer:
     """Stored data in a running loop; see :class:`relay_client.TickPlayer` for what it yields.
 
     It has the face of a :class:`~relay_client.AsyncSubscription` as far as reading goes. It reads when it is iterated,
-    awaited or entered, which is when errors of reading are raised. One task at a time may iterate.
+    awaited or entered, which is when errors of reading are raised. One task at a time may iterate. Cancelling a wait
+    loses no item.
 
     Args:
         topics: of ticks and bars.
@@ -48,7 +50,8 @@ class AsyncTickPlayer:
         self._ticks, self._bars = ticks, bars
         self._merged: Iterator[Item] | None = None
         self._closed = asyncio.Event()
-        self._played = 0
+        self._due: Item | None = None
+        self._played, self._startup = 0, Startup()
 
     @property
     def topics(self) -> list[str]:
@@ -69,9 +72,13 @@ class AsyncTickPlayer:
 
     async def next(self) -> Item | None:
         """Return the next item, None at the end."""
-        items = (await self._begin())._merged
-        item = None if items is None or self._closed.is_set() else next(items, None)
-        if item is None:
+        while self._merged is None and not self._closed.is_set():
+            await self._startup.wait(self._begin)
+        if self._merged is None or self._closed.is_set():
+            return None
+        if self._due is None:
+            self._due = next(self._merged, None)
+        if (item := self._due) is None:
             return None
         wait_s = self._pace.wait_s(item, time.monotonic_ns())
         self._played += 1
@@ -80,12 +87,12 @@ class AsyncTickPlayer:
                 await asyncio.wait_for(self._closed.wait(), wait_s)
         elif not self._played % _TURN_ITEMS:
             await asyncio.sleep(0)
+        self._due = None
         return None if self._closed.is_set() else item
 
-    async def items(self) -> AsyncIterator[Item]:
+    def items(self) -> AsyncIterator[Item]:
         """Yield what is left."""
-        while (item := await self.next()) is not None:
-            yield item
+        return Items(self.__anext__)
 
     def events(self) -> list[object]:
         """Return no events; the completeness report of the stored ticks lists what is missing."""
@@ -94,6 +101,7 @@ class AsyncTickPlayer:
     async def close(self) -> None:
         """End; a task that waits for the next item returns at once."""
         self._closed.set()
+        self._startup.cancel()
 
     async def __aenter__(self) -> AsyncTickPlayer:
         return await self._begin()
@@ -112,5 +120,5 @@ class AsyncTickPlayer:
                     sources.append(await self._ticks(ticker))
                 else:
                     sources.append(await self._bars(ticker, period_seconds))
-            self._merged = merged(sources)
+            self._merged = self._merged or merged(sources)
         return self

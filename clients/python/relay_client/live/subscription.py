@@ -66,7 +66,7 @@ class SubscriptionCore:
     def open(self) -> None:
         """Begin; the tickers have been checked."""
         self._is_open = True
-        self._session.follow(self._feed, self.plan.topics, start_ns=self.plan.start_ns)
+        self._session.follow(self._feed, list(self._topics.values()), start_ns=self.plan.start_ns)
 
     def add(self, plan: Plan) -> None:
         """Begin more topics."""
@@ -161,6 +161,7 @@ class Subscription:
         # The check is the client's: a client that nobody else holds lives as long as its subscriptions.
         self._core, self._check = SubscriptionCore(session, plan), check
         self._chunk: Iterator[Any] = iter(())
+        self._unsorted: Iterator[Any] = iter(())
         self._thread: threading.Thread | None = None
         self._is_direct = False
         self._finalizer = weakref.finalize(self, self._core.close)
@@ -224,20 +225,23 @@ class Subscription:
             return item  # type: ignore[no-any-return]
         end = None if timeout is None else time.monotonic() + timeout
         while True:
-            left = None if end is None else end - time.monotonic()
-            if left is not None and left < 0:
-                return None
+            left = None if end is None else max(0.0, end - time.monotonic())
             taken = self._core.buffer.take(timeout_s=left)
             if taken is None:
                 return None
             self._chunk = iter(self._core.sort(taken))
             for item in self._chunk:
                 return item  # type: ignore[no-any-return]
+            if left == 0 and not taken:
+                return None
 
     def items(self) -> Iterator[FeedItem | FeedEvent]:
         """Yield data and events in their common order."""
+        # Kept in the subscription, so that a loop that is left early loses nothing.
+        yield from self._unsorted
         while (taken := self._core.buffer.take()) is not None:
-            yield from taken
+            self._unsorted = unsorted = iter(taken)
+            yield from unsorted
 
     def events(self) -> list[FeedEvent]:
         """Return the events met by iterating since the last call; the newest 10,000 are kept."""

@@ -95,11 +95,9 @@ class TriggerEvents(_Reading):
         """Return the next firing, None when none comes within ``timeout`` seconds or it is closed."""
         end = None if timeout is None else time.monotonic() + timeout
         while not self._chunk:
-            left = None if end is None else end - time.monotonic()
-            if left is not None and left < 0:
-                return None
+            left = None if end is None else max(0.0, end - time.monotonic())
             taken = self._buffer.take(timeout_s=left)
-            if taken is None:
+            if taken is None or (left == 0 and not taken):
                 return None
             self._sort(taken)
         return self._chunk.popleft()
