@@ -48,6 +48,21 @@ def test_nobody_sends_to_or_reads_from_a_foreign_inbox(world, keys):
         client._context.ask(CEPTriggerRequest(trigger_id=client.client_id, notify_user="alice"), 60).future.result()
 
 
+def test_only_an_admin_reads_the_events_from_before_the_keys(tmp_path):
+    with closing(EventWorld(tmp_path)) as without_keys, without_keys.producer() as events:
+        events.send(LOG, "early")
+    keys = Keys(tmp_path / "keys")
+    keys.add("operator", roles=["read", "admin"])
+    keys.add("alice")
+    with closing(EventWorld(tmp_path, RELAY_KEYS=str(keys.path))) as world:
+        with world.client(key=keys.file("alice")) as alice, pytest.raises(AccessError, match="needs the role admin"):
+            next(alice.events(user="local"))
+        with world.client(key=keys.file("operator")) as operator:
+            assert [event.payload for event in operator.events(user="local", follow=False)] == ["early"]
+            with pytest.raises(AccessError, match="may not read the events of alice"):
+                next(operator.events(user="alice"))
+
+
 def test_both_paths_reach_a_recipient_and_only_gateways_subscribe_to_a_producer(world, keys):
     with world.producer("alice", key=keys.file("strategy")) as events, world.client(1, key=keys.file("alice")) as alice:
         stream = alice.events()

@@ -34,6 +34,10 @@ class EventPolicy:
                     f"{caller.name} may not send events to {request.user_id}; an operator can allow it: "
                     f"relay keys allow {caller.name} --recipients {recipients}"
                 )
+        elif request.user_id == LOCAL.name:
+            # Events and triggers from before the keys belong to this name, which no key can have.
+            if not caller.has_any([Role.ADMIN, Role.PROXY]):
+                raise AccessError(f"{caller.name} may not read the events of {LOCAL.name}; that needs the role admin")
         elif request.user_id != caller.name and not caller.has_any([Role.PROXY]):
             raise AccessError(f"{caller.name} may not read the events of {request.user_id}")
         is_event = isinstance(request, UserEvent)

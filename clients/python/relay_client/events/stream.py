@@ -108,7 +108,7 @@ class EventCalls:
             newest: start with the newest N stored events (at most 100, or 512 KiB), acknowledged or not.
             follow: False ends at the end of the inbox.
             acknowledge: acknowledge each event when the next is requested; else call ``event.acknowledge()``.
-            user: whose events, on a relay without keys; ``local`` by default.
+            user: whose events; the key's user or ``local`` by default. With keys, an admin may name ``local``.
         """
         query = _query(user_of(self._context, user), since, newest, follow=follow)
         return EventStream(self, self._context, query, acknowledge=acknowledge)
