@@ -46,7 +46,10 @@ def refusal_of(endpoint: str, key: KeyFile | None, server: str, *, is_part: bool
         return _refused(endpoint, key, status)
     # A server that is shutting down also breaks handshakes, but it does not greet afterwards.
     if event & _FAILED and _mechanism(endpoint) == b"CURVE":
-        return AccessError(f"the key {key.name} was made for another relay than {endpoint}; check host and key file")
+        return AccessError(
+            f"expected the {server} of the key {key.name} at {endpoint}, found another server: the port belongs to "
+            "another part, or the key was made for another relay; check host, port and key file"
+        )
     return None
 
 

@@ -94,6 +94,14 @@ def test_the_reader_checks_key_role_tickers_and_quota(tmp_path):
         wait_until(lambda: "revoked" in outcome("alice"), what="the refusal")
 
 
+def test_the_port_of_another_part_is_named_as_a_cause(relay):
+    relay.keys.add("tunneller")
+    key = relay.keys.file("tunneller")
+    at = relay.client(key)._context.settings.requests_at
+    with remote_tables(at, key=key) as tables, pytest.raises(AccessError, match=r"expected the reader .* host, port"):
+        tables.bars_snapshot_id()
+
+
 def test_a_reader_without_keys_stays_on_loopback(tmp_path):
     with (
         pytest.raises(SettingsError, match="relay keys init"),
