@@ -18,7 +18,7 @@ __all__ = ["command"]
 @click.option("--since", help="Everything stored since this time (ISO 8601), acknowledged or not.")
 @click.option("--newest", type=click.IntRange(1, 100), help="The newest N events, acknowledged or not.")
 @click.option("--keep", is_flag=True, help="Do not acknowledge what is shown.")
-@click.option("--user", help="Whose events, on a relay without keys. [default: local]")
+@click.option("--user", help="Whose events; with keys, an admin may name local. [default: your own]")
 @json_option
 @connection_options
 def command(
