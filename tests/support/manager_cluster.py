@@ -15,18 +15,26 @@ from relay.supervisor.children import get_json
 from tests.support.forked import ForkedRelay
 from tests.support.processes import Process, free_port, wait_until
 
-__all__ = ["ManagerCluster"]
+__all__ = ["ManagerCluster", "RaftProxy"]
 
 
-class _Proxy(socketserver.ThreadingTCPServer):
+class RaftProxy(socketserver.ThreadingTCPServer):
+    """Drops the packets of isolated addresses, and of those of its ``connections`` that are ``stuck``."""
+
     daemon_threads = allow_reuse_address = True
 
     def __init__(self, isolated: set[str]) -> None:
         super().__init__(("127.0.0.1", free_port()), socketserver.BaseRequestHandler)
         self.address, self.target, self._isolated = f"127.0.0.1:{self.server_address[1]}", free_port(), isolated
+        self.connections, self.stuck = [], set()
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
 
+    def close(self) -> None:
+        self.shutdown()
+        self.server_close()
+
     def finish_request(self, request, _address) -> None:
+        self.connections.append(request)
         with suppress(OSError), socket.create_connection(("127.0.0.1", self.target)) as upstream:
             upstream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # The hello ends with the caller's address.
@@ -41,7 +49,7 @@ class _Proxy(socketserver.ThreadingTCPServer):
                 source, target = routes[poller.poll()[0][0]]
                 if not (data := source.recv(65536)):
                     return
-                if not ends & self._isolated:
+                if not (ends & self._isolated or request in self.stuck):
                     target.sendall(data)
 
 
@@ -50,7 +58,7 @@ class ManagerCluster:
 
     def __init__(self, folder: Path) -> None:
         self.folder, self.tables, self.isolated = folder, folder / "tables.jsonl", set()
-        self._proxies = [_Proxy(self.isolated) for _ in range(3)]
+        self._proxies = [RaftProxy(self.isolated) for _ in range(3)]
         self.addresses = [proxy.address for proxy in self._proxies]
         (folder / "secret").write_text("0123456789abcdef\n")
         self.settings = [
@@ -132,5 +140,4 @@ class ManagerCluster:
         for process in (*self.processes.values(), self._gateway):
             process.kill()
         for proxy in self._proxies:
-            proxy.shutdown()
-            proxy.server_close()
+            proxy.close()

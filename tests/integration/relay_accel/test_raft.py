@@ -10,13 +10,14 @@ import subprocess
 import sys
 import zlib
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from importlib import import_module
 from pathlib import Path
 
 import pytest
 
 from tests.support.accelerator import accelerator
+from tests.support.manager_cluster import RaftProxy
 from tests.support.processes import free_port, wait_until
 
 accel = accelerator()
@@ -108,6 +109,20 @@ def test_a_leader_whose_application_hangs_is_replaced_and_catches_up(nodes):
     wait_until(lambda: any(map(commits, others.result())), what="a commit by another node")
     assert nodes.machines[0].text == b""
     wait_until(lambda: hung.tick() or nodes.machines[0].text, what="the hung node to apply it")
+
+
+def test_a_connection_that_is_stuck_in_one_direction_is_replaced(nodes):
+    with closing(RaftProxy(set())) as proxy:
+        nodes.addresses[0] = proxy.address
+        first = nodes.start(0, bind=f"127.0.0.1:{proxy.target}", election_timeout=0.3)
+        second = nodes.start(1, election_timeout=0.3)
+        proxy.stuck.update(proxy.connections)
+
+        def commits(node):
+            with suppress(raft.NotLeaderError, raft.LeadershipLostError):
+                return node.propose(b"x")
+
+        wait_until(lambda: any(map(commits, (first, second))), what="a commit")
 
 
 @pytest.mark.parametrize("name", ["vote", "node", FIRST_SEGMENT, "snapshot_1.zbsp"])

@@ -21,6 +21,7 @@ struct Outbound {
     stream: TcpStream,
     channel: Channel,
     queue: Vec<u8>,
+    opened: Instant,
     /// When the first and the last message were sent since the peer was last heard.
     unanswered: Option<(Instant, Instant)>,
 }
@@ -121,6 +122,15 @@ impl Peers {
         }
     }
 
+    /// A peer connects again when it gets no answers. Then our connection to it may be the stuck one, which its messages
+    /// would keep alive. A recent one stays, or the two sides would replace theirs in turn.
+    fn greeted(&mut self, from: SocketAddr, peer: &Hello) {
+        self.inbound.entry(from).and_modify(|(_, hello)| *hello = Some(peer.clone()));
+        if matches!(self.outbound.get(&peer.address), Some(Link::Open(link)) if link.opened.elapsed() > UNANSWERED) {
+            self.outbound.remove(&peer.address);
+        }
+    }
+
     pub(super) fn close(&mut self) {
         self.outbound.clear();
         self.inbound.values().for_each(|(stream, _)| drop(stream.shutdown(Shutdown::Both)));
@@ -137,7 +147,7 @@ fn connect(shared: &Arc<Shared>, address: &str) {
     let link = Channel::connect(address, &shared.hello, &shared.secret).and_then(|(stream, channel)| {
         channel.check_cluster(&shared.hello)?;
         stream.set_nonblocking(true)?;
-        Ok(Link::Open(Outbound { stream, channel, queue: Vec::new(), unanswered: None }))
+        Ok(Link::Open(Outbound { stream, channel, queue: Vec::new(), opened: Instant::now(), unanswered: None }))
     });
     if link.is_err() {
         thread::sleep(RECONNECT);
@@ -162,7 +172,7 @@ fn receive(shared: &Arc<Shared>, stream: &TcpStream, from: SocketAddr) -> Result
     channel.check_cluster(&shared.hello)?;
     // Frees the slot of a peer that vanished. One that was only quiet connects again.
     stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-    shared.lock().peers.inbound.entry(from).and_modify(|(_, hello)| *hello = Some(channel.peer.clone()));
+    shared.lock().peers.greeted(from, &channel.peer);
     let mut reader = BufReader::with_capacity(256 << 10, stream);
     loop {
         let message = channel.read(&mut reader)?;
