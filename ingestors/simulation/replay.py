@@ -13,6 +13,7 @@ from typing import Any
 from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade, Visible
+from relay.errors import SettingsError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import decimals_needed
 from relay.protocol.tickers import Ticker, parse_ticker
@@ -181,6 +182,10 @@ def _of_candles(ticker: Ticker, rows: Sequence[dict[str, Any]], period_seconds: 
     def decimals(*names: str) -> int:
         return decimals_needed(row[name] for row in rows for name in names if row[name] is not None)
 
+    if any(row["volume"] is None for row in rows):
+        raise SettingsError(
+            "expected bars with a volume in the base asset, as exchanges send; use relay import instead"
+        )
     price_decimals = decimals("open", "high", "low", "close", "vwap")
     size_decimals = max(decimals("volume", "buy_volume"), decimals("quote_volume", "buy_quote_volume") - price_decimals)
     listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, rows[0]["time"])

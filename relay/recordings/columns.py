@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from relay.errors import SettingsError
 from relay.protocol.tickers import Ticker
+from relay.recordings.day_numbers import is_day_number
 from relay.recordings.layouts import ALIASES, LAYOUTS, REQUIRED, ROLES, SIDES, Layout, normal_name
 from relay.recordings.options import ReadOptions
 
 __all__ = ["ColumnPlan", "candidate_plans"]
 
-_CLOCK = re.compile(r"\d\d?:\d\d.*|\d{1,6}")
+_CLOCK = re.compile(r"\d\d?:\d\d.*|\d{1,6}|0[.,]\d+")
 _LIKE_A_TIME = re.compile(r"\d{8,}.*|\w+[-/. ]\w+[-/., ]+\d.*")
 _SIDE_WORDS = frozenset({"buy", "sell", "b", "s", "bid", "ask", "buyer", "seller", "true", "false", "1", "-1"})
 _NOT_A_SIDE = frozenset({"isbestmatch", "bestmatch", "ignore", "backfill"})
@@ -35,6 +36,8 @@ class ColumnPlan:
     layout: str
     kind: str
     positions: dict[str, int]
+    stated: frozenset[str] = frozenset()
+    """The roles that the user has given a column or turned off."""
 
 
 def candidate_plans(
@@ -43,14 +46,28 @@ def candidate_plans(
     """Return the ways to read a file. There are several only without a header; the values then decide."""
     names = header or [f"column {at + 1}" for at in range(len(sample))]
     given = _parse(options.columns, names) if options.columns else {}
+    plans = _plans(header, names, sample, ticker, options, given, note)
+    return [replace(plan, stated=frozenset(given)) for plan in plans]
+
+
+def _plans(
+    header: Sequence[str] | None,
+    names: Sequence[str],
+    sample: Sample,
+    ticker: Ticker,
+    options: ReadOptions,
+    given: _Roles,
+    note: Callable[[str], None],
+) -> list[ColumnPlan]:
     layout = _named(options.layout) if options.layout else None
     if options.columns and "=" not in options.columns:
         return [_plan("given", given, names)]
     if layout is not None and "=" not in layout.roles:
-        return [_plan(layout.name, _parse(layout.roles, names, layout.optional) | given, names)]
+        return [_plan(layout.name, _with(_parse(layout.roles, names, layout.optional), given), names)]
     if header is None:
-        plans = [_plan(name, roles | given, names) for name, roles in _fitting(names, sample)]
-        return [_plan("given", given, names)] if _kind(given) else plans
+        plans = [_plan(name, _with(roles, given), names) for name, roles in _fitting(names, sample)]
+        is_whole = _kind(given) == "trades" or (_kind(given) and given.keys() & {"volume", "quote_volume"})
+        return [_plan("given", given, names)] if is_whole else plans
     layout = layout or _recognized(header, sample, ticker, given, note)
     if layout is not None:
         given = {r: at for r, at in _parse(layout.roles, names).items() if at not in given.values()} | given
@@ -58,6 +75,11 @@ def candidate_plans(
     plan = _plan(layout.name if layout else "header", roles, names)
     _check_unambiguous(plan, header, sample, given)
     return [plan]
+
+
+def _with(roles: _Roles, given: _Roles) -> _Roles:
+    """A layout's volume that the user gives another role is no longer the volume."""
+    return {role: at for role, at in roles.items() if role != "volume" or at not in given.values()} | given
 
 
 def _named(name: str) -> Layout:
@@ -142,6 +164,10 @@ def _recognized(
 def _by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: _Roles) -> _Roles:
     free = {normal_name(name): at for at, name in reversed(list(enumerate(header))) if at not in given.values()}
     clocks = {at for at in free.values() if sample[at] and all(map(_CLOCK.fullmatch, sample[at]))}
+    dates = [free[name] for name in ("date", "datum", "day", *ALIASES["time"]) if name in free]
+    if "time" not in given and all(at in clocks for at in dates):
+        # Day numbers look like a time of day, but then the file would have no date.
+        clocks -= set([at for at in dates if all(map(is_day_number, sample[at]))][:1])
     base, quote = normal_name(ticker.base), normal_name(ticker.quote)
     assets = {"volume": base, "amount": base, "quote_volume": quote, "quote_amount": quote}
     assets |= dict.fromkeys(("price", "open", "high", "low", "close"), quote)
@@ -165,12 +191,14 @@ def _by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: _Role
     roles.setdefault("time", next((at for at in timelike if at != roles.get("id")), free.get("time")))
     # Under any name, because dates without their time of day would put every row at midnight.
     roles.setdefault("clock", min((at for at in clocks if ":" in sample[at][0]), default=None))
+    if {"open", "high", "low", "price"} <= roles.keys():
+        roles.setdefault("close", roles["price"])
     roles |= given
     time = roles["time"]
     if (
         time is None
         or time == roles.get("clock")
-        or any(re.search(r"\d{9}|:(?!00)|[1-9]\d?:", c) for c in sample[time])
+        or any(re.search(r"^\d{5}[.,]\d*[1-9]|\d{9}|:(?!00)|[1-9]\d?:", c) for c in sample[time])
     ):
         roles["clock"] = given.get("clock")
     return roles
@@ -185,6 +213,11 @@ def _kind(roles: _Roles) -> str:
     return next((kind for kind, needed in REQUIRED.items() if all(roles.get(role) is not None for role in needed)), "")
 
 
+def _lacking(roles: _Roles) -> str:
+    kind = "bars" if any(roles.get(role) is not None for role in REQUIRED["bars"][1:]) else "trades"
+    return ", ".join(role for role in REQUIRED[kind] if roles.get(role) is None)
+
+
 def _plan(layout: str, roles: _Roles, names: Sequence[str]) -> ColumnPlan:
     if roles.get("open") is None and "volume" in roles:
         roles = {"amount": roles["volume"]} | roles
@@ -192,7 +225,8 @@ def _plan(layout: str, roles: _Roles, names: Sequence[str]) -> ColumnPlan:
     if not kind or (kind == "trades" and all(roles.get(role) is not None for role in ("open", "high", "low"))):
         raise SettingsError(
             "expected columns of candles (time, open, high, low, close, volume) or of trades (time, price, amount); "
-            f"found {_listed(names)}. Name them with --columns, such as --columns time=Day,close=Price"
+            f"found {_listed(names)}, and none for {_lacking(roles)}. "
+            "Name them with --columns, such as --columns time=Day,close=Price"
         )
     positions = {role: at for role, at in roles.items() if at is not None and role in ROLES[kind]}
     for extra in [role for role in SIDES if role in positions][1:]:
@@ -207,7 +241,12 @@ def _check_unambiguous(plan: ColumnPlan, header: Sequence[str], sample: Sample, 
     for role, at in plan.positions.items():
         if role not in given and header[at] and header.count(header[at]) > 1:
             raise SettingsError(f"expected one column {header[at]!r}, found several; pass --columns {role}=POSITION")
-    if plan.kind == "bars" and "volume" not in given:
+    if plan.kind == "bars" and not (plan.positions.keys() | given.keys()) & {"volume", "quote_volume"} and unused:
+        raise SettingsError(
+            f"expected a column of volumes, found only {_listed([header[at] for at in unused])}; "
+            "pass --columns volume=NAME, or --columns volume=none for bars without a volume"
+        )
+    if "volume" in plan.positions and "volume" not in given:
         chosen = header[plan.positions["volume"]]
         rivals = [header[at] for at, name in unused.items() if re.fullmatch(r"vol(ume)?[a-z]{3,4}|amount", name)]
         rivals = [name for name in rivals if not re.search("ma$|avg|mean|std|diff", name.lower())]

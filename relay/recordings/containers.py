@@ -16,13 +16,17 @@ import pyarrow.parquet as pq
 from relay.recordings.content import FileContent
 from relay.recordings.delimited import delimited_table
 from relay.recordings.documents import json_table
+from relay.recordings.parquet import parquet_batches, shortened
 from relay.recordings.source import BATCH_ROWS, RawTable, check_width
+from relay.recordings.workbooks import is_workbook, workbook_table
 
 __all__ = ["open_raw_table"]
 
 
-def open_raw_table(path: Path) -> RawTable:
+def open_raw_table(path: Path, sheet: str = "") -> RawTable:
     """Return the uninterpreted table of a file in any supported container."""
+    if is_workbook(path):
+        return workbook_table(path, sheet)
     content = FileContent(path)
     if content.head.startswith((b"PAR1", b"ARROW1", b"\xff\xff\xff\xff")):
         table = _arrow_table(content)
@@ -43,10 +47,7 @@ def _arrow_table(content: FileContent) -> RawTable:
 
     def read(file: pa.NativeFile, names: Sequence[str]) -> Iterator[tuple[pa.RecordBatch, float]]:
         if is_parquet:
-            parquet, done = pq.ParquetFile(file, buffer_size=2**20, pre_buffer=False), 0
-            for batch in parquet.iter_batches(BATCH_ROWS, columns=names):
-                done += len(batch)
-                yield batch, done / parquet.metadata.num_rows
+            yield from parquet_batches(file, names)
         elif is_stream:
             yield from ((batch, file.tell() / file.size()) for batch in open_ipc(file))
         else:
@@ -62,7 +63,7 @@ def _arrow_table(content: FileContent) -> RawTable:
         with opened() as file:
             for batch, content.fraction_read in read(file, names):
                 for start in range(0, len(batch), BATCH_ROWS):
-                    yield [batch[name].slice(start, BATCH_ROWS) for name in names]
+                    yield [shortened(batch[name].slice(start, BATCH_ROWS)) for name in names]
 
     container = "Parquet" if is_parquet else "Feather"
     return RawTable(container, header, check_width(len(header)), batches, lambda: content.fraction_read)

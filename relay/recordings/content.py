@@ -12,7 +12,7 @@ from typing import IO, Any, Final
 
 from relay.errors import SettingsError
 
-__all__ = ["FileContent"]
+__all__ = ["RATIO_MAX", "FileContent"]
 
 DECOMPRESSED_BYTES_MAX: Final = 256 * 2**30
 RATIO_MAX: Final = 200
@@ -86,8 +86,8 @@ class _Counted(io.RawIOBase):
 
 
 def _only_member(archive: zipfile.ZipFile) -> IO[bytes]:
-    if "xl/workbook.xml" in archive.NameToInfo or "content.xml" in archive.NameToInfo:
-        raise SettingsError("expected CSV, JSON, Parquet or Feather, found a spreadsheet workbook; save it as CSV")
+    if "xl/workbook.bin" in archive.NameToInfo or "content.xml" in archive.NameToInfo:
+        raise SettingsError("expected an .xlsx workbook, found one of another format; save it as .xlsx")
     # macOS adds hidden files to every archive.
     members = [one for one in archive.infolist() if not one.is_dir() and PurePosixPath(one.filename).name[:1] != "."]
     if len(members) != 1:

@@ -7,6 +7,7 @@ import io
 import re
 from collections.abc import Iterator, Sequence
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.csv as arrow_csv
 
@@ -29,7 +30,10 @@ def delimited_table(content: FileContent) -> RawTable:
     lines = re.split(r"\r\n?|\n", content.head.decode(content.encoding, "ignore"))[:_SNIFFED_LINES]
     check_lines("\n".join(lines).encode())
     if any("\0" in line for line in lines):
-        raise SettingsError("expected CSV, TSV, JSON, Parquet or Feather (plain, gzip or zip), found other binary data")
+        raise SettingsError(
+            "expected CSV, TSV, JSON, Parquet, Feather or .xlsx (plain, gzip or zip), found other binary data; "
+            "save an .xls workbook as .xlsx"
+        )
     separator = _separator(lines)
     rows = [_split(line, separator) for line in lines]
     header_at, first = _find_start(rows)
@@ -40,14 +44,12 @@ def delimited_table(content: FileContent) -> RawTable:
     facts = {"symbol": named[0]} if named else {}
 
     def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
-        rows_before = 0
         for block in _blocks(content, skip_lines=first):
-            table = _parse(block, separator, width, positions, rows_before)
-            rows_before += len(table)
+            table = _parse(block, separator, width, positions)
             yield from (batch.columns for batch in table.to_batches() if len(batch))
 
     container = f"{_SEPARATORS[separator]}-separated text"
-    return RawTable(container, header, width, batches, lambda: content.fraction_read, facts)
+    return RawTable(container, header, width, batches, lambda: content.fraction_read, facts, has_faults=True)
 
 
 def check_lines(block: bytes) -> None:
@@ -126,26 +128,36 @@ def _blocks(content: FileContent, *, skip_lines: int) -> Iterator[bytes]:
             yield rest + b"\n"
 
 
-def _parse(block: bytes, separator: str, width: int, positions: Sequence[int], rows_before: int) -> pa.Table:
-    refused: list[str] = []
+def _parse(block: bytes, separator: str, width: int, positions: Sequence[int]) -> pa.Table:
+    """A row of another width keeps its place, with null cells and the reason at the position ``width``."""
+    faults: dict[int, str] = {}
+    blanks = 0
 
     def on_other_width(row: arrow_csv.InvalidRow) -> str:
-        if not row.text.strip(f'{separator} \t"\x1a'):
-            return "skip"
-        refused.append(f"row {rows_before + row.number} has {row.actual_columns}: {row.text[:80]!r}")
-        return "error"
+        nonlocal blanks
+        if row.text.strip(f'{separator} \t"\x1a'):
+            faults[row.number - 1 - blanks] = f" has {row.actual_columns} columns, expected {width}: {row.text[:80]!r}"
+        else:
+            blanks += 1
+        return "skip"
 
-    names = [str(position) for position in range(width)]
-    try:
-        return arrow_csv.read_csv(
-            pa.BufferReader(block),
-            arrow_csv.ReadOptions(column_names=names, use_threads=False, block_size=len(block) + 1),
-            arrow_csv.ParseOptions(delimiter=separator, invalid_row_handler=on_other_width),
-            arrow_csv.ConvertOptions(
-                column_types=dict.fromkeys(names, pa.string()), include_columns=[names[at] for at in positions]
-            ),
-        )
-    except pa.ArrowInvalid as error:
-        if refused:
-            raise SettingsError(f"expected {width} columns, but {refused[0]}; correct or remove that row") from error
-        raise
+    names = [str(position) for position in range(width + 1)]
+    table = arrow_csv.read_csv(
+        pa.BufferReader(block),
+        arrow_csv.ReadOptions(column_names=names[:-1], use_threads=False, block_size=len(block) + 1),
+        arrow_csv.ParseOptions(delimiter=separator, invalid_row_handler=on_other_width),
+        arrow_csv.ConvertOptions(
+            column_types=dict.fromkeys(names, pa.string()),
+            include_columns=[names[at] for at in positions],
+            include_missing_columns=True,
+        ),
+    )
+    if not faults:
+        return table
+    is_faulty = np.zeros(len(table) + len(faults), bool)
+    is_faulty[list(faults)] = True
+    table = table.take(pa.array(np.cumsum(~is_faulty) - 1, mask=is_faulty))
+    if width in positions:
+        reasons = pa.array([faults.get(at) for at in range(len(table))], pa.string())
+        table = table.set_column(list(positions).index(width), names[-1], reasons)
+    return table

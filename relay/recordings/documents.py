@@ -22,6 +22,12 @@ _ENVELOPES = ("bars", "candles", "trades", "ticks", "data", "result", "list")
 _decode = json.JSONDecoder(parse_float=str, parse_int=str, parse_constant=str).decode
 
 
+class _Fault(str):
+    """Stands for a row that has no cells, and says why."""
+
+    __slots__ = ()
+
+
 def json_table(content: FileContent) -> RawTable:
     """Return the table of a JSON file."""
     facts: dict[str, str] = {}
@@ -34,7 +40,7 @@ def json_table(content: FileContent) -> RawTable:
         if len(data) > DOCUMENT_BYTES_MAX:
             raise SettingsError(f"expected a JSON document of at most {DOCUMENT_BYTES_MAX >> 20} MiB; use JSON Lines")
         read = _rows_of(_decode(data.decode(content.encoding)), facts).__iter__
-    sample = list(islice(read(), BATCH_ROWS))
+    sample = [row for row in islice(read(), BATCH_ROWS) if not isinstance(row, _Fault)]
     if not sample:
         raise SettingsError("expected a file of trades or candles, found no rows")
     kind = type(sample[0])
@@ -42,15 +48,31 @@ def json_table(content: FileContent) -> RawTable:
     header = tuple(dict.fromkeys(name for row in sample for name in row)) if kind is dict else None
     width = check_width(len(sample[0] if header is None else header))
 
-    def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
-        rows = iter(read())
-        while part := list(islice(rows, BATCH_ROWS)):
-            _check_rows(part, kind)
-            if header is None and (other := {len(row) for row in part} - {width}):
-                raise SettingsError(f"expected {width} values in every row, found one with {other.pop()}")
-            yield [_column(row[at] if header is None else row.get(header[at]) for row in part) for at in positions]
+    def checked(row: Any) -> Any:
+        if type(row) is kind and header is None and len(row) != width:
+            return _Fault(f": expected {width} values, found {len(row)}")
+        return row
 
-    return RawTable("JSON Lines" if is_lines else "JSON", header, width, batches, lambda: content.fraction_read, facts)
+    def cell(row: Any, at: int) -> Any:
+        if type(row) is _Fault or at == width:
+            return row[:] if type(row) is _Fault and at == width else None
+        return row[at] if header is None else row.get(header[at])
+
+    def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
+        rows = map(checked, read())
+        while part := list(islice(rows, BATCH_ROWS)):
+            _check_rows([row for row in part if type(row) is not _Fault], kind)
+            yield [_column(cell(row, at) for row in part) for at in positions]
+
+    return RawTable(
+        "JSON Lines" if is_lines else "JSON",
+        header,
+        width,
+        batches,
+        lambda: content.fraction_read,
+        facts,
+        has_faults=True,
+    )
 
 
 def _is_lines(content: FileContent) -> bool:
@@ -70,8 +92,8 @@ def _lines(content: FileContent, facts: dict[str, str]) -> Iterator[Any]:
                 raise SettingsError(f"expected lines of at most {LINE_BYTES_MAX} bytes, but line {number} is longer")
             try:
                 value = _decode(line) if line.strip() else []
-            except ValueError as error:
-                raise SettingsError(f"expected JSON in line {number}, found {line[:80]!r}") from error
+            except ValueError:
+                value = _Fault(f": expected JSON in line {number}, found {line[:80]!r}")
             is_row = isinstance(value, list) and value and not isinstance(value[0], list | dict)
             yield from [value] if is_row else _rows_of(value, facts)
 

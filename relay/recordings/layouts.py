@@ -10,8 +10,9 @@ from typing import Final
 __all__ = ["ALIASES", "LAYOUTS", "REQUIRED", "ROLES", "SIDES", "Layout", "count_known", "normal_name"]
 
 _ALIASES = {
-    "time": "timens timestamp unix unixtimestamp unixtime epoch opentime opentimestamp klineopentime starttime start "
-    "transacttime tradetime tsevent ts t datetime time date gmttime localtime timeperiodstart createdtime mts datum",
+    "time": "timens timeopen timestamp unix unixtimestamp unixtime epoch opentime opentimestamp klineopentime "
+    "starttime start transacttime tradetime tsevent ts t datetime time date gmttime "
+    "localtime timeperiodstart createdtime mts datum",
     "clock": "time zeit uhrzeit hour",
     "symbol": "ticker symbol pair productid market instrument instrumentid instrumentname instid s",
     "id": "tradenumber tradeid aggtradeid aggregatetradeid id tid a",
@@ -28,7 +29,7 @@ _ALIASES = {
     "high": "high highprice pricehigh h",
     "low": "low lowprice pricelow l",
     "close": "close closeprice priceclose closelast c last",
-    "volume": "basevolume baseassetvolume volumefrom volume vol volumetraded v amount",
+    "volume": "basevolume baseassetvolume volumefrom volume vol volumetraded realvolume v amount",
     "quote_volume": "quotevolume quoteassetvolume volumeto volumecurrency turnover",
     "trades": "trades count numtrades numberoftrades tradecount tradescount",
     "buy_volume": "buyvolume takerbuyvolume takerbuybasevolume takerbuybaseassetvolume",
@@ -48,7 +49,7 @@ ROLES: Final = {
     "bars": (*_ORDER[: _ORDER.index("id")], *_ORDER[_ORDER.index("open") :]),
     "trades": _ORDER[: _ORDER.index("open")],
 }
-REQUIRED: Final = {"bars": ("time", "open", "high", "low", "close", "volume"), "trades": ("time", "price", "amount")}
+REQUIRED: Final = {"bars": ("time", "open", "high", "low", "close"), "trades": ("time", "price", "amount")}
 _BUY, _SELL = ("buy", "b", "buyer", "bid"), ("sell", "s", "seller", "ask")
 _TRUE, _FALSE = ("true", "1", "t", "yes", "wahr"), ("false", "0", "f", "no", "falsch")
 SIDES: Final = {
@@ -90,6 +91,7 @@ LAYOUTS: Final = (
     Layout("coinbase-candles", "time,low,high,open,close,volume", 0, _SECONDS),
     Layout("freqtrade-trades", "time,id,-,side,price,amount,-"),
     Layout("bybit-klines", "time,open,high,low,close,volume,quote_volume", 0, _FINER),
+    Layout("gate-trades", "time,id,price,amount,side", 0, _SECONDS),
     Layout("metatrader", "time,clock,open,high,low,close,volume"),
     Layout("binance-stream-trades", "id=t,time=T,price=p,amount=q,buyer_maker=m"),
     Layout("coinbase-trades", "id=trade_id,time=time,price=price,amount=size,maker_side=side"),

@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 from relay.errors import SettingsError
 from relay.recordings.source import BadCellError
 
-__all__ = ["NUMBER", "cleaned", "decimal_mark", "refuse_first", "to_flags", "to_integers", "to_numbers"]
+__all__ = ["NUMBER", "cleaned", "decimal_mark", "expanded", "refuse", "to_flags", "to_integers", "to_numbers"]
 
 NUMBER = pa.decimal128(38, 18)
 _MISSING = pa.array(["", "nan", "null", "none", "na", "n/a", "#n/a", "nat", "<na>", "-", "\\n"])
@@ -30,11 +30,27 @@ def cleaned(cells: pa.Array) -> pa.Array:
     return pc.if_else(pc.is_in(pc.ascii_lower(text), _MISSING), None, text)
 
 
-def refuse_first(is_bad: pa.Array, cells: pa.Array, expected: str, advice: str = "") -> None:
-    """Raise for the first cell that a mask marks."""
+def refuse(is_bad: pa.Array, cells: pa.Array, expected: str, advice: str = "", *, is_question: bool = False) -> None:
+    """Raise for the cells that a mask marks."""
     if pc.any(is_bad).as_py():
-        index = pc.index(is_bad, True).as_py()
-        raise BadCellError(index, f"expected {expected}, found {str(cells[index].as_py())[:80]!r}{advice}")
+        raise BadCellError(
+            pc.indices_nonzero(is_bad).to_pylist(),
+            lambda index: f"expected {expected}, found {str(cells[index].as_py())[:80]!r}{advice}",
+            is_question=is_question,
+        )
+
+
+def expanded(cells: pa.Array) -> pa.Array | None:
+    """Return text in which ``98.4K``, ``M`` and ``B`` are exponents, or None if no cell has such a suffix."""
+    if cells.type not in (pa.string(), pa.large_string()):
+        return None
+    data = bytes(cells.buffers()[2] or b"")
+    if not any(letter in data for letter in b"kKMB"):
+        return None
+    text = plain = cleaned(cells)
+    for letters, exponent in (("kK", 3), ("M", 6), ("B", 9)):
+        text = pc.replace_substring_regex(text, rf"(\d) ?[{letters}]$", rf"\1e{exponent}")
+    return None if text.equals(plain) else text
 
 
 def decimal_mark(cells: Iterable[str], *, may_group_by_point: bool) -> str:
@@ -75,9 +91,9 @@ def to_numbers(cells: pa.Array, mark: str) -> tuple[pa.Array, int]:
     text = _normalized(cleaned(text), mark)
     is_other = pc.invert(pc.match_substring_regex(text, _SAFE)).fill_null(False)
     numbers = pc.if_else(is_other, None, text).cast(NUMBER)
-    others = zip(pc.indices_nonzero(is_other).to_pylist(), text.filter(is_other).to_pylist(), strict=True)
-    fitted = [_fitted(index, cell) for index, cell in others]
+    fitted = [_fitted(cell) for cell in text.filter(is_other).to_pylist()]
     numbers = pc.replace_with_mask(numbers, is_other, pa.array([number for number, _ in fitted], NUMBER))
+    refuse(pc.and_(is_other, numbers.is_null()), text, "at most 20 digits before and 18 after the decimal mark")
     return numbers, sum(is_rounded for _, is_rounded in fitted)
 
 
@@ -88,7 +104,7 @@ def to_integers(cells: pa.Array, mark: str) -> pa.Array:
     except pa.ArrowInvalid:
         numbers, _ = to_numbers(cells, mark)
     whole = numbers.cast(pa.int64(), safe=False)
-    refuse_first(pc.not_equal(whole.cast(NUMBER), numbers), cells, "a whole number")
+    refuse(pc.not_equal(whole.cast(NUMBER), numbers), cells, "a whole number")
     return whole
 
 
@@ -98,7 +114,7 @@ def to_flags(cells: pa.Array, yes: Sequence[str], no: Sequence[str], advice: str
     words = pc.ascii_lower(cleaned(encoded.dictionary)).to_pylist()
     is_bad = [word not in (*yes, *no, None, "unknown", "no_aggressor") for word in words]
     if any(is_bad):
-        refuse_first(pa.array(is_bad).take(encoded.indices), cells, " or ".join(sorted((yes[0], no[0]))), advice)
+        refuse(pa.array(is_bad).take(encoded.indices), cells, " or ".join(sorted((yes[0], no[0]))), advice)
     return pa.array([word in yes if word in (*yes, *no) else None for word in words], pa.bool_()).take(encoded.indices)
 
 
@@ -115,15 +131,16 @@ def _normalized(text: pa.Array, mark: str) -> pa.Array:
     plain = pc.utf8_trim(text, "$€£¥ \u00a0")
     group, point = "[" + {".": ",", ",": ".", "": ""}[mark] + " '\u2019\u00a0\u202f]", re.escape(mark or ".")
     pattern = rf"^[-+]?((\d+|[1-9]\d{{0,2}}({group}\d{{3}})+)({point}\d*)?|{point}\d+)([eE][-+]?\d{{1,3}})?$"
-    advice = "; if the decimal mark is the cause, pass --decimal point or --decimal comma"
-    refuse_first(pc.invert(pc.match_substring_regex(plain, pattern)), text, "a number", advice)
+    is_bad = pc.invert(pc.match_substring_regex(plain, pattern))
+    refuse(pc.and_not(is_bad, pc.match_substring_regex(plain, r"\d[.,]\d")), text, "a number")
+    refuse(is_bad, text, "a number", "; if the decimal mark is the cause, pass --decimal point or --decimal comma")
     return pc.replace_substring(pc.replace_substring_regex(plain, group, ""), ",", ".")
 
 
-def _fitted(index: int, cell: str) -> tuple[Decimal, bool]:
+def _fitted(cell: str) -> tuple[Decimal | None, bool]:
     number = Decimal(cell)
     if number.copy_abs() < 10**20:
         fitted = number.quantize(_STEP, context=_WIDE)
         if fitted == number or (fitted and len(number.normalize(_WIDE).as_tuple().digits) >= _DOUBLE_DIGITS):
             return fitted, fitted != number
-    raise BadCellError(index, f"expected at most 20 digits before and 18 after the decimal mark, found {cell[:80]!r}")
+    return None, False

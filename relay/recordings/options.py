@@ -19,6 +19,10 @@ _HELP = {
     "date_order": "dmy or mdy, for dates such as 01/02/2024.",
     "decimal": "The decimal mark, point or comma, for numbers such as 1,234.",
     "period": "Period of the bars, such as 1m, if the file does not show it.",
+    "bar_time": "start or end: the moment of a bar that its time marks.",
+    "volume_unit": "What a volume or amount counts: base, quote, or a contract's size such as 0.01BTC or 100USD.",
+    "buy": "The value of the side column that means a purchase, such as 2; or positive, for signed amounts.",
+    "sheet": "The sheet of a workbook that has several.",
 }
 
 
@@ -33,6 +37,10 @@ class ReadOptions:
     date_order: str = ""
     decimal: str = ""
     period: str = ""
+    bar_time: str = ""
+    volume_unit: str = ""
+    buy: str = ""
+    sheet: str = ""
 
     @classmethod
     def take(cls, arguments: dict[str, Any]) -> ReadOptions:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import csv
+import re
 import zipfile
 import zlib
 from collections import Counter, deque
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
-from functools import cache
+from dataclasses import replace
+from functools import cache, partial
 from pathlib import Path
 
 import numpy as np
@@ -20,21 +22,35 @@ from relay.errors import PeerError, SettingsError
 from relay.protocol.market_names import is_name_of
 from relay.protocol.periods import NANOSECONDS, parse_period
 from relay.protocol.tickers import Ticker
+from relay.recordings.bad_rows import BAD_ROWS, BadRows, BadRowsError
+from relay.recordings.clock_changes import Turns, find_turns
 from relay.recordings.columns import ColumnPlan, candidate_plans
 from relay.recordings.containers import open_raw_table
+from relay.recordings.conversion import FAULT, PARTIAL_BARS, Batch, Converter, is_text
 from relay.recordings.layouts import REQUIRED, SIDES
-from relay.recordings.numbers import cleaned, decimal_mark, refuse_first, to_flags, to_integers, to_numbers
+from relay.recordings.numbers import cleaned, decimal_mark
 from relay.recordings.options import ReadOptions
-from relay.recordings.rows import ROW_COLUMNS, any_of, check_rows, distances, made_up_ids, unique_bars, unique_trades
-from relay.recordings.source import BadCellError
+from relay.recordings.rows import (
+    ROW_COLUMNS,
+    any_of,
+    bar_starts,
+    clash_error,
+    distances,
+    made_up_ids,
+    unique_bars,
+    unique_trades,
+    usual_period,
+)
+from relay.recordings.sides import POSITIVE, side_words
 from relay.recordings.times import TimeParser, check_zone, find_clock_digits, find_date_order
+from relay.recordings.units import VolumeUnit, is_all_zero
 
 __all__ = ["DUPLICATES", "PARTIAL_BARS", "RecordedFile"]
 
-PARTIAL_BARS = "bars with an empty price or volume"
 DUPLICATES = "duplicate rows"
 _SAMPLE_ROWS = 500
 _THREADS = 2
+_GATE_COLUMNS = {"time": 0, "id": 1, "price": 2, "amount": 3, "side": 4}
 _MARKS = {"": "", "point": ".", ".": ".", "comma": ",", ",": ","}
 _DAMAGE = (
     pa.ArrowException,
@@ -47,7 +63,6 @@ _DAMAGE = (
     zlib.error,
     zipfile.BadZipFile,
 )
-_Converted = tuple[pa.Table, Counter[str]]
 
 
 class RecordedFile:
@@ -57,9 +72,13 @@ class RecordedFile:
         plan: which column has which role.
         notes: assumptions that the user should see.
         skipped: rows that were left out, by reason; complete once the file has been read.
+        bad_rows: those that ``skip_bad_rows`` has left out.
     """
 
-    def __init__(self, path: Path, ticker: Ticker, options: ReadOptions | None = None) -> None:
+    def __init__(
+        self, path: Path, ticker: Ticker, options: ReadOptions | None = None, *, skip_bad_rows: bool = False
+    ) -> None:
+        self.bad_rows, self._skips_bad_rows = BadRows(), skip_bad_rows
         self.path, self._ticker, self._options = path, ticker, options or ReadOptions()
         self.notes: dict[str, None] = {}
         self.skipped: Counter[str] = Counter()
@@ -80,18 +99,15 @@ class RecordedFile:
         stated = self._periods | ({parse_period(self._options.period)} if self._options.period else set())
         if len(stated) > 1:
             raise SettingsError(f"{self.path}: expected bars of one period, found {sorted(stated)} seconds")
-        if stated or not self._distances:
-            return next(iter(stated), None)
-        usual, shortest = min(self._distances, key=lambda ns: (-self._distances[ns], ns)), min(self._distances)
-        # In a quiet market most bars have no direct neighbor.
-        return max(1, (usual if any(ns % shortest for ns in self._distances) else shortest) // NANOSECONDS)
+        return next(iter(stated), None) or usual_period(self._distances)
 
     def batches(self) -> Iterator[pa.Table]:
         """Yield the rows in the file's order, in :data:`~relay.recordings.rows.ROW_COLUMNS`; memory stays bounded."""
         count, last = 0, pa.array([], pa.int64())
         with self._errors():
-            for rows, skipped in self._converted():
-                self.skipped += skipped
+            for rows, batch in self._converted():
+                self.skipped += batch.skipped
+                self.bad_rows.add(batch.bad.count, batch.bad.first, batch.bad.times_ns)
                 if len(rows):
                     count += len(rows)
                     if self.plan.kind == "bars":
@@ -100,6 +116,9 @@ class RecordedFile:
                         last = times[-1:]
                     yield rows
             self._check_markets(self._markets)
+            if self.bad_rows.count and not (count and self._skips_bad_rows):
+                raise self.bad_rows.error(count)
+            self.skipped += Counter({BAD_ROWS: self.bad_rows.count})
             if not count:
                 raise SettingsError("expected a file of trades or candles, found no rows with values")
 
@@ -108,9 +127,11 @@ class RecordedFile:
         rows = pa.concat_tables(self.batches())
         with self._errors():
             if self.plan.kind == "bars":
-                unique = unique_bars(rows)
+                unique, clashes = unique_bars(rows)
             else:
-                unique = unique_trades(rows if "id" in self.plan.positions else made_up_ids(rows))
+                unique, clashes = unique_trades(rows if "id" in self.plan.positions else made_up_ids(rows))
+            if len(clashes):
+                raise clash_error(clashes, len(unique))
         self.skipped += Counter({DUPLICATES: len(rows) - len(unique)})
         return unique
 
@@ -120,8 +141,10 @@ class RecordedFile:
             raise SettingsError("expected a file of trades or candles, found no such file")
         if options.decimal not in _MARKS or options.date_order not in ("", "dmy", "mdy"):
             raise SettingsError("expected --decimal point or comma, and --date-order dmy or mdy")
+        if options.bar_time not in ("", "start", "end"):
+            raise SettingsError(f"expected --bar-time start or end, got {options.bar_time!r}")
         self._zone = check_zone(options.timezone)
-        self.source = open_raw_table(self.path)
+        self.source = open_raw_table(self.path, options.sheet)
         head = next(self.source.batches(range(self.source.width)), None)
         if head is None:
             raise SettingsError("expected a file of trades or candles, found no rows")
@@ -129,8 +152,18 @@ class RecordedFile:
         plans = candidate_plans(self.source.header, sample, self._ticker, options, self._note)
         if self.source.header is None and not options.layout and [plan.layout for plan in plans] != ["given"]:
             plans = [self._only_fitting(plans, head, sample)]
-        times = self._try(plans[0], head, sample)["time"]
+        first = self._try(plans[0], head, sample)
+        times = first.columns["time"]
+        if first.bad.count and not len(times) and len(head[0]) <= _SAMPLE_ROWS:
+            raise first.bad.error(0)
         self._is_descending = len(times) > 1 and times[0].as_py() > times[-1].as_py()
+        self._drop_zero_columns(first.columns)
+        self._end_period = self._period_of_ends(head) if self.plan.kind == "bars" else 0
+        is_yahoo = "symbol" in self.source.facts and "text" in self.source.container
+        self._unit = VolumeUnit(
+            self.plan, self.source.header or (), self._ticker, options.volume_unit, self._note, is_yahoo=is_yahoo
+        )
+        self._unit.apply(first.columns)
         if "symbol" in self.source.facts:
             self._check_markets({self.source.facts["symbol"]: self._is_wanted(self.source.facts["symbol"])})
 
@@ -138,11 +171,15 @@ class RecordedFile:
         fitting, errors, notes = [], [], dict(self.notes)
         for plan in plans:
             try:
-                fitting.append((plan, self._try(plan, head, sample)))
+                batch = self._try(plan, head, sample)
+                if 5 * batch.bad.count > len(batch.columns["time"]):
+                    raise SettingsError(batch.bad.first[0][1])
+                fitting.append((plan, batch))
             except SettingsError as error:
                 errors.append(f"; as {plan.layout}: {error}")
         self.notes = notes
-        if fitting and all(rows == fitting[0][1] for _, rows in fitting):
+        fitting = [one for one in fitting if one[1].bad.count == min(batch.bad.count for _, batch in fitting)]
+        if fitting and all(batch.columns == fitting[0][1].columns for _, batch in fitting):
             return fitting[0][0]
         found = " and ".join(plan.layout for plan, _ in fitting) or "no layout"
         raise SettingsError(
@@ -150,24 +187,24 @@ class RecordedFile:
             f"(pass --layout or --columns){'' if fitting else ''.join(errors)}"
         )
 
-    def _try(self, plan: ColumnPlan, head: list[pa.Array], sample: list[list[str]]) -> pa.Table:
+    def _try(self, plan: ColumnPlan, head: list[pa.Array], sample: list[list[str]]) -> Batch:
         """Adopt a plan and convert the first rows by it."""
         positions, options = dict(plan.positions), self._options
         if "id" in positions and not any(
             cell.lstrip("-").replace(",", "").replace(".", "").isdecimal() for cell in sample[positions["id"]]
         ):
             self._note(f"column {self._name(positions.pop('id'))!r} holds no numbers, so it is not used as trade id")
-        self.plan, self._is_descending = ColumnPlan(plan.layout, plan.kind, positions), False
-        numbers = (head[positions[role]] for role in REQUIRED[plan.kind][1:])
+        self.plan = replace(plan, positions=positions)
+        numbers = (head[positions[role]] for role in (*REQUIRED[plan.kind][1:], "volume") if role in positions)
         cells = (
             cell
             for column in numbers
-            if _is_text(column)
+            if is_text(column)
             for part in range(0, len(column), _SAMPLE_ROWS)
             for cell in _texts(column[part : part + _SAMPLE_ROWS])
             if cell[-1].isdigit() or cell[0].isdigit()
         )
-        self._mark = _MARKS[options.decimal] or decimal_mark(
+        mark = _MARKS[options.decimal] or decimal_mark(
             cells, may_group_by_point=any(name in self.source.container for name in ("semicolon", "tab"))
         )
         name = self._name(positions.get("clock", positions["time"])).lower()
@@ -175,75 +212,119 @@ class RecordedFile:
 
         @cache
         def date_order() -> str:
-            return options.date_order or find_date_order(one[0] for one in self.source.batches([positions["time"]]))
+            return options.date_order or find_date_order(self._cells_of("time"))
 
-        clock_digits = cache(lambda: find_clock_digits(one[0] for one in self.source.batches([positions["clock"]])))
-        self._times = TimeParser(zone, date_order, clock_digits, self._note)
-        return self._convert({role: head[at][:_SAMPLE_ROWS] for role, at in positions.items()}, 0)[0]
+        clock_digits = cache(lambda: find_clock_digits(self._cells_of("clock")))
+        has_day_numbers = bool(self.source.header or options.columns or options.layout)
+        parser = partial(
+            TimeParser,
+            date_order=date_order,
+            clock_digits=clock_digits,
+            note=self._note,
+            has_day_numbers=has_day_numbers,
+        )
+        turns = cache(lambda: self._turns(parser("UTC"), zone))
+        self._converter = Converter(plan.kind, self.columns, parser(zone, turns=turns), mark, self._note)
+        if plan.kind == "trades":
+            self._find_sides(sample)
+        return self._converter.convert(self._batch({r: head[at][:_SAMPLE_ROWS] for r, at in positions.items()}, 0))
 
-    def _converted(self) -> Iterator[_Converted]:
+    def _find_sides(self, sample: list[list[str]]) -> None:
+        plan, converter, buy = self.plan, self._converter, self._options.buy
+        role = next((role for role in SIDES if role in plan.positions), None)
+        if role is not None:
+            has_gate_columns = self.source.header is None and plan.positions == _GATE_COLUMNS
+            is_gate = has_gate_columns or self._ticker.exchange in ("GATE", "GATEIO")
+            cells = (batch.columns[role] for batch in self._batches())
+            converter.side_words = side_words(role, cells, buy, self._note, is_gate=is_gate)
+        amounts = sample[plan.positions["amount"]]
+        # A few negative amounts among many are bad rows, not sales.
+        converter.is_signed = buy.lower() == POSITIVE or 10 * sum(cell[0] == "-" for cell in amounts) > len(amounts)
+        converter.sign_gives_side = converter.is_signed and role is None and "side" not in plan.stated
+        if converter.sign_gives_side:
+            self._note("a negative amount is read as a sale, a positive one as a purchase")
+
+    def _turns(self, as_written: TimeParser, zone: str) -> Turns:
+        def times() -> Iterator[tuple[pa.Array, pa.Array]]:
+            converter = replace(self._converter, times=as_written)
+            for batch in self._batches():
+                converter.parse_times(batch)
+                batch.skip(batch.columns["time"].is_null(), "")
+                yield batch.columns["time"], batch.columns["order"]
+
+        return find_turns(times(), zone, are_bars=self.plan.kind == "bars")
+
+    def _drop_zero_columns(self, first: dict[str, pa.Array]) -> None:
+        """Sources without a volume or a count write zeros. Prices that move show that there were trades."""
+        is_bars = self.plan.kind == "bars"
+        if is_bars and "volume" not in first:
+            self._note("the bars have no volume in the base asset, so it is stored as null")
+        for role in sorted(first.keys() & {"volume", "quote_volume", "trades", "amount", "quote_amount"}):
+            if self._options.volume_unit or not is_all_zero([first[role]]):
+                continue
+            if is_bars and all(batch.columns["high"].equals(batch.columns["low"]) for batch in self._batches()):
+                return
+            if is_all_zero(batch.columns[role] for batch in self._batches()):
+                if role == "amount":
+                    raise SettingsError(
+                        "expected amounts, found only zeros; --volume-unit base stores them as they are"
+                    )
+                self._note(f"column {self.columns[role]!r} has only zeros, so {role} is stored as null")
+                del self.plan.positions[role]
+
+    def _period_of_ends(self, head: list[pa.Array]) -> int:
+        """Return the period by which times are moved back: 0 unless they mark the bars' ends."""
+        name = self.columns["time"]
+        if not self._options.bar_time and re.search(r"clos|stop|(?<![a-z])end|end$", name, re.IGNORECASE):
+            raise SettingsError(f"expected the bars' starts, found {name!r}; pass --bar-time end or --bar-time start")
+        if self._options.bar_time != "end":
+            return 0
+        batch = self._batch({role: head[at] for role, at in self.plan.positions.items()}, 0)
+        times = self._converter.convert(batch).columns["time"]
+        period = self.period_seconds or usual_period(distances(times))
+        if period is None:
+            raise SettingsError("expected --period with --bar-time end, because the file does not show it")
+        self._periods.add(period)
+        return period
+
+    def _cells_of(self, role: str) -> Iterator[pa.Array]:
+        return (columns[0] for columns in self.source.batches([self.plan.positions[role]]))
+
+    def _batches(self) -> Iterator[Batch]:
+        roles = self.plan.positions | ({FAULT: self.source.width} if self.source.has_faults else {})
+        positions, rows_before = sorted(set(roles.values())), 0
+        for columns in self.source.batches(positions):
+            yield self._batch({role: columns[positions.index(at)] for role, at in roles.items()}, rows_before)
+            rows_before += len(columns[0])
+
+    def _batch(self, cells: dict[str, pa.Array], rows_before: int) -> Batch:
+        batch = Batch(cells | {"order": pa.array(np.arange(rows_before + 1, rows_before + 1 + len(cells["time"])))})
+        first = REQUIRED[self.plan.kind][1]
+        if self.source.header and is_text(cells[first]):
+            batch.skip(pc.equal(cells[first], self.columns[first]), "repeated headers")
+        if "symbol" in cells:
+            batch.skip(self._is_other_market(batch.columns["symbol"]), "rows of other markets")
+        return batch
+
+    def _converted(self) -> Iterator[tuple[pa.Table, Batch]]:
         """Convert batches on threads while the next one is parsed; Arrow releases the GIL."""
-        positions, rows_before = sorted(set(self.plan.positions.values())), 0
-        pending: deque[Future[_Converted]] = deque()
+        pending: deque[Future[tuple[pa.Table, Batch]]] = deque()
         with ThreadPoolExecutor(_THREADS) as pool:
-            for batch in self.source.batches(positions):
-                cells = {role: batch[positions.index(at)] for role, at in self.plan.positions.items()}
-                pending.append(pool.submit(self._convert, cells, rows_before))
-                rows_before += len(batch[0])
+            for batch in self._batches():
+                pending.append(pool.submit(self._table, batch))
                 if len(pending) > _THREADS:
                     yield pending.popleft().result()
             while pending:
                 yield pending.popleft().result()
 
-    def _convert(self, cells: dict[str, pa.Array], rows_before: int) -> _Converted:
-        skipped: Counter[str] = Counter()
-        cells = {
-            role: one.dictionary_decode() if pa.types.is_dictionary(one.type) else one for role, one in cells.items()
-        }
-        cells["order"] = pa.array(np.arange(rows_before + 1, rows_before + 1 + len(cells["time"])))
-        kind, first = self.plan.kind, REQUIRED[self.plan.kind][1]
-        if self.source.header and _is_text(cells[first]):
-            cells = _without(cells, pc.equal(cells[first], self.columns[first]), skipped, "repeated headers")
-        if "symbol" in cells:
-            cells = _without(cells, self._is_other_market(cells["symbol"]), skipped, "rows of other markets")
-        rows, role = {"order": cells["order"]}, ""
-        try:
-            for role in sorted(cells.keys() - {"order", "symbol", "clock"}, key=lambda r: (r != "time", r)):
-                rows["taker_buy" if role in SIDES else role] = self._column(role, cells)
-            if kind == "bars":
-                rows = _without(rows, _is_partial_bar(rows), skipped, PARTIAL_BARS)
-            is_empty = any_of(rows[name].is_null() for name in REQUIRED[kind][1:])
-            rows = _without(rows, is_empty, skipped, "rows without values")
-            for role in rows.keys() & {"time", "id"}:
-                refuse_first(rows[role].is_null(), rows[role], "a value")
-            role = ""
-            check_rows(kind, rows)
-        except BadCellError as error:
-            column = f", column {self.columns[role]!r}" if role else ""
-            raise SettingsError(f"row {rows['order'][error.index]}{column}: {error}") from error
-        return self._table(rows), skipped
-
-    def _column(self, role: str, cells: dict[str, pa.Array]) -> pa.Array:
-        if role == "time":
-            return self._times.parse(cells[role], cells.get("clock"))
-        if role in SIDES:
-            return to_flags(cells[role], *SIDES[role], f"; with --columns, give it a role out of {', '.join(SIDES)}")
-        if role in ("is_final", "incomplete", "is_provisional"):
-            return to_flags(cells[role], *SIDES["taker_buy"])
-        if role in ("id", "trades", "period_seconds", "price_decimals", "amount_decimals"):
-            return to_integers(cells[role], self._mark)
-        text = cells[role]
-        if (decimals := cells.get(f"{role}_decimals")) is not None:
-            text = pc.binary_join_element_wise(cleaned(text), cleaned(decimals), "e-")
-        numbers, rounded = to_numbers(text, self._mark)
-        if rounded:
-            self._note(f"binary floats in column {self.columns[role]!r} are rounded to 18 decimals")
-        return numbers
-
-    def _table(self, rows: dict[str, pa.Array]) -> pa.Table:
+    def _table(self, batch: Batch) -> tuple[pa.Table, Batch]:
+        rows = self._unit.apply(self._converter.convert(batch).columns)
         columns, count = ROW_COLUMNS[self.plan.kind], len(rows["time"])
         if self._is_descending:
             rows["order"] = pc.negate(rows["order"])
+        if period := self._end_period:
+            rows["time"] = bar_starts(rows["time"], period)
+            batch.bad.times_ns = bar_starts(pa.array(batch.bad.times_ns, pa.int64()), period).to_pylist()
         if self.plan.kind == "bars":
             if "period_seconds" in rows:
                 self._periods.update(rows["period_seconds"].drop_null().unique().to_pylist())
@@ -251,9 +332,8 @@ class RecordedFile:
             flags = [rows[name] for name in ("incomplete", "is_provisional") if name in rows]
             flags += [pc.invert(rows["is_final"])] if "is_final" in rows else []
             rows["is_unfinished"] = any_of([pc.greater(rows["time"], closed_ns), *flags])
-            _check_volume_unit(rows, is_stated="volume" in self._options.columns)
-        _check_not_contracts(rows, self.plan, self._options.columns)
-        return pa.table([rows[f.name] if f.name in rows else pa.nulls(count, f.type) for f in columns], schema=columns)
+        values = [rows[f.name] if f.name in rows else pa.nulls(count, f.type) for f in columns]
+        return pa.table(values, schema=columns), batch
 
     def _is_wanted(self, market: str) -> bool:
         symbol = self._options.symbol
@@ -286,6 +366,8 @@ class RecordedFile:
     def _errors(self) -> Iterator[None]:
         try:
             yield
+        except BadRowsError as error:
+            raise BadRowsError(f"{self.path}: {error}") from error
         except (SettingsError, PeerError) as error:
             raise SettingsError(f"{self.path}: {error}") from error
         except _DAMAGE as error:
@@ -294,68 +376,8 @@ class RecordedFile:
             ) from error
 
 
-def _is_text(cells: pa.Array) -> bool:
-    return cells.type in (pa.string(), pa.large_string())
-
-
 def _texts(cells: pa.Array, header: str = "") -> list[str]:
     try:
         return [cell for cell in cleaned(cells).drop_null().to_pylist() if cell != header]
     except (pa.ArrowNotImplementedError, pa.ArrowInvalid):
         return []
-
-
-def _is_partial_bar(rows: dict[str, pa.Array]) -> pa.Array:
-    """A bar that shows trading but lacks a value. A row without prices and volume is a period without trades."""
-    has_price = any_of(rows[name].is_valid() for name in ("open", "high", "low", "close"))
-    was_traded = pc.coalesce(pc.greater(rows["volume"].cast(pa.float64()), 0), has_price)
-    return pc.and_(was_traded, any_of(rows[name].is_null() for name in REQUIRED["bars"][1:]))
-
-
-def _without(rows: dict[str, pa.Array], mask: pa.Array, skipped: Counter[str], reason: str) -> dict[str, pa.Array]:
-    count = pc.sum(mask).as_py()
-    if not count:
-        return rows
-    skipped[reason] += count
-    keep = pc.invert(mask.fill_null(False))
-    return {name: column.filter(keep) for name, column in rows.items()}
-
-
-def _check_not_contracts(rows: dict[str, pa.Array], plan: ColumnPlan, stated: str) -> None:
-    """Coin-margined futures count contracts, and have the base asset in the quote's place."""
-    role, *prices = ("volume", "low", "high") if plan.kind == "bars" else ("amount", "price", "price")
-    if role in stated or f"quote_{role}" not in rows:
-        return
-    base, quote, low, high = (
-        rows[name][:_SAMPLE_ROWS].cast(pa.float64()).to_numpy(zero_copy_only=False)
-        for name in (role, f"quote_{role}", *prices)
-    )
-    low, high = low * 0.999, high * 1.001
-    is_other_unit = (quote < base * low) | (quote > base * high)
-    for dollars in (1, 10, 100):
-        fits = is_other_unit & (quote * low < base * dollars) & (base * dollars < quote * high)
-        if 2 * fits.sum() > (base > 0).sum():
-            moves = (
-                f"{r.replace('quote_', '')}={at + 1},{r}=none" for r, at in plan.positions.items() if "quote_" in r
-            )
-            raise SettingsError(
-                f"expected the {role} in the base asset, found contracts worth {dollars} of the quote asset; "
-                f"pass --columns {','.join(moves)}"
-            )
-
-
-def _check_volume_unit(rows: dict[str, pa.Array], *, is_stated: bool) -> None:
-    """Some published files swap the names of base and quote volume, which the prices reveal."""
-    if is_stated or "quote_volume" not in rows:
-        return
-    base, quote, low, high = (rows[name].cast(pa.float64()) for name in ("volume", "quote_volume", "low", "high"))
-
-    def is_price(ratio: pa.Array) -> pa.Array:
-        return pc.and_(pc.greater(ratio, pc.multiply(low, 0.9)), pc.less(ratio, pc.multiply(high, 1.1)))
-
-    is_swapped = pc.and_not(is_price(pc.divide(base, quote)), is_price(pc.divide(quote, base)))
-    if 20 * (pc.sum(is_swapped).as_py() or 0) > len(base):
-        raise SettingsError(
-            "expected quote volume to be volume times price, found the two swapped; "
-            "pass --columns volume=NAME,quote_volume=NAME"
-        )

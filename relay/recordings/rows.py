@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterable
 from decimal import Decimal
@@ -13,11 +14,25 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
+from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import format_ns
+from relay.recordings.bad_rows import LISTED_MAX, BadRowsError, listing
 from relay.recordings.numbers import NUMBER
 from relay.recordings.source import BadCellError
 
-__all__ = ["ROW_COLUMNS", "any_of", "check_rows", "distances", "made_up_ids", "unique_bars", "unique_trades"]
+__all__ = [
+    "ROW_COLUMNS",
+    "any_of",
+    "bar_starts",
+    "check_rows",
+    "clash_error",
+    "clash_lines",
+    "distances",
+    "made_up_ids",
+    "unique_bars",
+    "unique_trades",
+    "usual_period",
+]
 
 _PRICES = ("open", "high", "low", "close")
 _VOLUMES = ("volume", "quote_volume", "buy_volume", "sell_volume", "buy_quote_volume")
@@ -45,7 +60,7 @@ def any_of(masks: Iterable[pa.Array]) -> pa.Array:
 
 
 def check_rows(kind: str, rows: dict[str, pa.Array]) -> None:
-    """Raise for the first row whose values cannot be."""
+    """Raise for the rows whose values cannot be."""
     if kind == "bars":
         masks = [pc.less(rows[name], _ZERO) for name in _VOLUMES if name in rows]
         masks += [pc.less_equal(rows["low"], _ZERO), *([pc.less(rows["trades"], 0)] if "trades" in rows else [])]
@@ -56,10 +71,14 @@ def check_rows(kind: str, rows: dict[str, pa.Array]) -> None:
         masks = [pc.less_equal(rows["price"], _ZERO), pc.less(rows["amount"], _ZERO)]
         expected, shown = "a price above 0 and an amount from 0", ["price", "amount"]
     is_bad = any_of(masks)
+
+    def describe(index: int) -> str:
+        values = ((name, rows[name][index].as_py()) for name in shown if name in rows)
+        found = ", ".join(f"{name} {value.normalize():f}" for name, value in values if value is not None)
+        return f"expected {expected}, found {found}"
+
     if pc.any(is_bad).as_py():
-        index = pc.index(is_bad, True).as_py()
-        found = ", ".join(f"{name} {(rows[name][index].as_py() or Decimal(0)).normalize():f}" for name in shown)
-        raise BadCellError(index, f"expected {expected}, found {found}; correct the row, or check --columns")
+        raise BadCellError(pc.indices_nonzero(is_bad).to_pylist(), describe)
 
 
 def distances(times: pa.Array) -> Counter[int]:
@@ -68,51 +87,85 @@ def distances(times: pa.Array) -> Counter[int]:
     return Counter(dict(zip(values.tolist(), counts.tolist(), strict=True)))
 
 
-def unique_bars(rows: pa.Table) -> pa.Table:
-    """Return bars by time. Of a bar that was saved twice, once while it was running, the fuller row stays.
+def usual_period(counted: Counter[int]) -> int | None:
+    """Return the period in seconds of bars with these distances."""
+    if not counted:
+        return None
+    usual, shortest = min(counted, key=lambda ns: (-counted[ns], ns)), min(counted)
+    # In a quiet market most bars have no direct neighbor.
+    return max(1, (usual if any(ns % shortest for ns in counted) else shortest) // NANOSECONDS)
 
-    Raises:
-        SettingsError: two rows of one time are not states of the same bar.
+
+def bar_starts(ends_ns: pa.Array, period_seconds: int) -> pa.Array:
+    """Return the starts of bars that are marked by their end, or by their last second or fraction of one."""
+    ends = -(-ends_ns.to_numpy() // NANOSECONDS)
+    if period_seconds > 1:
+        ends += (ends + 1) % math.gcd(period_seconds, 86_400) == 0
+    return pa.array((ends - period_seconds) * NANOSECONDS)
+
+
+def unique_bars(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
+    """Return bars by time, and the rows that contradict each other, none of which is among the first.
+
+    Of a bar that was saved twice, once while it was running, the fuller row stays.
     """
-    rows = rows.sort_by(
-        [("time", "ascending"), ("volume", "ascending"), ("is_unfinished", "descending"), ("order", "ascending")]
-    )
+    fullness = [("volume", "ascending"), ("quote_volume", "ascending"), ("is_unfinished", "descending")]
+    rows = rows.sort_by([("time", "ascending"), *fullness, ("order", "ascending")])
     if len(rows) < 2:
-        return rows
+        return rows, rows[:0]
     early, late = rows.slice(0, len(rows) - 1), rows.slice(1)
     is_repeat = pc.equal(early["time"], late["time"])
     narrows = any_of([pc.greater(early["high"], late["high"]), pc.less(early["low"], late["low"])])
     differs = any_of([narrows, pc.not_equal(early["open"], late["open"])])
     # A running bar without a trade only repeats the previous close.
-    is_firm = pc.and_not(pc.greater(early["volume"], _ZERO), early["is_unfinished"])
+    is_firm = pc.and_not(pc.greater(early["volume"], _ZERO).fill_null(True), early["is_unfinished"])
     clashes = early.filter(pc.and_(is_repeat, pc.and_(differs, is_firm)))
-    if len(clashes):
-        raise SettingsError(
-            f"expected one bar at {format_ns(clashes['time'][0].as_py())}, found it twice with other prices; "
-            "remove the duplicate, or name the column of markets with --columns symbol=NAME"
-        )
-    return rows.filter(pa.chunked_array([*pc.invert(is_repeat).chunks, [True]]))
+    return _apart(rows, pa.chunked_array([*pc.invert(is_repeat).chunks, [True]]), clashes, "time")
 
 
-def unique_trades(rows: pa.Table) -> pa.Table:
-    """Return trades by id, each once.
+def unique_trades(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
+    """Return trades by id, each once, and the rows of ids that different trades have.
 
     Raises:
-        SettingsError: two different trades have one id.
+        SettingsError: files without ids disagree.
     """
     if len(rows) < 2 or pc.all(pc.less(rows["id"][:-1], rows["id"][1:])).as_py():
-        return rows
+        return rows, rows[:0]
     rows = rows.sort_by("id")
     early, late = rows.slice(0, len(rows) - 1), rows.slice(1)
     is_repeat = pc.equal(early["id"], late["id"])
     differs = any_of(pc.not_equal(early[name], late[name]) for name in ("time", "price", "amount", "taker_buy"))
     clashes = early.filter(pc.and_(is_repeat, differs))
-    if len(clashes):
-        number, when = clashes["id"][0].as_py(), format_ns(clashes["time"][0].as_py())
-        if number < 0:
-            raise SettingsError(f"expected files without ids to agree, found other trades at {when}; join the files")
-        raise SettingsError(f"expected one trade for the id {number}, found different ones (one at {when}){_ID_ADVICE}")
-    return rows.filter(pa.chunked_array([[True], *pc.invert(is_repeat).chunks]))
+    if len(clashes) and clashes["id"][0].as_py() < 0:
+        when = format_ns(clashes["time"][0].as_py())
+        raise SettingsError(f"expected files without ids to agree, found other trades at {when}; join the files")
+    return _apart(rows, pa.chunked_array([[True], *pc.invert(is_repeat).chunks]), clashes, "id")
+
+
+def clash_lines(clashes: pa.Table) -> list[str]:
+    """Describe the first rows that contradict each other."""
+    lines = []
+    for row in clashes[:LISTED_MAX].to_pylist():
+        place = f"{row['imported_from']}, " if "imported_from" in row else ""
+        when = format_ns(row["time"])
+        fault = (
+            f"expected one trade for the id {row['id']}, found different ones (this one at {when})"
+            if "id" in row
+            else f"expected one bar at {when}, found it twice with other prices"
+        )
+        lines.append(f"{place}row {abs(row['order'])}: {fault}")
+    return lines
+
+
+def clash_error(clashes: pa.Table, good: int) -> BadRowsError:
+    """Return the refusal of rows that contradict each other."""
+    advice = _ID_ADVICE if "id" in clashes.column_names else "; if they are of two markets, pass --columns symbol=NAME"
+    return BadRowsError(listing(clash_lines(clashes), len(clashes), good) + advice)
+
+
+def _apart(rows: pa.Table, is_kept: pa.ChunkedArray, clashes: pa.Table, key: str) -> tuple[pa.Table, pa.Table]:
+    is_clash = pc.is_in(rows[key], clashes[key].combine_chunks())
+    return rows.filter(pc.and_not(is_kept, is_clash)), rows.filter(is_clash)
 
 
 def made_up_ids(rows: pa.Table) -> pa.Table:

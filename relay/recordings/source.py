@@ -18,11 +18,17 @@ BATCH_ROWS: Final = 65_536
 
 
 class BadCellError(ValueError):
-    """A cell cannot be read; the reader adds file, row and column."""
+    """Cells that cannot be read; the reader adds file, row and column.
 
-    def __init__(self, index: int, text: str) -> None:
-        super().__init__(text)
-        self.index = index
+    Attributes:
+        indexes: of all such cells in the batch.
+        describe: says what is wrong with the cell at an index.
+        is_question: an option is missing, so skipping the rows would be wrong.
+    """
+
+    def __init__(self, indexes: Sequence[int], describe: Callable[[int], str], *, is_question: bool = False) -> None:
+        super().__init__(describe(indexes[0]))
+        self.indexes, self.describe, self.is_question = indexes, describe, is_question
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +41,7 @@ class RawTable:
         batches: reads the columns at the given positions, from the start. Cells of text formats are strings.
         fraction_read: how far the latest such read has come, from 0 to 1.
         facts: what the file states outside its rows: ``symbol``, or ``closed_until`` (the last closed bar's start).
+        has_faults: the position ``width`` can be read too. It says why a row has no cells, and is null for other rows.
     """
 
     container: str
@@ -43,6 +50,7 @@ class RawTable:
     batches: Callable[[Sequence[int]], Iterator[list[pa.Array]]]
     fraction_read: Callable[[], float]
     facts: dict[str, str] = field(default_factory=dict)
+    has_faults: bool = False
 
 
 def check_width(width: int) -> int:

@@ -9,12 +9,15 @@ from collections.abc import Callable, Iterable
 from datetime import date
 from decimal import Decimal
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
-from relay.recordings.numbers import cleaned, refuse_first
+from relay.recordings.clock_changes import Turns, both_readings
+from relay.recordings.day_numbers import clock_of_fractions, dates_of_day_numbers
+from relay.recordings.numbers import cleaned, refuse
 from relay.recordings.source import BadCellError
 
 __all__ = ["TimeParser", "check_zone", "find_clock_digits", "find_date_order"]
@@ -74,25 +77,38 @@ class TimeParser:
         date_order: called when the order of day and month matters; returns ``dmy``, ``mdy`` or empty.
         clock_digits: called when the time of day is a number; see :func:`find_clock_digits`.
         note: receives each assumption that is made.
+        turns: called when a local time occurs twice.
+        has_day_numbers: a number such as 45306.5 may be a spreadsheet's date.
     """
 
     def __init__(
-        self, zone: str, date_order: Callable[[], str], clock_digits: Callable[[], int], note: Callable[[str], None]
+        self,
+        zone: str,
+        date_order: Callable[[], str],
+        clock_digits: Callable[[], int],
+        note: Callable[[str], None],
+        *,
+        turns: Callable[[], Turns] = Turns,
+        has_day_numbers: bool = False,
     ) -> None:
+        self._turns, self._has_day_numbers = turns, has_day_numbers
         self._zone, self._date_order, self._clock_digits, self._note = zone, date_order, clock_digits, note
 
-    def parse(self, cells: pa.Array, clock: pa.Array | None = None) -> pa.Array:
-        """Return nanoseconds; ``clock`` is the time of day where it has a column of its own."""
+    def parse(self, cells: pa.Array, rows: pa.Array, clock: pa.Array | None = None) -> pa.Array:
+        """Return nanoseconds. ``rows`` are the row numbers; ``clock`` is the time of day, if it has its own column."""
+        if self._has_day_numbers and (dates := dates_of_day_numbers(cells)) is not None:
+            self._note("times are read as a spreadsheet's day numbers, which count from 1900")
+            cells = dates
         if clock is not None:
             days = pc.replace_substring_regex(cleaned(cells), r"[ T]00:00:00(\.0+)?$", "")
-            cells = pc.binary_join_element_wise(days, self._clock_text(cleaned(clock)), " ")
-        times = self._by_column(cells)
+            cells = pc.binary_join_element_wise(days, self._clock_text(clock_of_fractions(cleaned(clock))), " ")
+        times = self._by_column(cells, rows)
         if times is None:
             cells = cleaned(cells)
-            times = self._by_column(cells)
+            times = self._by_column(cells, rows)
         if times is None:
-            times = self._by_cell(cells)
-        refuse_first(pc.or_(pc.less(times, TIME_NS_MIN), pc.greater(times, TIME_NS_MAX)), cells, _EXPECTED)
+            times = self._by_cell(cells, rows)
+        refuse(pc.or_(pc.less(times, TIME_NS_MIN), pc.greater(times, TIME_NS_MAX)), cells, _EXPECTED)
         return times
 
     def _clock_text(self, clock: pa.Array) -> pa.Array:
@@ -104,11 +120,11 @@ class TimeParser:
             self._note(f"the time of day is read as {'HHMMSS'[:digits]}")
         return pc.ascii_lpad(clock, digits, "0")
 
-    def _by_column(self, cells: pa.Array) -> pa.Array | None:
+    def _by_column(self, cells: pa.Array, rows: pa.Array) -> pa.Array | None:
         """The usual forms, without a Python object for each row."""
         if pa.types.is_timestamp(cells.type):
             times = cells.cast(pa.timestamp("ns", cells.type.tz)).cast(pa.int64())
-            return times if cells.type.tz else self._localized(times, cells)
+            return times if cells.type.tz else self._localized(times, cells, rows)
         if pa.types.is_date(cells.type):
             return None
         for kind in (pa.int64(), pa.timestamp("ns", "UTC"), pa.timestamp("ns")):
@@ -118,21 +134,23 @@ class TimeParser:
                 values = cells.cast(kind)
                 if kind == pa.int64():
                     return _in_one_unit(values)
-                return values.cast(pa.int64()) if kind.tz else self._localized(values.cast(pa.int64()), cells)
+                return values.cast(pa.int64()) if kind.tz else self._localized(values.cast(pa.int64()), cells, rows)
         return None
 
-    def _by_cell(self, cells: pa.Array) -> pa.Array:
+    def _by_cell(self, cells: pa.Array, rows: pa.Array) -> pa.Array:
         exact: list[int | None] = [None] * len(cells)
-        local = exact.copy()
+        local, bad = exact.copy(), []
         for index, cell in enumerate(cells.to_pylist()):
             if cell is not None:
                 try:
                     time_ns, has_zone = self._one(cell[:80].lower())
-                except (ValueError, ArithmeticError) as error:
-                    advice = "; a spreadsheet may have rounded it" if "e+" in cell.lower() else ""
-                    raise BadCellError(index, f"expected {_EXPECTED}, found {cell[:80]!r}{advice}") from error
-                (exact if has_zone else local)[index] = max(0, min(time_ns, 2 * TIME_NS_MAX))
-        return pc.coalesce(pa.array(exact, pa.int64()), self._localized(pa.array(local, pa.int64()), cells))
+                except (ValueError, ArithmeticError):
+                    bad.append(index)
+                else:
+                    (exact if has_zone else local)[index] = max(0, min(time_ns, 2 * TIME_NS_MAX))
+        if bad:
+            raise BadCellError(bad, lambda index: _unreadable(cells[index].as_py()))
+        return pc.coalesce(pa.array(exact, pa.int64()), self._localized(pa.array(local, pa.int64()), cells, rows))
 
     def _one(self, text: str) -> tuple[int, bool]:
         if re.fullmatch(r"\d{1,3}([,. ']\d{3}){3,}", text):
@@ -179,25 +197,37 @@ class TimeParser:
         century = 0 if len(year) == 4 else 1900 if int(year) >= 85 else 2000
         return date(century + int(year), int(month) if month.isdigit() else _MONTHS.index(month[:3]) + 1, int(day))
 
-    def _localized(self, local: pa.Array, cells: pa.Array) -> pa.Array:
+    def _localized(self, local: pa.Array, cells: pa.Array, rows: pa.Array) -> pa.Array:
         if local.null_count == len(local) or self._zone == "UTC":
             return local
         if not self._zone:
             has_clock = pc.not_equal(pc.multiply(pc.divide(local, _DAY), _DAY), local)
             if not pa.types.is_timestamp(cells.type):
                 has_clock = pc.or_(has_clock, pc.match_substring(cells.cast(pa.string()), ":"))
-            refuse_first(
-                has_clock, cells, "a time with a zone", " with no zone; pass --timezone, such as --timezone UTC"
+            refuse(
+                has_clock,
+                cells,
+                "a time with a zone",
+                " with no zone; pass --timezone, such as --timezone UTC",
+                is_question=True,
             )
             self._note("dates without a time are read as days in UTC; --timezone changes that")
             return local
-        early, late = (
-            pc.assume_timezone(local.cast(pa.timestamp("ns")), self._zone, ambiguous=choice, nonexistent=choice)
-            for choice in ("earliest", "latest")
-        )
-        advice = ", which a change of daylight saving time skips or repeats; save the file with UTC times"
-        refuse_first(pc.not_equal(early, late), cells, f"a time that occurs once in {self._zone}", advice)
-        return early.cast(pa.int64())
+        early, late = both_readings(local, self._zone)
+        if early.equals(late):
+            return early
+        is_skipped = pc.equal(pc.subtract(late, early), 1)
+        refuse(is_skipped, cells, f"a time of {self._zone}", ", which daylight saving time skips; check --timezone")
+        is_late, is_known = self._turns().sides(local.fill_null(0).to_numpy(), rows.to_numpy())
+        advice = ", which daylight saving time repeats, and the order of the rows does not show which one it is"
+        refuse(pc.and_(pc.not_equal(early, late), np.invert(is_known)), cells, "a time that occurs once", advice)
+        self._note("the hour that daylight saving time repeats is told apart by the order of the rows")
+        return pc.if_else(is_late, late, early)
+
+
+def _unreadable(cell: str) -> str:
+    advice = "; a spreadsheet may have rounded it, so import the original or the .xlsx" if "e+" in cell.lower() else ""
+    return f"expected {_EXPECTED}, found {cell[:80]!r}{advice}"
 
 
 def _latest_ns(unit: int) -> int:

@@ -67,7 +67,7 @@ OHLC_COLUMNS = pa.schema(
         required("high", STORED_NUMBER),
         required("low", STORED_NUMBER),
         required("close", STORED_NUMBER),
-        required("volume", STORED_NUMBER),
+        pa.field("volume", STORED_NUMBER),
         pa.field("quote_volume", STORED_NUMBER),
         pa.field("buy_volume", STORED_NUMBER),
         pa.field("sell_volume", STORED_NUMBER),

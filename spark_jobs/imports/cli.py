@@ -28,6 +28,7 @@ _SPARK_FROM_ROWS = 1_000_000
 @click.option("--replace", is_flag=True, help="Overwrite stored rows that differ from the files.")
 @click.option("--complete", is_flag=True, help="State that no bar or trade is missing inside a file.")
 @click.option("--skip-off-grid", is_flag=True, help="Skip bars that do not start on their period's UTC grid.")
+@click.option("--skip-bad-rows", is_flag=True, help="Skip rows that cannot be stored; their time stays uncovered.")
 @read_options
 @click.option(
     "--spark/--no-spark", default=None, help=f"Write on Spark's executors.  [default: from {_SPARK_FROM_ROWS:,} rows]"
@@ -47,13 +48,14 @@ def command(
 ) -> None:
     """Store files of bars or trades in the tables, all or nothing. The platform may be running or stopped.
 
-    Reads CSV, TSV, JSON, JSON Lines, Parquet and Feather, also in gzip or zip. Importing twice changes nothing.
+    Reads CSV, TSV, JSON, JSON Lines, Parquet and Feather, also in gzip or zip, and .xlsx. Importing twice changes
+    nothing.
 
     Exit codes: 0 done, 2 a file or an option is invalid, 4 try again.
     """
     from relay.config import load_settings
     from spark_jobs.imports.job import ImportRequest, run_import
-    from spark_jobs.imports.runners import ChunkRunner, run_here, run_on_executors
+    from spark_jobs.imports.runners import ChunkRunner, run_here, run_on_executors, spark_output_hidden
     from spark_jobs.runtime.data_folder import written_config
     from spark_jobs.runtime.settings import JobSettings
 
@@ -70,7 +72,8 @@ def command(
 
             # The job needs none of Iceberg's jars, and Spark prints a stack trace for an extension that is missing.
             plain = {"spark_properties": {"spark.sql.extensions": "", **settings.spark_properties}}
-            session = open_session(settings.model_copy(update=plain), name="market-relay-import")
+            with spark_output_hidden():
+                session = open_session(settings.model_copy(update=plain), name="market-relay-import")
             stack.callback(session.stop)
             return partial(run_on_executors, session)
 

@@ -24,6 +24,7 @@ from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, chec
 from relay.protocol.ranges import Range, union
 from relay.protocol.settling import default_settling
 from relay.protocol.tickers import Ticker
+from relay.recordings.bad_rows import LISTED_MAX, BadRowsError
 from relay.recordings.options import ReadOptions
 from relay.recordings.reader import PARTIAL_BARS, RecordedFile
 from relay.tables import TableSettings
@@ -33,11 +34,12 @@ from relay.tables.folder_source import FolderSource
 from relay.tables.reader import open_tables
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_TABLE, TICKS_TABLE
 from spark_jobs.imports.report import FileReport, ImportReport
+from spark_jobs.imports.resolve import OTHER_GRID, is_mostly_on_grid
 from spark_jobs.imports.runners import ChunkRunner, run_here
 from spark_jobs.imports.simulation import SimulatedTicker
 from spark_jobs.imports.spans import has_ids, store_spans, withdraw_spans
 from spark_jobs.imports.staging import Staging
-from spark_jobs.imports.step import EDGE_IDS, ChunkResult, ImportParameters, InputFile
+from spark_jobs.imports.step import EDGE_IDS, OFF_GRID, ChunkResult, ImportParameters, InputFile
 
 __all__ = ["ImportRequest", "run_import"]
 
@@ -55,6 +57,7 @@ class ImportRequest:
     replace: bool = False
     complete: bool = False
     skip_off_grid: bool = False
+    skip_bad_rows: bool = False
 
 
 def run_import(
@@ -68,13 +71,21 @@ def run_import(
     ticker, now_ns = str(request.ticker), time.time_ns()
     writer = None if tables is None else BulkWriter(tables)
     with closing(_new_staging(writer)) as staging:
-        files = [_stage(path, request, staging) for path in request.paths]
+        files = _stage_all(request, staging)
         period_seconds = _common_period(files)
         settling_ns = default_settling(request.ticker.exchange).bars_seconds * NANOSECONDS
         inputs = tuple(
             InputFile(_name(path), min(path.stat().st_mtime_ns, now_ns) - settling_ns) for path in request.paths
         )
-        parameters = ImportParameters(ticker, period_seconds, inputs, now_ns, request.replace, request.skip_off_grid)
+        parameters = ImportParameters(
+            ticker,
+            period_seconds,
+            inputs,
+            now_ns,
+            request.replace,
+            request.skip_off_grid,
+            skip_bad_rows=request.skip_bad_rows,
+        )
         run, chunks = runner_for(staging.rows), staging.chunks()
         simulated = None
         if tables is not None and (source := FolderSource.of(tables)).simulates(ticker):
@@ -125,8 +136,21 @@ def _new_staging(writer: BulkWriter | None) -> Staging:
     return Staging(*file_system(f"{view.metadata.location}/data/import-{uuid.uuid4().hex}", view.properties))
 
 
+def _stage_all(request: ImportRequest, staging: Staging) -> list[FileReport]:
+    """Read on after a file with bad rows, so that one refusal lists those of all files."""
+    files, refusals = [], []
+    for path in request.paths:
+        try:
+            files.append(_stage(path, request, staging))
+        except BadRowsError as error:
+            refusals.append(str(error))
+    if refusals:
+        raise BadRowsError("\n".join(refusals))
+    return files
+
+
 def _stage(path: Path, request: ImportRequest, staging: Staging) -> FileReport:
-    file = RecordedFile(path, request.ticker, request.options)
+    file = RecordedFile(path, request.ticker, request.options, skip_bad_rows=request.skip_bad_rows)
     report = FileReport(str(path), file.plan.kind, file.source.container, file.plan.layout, file.columns)
 
     def watched(show: Callable[[float], None]) -> Iterator[pa.Table]:
@@ -142,6 +166,12 @@ def _stage(path: Path, request: ImportRequest, staging: Staging) -> FileReport:
             f"{path} has {file.skipped[PARTIAL_BARS]} {PARTIAL_BARS}, which --complete would record as periods without "
             "trades; fill them in, or leave out --complete"
         )
+    bad, is_bars = file.bad_rows, file.plan.kind == "bars"
+    if request.complete and bad.count and (len(bad.times_ns) < bad.count if is_bars else "id" not in file.columns):
+        raise SettingsError(
+            f"{path} has {bad.count} bad rows, so it is not complete, and their place is unknown; leave out --complete"
+        )
+    report.bad_rows = bad
     report.period_seconds, report.skipped = file.period_seconds, file.skipped
     report.notes[:0] = file.notes
     return report
@@ -161,7 +191,19 @@ def _common_period(files: Sequence[FileReport]) -> int:
 
 
 def _refusal(results: Sequence[ChunkResult]) -> RelayError | None:
-    return next((result.error for result in results if result.error), None) or _id_disorder(results)
+    return (
+        next((result.error for result in results if result.error), None) or _id_disorder(results) or _emptiness(results)
+    )
+
+
+def _emptiness(results: Sequence[ChunkResult]) -> SettingsError | None:
+    """An import that skips what the files hold is no success."""
+    kept = sum(result.counts.total() for result in results)
+    skipped = sum((result.skipped for result in results), Counter[str]())
+    found = ", ".join(f"{count} {reason}" for reason, count in skipped.items())
+    if skipped[OFF_GRID] and not is_mostly_on_grid(skipped[OFF_GRID], skipped[OFF_GRID] + kept):
+        return SettingsError(f"expected most bars on the grid, found {found} and {kept} on it; {OTHER_GRID}")
+    return None if kept else SettingsError(f"expected rows to import, found only {found}; nothing was stored")
 
 
 def _id_disorder(results: Sequence[ChunkResult]) -> SettingsError | None:
@@ -178,6 +220,8 @@ def _id_disorder(results: Sequence[ChunkResult]) -> SettingsError | None:
 def _summarize(report: ImportReport, results: Sequence[ChunkResult], *, is_complete: bool) -> None:
     report.counts = sum((result.counts for result in results), Counter())
     report.skipped = sum((*(one.skipped for one in results), *(one.skipped for one in report.files)), Counter())
+    report.bad_rows = [f"{file.path}, {text}" for file in report.files for _, text in file.bad_rows.first]
+    report.bad_rows += [line for result in results for line in result.bad_rows][:LISTED_MAX]
     if period := report.period_seconds:
         wholes = [
             Range(align_down_ns(file.first_ns, period), align_up_ns(file.last_ns + 1, period)) for file in report.files
@@ -188,6 +232,9 @@ def _summarize(report: ImportReport, results: Sequence[ChunkResult], *, is_compl
             for result in results
             for span in result.unsettled
         ]
+        if is_complete:
+            times = (time for file in report.files for time in file.bad_rows.times_ns)
+            unsettled += [Range(align_down_ns(time, period), align_up_ns(time + 1, period)) for time in times]
         report.covered = _without(present, unsettled)
         report.gap_count = len(_without(wholes, report.covered))
     else:

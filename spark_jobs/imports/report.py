@@ -14,6 +14,7 @@ from relay.protocol.periods import format_period
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import TIME_NS_MAX, format_ns
+from relay.recordings.bad_rows import BadRows
 from spark_jobs.imports.resolve import ADDED, KEPT
 
 __all__ = ["FileReport", "ImportReport", "SimulatedCounts"]
@@ -41,6 +42,7 @@ class FileReport:
     first_rows: list[dict[str, Any]] = field(default_factory=list)
     skipped: Counter[str] = field(default_factory=Counter)
     notes: list[str] = field(default_factory=list)
+    bad_rows: BadRows = field(default_factory=BadRows)
 
     def add(self, rows: pa.Table) -> None:
         """Take a batch of the reader into account."""
@@ -102,6 +104,7 @@ class ImportReport:
     counts: Counter[str] = field(default_factory=Counter)
     skipped: Counter[str] = field(default_factory=Counter)
     covered: list[Range] = field(default_factory=list)
+    bad_rows: list[str] = field(default_factory=list)
     gap_count: int = 0
     is_unproved: bool = False
     simulated: SimulatedCounts | None = None
@@ -116,6 +119,7 @@ class ImportReport:
             "dry_run": self.is_dry_run,
             **({"rows": self.counts[ADDED]} if self.is_dry_run else {key: self.counts[n] for key, n in stored.items()}),
             "skipped": self.skipped,
+            "bad_rows": self.bad_rows,
             "gaps": self.gap_count,
             **({"simulated": asdict(self.simulated)} if self.simulated else {}),
             "files": [file.as_json() for file in self.files],
@@ -125,6 +129,7 @@ class ImportReport:
         """Return it for people."""
         lines = [line for file in self.files for line in file.lines(with_rows=self.is_dry_run)]
         lines += [f"skipped {count} {reason}" for reason, count in self.skipped.items()]
+        lines += [f"  {line}" for line in self.bad_rows]
         what = f"{format_period(self.period_seconds)} bars" if self.period_seconds else "trades"
         if self.is_dry_run:
             lines.append(f"dry run: {self.counts[ADDED]} {what} of {self.ticker} can be imported; nothing was stored")

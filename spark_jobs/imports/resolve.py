@@ -18,9 +18,23 @@ from relay.recordings.rows import any_of
 from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask
 from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICKS_COLUMNS, fitted
 
-__all__ = ["ADDED", "KEPT", "Resolution", "as_bars", "as_ticks", "bar_spans", "resolve_bars", "resolve_ticks"]
+__all__ = [
+    "ADDED",
+    "KEPT",
+    "OTHER_GRID",
+    "Resolution",
+    "as_bars",
+    "as_ticks",
+    "bar_spans",
+    "is_mostly_on_grid",
+    "resolve_bars",
+    "resolve_ticks",
+]
 
 ADDED, UNCHANGED, REPLACED, KEPT = "added", "already stored", "replaced", "differ from stored rows, which were kept"
+OTHER_GRID = (
+    "check --period and --timezone; months and days of other zones cannot be stored, but their shorter bars can"
+)
 _SAME_TRADE_NS = 60 * NANOSECONDS
 """A file, a socket and a REST page round the time of one trade differently."""
 
@@ -40,15 +54,27 @@ class Resolution:
     unsettled: list[Range] = field(default_factory=list)
 
 
+def is_mostly_on_grid(off_grid: int, count: int) -> bool:
+    """Return whether the bars off the grid are strays. Otherwise those on it are there by chance."""
+    return 2 * off_grid < count
+
+
 def as_bars(rows: pa.Table, *, ticker: str, period_seconds: int, now_ns: int) -> pa.Table:
     """Return the reader's bars in the columns of ``market.ohlc``."""
     times = rows["time"].to_numpy()
-    off_grid = np.flatnonzero((times - origin_seconds(period_seconds) * NANOSECONDS) % (period_seconds * NANOSECONDS))
-    if len(off_grid):
+    offsets = (times - origin_seconds(period_seconds) * NANOSECONDS) % (period_seconds * NANOSECONDS)
+    if len(off_grid := np.flatnonzero(offsets)):
+        first = rows.slice(off_grid[0], 1).to_pylist()[0]
+        if (offsets >= (period_seconds - 1) * NANOSECONDS).all():
+            advice = "the times seem to mark the bars' ends, so pass --bar-time end"
+        elif is_mostly_on_grid(len(off_grid), len(times)):
+            advice = "check --period and --timezone, or pass --skip-off-grid"
+        else:
+            advice = OTHER_GRID
         raise SettingsError(
-            f"{rows['imported_from'][off_grid[0]]}: expected bars that start on the UTC grid of "
-            f"{format_period(period_seconds)}, found one at {format_ns(int(times[off_grid[0]]))}; check --period and "
-            "--timezone, or pass --skip-off-grid"
+            f"{first['imported_from']}, row {abs(first['order'])}: expected bars that start on the UTC grid of "
+            f"{format_period(period_seconds)}, found {len(off_grid)} of {len(times)} that do not, the first at "
+            f"{format_ns(first['time'])}; {advice}"
         )
     wide = pa.decimal256(38, 18)
     sold = pc.subtract(rows["volume"].cast(wide), rows["buy_volume"].cast(wide)).cast(rows["volume"].type)

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import os
+import sys
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from relay.errors import RetryableError
+from relay.errors import RelayError, RetryableError
 from relay.observability.progress import progress_bar
 from spark_jobs.imports.staging import Chunk
 from spark_jobs.imports.step import ChunkResult, ImportParameters, import_step
@@ -14,7 +18,7 @@ from spark_jobs.imports.step import ChunkResult, ImportParameters, import_step
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-__all__ = ["ChunkRunner", "run_here", "run_on_executors"]
+__all__ = ["ChunkRunner", "run_here", "run_on_executors", "spark_output_hidden"]
 
 ChunkRunner = Callable[[ImportParameters, Sequence[Chunk]], list[ChunkResult]]
 
@@ -55,3 +59,29 @@ def run_on_executors(session: SparkSession, parameters: ImportParameters, chunks
         raise RetryableError(
             f"the Spark job failed and nothing was imported; try --no-spark: {error!s:.2000}"
         ) from error
+
+
+@contextmanager
+def spark_output_hidden() -> Iterator[None]:
+    """Keep the warnings of a JVM that starts inside the block off the terminal, for as long as it lives.
+
+    The JVM inherits the standard streams, and warns before any logging setting applies.
+    """
+    sys.stdout.flush()
+    sys.stderr.flush()
+    with tempfile.TemporaryFile() as log:
+        saved = {stream: os.dup(stream) for stream in (1, 2)}
+        try:
+            for stream in saved:
+                os.dup2(log.fileno(), stream)
+            yield
+        except RelayError:
+            raise
+        except Exception as error:
+            log.seek(0)
+            said = log.read()[-2_000:].decode(errors="replace")
+            raise RetryableError(f"Spark did not start; try --no-spark: {error!s:.500}\n{said}") from error
+        finally:
+            for stream, copy in saved.items():
+                os.dup2(copy, stream)
+                os.close(copy)

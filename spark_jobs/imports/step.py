@@ -12,17 +12,19 @@ from relay.errors import RelayError, SettingsError
 from relay.protocol.periods import NANOSECONDS, origin_seconds
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
+from relay.recordings.bad_rows import BAD_ROWS
 from relay.recordings.reader import DUPLICATES
-from relay.recordings.rows import made_up_ids, unique_bars, unique_trades
+from relay.recordings.rows import clash_error, clash_lines, made_up_ids, unique_bars, unique_trades
 from relay.tables.bulk import DataFile, SeriesView
 from relay.tables.schema import OHLC_COLUMNS, TICKS_COLUMNS
 from spark_jobs.imports.resolve import Resolution, as_bars, as_ticks, bar_spans, resolve_bars, resolve_ticks
 from spark_jobs.imports.staging import Chunk
 
-__all__ = ["EDGE_IDS", "ChunkResult", "ImportParameters", "InputFile", "import_step"]
+__all__ = ["EDGE_IDS", "OFF_GRID", "ChunkResult", "ImportParameters", "InputFile", "import_step"]
 
 EDGE_IDS = 200
 """How far trade ids may be out of order between neighboring chunks."""
+OFF_GRID = "bars off the grid"
 _CLOCK_SLACK_NS = 300 * NANOSECONDS
 
 
@@ -45,6 +47,7 @@ class ImportParameters:
     replace: bool
     skip_off_grid: bool
     view: SeriesView | None = None
+    skip_bad_rows: bool = False
 
 
 @dataclass(slots=True)
@@ -65,6 +68,7 @@ class ChunkResult:
     present: list[Range] = field(default_factory=list)
     unsettled: list[Range] = field(default_factory=list)
     edge_ids: list[int] = field(default_factory=list)
+    bad_rows: list[str] = field(default_factory=list)
     error: RelayError | None = None
 
 
@@ -95,26 +99,39 @@ def _labelled(parameters: ImportParameters, source: int, rows: pa.Table) -> pa.T
     return rows.append_column("imported_from", pa.repeat(file.name, len(rows)))
 
 
+def _leave_out(
+    parameters: ImportParameters, rows: pa.Table, unique: pa.Table, clashes: pa.Table, result: ChunkResult
+) -> None:
+    if len(clashes) and not parameters.skip_bad_rows:
+        raise clash_error(clashes, len(unique))
+    result.skipped[DUPLICATES], result.skipped[BAD_ROWS] = len(rows) - len(unique) - len(clashes), len(clashes)
+    result.bad_rows = clash_lines(clashes)
+
+
 def _bars(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> Resolution:
     period = parameters.period_seconds
-    unique = unique_bars(rows)
+    unique, clashes = unique_bars(rows)
+    _leave_out(parameters, rows, unique, clashes, result)
     is_off_grid = (unique["time"].to_numpy() - origin_seconds(period) * NANOSECONDS) % (period * NANOSECONDS) != 0
     is_off_grid = pa.array(is_off_grid & parameters.skip_off_grid)
     is_left_out = pc.or_(unique["is_unfinished"], is_off_grid)
     finished = unique.filter(pc.invert(is_left_out))
-    result.skipped[DUPLICATES] = len(rows) - len(unique)
-    result.skipped["bars off the grid"] = is_off_grid.true_count
+    result.skipped[OFF_GRID] = is_off_grid.true_count
     result.skipped["bars that were unfinished or unsettled"] = len(unique) - len(finished) - is_off_grid.true_count
     result.present = bar_spans(finished["time"], period)
-    result.unsettled = bar_spans(unique["time"].filter(is_left_out), period)
+    result.unsettled = bar_spans(unique["time"].filter(is_left_out), period) + bar_spans(
+        pc.unique(clashes["time"]), period
+    )
     new = as_bars(finished, ticker=parameters.ticker, period_seconds=period, now_ns=parameters.now_ns)
     stored = parameters.view.read(result.span) if parameters.view else OHLC_COLUMNS.empty_table()
     return resolve_bars(new, stored, period_seconds=period, replace=parameters.replace)
 
 
 def _ticks(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> Resolution:
-    unique = unique_trades(rows)
-    result.skipped[DUPLICATES] = len(rows) - len(unique)
+    unique, clashes = unique_trades(rows)
+    _leave_out(parameters, rows, unique, clashes, result)
+    if not len(unique):
+        return Resolution(TICKS_COLUMNS.empty_table(), False, Counter())
     ids = result.edge_ids = sorted({*unique["id"][:EDGE_IDS].to_pylist(), *unique["id"][-EDGE_IDS:].to_pylist()})
     if ids[0] < 0 <= ids[-1]:
         raise SettingsError("expected ids in all files of one time or in none; import them one by one")

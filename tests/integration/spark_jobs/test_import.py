@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import subprocess
 from decimal import Decimal
 from functools import partial
 
@@ -22,7 +23,7 @@ from relay_client.history.tick_flows import read_measured
 from spark_jobs.imports import staging
 from spark_jobs.imports.cli import command
 from spark_jobs.imports.job import ImportRequest, run_import
-from spark_jobs.imports.runners import run_here, run_on_executors
+from spark_jobs.imports.runners import run_here, run_on_executors, spark_output_hidden
 from tests.support.lake import FIRST_DAY_NS, TICKS, add_ticks, bars, lake_in, ticks
 
 BTC, EVERYTHING, T0 = "BTC/USDT.BINANCE", Range(0, 4 * 10**18), FIRST_DAY_NS // 10**9
@@ -232,3 +233,42 @@ def test_replaced_trades_take_the_claim_that_they_were_complete_with_them(lake):
     assert (measured().stored, measured().missing_ranges) == (63, (Range((T0 + 20) * 10**9, (T0 + 60) * 10**9 + 1),))
     lake.load(without_ids([20, 21, 59, 60]), complete=True)
     assert measured().is_complete
+
+
+@pytest.mark.parametrize("complete", [False, True])
+def test_skipped_bad_rows_are_named_and_stay_uncovered(lake, complete):
+    content = bar_file([0, 2, 3, 4, 5, 6]) + f"{T0 + 60},0,2,0,2,2\n{T0 + 240},3,3,3,3,3\n"
+    with pytest.raises(SettingsError, match=r"(?s)0\.csv.*row 7.*--skip-bad-rows.*1\.csv.*row 7"):
+        lake.load(content, content)
+    with pytest.raises(SettingsError, match=r"(?s)0\.csv, row 5.*twice.*0\.csv, row 8.*--skip-bad-rows"):
+        lake.load(bar_file(range(7)) + f"{T0 + 240},3,3,3,3,3\n")
+    report = lake.load(content, skip_bad_rows=True, complete=complete)
+    assert (report["added"], report["skipped"], len(report["bad_rows"])) == (5, {"bad rows": 3}, 3)
+    assert lake.covered() == [span(0, 1), span(2, 4), span(5, 7)]
+
+
+@pytest.mark.parametrize(
+    ("starts", "options", "message"),
+    [
+        ((59, 119, 179), {}, "pass --bar-time end$"),
+        ((30, 90, 150), {}, "shorter bars can$"),
+        ((0, 90, 150, 210), {"skip_off_grid": True, "options": ReadOptions(period="1m")}, "most bars on the grid"),
+        ((0, 60), {"saved_s": T0 + 1}, "found only 2 bars that were unfinished"),
+    ],
+)
+def test_no_advice_or_option_loses_the_file(lake, starts, options, message):
+    with pytest.raises(SettingsError, match=message):
+        lake.load("time,open,high,low,close,volume\n" + "".join(f"{T0 + at},2,2,2,2,2\n" for at in starts), **options)
+
+
+def test_bars_without_a_volume_are_stored_with_null(lake):
+    content = f"time,open,high,low,close\n{T0},2,3,1,2\n{T0 + 60},2,3,1,2\n"
+    assert (lake.load(content)["added"], lake.load(content)["unchanged"], lake.bars("volume")) == (2, 2, [None, None])
+
+
+def test_what_a_child_process_prints_stays_off_the_terminal(capfd):
+    with spark_output_hidden():
+        child = subprocess.Popen(["sh", "-c", "read line; echo WARN >&2"], stdin=subprocess.PIPE)
+    child.communicate(b"\n")
+    os.write(2, b"ours")
+    assert capfd.readouterr().err == "ours"

@@ -42,5 +42,5 @@ def bars_table(bars: History) -> Table:
 
 def _add(table: Table, bars: list[Bar], clock: str) -> None:
     for bar in bars:
-        numbers = [plain_text(getattr(bar, name)) for name in _NUMBERS]
+        numbers = ["" if (value := getattr(bar, name)) is None else plain_text(value) for name in _NUMBERS]
         table.add_row(f"{bar.start:{clock}}", *numbers, "" if bar.trades is None else str(bar.trades))

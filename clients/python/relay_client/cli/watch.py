@@ -171,7 +171,7 @@ def _as_json(item: Any) -> dict[str, object]:
             "origin": str(item.origin),
         }
     if isinstance(item, Bar):
-        numbers = {name: plain_text(getattr(item, name)) for name in ("open", "high", "low", "close", "volume")}
+        numbers = {name: "" if (value := getattr(item, name)) is None else plain_text(value) for name in _BAR_NUMBERS}
         head = {"ticker": item.ticker, "period_seconds": item.period_seconds, "start": item.start.isoformat()}
         return {**head, **numbers, "trades": item.trades, "is_final": item.is_final, "revision": item.revision}
     if isinstance(item, Record):

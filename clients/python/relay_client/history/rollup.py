@@ -56,11 +56,12 @@ def are_traded(bars: pa.Table) -> pa.ChunkedArray:
 
     Args:
         bars: with the columns ``trades`` and ``volume``; where either says that something was traded, it was.
+            A bar without a volume counts as traded.
     """
     import pyarrow.compute as pc
 
     counted = pc.fill_null(pc.greater(bars["trades"], 0), False)
-    return pc.or_(counted, pc.fill_null(pc.greater(bars["volume"], 0), False))
+    return pc.or_(counted, pc.fill_null(pc.greater(bars["volume"], 0), True))
 
 
 def _period(period: str | int) -> int:

@@ -31,7 +31,7 @@ def bars_html(caption: str, bars: Iterable[Bar | None]) -> str:
         return "<tr>" + "".join(f"<{tag}>{escape(cell)}</{tag}>" for cell in cells) + "</tr>"
 
     def cells(bar: Bar) -> list[str]:
-        numbers = (f"{getattr(bar, name):f}" for name in _NUMBERS)
+        numbers = ("" if (value := getattr(bar, name)) is None else f"{value:f}" for name in _NUMBERS)
         return [f"{bar.start:%Y-%m-%d %H:%M:%S}", *numbers, "provisional" if bar.is_provisional else ""]
 
     body = "".join(row("…" if bar is None else cells(bar)) for bar in bars)

@@ -20,7 +20,7 @@ class Bar:
     high: Decimal
     low: Decimal
     close: Decimal
-    volume: Decimal
+    volume: Decimal | None
     quote_volume: Decimal | None
     buy_volume: Decimal | None
     sell_volume: Decimal | None

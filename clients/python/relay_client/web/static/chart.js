@@ -84,7 +84,7 @@ export class Chart {
     const bucket = this.series.buckets.findLast((one) => (time ? one.time === time : one.bar));
     if (!bucket) return;
     const { bar } = bucket;
-    const values = bar ? [`O ${bar.open}`, `H ${bar.high}`, `L ${bar.low}`, `C ${bar.close}`, `V ${bar.volume}`] : [];
+    const values = bar ? [`O ${bar.open}`, `H ${bar.high}`, `L ${bar.low}`, `C ${bar.close}`, `V ${bar.volume ?? "–"}`] : [];
     const note = bar?.incomplete ? ", some trades not recorded" : !bar && bucket.fetched ? ", no trades" : "";
     const parts = [this.label(bucket.time), ...values, this.series.state(bucket, now()) + note];
     byId("values").textContent = parts.map((part) => part.replace(" ", "\u00a0")).join(" · ");

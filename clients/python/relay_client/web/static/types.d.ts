@@ -1,7 +1,7 @@
 // The parts of the API's responses that the page uses.
 interface TimeRange { start: string; end: string }
 interface Bar {
-  start: string; open: string; high: string; low: string; close: string; volume: string;
+  start: string; open: string; high: string; low: string; close: string; volume: string | null;
   is_final: boolean; incomplete: boolean; revision: number;
 }
 interface Bars { warning: string; coverage: TimeRange[]; provisional: TimeRange[]; rows: Bar[] }

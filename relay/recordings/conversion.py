@@ -1,0 +1,156 @@
+"""One batch of a file's cells to checked rows, by what has been found out about the file."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.errors import SettingsError
+from relay.recordings.bad_rows import LISTED_MAX, BadRows
+from relay.recordings.layouts import REQUIRED, SIDES
+from relay.recordings.numbers import cleaned, expanded, refuse, to_flags, to_integers, to_numbers
+from relay.recordings.rows import any_of, check_rows
+from relay.recordings.sides import without_signs
+from relay.recordings.source import BadCellError
+from relay.recordings.times import TimeParser
+
+__all__ = ["FAULT", "PARTIAL_BARS", "Batch", "Converter", "is_text"]
+
+PARTIAL_BARS = "bars with an empty price or volume"
+FAULT = "fault"
+"""The role of the column that says why a row has no cells."""
+_Columns = dict[str, pa.Array]
+
+
+@dataclass(slots=True)
+class Batch:
+    """Columns by role, with the row numbers as ``order``, and what has been left out of them."""
+
+    columns: _Columns
+    skipped: Counter[str] = field(default_factory=Counter)
+    bad: BadRows = field(default_factory=BadRows)
+
+    def skip(self, mask: pa.Array, reason: str) -> None:
+        """Leave rows out that are of no use."""
+        if count := pc.sum(mask).as_py():
+            self.skipped[reason] += count
+            self._keep(pc.invert(mask.fill_null(False)))
+
+    def reject(
+        self, indexes: Sequence[int], describe: Callable[[int], str], place: str = "", times: pa.Array | None = None
+    ) -> None:
+        """Leave bad rows out; ``place`` and the description follow each row's number."""
+        numbers = self.columns["order"]
+        first = [(numbers[at].as_py(), f"row {numbers[at]}{place}{describe(at)}") for at in indexes[:LISTED_MAX]]
+        self.bad.add(len(indexes), first, () if times is None else times.take(indexes).to_pylist())
+        is_kept = np.ones(len(numbers), bool)
+        is_kept[list(indexes)] = False
+        self._keep(pa.array(is_kept))
+
+    def _keep(self, mask: pa.Array) -> None:
+        self.columns = {name: column.filter(mask) for name, column in self.columns.items()}
+
+
+@dataclass(slots=True)
+class Converter:
+    """Converts batches; several threads may use it.
+
+    Attributes:
+        names: the file's column of each role.
+        mark: the decimal mark.
+        side_words: the values of the side's column that mean the taker bought, and sold.
+        is_signed: sales have negative amounts. ``sign_gives_side`` if nothing else tells the side.
+    """
+
+    kind: str
+    names: dict[str, str]
+    times: TimeParser
+    mark: str
+    note: Callable[[str], None]
+    side_words: tuple[Sequence[str], Sequence[str]] = ((), ())
+    is_signed: bool = False
+    sign_gives_side: bool = False
+
+    def convert(self, batch: Batch) -> Batch:
+        """Turn the batch's cells into values.
+
+        Raises:
+            SettingsError: an option is needed.
+        """
+        roles = batch.columns.keys() - {"order", "symbol", "clock", "time", FAULT}
+        self.parse_times(batch)
+        for role in sorted(roles):
+            self._step(batch, role, partial(self._column, role))
+        batch.columns = {"taker_buy" if role in SIDES else role: one for role, one in batch.columns.items()}
+        needed = [*REQUIRED[self.kind][1:], *(roles & {"volume"})]
+        if self.kind == "bars":
+            batch.skip(_is_partial_bar(batch.columns, needed), PARTIAL_BARS)
+        batch.skip(any_of(batch.columns[name].is_null() for name in needed), "rows without values")
+        for role in sorted(batch.columns.keys() & {"time", "id"}):
+            self._step(batch, role, partial(_refuse_nulls, role))
+        if self.is_signed:
+            batch.columns = without_signs(batch.columns, gives_side=self.sign_gives_side)
+        self._step(batch, "", lambda rows: check_rows(self.kind, rows))
+        return batch
+
+    def parse_times(self, batch: Batch) -> None:
+        """Convert only the batch's times."""
+        if (faults := batch.columns.pop(FAULT, None)) is not None and faults.null_count < len(faults):
+            batch.reject(pc.indices_nonzero(faults.is_valid()).to_pylist(), lambda at: faults[at].as_py())
+        self._step(batch, "time", lambda one: self.times.parse(one["time"], one["order"], one.get("clock")))
+
+    def _step(self, batch: Batch, role: str, change: Callable[[_Columns], pa.Array | None]) -> None:
+        """Apply a change, without the rows that it refuses. Each check refuses all of its rows at once."""
+        column = f", column {self.names[role]!r}" if role else ""
+        while True:
+            try:
+                values = change(batch.columns)
+            except BadCellError as error:
+                if error.is_question:
+                    raise SettingsError(f"row {batch.columns['order'][error.indexes[0]]}{column}: {error}") from error
+                times = None if role == "time" else batch.columns["time"]
+                batch.reject(error.indexes, error.describe, f"{column}: ", times)
+            else:
+                batch.columns |= {} if values is None else {role: values}
+                return
+
+    def _column(self, role: str, cells: _Columns) -> pa.Array:
+        text = cells[role]
+        if role in SIDES:
+            return to_flags(text, *self.side_words, f"; --buy or another role ({', '.join(SIDES)}) may fit")
+        if role in ("is_final", "incomplete", "is_provisional"):
+            return to_flags(text, *SIDES["taker_buy"])
+        if role in ("id", "trades", "period_seconds", "price_decimals", "amount_decimals"):
+            return to_integers(text, self.mark)
+        if (decimals := cells.get(f"{role}_decimals")) is not None:
+            text = pc.binary_join_element_wise(cleaned(text), cleaned(decimals), "e-")
+        elif role.endswith(("volume", "amount")) and (whole := expanded(text)) is not None:
+            self.note(f"column {self.names[role]!r} has numbers such as 98.4K, which the file's source has rounded")
+            text = whole
+        numbers, rounded = to_numbers(text, self.mark)
+        if rounded:
+            self.note(f"binary floats in column {self.names[role]!r} are rounded to 18 decimals")
+        return numbers
+
+
+def is_text(cells: pa.Array) -> bool:
+    """Return whether the cells are strings."""
+    return cells.type in (pa.string(), pa.large_string())
+
+
+def _refuse_nulls(role: str, rows: _Columns) -> None:
+    refuse(rows[role].is_null(), rows[role], "a value")
+
+
+def _is_partial_bar(rows: _Columns, needed: Iterable[str]) -> pa.Array:
+    """A bar that shows trading but lacks a value. A row without prices and volume is a period without trades."""
+    was_traded = any_of(rows[name].is_valid() for name in REQUIRED["bars"][1:])
+    if "volume" in rows:
+        was_traded = pc.coalesce(pc.greater(rows["volume"].cast(pa.float64()), 0), was_traded)
+    return pc.and_(was_traded, any_of(rows[name].is_null() for name in needed))

@@ -1,0 +1,171 @@
+"""The unit of a file's volumes: as the user states it, or the base asset unless something speaks against that."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from decimal import Decimal
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from numpy.typing import NDArray
+
+from relay.errors import SettingsError
+from relay.protocol.tickers import Ticker
+from relay.recordings.columns import ColumnPlan
+from relay.recordings.layouts import normal_name
+from relay.recordings.numbers import NUMBER
+
+__all__ = ["VolumeUnit", "is_all_zero"]
+
+_Rows = dict[str, pa.Array]
+_STATED = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)? ?(.*)", re.ASCII)
+_DOLLAR_LIKE = re.compile(r"USD.?|.{1,2}USD|DAI|EUR|GBP|CHF|CAD|AUD")
+_TURNOVER_MAX = 5e11
+"""More than all exchanges together have traded of one asset in a day."""
+_BITCOINS = 21e6
+_DAY_NS = 86_400 * 10**9
+_ASK = (
+    "pass --volume-unit quote, --volume-unit base, or a contract's size such as --volume-unit 100USD; "
+    "bars can also be stored without it: --columns volume=none"
+)
+
+
+class VolumeUnit:
+    """Checks and converts the volumes of one file.
+
+    Args:
+        stated: the text of ``--volume-unit``.
+        is_yahoo: the file's preamble is that of Yahoo Finance.
+    """
+
+    def __init__(
+        self,
+        plan: ColumnPlan,
+        header: Sequence[str],
+        ticker: Ticker,
+        stated: str,
+        note: Callable[[str], None],
+        *,
+        is_yahoo: bool,
+    ) -> None:
+        self._plan, self._ticker, self._note = plan, ticker, note
+        self._role = "volume" if plan.kind == "bars" else "amount"
+        self._name = header[plan.positions[self._role]] if header and self._role in plan.positions else ""
+        self._is_stated = bool(stated) or self._role in plan.stated
+        self._size, self._is_quote = _parsed(stated, ticker)
+        names = set(map(normal_name, header))
+        self._is_yahoo = is_yahoo or ticker.exchange == "YAHOO" or bool(names & {"adjclose", "stocksplits"})
+        is_plain = normal_name(self._name) in ("volume", "vol") and "quote_volume" not in plan.positions
+        if not self._is_stated and is_plain and plan.kind == "bars" and "marketcap" in names:
+            note("beside a market cap, the volume is read in the quote asset; --volume-unit base changes that")
+            self._is_stated = self._is_quote = True
+        if not self._is_stated and re.search("[$€£¥]", self._name):
+            raise self._question("a currency sign in its name")
+
+    def apply(self, rows: _Rows) -> _Rows:
+        """Return the rows with their volume in the base asset, or without one.
+
+        Raises:
+            SettingsError: the unit is not stated, and the values speak against the base asset.
+        """
+        role, quote = self._role, f"quote_{self._role}"
+        if role not in rows:
+            return rows
+        if not self._is_stated:
+            self._check(rows)
+        parts = [name for name in (role, "buy_volume", "sell_volume") if name in rows]
+        if self._size != 1:
+            rows = rows | {name: _narrow(pc.multiply(_wide(rows[name]), self._size)) for name in parts}
+        if not self._is_quote:
+            return rows
+        counted, rows = rows[role], {name: column for name, column in rows.items() if name not in parts}
+        if role == "amount":
+            self._note("amounts are the quote amount divided by the price, rounded to 18 decimals")
+            rows[role] = _narrow(pc.divide(_wide(counted), _wide(rows["price"])))
+        return rows | {quote: counted}
+
+    def _check(self, rows: _Rows) -> None:
+        role = self._role
+        low, high = (_floats(rows[name]) for name in (("low", "high") if role == "volume" else ("price", "price")))
+        base = _floats(rows[role])
+        if f"quote_{role}" in rows:
+            self._check_ratio(base, _floats(rows[f"quote_{role}"]), low, high)
+            return
+        if self._is_yahoo and role == "volume" and base.any() and not (base % 1).any():
+            raise self._question("the columns of Yahoo Finance, which counts crypto volumes in the quote asset")
+        times = np.unique(rows["time"].to_numpy()) if role == "volume" else np.empty(0)
+        days = max(1, np.diff(times).min() / _DAY_NS) if len(times) > 1 else 1
+        is_too_much = (base * low > _TURNOVER_MAX * days) & bool(_DOLLAR_LIKE.fullmatch(self._ticker.quote))
+        is_too_much |= (base > _BITCOINS * days) & (self._ticker.base in ("BTC", "XBT"))
+        if 100 * is_too_much.sum() > len(base):
+            raise self._question(f"{base[is_too_much][0]:,.0f}, which is more {self._ticker.base} than is ever traded")
+
+    def _check_ratio(self, *columns: NDArray[np.float64]) -> None:
+        """Two volumes must differ by a price."""
+        is_traded = (columns[0] > 0) & (columns[1] > 0)
+        base, quote, low, high = (column[is_traded] for column in columns)
+        is_other = (quote < base * low * 0.999) | (quote > base * high * 1.001)
+        for dollars in (1, 10, 100):
+            # Coin-margined futures count contracts, and have the base asset in the quote's place.
+            fits = is_other & (quote * low * 0.999 < base * dollars) & (base * dollars < quote * high * 1.001)
+            if 2 * fits.sum() > len(base):
+                positions = self._plan.positions.items()
+                moves = (f"{r.replace('quote_', '')}={at + 1},{r}=none" for r, at in positions if "quote_" in r)
+                raise SettingsError(
+                    f"expected the {self._role} in the base asset, found the two swapped, or contracts worth {dollars} "
+                    f"of the quote asset; pass --columns {','.join(moves)}"
+                )
+        is_far = (quote < base * low * 0.9) | (quote > base * high * 1.1)
+        if 20 * (is_far & (base > quote * low * 0.9) & (base < quote * high * 1.1)).sum() > len(base):
+            raise SettingsError(
+                "expected quote volume to be volume times price, found the two swapped; "
+                "pass --columns volume=NAME,quote_volume=NAME"
+            )
+        if 2 * is_far.sum() > len(base):
+            size = np.median(quote / (base * (low + high) / 2))
+            raise SettingsError(
+                f"expected quote {self._role} to be {self._role} times price, found {size:.2g} times that; if it "
+                f"counts contracts, pass their size, such as --volume-unit 0.01{self._ticker.base}; if the quote "
+                f"{self._role} is something else, pass --columns quote_{self._role}=none"
+            )
+
+    def _question(self, evidence: str) -> SettingsError:
+        return SettingsError(f"expected the {self._role} in {self._ticker.base}, found {evidence}; {_ASK}")
+
+
+def is_all_zero(columns: Iterable[pa.Array]) -> bool:
+    """Return whether there are cells, and none has another digit than 0."""
+    has_cells = False
+    for cells in columns:
+        text = cells.cast(pa.string()).drop_null()
+        if pc.any(pc.match_substring_regex(text, "^[^eE]*[1-9]")).as_py():
+            return False
+        has_cells = has_cells or bool(len(text))
+    return has_cells
+
+
+def _parsed(text: str, ticker: Ticker) -> tuple[Decimal, bool]:
+    """Return the size of one unit, and whether it is in the quote asset."""
+    assets = {"": False, "BASE": False, "QUOTE": True, ticker.base: False, ticker.quote: True}
+    found = _STATED.fullmatch(text.upper())
+    size, asset = ("1", text.upper()) if text.upper() in assets or not found else found.groups("1")
+    if asset not in assets or (text and not asset) or not Decimal(size):
+        raise SettingsError(
+            f"expected --volume-unit base, quote, or a size such as 0.01{ticker.base} or 100{ticker.quote}, "
+            f"got {text!r}"
+        )
+    return Decimal(size), assets[asset]
+
+
+def _floats(column: pa.Array) -> NDArray[np.float64]:
+    return np.asarray(column.cast(pa.float64()).fill_null(0), np.float64)
+
+
+def _wide(column: pa.Array) -> pa.Array:
+    return column.cast(pa.decimal256(37, 18))
+
+
+def _narrow(column: pa.Array) -> pa.Array:
+    return pc.round(column, 18).cast(NUMBER)
