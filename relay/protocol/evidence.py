@@ -16,7 +16,7 @@ from relay.protocol.ranges import Range
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["REACH_NS", "Run", "Span", "SpanSource", "joined", "proved", "runs_of", "spans_of"]
+__all__ = ["REACH_NS", "Run", "Span", "SpanSource", "joined", "proved", "runs_of", "spans_of", "unnumbered_in"]
 
 REACH_NS = 32 * 86_400 * 10**9
 """How far outside a range its neighboring trades are looked for. A longer silence is unknown."""
@@ -70,6 +70,13 @@ def runs_of(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> li
     firsts, lasts = np.append(0, ends + 1), np.append(ends, len(numbers) - 1)
     columns = numbers[firsts], numbers[lasts], times[firsts], times[lasts]
     return list(map(Run, *(column.tolist() for column in columns)))
+
+
+def unnumbered_in(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> int:
+    """Return how many rows were imported without an id."""
+    import numpy as np
+
+    return int(np.count_nonzero(np.asarray(rows[number]) < 0))
 
 
 def joined(runs: Iterable[Run]) -> list[Run]:

@@ -75,11 +75,9 @@ def _read_page(tables: PagedTables, request: ReadRequest, header: ReadPart, page
             span = tables.bars_page(ticker, period, span, 16 * page_rows)
             rows = pa.table({"count": [tables.count_bars(ticker, period, within=span)]})
         case ReadRequest.TICKS | ReadRequest.RECORDS:
-            span = tables.series_page(_kind(request), ticker, span, page_rows)
-            rows = tables.read_records(_kind(request), [ticker], within=span)
+            rows, span = _series_page(tables, request, page_rows)
         case ReadRequest.TICK_NUMBERS:
-            span = tables.series_page(_kind(request), ticker, span, 16 * page_rows)
-            rows = tables.read_numbers(_kind(request), ticker, within=span)
+            rows, span = _series_page(tables, request, 16 * page_rows, _kind(request).storage.number_columns)
         case ReadRequest.DISAGREEMENTS:
             span = tables.all_periods_page(ticker, span, page_rows // 2)
             rows = tables.disagreements(ticker, within=span)
@@ -99,6 +97,19 @@ def _read_page(tables: PagedTables, request: ReadRequest, header: ReadPart, page
     return rows
 
 
+def _series_page(
+    tables: PagedTables, request: ReadRequest, rows_max: int, columns: pa.Schema | None = None
+) -> tuple[pa.Table, Range]:
+    wanted = min(rows_max, request.page_rows or rows_max)
+    snapshot = tables.snapshot(_kind(request))
+    rows, end_ns = snapshot.page(request.ticker, Range(request.start, request.end), wanted, columns)
+    if len(rows) > rows_max:
+        times = rows["time_ns"].to_numpy()
+        end_ns = int(times[rows_max - 1]) + 1
+        rows = rows.slice(0, int(times.searchsorted(end_ns)))
+    return rows, Range(request.start, end_ns)
+
+
 def _read_whole(tables: PagedTables, request: ReadRequest, header: ReadPart) -> pa.Table:
     match request.kind:
         case ReadRequest.GAPS:
@@ -107,6 +118,11 @@ def _read_whole(tables: PagedTables, request: ReadRequest, header: ReadPart) -> 
             rows = tables.read_spans(_kind(request), request.ticker, within=Range(request.start, request.end))
         case ReadRequest.NEIGHBORS:
             rows = tables.read_neighbors(_kind(request), request.ticker, within=Range(request.start, request.end))
+        case ReadRequest.RUNS:
+            runs, header.unnumbered = tables.read_runs(
+                _kind(request), request.ticker, within=Range(request.start, request.end)
+            )
+            rows = pa.Table.from_pylist([run._asdict() for run in runs])
         case ReadRequest.IS_STORED:
             rows = pa.table(
                 {"is_stored": [tables.is_stored(request.ticker)], "is_imported": [tables.is_imported(request.ticker)]}

@@ -12,7 +12,6 @@ import pyarrow.compute as pc
 from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.expressions import BooleanExpression
 from pyiceberg.io import FileIO, load_file_io
-from pyiceberg.io.pyarrow import _dataframe_to_data_files
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import DataScan, Table
 from pyiceberg.table.metadata import TableMetadata
@@ -20,6 +19,7 @@ from pyiceberg.table.metadata import TableMetadata
 from relay.errors import RetryableError
 from relay.protocol.ranges import Range
 from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, storage_errors
+from relay.tables.data_files import write_files
 from relay.tables.filters import bars_filter, stated_spans_filter, ticks_filter, trade_numbers_filter, union
 from relay.tables.schema import NAMESPACE, SPANS_TABLE, TABLE_COLUMNS, TICKS_TABLE, fitted
 from relay.tables.transaction import LeanTransaction
@@ -65,7 +65,7 @@ class SeriesView:
     def write(self, rows: pa.Table) -> list[DataFile]:
         """Write data files, which no reader sees until they are committed."""
         with storage_errors(f"writing files of market.{self.name}"):
-            return list(_dataframe_to_data_files(self.metadata, rows, self._io())) if len(rows) else []
+            return write_files(self.metadata, rows, self._io())
 
     def discard(self, files: Sequence[DataFile]) -> None:
         """Delete files that were never committed; maintenance removes any that this misses."""

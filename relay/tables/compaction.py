@@ -18,7 +18,6 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import count
 
 import pyarrow as pa
 from pyiceberg.catalog import Catalog
@@ -26,7 +25,7 @@ from pyiceberg.conversions import from_bytes
 from pyiceberg.exceptions import CommitFailedException, ValidationException
 from pyiceberg.expressions import AlwaysTrue
 from pyiceberg.io import FileIO, InputFile, OutputFile
-from pyiceberg.io.pyarrow import ArrowScan, _dataframe_to_data_files
+from pyiceberg.io.pyarrow import ArrowScan
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import FileScanTask, Table
 from pyiceberg.table.snapshots import Operation, Summary
@@ -36,6 +35,7 @@ from pyiceberg.types import PrimitiveType
 
 from relay.protocol.periods import NANOSECONDS
 from relay.tables.catalog import open_table, storage_errors
+from relay.tables.data_files import write_files
 from relay.tables.offsets import carried_offsets
 from relay.tables.schema import (
     COVERAGE_TABLE,
@@ -53,6 +53,7 @@ __all__ = ["COMPACTED_TABLES", "Compacted", "CompactionRules", "SmallFile", "com
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
 _TRIES_MAX = 10
+_ZSTD_LEVEL = 9
 _PAUSE_S = 0.2
 _DAY_NS = 86_400 * NANOSECONDS
 _HOUR_US = 3_600 * 10**6
@@ -297,7 +298,7 @@ def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> 
     ordered = rows.sort_by([(column, "ascending") for column in layout.sorted_by])
     output = _NotingIO(table.io)
     try:
-        new = list(_dataframe_to_data_files(table.metadata, ordered, output, counter=count()))
+        new = write_files(table.metadata, ordered, output, level=_ZSTD_LEVEL)
         swap = _Swap([task.file for task in tasks], new)
         if swap.rows != expected:
             raise _RowsDifferError(f"{len(tasks)} files: {expected} rows were read, {swap.rows} written")

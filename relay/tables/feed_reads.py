@@ -6,18 +6,17 @@ from collections.abc import Sequence
 
 import pyarrow as pa
 
+from relay.protocol.evidence import Run
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.catalog_file import FollowedCatalog
-from relay.tables.filters import spans_filter, tickers_filter, ticks_filter
+from relay.tables.filters import spans_of_filter, tickers_filter
 from relay.tables.imported import ImportMark, import_marks
 from relay.tables.inventory import inventory
-from relay.tables.neighbors import neighbors
 from relay.tables.port import StoredSeries
 from relay.tables.scan_cache import read_cached
-from relay.tables.scans import read_scan
 from relay.tables.schema import (
     GAPS_COLUMNS,
     GAPS_TABLE,
@@ -26,8 +25,8 @@ from relay.tables.schema import (
     SPANS_COLUMNS,
     SPANS_TABLE,
     SYMBOL_TABLE,
-    fitted,
 )
+from relay.tables.series_snapshot import SeriesSnapshot
 
 __all__ = ["FeedReads"]
 
@@ -60,39 +59,44 @@ class FeedReads:
         """See :func:`relay.tables.inventory.inventory`."""
         return inventory(self._catalog.current(), pattern, kind=kind, since_ns=since_ns, allowed=allowed)
 
+    def snapshot(self, kind: Kind) -> SeriesSnapshot:
+        """Return the newest version of a kind's table."""
+        with storage_errors(f"reading market.{kind.storage.table}"):
+            return SeriesSnapshot(open_table(self._catalog.current(), kind.storage.table), kind.storage)
+
     def read_records(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
         """Return the rows of a series with an exchange time in a range, ascending by ticker, time and number."""
-        storage = kind.storage
-        with storage_errors(f"reading market.{storage.table}"):
-            table = open_table(self._catalog.current(), storage.table)
-            if table is None or not within or not tickers:
-                return storage.columns.empty_table()
-            rows = read_scan(table.scan(row_filter=ticks_filter(tickers, within)), storage.columns, order_by="time_ns")
-        return rows.sort_by([(name, "ascending") for name in ("ticker", "time_ns", storage.number)])
+        snapshot = self.snapshot(kind)
+        parts = [snapshot.read(ticker, within) for ticker in sorted(set(tickers))]
+        return pa.concat_tables(parts) if parts else kind.storage.columns.empty_table()
+
+    def read_page(self, kind: Kind, ticker: str, *, within: Range, rows: int) -> tuple[pa.Table, int]:
+        """See :meth:`SeriesSnapshot.page`."""
+        return self.snapshot(kind).page(ticker, within, rows)
 
     def read_numbers(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
-        """Return only the number and ``time_ns`` of those rows, in any order."""
-        columns = kind.storage.number_columns
-        with storage_errors(f"reading market.{kind.storage.table}"):
-            table = open_table(self._catalog.current(), kind.storage.table)
-            if table is None or not within:
-                return columns.empty_table()
-            return fitted(table.scan(ticks_filter([ticker], within), tuple(columns.names)).to_arrow(), columns)
+        """Return only the number and ``time_ns`` of a ticker's rows."""
+        return self.snapshot(kind).read(ticker, within, kind.storage.number_columns)
+
+    def read_runs(self, kind: Kind, ticker: str, *, within: Range) -> tuple[list[Run], int]:
+        """See :meth:`SeriesSnapshot.runs`."""
+        return self.snapshot(kind).runs(ticker, within)
 
     def read_neighbors(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
-        """Return the same columns of the rows next to a range."""
-        columns = kind.storage.number_columns
-        with storage_errors(f"reading market.{kind.storage.table}"):
-            table = open_table(self._catalog.current(), kind.storage.table)
-            return columns.empty_table() if table is None else neighbors(table, ticker, within, columns)
+        """Return the number and ``time_ns`` of the rows next to a range."""
+        return self.snapshot(kind).neighbors(ticker, within)
 
     def read_spans(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
         """Return the spans that touch a range."""
+        return self.read_spans_of(kind, [ticker], within=within)
+
+    def read_spans_of(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
+        """Return the same of several tickers."""
         with storage_errors("reading market.spans"):
             table = open_table(self._catalog.current(), SPANS_TABLE)
             if table is None or not within:
                 return SPANS_COLUMNS.empty_table()
-            return read_cached(table, spans_filter(ticker, kind.name, within), SPANS_COLUMNS)
+            return read_cached(table, spans_of_filter(tickers, kind.name, within), SPANS_COLUMNS)
 
     def read_ticks(self, ticker: str, *, within: Range, limit: int | None = None) -> pa.Table:
         """Return :meth:`read_records` of a ticker's ticks."""
@@ -112,5 +116,5 @@ class FeedReads:
             table = open_table(self._catalog.current(), GAPS_TABLE)
             if table is None or not tickers:
                 return GAPS_COLUMNS.empty_table()
-            gaps = table.scan(row_filter=tickers_filter(tickers)).to_arrow()
-        return fitted(gaps, GAPS_COLUMNS).sort_by([("log_partition", "ascending"), ("log_offset", "ascending")])
+            gaps = read_cached(table, tickers_filter(tickers), GAPS_COLUMNS)
+        return gaps.sort_by([("log_partition", "ascending"), ("log_offset", "ascending")])

@@ -34,6 +34,7 @@ __all__ = [
     "since_filter",
     "spans_filter",
     "spans_of_days_filter",
+    "spans_of_filter",
     "stated_spans_filter",
     "stored_time",
     "ticker_bars_filter",
@@ -125,8 +126,13 @@ def since_filter(column: str, since_ns: int) -> BooleanExpression:
 
 def spans_filter(ticker: str, kind: str, within: Range) -> BooleanExpression:
     """Spans of a ticker and kind that touch a range."""
+    return spans_of_filter([ticker], kind, within)
+
+
+def spans_of_filter(tickers: Iterable[str], kind: str, within: Range) -> BooleanExpression:
+    """Spans of some tickers and a kind that touch a range."""
     touching = And(LessThan("start_ns", within.end_ns), GreaterThanOrEqual("end", _text(within.start_ns)))
-    return And(And(EqualTo("ticker", ticker), EqualTo("kind", kind)), touching)
+    return And(And(tickers_filter(tickers), EqualTo("kind", kind)), touching)
 
 
 def stated_spans_filter(ticker: str, within: Range) -> BooleanExpression:

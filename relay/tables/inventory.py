@@ -37,10 +37,12 @@ from relay.tables.schema import (
     TABLE_COLUMNS,
     fitted,
 )
+from relay.tables.series_snapshot import SeriesSnapshot
 
 __all__ = ["inventory"]
 
 _FILES_AT_ONCE, _ROWS_AT_ONCE = 200, 2_000_000
+_OPEN_RUNS = 8
 _FETCHES = pa.schema(map(TABLE_COLUMNS[COVERAGE_TABLE].field, SERIES_FIELDS))
 _LEAD_NS = 86_400 * NANOSECONDS
 """The rows of this time before ``since`` are read too, because the last of them proves the time up to the next."""
@@ -53,6 +55,10 @@ class _Tally:
     first_ns: int = 2**63
     last_ns: int = 0
     runs: list[Run] = field(default_factory=list)
+
+    def extend(self, runs: Sequence[Run]) -> None:
+        # Row groups come by time, so only the last runs are likely to touch the new ones.
+        self.runs[-_OPEN_RUNS:] = joined([*self.runs[-_OPEN_RUNS:], *runs])
 
     def add(self, rows: int, row_bytes: float, first_ns: int, last_ns: int) -> None:
         self.rows, self.size_bytes = self.rows + rows, self.size_bytes + rows * row_bytes
@@ -71,7 +77,7 @@ def inventory(
         allowed: a user's ticker list.
     """
     is_wanted = cache(lambda ticker: fnmatchcase(ticker, pattern) and any(fnmatchcase(ticker, p) for p in allowed))
-    tables = _Tables(catalog, AlwaysTrue() if "*" in pattern else tickers_filter([pattern]), is_wanted)
+    tables = _Tables(catalog, None if "*" in pattern else pattern, is_wanted)
     found = list(_bars(tables, since_ns)) if kind in ("", BARS) else []
     for one in KINDS.values():
         if one.storage.number and kind in ("", one.name):
@@ -82,7 +88,7 @@ def inventory(
 @dataclass(frozen=True, slots=True)
 class _Tables:
     catalog: Catalog | None
-    tickers: BooleanExpression
+    ticker: str | None
     is_wanted: Callable[[str], bool]
 
     def chunks(self, name: str, matching: BooleanExpression, names: Sequence[str]) -> Iterator[tuple[pa.Table, float]]:
@@ -92,7 +98,7 @@ class _Tables:
             if (table := open_table(self.catalog, name)) is None:
                 return
             present = tuple(one for one in columns.names if one in table.schema().column_names)
-            scan = table.scan(And(self.tickers, matching), present)
+            scan = table.scan(And(tickers_filter([self.ticker]) if self.ticker else AlwaysTrue(), matching), present)
             tasks = list(scan.plan_files())
             while tasks:
                 group, count = list[FileScanTask](), 0
@@ -138,19 +144,29 @@ def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries
     refuting = parse("cause IN ('SILENCE', 'SEQUENCE')")
     gaps = tables.by_ticker(GAPS_TABLE, refuting, ("first_number", "cause")) if kind is TICK else defaultdict(list)
     tallies: defaultdict[str, _Tally] = defaultdict(_Tally)
-    number, matching = kind.storage.number, since_filter("time", since_ns - _LEAD_NS)
-    for chunk, row_bytes in tables.chunks(kind.storage.table, matching, (number, "time_ns")):
-        for ticker, rows in _of_each_ticker(chunk):
-            tally, times = tallies[ticker], rows["time_ns"].filter(pc.greater_equal(rows["time_ns"], since_ns))
-            tally.runs = joined([*tally.runs, *runs_of(rows, number)])
-            if len(times):
-                tally.add(len(times), row_bytes, pc.min(times).as_py(), pc.max(times).as_py())
+    with storage_errors(f"reading market.{kind.storage.table}"):
+        snapshot = SeriesSnapshot(open_table(tables.catalog, kind.storage.table), kind.storage)
+        within = Range(max(0, since_ns - _LEAD_NS), 2**63 - 1)
+        columns = kind.storage.number_columns.append(kind.storage.columns.field("ticker"))
+        for group in snapshot.groups(tables.ticker, within):
+            row_bytes = group.size_bytes / max(1, group.rows)
+            if group.ticker and not tables.is_wanted(group.ticker):
+                continue
+            if group.ticker and group.run and group.first_ns >= since_ns:
+                tallies[group.ticker].extend([group.run])
+                tallies[group.ticker].add(group.rows, row_bytes, group.first_ns, group.last_ns)
+                continue
+            for ticker, rows in _of_each_ticker(snapshot.rows_of(group, None, within, columns)):
+                if tables.is_wanted(ticker):
+                    tallies[ticker].extend(runs_of(rows, kind.storage.number))
+                    if len(times := rows["time_ns"].filter(pc.greater_equal(rows["time_ns"], since_ns))):
+                        tallies[ticker].add(len(times), row_bytes, pc.min(times).as_py(), pc.max(times).as_py())
     for ticker, tally in tallies.items():
         claims = spans_of(
             pa.Table.from_pylist([row for row in spans[ticker] if row["kind"] == kind.name], SPANS_COLUMNS),
             pa.Table.from_pylist(gaps[ticker], pa.schema(map(GAPS_COLUMNS.field, ("first_number", "cause")))),
         )
-        known = tuple(intersect(Range(since_ns, 2**63 - 1), proved(tally.runs, claims)))
+        known = tuple(intersect(Range(since_ns, 2**63 - 1), proved(joined(tally.runs), claims)))
         span = Range(tally.first_ns, tally.last_ns + 1) if tally.rows else Range(since_ns, since_ns)
         if tally.rows or known:
             yield StoredSeries(ticker, kind.name, 0, span, tally.rows, round(tally.size_bytes), known)

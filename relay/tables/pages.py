@@ -6,13 +6,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyiceberg.expressions import BooleanExpression
 
-from relay.protocol.kinds.kind import Kind
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.tables.catalog import open_table, storage_errors
-from relay.tables.filters import bars_filter, ticker_bars_filter, ticks_filter
+from relay.tables.filters import bars_filter, ticker_bars_filter
 from relay.tables.reader import LakeTables
-from relay.tables.schema import OHLC_TABLE, SERIES_TABLES
+from relay.tables.schema import OHLC_TABLE
 
 __all__ = ["PagedTables"]
 
@@ -27,28 +26,24 @@ class PagedTables(LakeTables):
         page_ns = rows * period_seconds * NANOSECONDS
         if within.end_ns - within.start_ns <= _BLIND_PAGES_MAX * page_ns:
             return Range(within.start_ns, min(within.end_ns, within.start_ns + page_ns))
-        return self._page(OHLC_TABLE, bars_filter(ticker, period_seconds, within), within, rows)
+        return self._page(bars_filter(ticker, period_seconds, within), within, rows)
 
     def all_periods_page(self, ticker: str, within: Range, rows: int) -> Range:
-        return self._page(OHLC_TABLE, ticker_bars_filter(ticker, within), within, rows)
+        return self._page(ticker_bars_filter(ticker, within), within, rows)
 
-    def series_page(self, kind: Kind, ticker: str, within: Range, rows: int) -> Range:
-        return self._page(kind.storage.table, ticks_filter([ticker], within), within, rows)
-
-    def _page(self, name: str, matching: BooleanExpression, within: Range, rows: int) -> Range:
-        column, unit_ns = ("time_ns", 1) if name in SERIES_TABLES else ("start", 1_000)
+    def _page(self, matching: BooleanExpression, within: Range, rows: int) -> Range:
         earliest = pa.array([], pa.int64())
-        with storage_errors(f"reading market.{name}"):
-            table = open_table(self._catalog.current(), name)
+        with storage_errors("reading market.ohlc"):
+            table = open_table(self._catalog.current(), OHLC_TABLE)
             if table is None or not within:
                 return within
-            scan = table.scan(row_filter=matching, selected_fields=(column,))
+            scan = table.scan(row_filter=matching, selected_fields=("start",))
             if sum(task.file.record_count for task in scan.plan_files()) <= rows:
                 return within
             for batch in scan.to_arrow_batch_reader():
-                earliest = pa.concat_arrays([earliest, batch[column].cast(pa.int64())])
+                earliest = pa.concat_arrays([earliest, batch["start"].cast(pa.int64())])
                 if len(earliest) > rows:
                     earliest = earliest.take(pc.partition_nth_indices(earliest, pivot=rows)[:rows])
         if len(earliest) < rows:
             return within
-        return Range(within.start_ns, min(within.end_ns, (pc.max(earliest).as_py() + 1) * unit_ns))
+        return Range(within.start_ns, min(within.end_ns, (pc.max(earliest).as_py() + 1) * 1_000))

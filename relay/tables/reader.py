@@ -150,6 +150,12 @@ class LakeTables(FeedReads):
         return len(self._starts(ticker, period_seconds, within))
 
     def nth_bar_start_ns(self, ticker: str, period_seconds: int, *, within: Range, n: int) -> int | None:
+        if n == 1:
+            with storage_errors("reading market.ohlc"):
+                if (table := open_table(self._catalog.current(), OHLC_TABLE)) is None:
+                    return None
+                batches = table.scan(bars_filter(ticker, period_seconds, within), ("start",)).to_arrow_batch_reader()
+                return min((pc.min(batch["start"]).value * 1000 for batch in batches if len(batch)), default=None)
         starts = self._starts(ticker, period_seconds, within)
         if len(starts) < n:
             return None

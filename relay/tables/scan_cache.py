@@ -21,7 +21,7 @@ from relay.tables.catalog import DamagedTableError
 from relay.tables.recovery import is_whole_avro
 from relay.tables.schema import fitted
 
-__all__ = ["plan_files", "read_cached"]
+__all__ = ["checked_entries", "manifests_of", "plan_files", "read_cached"]
 
 _SNAPSHOTS_MAX, _ENTRIES_MAX = 16, 2_000
 _ROWS_BYTES_MAX = 32 << 20
@@ -40,12 +40,18 @@ class _CachedManifest(ManifestFile):
     lock=threading.Lock(),
 )
 def _live_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
+    return checked_entries(manifest, io)
+
+
+def checked_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
+    """Return the live entries of a manifest that is not truncated."""
     _check_whole(io, manifest.manifest_path, size_min=manifest.manifest_length)
     return ManifestFile.fetch_manifest_entry(manifest, io)
 
 
 @cached(LRUCache(_SNAPSHOTS_MAX), key=lambda snapshot, _: snapshot.manifest_list, lock=threading.Lock())
-def _manifests(snapshot: Snapshot, io: FileIO) -> list[_CachedManifest]:
+def manifests_of(snapshot: Snapshot, io: FileIO) -> list[_CachedManifest]:
+    """Return the manifests of a snapshot."""
     _check_whole(io, snapshot.manifest_list)
     manifests = snapshot.manifests(io)
     if not manifests and snapshot.summary and int(snapshot.summary["added-data-files"] or 0):
@@ -68,7 +74,7 @@ def _truncated(path: str) -> DamagedTableError:
 def plan_files(scan: DataScan) -> list[FileScanTask]:
     """Return the files that may hold rows of a scan."""
     snapshot = scan.snapshot()
-    manifests = _manifests(snapshot, scan.io) if snapshot else []
+    manifests = manifests_of(snapshot, scan.io) if snapshot else []
     if any(manifest.content != ManifestContent.DATA for manifest in manifests):
         return list(scan.plan_files())
     planner = ManifestGroupPlanner(scan.table_metadata, scan.io, scan.row_filter)

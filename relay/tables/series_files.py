@@ -5,34 +5,28 @@ This is where rows are deduplicated: a number above its ticker's highest stored 
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
-import pyarrow.parquet as pq
 from pyiceberg.io import FileIO, load_file_io
 from pyiceberg.io import pyarrow as iceberg
-from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
-from pyiceberg.partitioning import PartitionKey
+from pyiceberg.manifest import DataFile
 from pyiceberg.table import DataScan
-from pyiceberg.table.locations import load_location_provider
 from pyiceberg.table.metadata import TableMetadata
 
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.times import TIME_NS_MAX
 from relay.tables.catalog import storage_errors
+from relay.tables.data_files import write_file
 from relay.tables.filters import ticks_filter
 from relay.tables.imported import without_simulated
-from relay.tables.schema import fitted
 
 __all__ = ["SeriesFileWriter", "SeriesFiles"]
 
-_FEW_VALUES = ["ticker", "price", "log_partition", "log_offset", "imported_from"]
-"""Only these get a dictionary, which is wasted work on columns whose values rarely repeat."""
 _DISORDER_NS = 60_000_000_000
 """How far trade times may be out of the order of their ids."""
 
@@ -84,7 +78,7 @@ class SeriesFileWriter:
             for name in {schema.find_column_name(field.source_id) for field in spec.fields} - {*self._key}:
                 keys = keys.append_column(name, rows[name].take(keys["row"]))
             files = [
-                self._write_file(rows.take(part.arrow_table_partition["row"]), part.partition_key, io)
+                write_file(self.metadata, rows.take(part.arrow_table_partition["row"]), io, part.partition_key)
                 for part in (iceberg._determine_partitions(spec, schema, keys) if len(keys) else ())
             ]
         keys = keys.select(self._key)
@@ -92,34 +86,6 @@ class SeriesFileWriter:
             pa.concat_tables([keys, stored.cast(keys.schema)]).group_by("ticker").aggregate([(self._key[1], "max")])
         )
         return SeriesFiles(files, {row["ticker"]: row[f"{self.number}_max"] for row in highest.to_pylist()})
-
-    def _write_file(self, rows: pa.Table, partition: PartitionKey, io: FileIO) -> DataFile:
-        schema, properties = self.metadata.schema(), self.metadata.properties
-        locations = load_location_provider(self.metadata.location, properties)
-        output = io.new_output(locations.new_data_location(f"{uuid.uuid4()}.parquet", partition))
-        options, footers = iceberg._get_parquet_writer_kwargs(properties), list[pq.FileMetaData]()
-        fields = iceberg.schema_to_pyarrow(schema)
-        rows = fitted(rows, pa.schema(f.with_type(pa.string()) if f.type == pa.large_string() else f for f in fields))
-        with output.create() as stream:
-            pq.write_table(
-                rows,
-                stream,
-                use_dictionary=[name for name in _FEW_VALUES if name in fields.names],
-                metadata_collector=footers,
-                **options,
-            )
-        statistics = iceberg.data_file_statistics_from_parquet_metadata(
-            footers[0], iceberg.compute_statistics_plan(schema, properties), iceberg.parquet_path_to_id_mapping(schema)
-        )
-        return DataFile.from_args(
-            content=DataFileContent.DATA,
-            file_path=output.location,
-            file_format=FileFormat.PARQUET,
-            partition=partition.partition,
-            file_size_in_bytes=len(output),
-            spec_id=self.metadata.default_spec_id,
-            **statistics.to_serialized_dict(),
-        )
 
     def _stored_keys(self, rows: pa.Table, io: FileIO) -> pa.Table:
         """Live ids ascend, so only backfills, repeats and a ticker's first rows after a start need a scan."""

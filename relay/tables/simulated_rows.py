@@ -11,7 +11,7 @@ import pyarrow.compute as pc
 from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.expressions.parser import parse
-from pyiceberg.io.pyarrow import ArrowScan, _dataframe_to_data_files
+from pyiceberg.io.pyarrow import ArrowScan
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import FileScanTask, Table
 
@@ -21,6 +21,7 @@ from relay.protocol.intervals import IntervalSet
 from relay.protocol.periods import NANOSECONDS
 from relay.tables.bulk import BULK_WRITE_PROPERTY
 from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, storage_errors
+from relay.tables.data_files import write_files
 from relay.tables.filters import tickers_filter
 from relay.tables.imported import MARK_PREFIX, MARKED_TABLES, ImportMark, import_marks
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, SPANS_TABLE, TABLE_COLUMNS, TICKS_TABLE, fitted
@@ -170,7 +171,7 @@ def _rewritten(
             kept = _uncovered(kept, ticker, unknown)
         if not kept.equals(rows):
             old.append(task.file)
-            new += _dataframe_to_data_files(table.metadata, kept, table.io) if len(kept) else ()
+            new += write_files(table.metadata, kept, table.io)
     return old, new
 
 

@@ -42,14 +42,17 @@ class MemoryTables:
         row = span_row(TICKER, span, source=SpanSource.IMPORT, origin="file")
         self.imported = pa.concat_tables([self.imported, spans_table([row])])
 
-    def read_gaps(self, ticker):
+    def snapshot(self, kind):
+        return None
+
+    def read_gaps_of(self, tickers):
         return self.gaps
 
-    def read_spans(self, kind, ticker, *, within):
+    def read_spans_of(self, kind, tickers, *, within):
         touches = (pc.field("start_ns") < within.end_ns) & (pc.field("end_ns") >= within.start_ns)
         return pa.concat_tables([self.spans, self.imported]).filter(touches)
 
-    def read_numbers(self, kind, ticker, *, within):
+    def read_records(self, kind, tickers, *, within):
         return self._rows(n for n, ns in self.times.items() if within.start_ns <= ns < within.end_ns)
 
     def read_neighbors(self, kind, ticker, *, within):
@@ -86,7 +89,7 @@ def check(seed, tables, *, seconds, every, ranges):
     life, seen = Life(seed, store=tables.store, store_file=tables.store_file), Counter()
     for second, _ in enumerate(life.run(seconds), 1):
         for span in life.ranges(0 if second % every else ranges):
-            report, rows = read_measured(tables.lake, TICK, TICKER, span, with_values=False, now_ns=2**62)
+            report, rows = read_measured(tables.lake, TICK, TICKER, span, now_ns=2**62)
             stored = set(rows["trade_number"].to_pylist())
             for part in subtract(span, report.missing_ranges):
                 assert stored.issuperset(life.ids_in(part)), (seed, span, part)

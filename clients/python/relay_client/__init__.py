@@ -24,6 +24,7 @@ from relay_client.history.checks import Disagreement
 from relay_client.history.inventory import Inventory
 from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
 from relay_client.history.result import Bar, Histories, History
+from relay_client.history.stored_batches import StoredBatches
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.live.async_subscription import AsyncSubscription
@@ -118,6 +119,7 @@ __all__ = [
     "RequestStatus",
     "Skipped",
     "StateChanged",
+    "StoredBatches",
     "StoredRecords",
     "StoredSeries",
     "StoredTicks",

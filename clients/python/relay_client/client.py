@@ -107,7 +107,7 @@ class Client(BarCalls, StoredCalls, EventCalls):
     ) -> Inventory:
         """Return what is stored: range, rows, bytes and completeness of each ticker, kind and period.
 
-        It reads the ids and times of every matching row, so narrow it on a large archive.
+        It opens every matching file, so narrow it on a large archive.
 
         Args:
             tickers: a ticker, or a pattern such as ``*/USDT.BINANCE``.

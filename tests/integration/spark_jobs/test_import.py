@@ -225,7 +225,7 @@ def test_a_bar_that_its_file_marks_as_running_is_neither_stored_nor_covered(lake
 def test_replaced_trades_take_the_claim_that_they_were_complete_with_them(lake):
     def measured():
         within = Range(T0 * 10**9, (T0 + 99) * 10**9 + 1)
-        return read_measured(lake.reader, TICK, BTC, within, with_values=False, now_ns=2**62)[0]
+        return read_measured(lake.reader, TICK, BTC, within, now_ns=2**62)[0]
 
     lake.load(without_ids(range(100)), complete=True)
     assert (measured().is_complete, measured().stored) == (True, 100)

@@ -9,12 +9,13 @@ from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
 from relay_client.history.replay_reads import ReplayReads
+from relay_client.history.stored_batches import StoredBatches, read_batches
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.history.tick_flows import read_completeness, read_filled_gaps, read_records, read_ticks
 from relay_client.live.async_tick_player import AsyncTickPlayer
-from relay_client.live.options import TopicsLike
-from relay_client.live.tick_player import TickPlayer, open_player
+from relay_client.live.options import NumberKind, TopicsLike
+from relay_client.live.tick_player import TickPlayer, open_player, stored_topics
 from relay_client.values.completeness import Completeness, KnownGap
 
 __all__ = ["AsyncStoredCalls", "StoredCalls"]
@@ -69,6 +70,24 @@ class StoredCalls:
             )
         )
 
+    def batches(
+        self,
+        topic: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> StoredBatches:
+        """Return a stored range of any size as an iterable of Arrow batches, in constant memory. Nothing is fetched.
+
+        Args:
+            topic: ``TICKER`` for its ticks, ``TICKER|KIND`` or ``TICKER|ohlc:1m``.
+            start, end, last, unit, timeout: as in :meth:`ticks`.
+        """
+        return run(read_batches(self._context, topic, start=start, end=end, last=last, unit=unit, timeout_s=timeout))
+
     def completeness(
         self,
         ticker: str,
@@ -106,6 +125,7 @@ class StoredCalls:
         start: TimeLike,
         end: TimeLike | None = None,
         speed: float | None = None,
+        numbers: NumberKind = "decimal",
         timeout: float | None = None,
     ) -> TickPlayer:
         """Play stored ticks and bars as :meth:`subscribe` would give them: a strategy runs unchanged on yesterday.
@@ -118,14 +138,18 @@ class StoredCalls:
                 each item was known (a bar at its end).
             start, end: exchange times; an end left out is now.
             speed: seconds of market time in a second; as fast as it goes without.
+            numbers: ``decimal``, or ``scaled`` integers with their decimals.
             timeout: seconds for each read.
         """
-        reads = ReplayReads(self._context, start=start, end=end, timeout_s=timeout)
+        wanted = stored_topics(topics)
+        topics = [str(topic) for topic in wanted]
+        reads = ReplayReads(self._context, wanted, start=start, end=end, numbers=numbers, timeout_s=timeout)
         return open_player(
             topics,
             ticks=lambda feed: run(reads.records(feed)),
             bars=lambda ticker, period: run(reads.bars(ticker, period)),
             speed=speed,
+            is_scaled=numbers == "scaled",
         )
 
 
@@ -171,6 +195,21 @@ class AsyncStoredCalls:
             )
         )
 
+    async def batches(
+        self,
+        topic: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> StoredBatches:
+        """Return a stored range for ``async for``; see :meth:`relay_client.Client.batches`."""
+        return await run_async(
+            read_batches(self._context, topic, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
+        )
+
     async def completeness(
         self,
         ticker: str,
@@ -200,6 +239,7 @@ class AsyncStoredCalls:
         start: TimeLike,
         end: TimeLike | None = None,
         speed: float | None = None,
+        numbers: NumberKind = "decimal",
         timeout: float | None = None,
     ) -> AsyncTickPlayer:
         """Play stored ticks and bars as :meth:`subscribe` would give them; see :meth:`relay_client.Client.replay`.
@@ -211,10 +251,13 @@ class AsyncStoredCalls:
 
         It reads when it is iterated, awaited, or entered (``async with``), which is when errors of reading are raised.
         """
-        reads = ReplayReads(self._context, start=start, end=end, timeout_s=timeout)
+        wanted = stored_topics(topics)
+        topics = [str(topic) for topic in wanted]
+        reads = ReplayReads(self._context, wanted, start=start, end=end, numbers=numbers, timeout_s=timeout)
         return AsyncTickPlayer(
             topics,
             ticks=lambda feed: run_async(reads.records(feed)),
             bars=lambda ticker, period: run_async(reads.bars(ticker, period)),
             speed=speed,
+            is_scaled=numbers == "scaled",
         )

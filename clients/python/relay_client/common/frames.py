@@ -92,8 +92,9 @@ def _with_decimals(table: pa.Table, convert: Callable[[pa.ChunkedArray], pa.Chun
 
 
 def _as_float(column: pa.ChunkedArray) -> pa.ChunkedArray:
-    # Arrow's direct cast misses the nearest float for about half of all prices; its parser does not.
-    return column.cast("large_string").cast("float64")
+    from relay_client.common.decimals import as_floats
+
+    return as_floats(column)
 
 
 def _narrowed(column: pa.ChunkedArray) -> pa.ChunkedArray:

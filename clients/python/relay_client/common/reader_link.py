@@ -53,19 +53,19 @@ class ReaderLink:
     def close(self) -> None:
         self._opened.close()
 
-    def read(self, request: ReadRequest) -> tuple[pa.Table, ReadPart]:
+    def read(self, request: ReadRequest, *, is_one_page: bool = False) -> tuple[pa.Table, ReadPart]:
         """Return all rows and the first page's header. After a failure it resumes at the unfinished page."""
         pages: list[_Page] = []
         patience_s = self._settings.request_timeout_seconds
         progress_s = time.monotonic()
         while True:
             try:
-                for page in self._pages(request):
+                for page in self._pages(request, is_one_page=is_one_page):
                     pages.append(page)
                     request.start, progress_s = page.header.next_start, time.monotonic()
                     if request.HasField("limit"):
                         request.limit -= sum(map(len, page.parts))
-                if not request.start:
+                if is_one_page or not request.start:
                     return pa.concat_tables(part for page in pages for part in page.parts), pages[0].header
             except RetryableError:
                 if time.monotonic() - progress_s >= patience_s:
@@ -93,14 +93,14 @@ class ReaderLink:
             )
             self._opened = opened.pop_all()
 
-    def _pages(self, request: ReadRequest) -> Iterator[_Page]:
+    def _pages(self, request: ReadRequest, *, is_one_page: bool) -> Iterator[_Page]:
         """Yield complete pages in order. Without a limit, the next page is scanned while this one is sent."""
         pages = {self._ask(request, request.start): _Page()}
         for header, data in self._receive(pages):
             page = pages[header.read_id]
             if header.index != len(page.parts):
                 raise RetryableError(f"expected part {len(page.parts)} from the reader, got {header.index}")
-            if not page.parts and header.next_start and not request.HasField("limit"):
+            if not page.parts and header.next_start and not request.HasField("limit") and not is_one_page:
                 pages[self._ask(request, header.next_start)] = _Page()
             page.header = header
             page.parts.append(_rows(data))

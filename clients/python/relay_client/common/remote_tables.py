@@ -7,6 +7,7 @@ from typing import Any
 
 import pyarrow as pa
 
+from relay.protocol.evidence import Run
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.ranges import Range
 from relay.protocol.v1.market_pb2 import Market
@@ -100,6 +101,25 @@ class RemoteTables(TableReader):
 
     def read_numbers(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
         return self._read("TICK_NUMBERS", ticker, within, data_kind=kind.name)[0]
+
+    def snapshot(self, kind: Kind) -> None:
+        """A reader keeps no version of a table for its clients."""
+
+    def read_page(self, kind: Kind, ticker: str, *, within: Range, rows: int) -> tuple[pa.Table, int]:
+        bounds = {"start": max(0, within.start_ns), "end": max(0, within.end_ns)}
+        request = ReadRequest(kind="RECORDS", ticker=ticker, data_kind=kind.name, page_rows=rows, **bounds)
+        page, header = self._link.read(request, is_one_page=True)
+        return page, header.next_start or within.end_ns
+
+    def read_runs(self, kind: Kind, ticker: str, *, within: Range) -> tuple[list[Run], int]:
+        rows, header = self._read("RUNS", ticker, within, data_kind=kind.name)
+        return [Run(**row) for row in rows.to_pylist()], header.unnumbered
+
+    def read_spans_of(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
+        return pa.concat_tables(self.read_spans(kind, ticker, within=within) for ticker in tickers)
+
+    def read_gaps_of(self, tickers: Sequence[str]) -> pa.Table:
+        return pa.concat_tables(map(self.read_gaps, tickers))
 
     def read_neighbors(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
         return self._read("NEIGHBORS", ticker, within, data_kind=kind.name)[0]

@@ -3,24 +3,29 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import takewhile
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar, get_args
 
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, intersect
-from relay.protocol.topics import split_feed
+from relay.protocol.topics import MarketTopic, split_feed
+from relay_client.common.arguments import check_choice, checked_kind
 from relay_client.common.flow import Flow
 from relay_client.common.times import TimeLike, parse_range
 from relay_client.connection.context import ClientContext
 from relay_client.history.flows import history_query, known_history
-from relay_client.history.tick_flows import read_records
+from relay_client.history.record_pages import RecordPages
+from relay_client.history.tick_flows import check_reported, read_reports
+from relay_client.live.options import NumberKind
 from relay_client.values.bar import Bar
+from relay_client.values.completeness import Completeness
 from relay_client.values.feed_events import Gap
 
-__all__ = ["ReplayReads", "Track"]
+__all__ = ["ReplayReads", "StoredTrack", "Track"]
 
 T = TypeVar("T", covariant=True)  # noqa: PLC0105
 
@@ -36,33 +41,59 @@ class Track(Generic[T]):
         return iter(self.items)
 
 
+@dataclass(frozen=True, slots=True)
+class StoredTrack:
+    """The rows of one ticker and kind, which are read while they are played, and its holes.
+
+    Attributes:
+        decimals: for scaled integers, the least decimals of price and amount.
+    """
+
+    pages: RecordPages
+    ticker: str
+    span: Range
+    holes: tuple[Gap, ...]
+    decimals: tuple[int, int] | None
+
+
 class ReplayReads:
     """All reads of one replay cover the same range, also if it ends now."""
 
     def __init__(
-        self, context: ClientContext, *, start: TimeLike, end: TimeLike | None, timeout_s: float | None
+        self,
+        context: ClientContext,
+        topics: Sequence[MarketTopic],
+        *,
+        start: TimeLike,
+        end: TimeLike | None,
+        numbers: NumberKind,
+        timeout_s: float | None,
     ) -> None:
+        check_choice("numbers", numbers, get_args(NumberKind))
         self._context, self._start, self._end, self._timeout_s = context, start, end, timeout_s
+        self._topics, self._is_scaled = topics, numbers == "scaled"
+        self._opened: dict[str, tuple[RecordPages, dict[str, Completeness]]] = {}
 
     @cached_property
     def _span(self) -> Range:
         return Range(*parse_range(start=self._start, end=self._end, last=None, unit=None, now_ns=time.time_ns()))
 
-    def records(self, feed: str) -> Flow[Track[Any]]:
-        """Read the stored records of ``TICKER|kind``, or a ticker's ticks."""
-        span, (ticker, kind) = self._span, split_feed(feed)
-        found = yield from read_records(
-            self._context,
-            ticker,
-            kind,
-            start=span.start_ns,
-            end=span.end_ns,
-            last=None,
-            limit=None,
-            unit="ns",
-            timeout_s=self._timeout_s,
-        )
-        return Track(found, _holes(ticker, kind, found.missing))
+    def records(self, feed: str) -> Flow[StoredTrack]:
+        """Open the stored records of ``TICKER|kind``, or a ticker's ticks."""
+        context, timeout_s, (ticker, name) = self._context, self._timeout_s, split_feed(feed)
+        if name not in self._opened:
+            # The evidence of all tickers is read at once, and before any row.
+            kind, tickers = checked_kind(name), [str(one.ticker) for one in self._topics if one.kind == name]
+            reports = yield from read_reports(context, kind, tickers, self._span, timeout_s=timeout_s)
+            self._opened[name] = RecordPages(context, (yield from context.located(timeout_s=timeout_s)), kind), reports
+        pages, reports = self._opened[name]
+        yield from check_reported(context, reports[ticker], timeout_s=timeout_s)
+        decimals = None
+        if self._is_scaled and pages.kind is TICK:
+            markets, _ = yield from context.read(lambda tables: tables.markets(ticker=ticker), timeout_s=timeout_s)
+            price, amount = (markets[0].tick_denom, markets[0].base_denom) if markets else (1, 1)
+            decimals = len(str(price)) - 1, len(str(amount)) - 1
+        return StoredTrack(pages, ticker, self._span, _holes(ticker, name, reports[ticker].missing_ranges), decimals)
 
     def bars(self, ticker: str, period_seconds: int) -> Flow[Track[Bar]]:
         """Fetch and read the bars that both start and close within the range."""

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
+from itertools import chain
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range, describe
-from relay_client.common.frames import Tabular, row_at
+from relay_client.common.frames import Tabular
 from relay_client.history.outcome import RequestStatus
 from relay_client.values.completeness import Completeness
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["StoredRecords"]
+__all__ = ["StoredRecords", "records_of"]
 
 T = TypeVar("T")
 _ROWS_AT_ONCE = 4_096
@@ -45,9 +46,8 @@ class StoredRecords(Tabular, Generic[T]):
         return int(self._rows.num_rows)
 
     def __iter__(self) -> Iterator[T]:
-        for batch in self._rows.to_batches(max_chunksize=_ROWS_AT_ONCE):
-            for row in batch.to_pylist():
-                yield self._value(row)
+        starts = range(0, len(self), _ROWS_AT_ONCE)
+        return chain.from_iterable(self._values(self._rows.slice(start, _ROWS_AT_ONCE)) for start in starts)
 
     @overload
     def __getitem__(self, index: int) -> T: ...
@@ -55,8 +55,9 @@ class StoredRecords(Tabular, Generic[T]):
     def __getitem__(self, index: slice) -> list[T]: ...
     def __getitem__(self, index: int | slice) -> T | list[T]:
         if isinstance(index, slice):
-            return [self[one] for one in range(len(self))[index]]
-        return self._value(row_at(self._rows, index))
+            rows = list(range(len(self))[index])
+            return list(self._values(self._rows.take(rows))) if rows else []
+        return next(self._values(self._rows.slice(range(len(self))[index], 1)))
 
     def __repr__(self) -> str:
         state = f"missing {describe(self.missing)}" if self.missing else self.status
@@ -79,9 +80,15 @@ class StoredRecords(Tabular, Generic[T]):
         """Return the rows as they are stored."""
         return self._rows
 
-    def _value(self, row: Mapping[str, Any]) -> T:
-        kind = self.kind
-        return cast("T", kind.value(kind, kind.message(**kind.storage.series_fields(row))))
+    def _values(self, rows: pa.Table) -> Iterator[T]:
+        return records_of(self.kind, rows)
 
     def _index(self) -> list[str]:
         return ["time"]
+
+
+def records_of(kind: Kind, rows: pa.Table) -> Iterator[Any]:
+    """Yield stored rows as the values of their kind."""
+    for batch in rows.to_batches(max_chunksize=256):
+        for row in batch.to_pylist():
+            yield kind.value(kind, kind.message(**kind.storage.series_fields(row)))

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from relay.protocol.codes import ErrorCode
-from relay.protocol.evidence import runs_of, spans_of
+from relay.protocol.evidence import joined, runs_of, spans_of
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import GAP, TICK
 from relay.protocol.ranges import Range
@@ -28,9 +28,19 @@ if TYPE_CHECKING:
     from relay_client.common.lake import Tables
     from relay_client.connection.context import ClientContext
 
-__all__ = ["read_completeness", "read_filled_gaps", "read_measured", "read_records", "read_ticks"]
+__all__ = [
+    "check_reported",
+    "read_completeness",
+    "read_filled_gaps",
+    "read_measured",
+    "read_records",
+    "read_reports",
+    "read_ticks",
+]
 
 _LIMIT_MAX = 2**40
+_CACHED_ROWS = 65_536
+"""Numbers and times of so many rows stay in the processor's cache while they are compared."""
 
 
 def read_ticks(
@@ -67,14 +77,16 @@ def read_records(
         limit = whole("limit", limit, low=1, high=_LIMIT_MAX, code=ErrorCode.INVALID_LIMIT)
     now_ns = time.time_ns()
     span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=now_ns))
-    report, rows = yield from _measured(
-        context, found, ticker, span, with_values=True, now_ns=now_ns, timeout_s=timeout_s
-    )
+    context.session.check_usable()
+    ticker = checked_ticker(ticker)
+    read = partial(_read_rows, kind=found, ticker=ticker, span=span, limit=limit, now_ns=now_ns)
+    report, rows = yield from context.read(read, timeout_s=timeout_s)
+    yield from check_reported(context, report, timeout_s=timeout_s)
     is_imported = len(rows) and "imported_from" in rows.column_names and not rows["imported_from"].null_count
     relay = RelayInfo.of((yield from context.located(timeout_s=timeout_s)))
     is_simulated = not is_imported and relay.simulates(report.ticker)
     result = StoredTicks if found is TICK else StoredRecords
-    return result(report.ticker, span, report, rows.slice(0, limit), found, is_simulated)
+    return result(report.ticker, span, report, rows, found, is_simulated)
 
 
 def read_completeness(
@@ -89,11 +101,10 @@ def read_completeness(
     timeout_s: float | None,
 ) -> Flow[Completeness]:
     """Read how complete the ticks of a range are, from their numbers and times alone."""
-    now_ns = time.time_ns()
-    span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=now_ns))
-    report, _ = yield from _measured(
-        context, checked_kind(kind), ticker, span, with_values=False, now_ns=now_ns, timeout_s=timeout_s
-    )
+    span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
+    found, ticker = checked_kind(kind), checked_ticker(ticker)
+    report = (yield from read_reports(context, found, [ticker], span, timeout_s=timeout_s))[ticker]
+    yield from check_reported(context, report, timeout_s=timeout_s)
     return report
 
 
@@ -107,49 +118,83 @@ def read_filled_gaps(context: ClientContext, ticker: str, *, timeout_s: float | 
     return filled
 
 
-def _measured(
-    context: ClientContext,
-    kind: Kind,
-    ticker: str,
-    span: Range,
-    *,
-    with_values: bool,
-    now_ns: int,
-    timeout_s: float | None,
-) -> Flow[tuple[Completeness, pa.Table]]:
+def read_reports(
+    context: ClientContext, kind: Kind, tickers: Sequence[str], span: Range, *, timeout_s: float | None
+) -> Flow[dict[str, Completeness]]:
+    """Read the completeness of each ticker, mostly from file statistics."""
     context.session.check_usable()
-    parsed = checked_ticker(ticker)
-    read = partial(read_measured, kind=kind, ticker=parsed, span=span, with_values=with_values, now_ns=now_ns)
-    report, rows = yield from context.read(read, timeout_s=timeout_s)
-    if not (len(rows) or report.gaps or report.covered_ns):
-        yield from check_readable(context, parsed, timeout_s=timeout_s)
-    return report, rows
+    read = partial(_reports, kind=kind, tickers=tickers, span=span, now_ns=time.time_ns())
+    return context.read(read, timeout_s=timeout_s)
+
+
+def check_reported(context: ClientContext, report: Completeness, *, timeout_s: float | None) -> Flow[None]:
+    """Raise if a report is empty because its ticker is neither stored nor listed."""
+    if not (report.stored or report.gaps or report.covered_ns):
+        yield from check_readable(context, report.ticker, timeout_s=timeout_s)
 
 
 def read_measured(
-    tables: Tables, kind: Kind, ticker: str, span: Range, *, with_values: bool, now_ns: int
+    tables: Tables, kind: Kind, ticker: str, span: Range, *, now_ns: int
 ) -> tuple[Completeness, pa.Table]:
-    """Return the report of a range and its rows, with all columns or only numbers and times."""
+    """Return the report of a range and its rows."""
     # The rows are read last. What is committed between the reads can then only leave the report too cautious.
-    spans, gaps = tables.read_spans(kind, ticker, within=span), GAP.storage.columns.empty_table()
-    if kind is TICK:
-        gaps = tables.read_gaps(ticker)
-    neighbors = tables.read_neighbors(kind, ticker, within=span)
-    if with_values:
+    report, number = _claims(tables, kind, [ticker], span, now_ns)[ticker], kind.storage.number
+    if (snapshot := tables.snapshot(kind)) is None:
+        neighbors = tables.read_neighbors(kind, ticker, within=span)
         rows = tables.read_records(kind, [ticker], within=span)
     else:
-        rows = tables.read_numbers(kind, ticker, within=span)
-    report = measure(
-        ticker,
-        span,
-        runs=runs_of(rows, kind.storage.number),
-        unnumbered=int((rows[kind.storage.number].to_numpy() < 0).sum()),
-        neighbors=runs_of(neighbors, kind.storage.number),
-        spans=spans_of(spans, gaps),
-        gaps=fold_gaps(_gap_rows(gaps)),
-        now_ns=now_ns,
-    )
-    return report, rows
+        neighbors, rows = snapshot.neighbors(ticker, span), snapshot.read(ticker, span)
+    parts = [rows.slice(start, _CACHED_ROWS) for start in range(0, len(rows), _CACHED_ROWS)]
+    runs = joined(run for part in parts for run in runs_of(part, number))
+    unnumbered = len(rows) - sum(run.last - run.first + 1 for run in runs)
+    return report(runs=runs, unnumbered=unnumbered, neighbors=runs_of(neighbors, number)), rows
+
+
+def _read_rows(
+    tables: Tables, kind: Kind, ticker: str, span: Range, *, limit: int | None, now_ns: int
+) -> tuple[Completeness, pa.Table]:
+    import pyarrow as pa
+
+    if limit is None:
+        return read_measured(tables, kind, ticker, span, now_ns=now_ns)
+    report, pages = _reports(tables, kind, [ticker], span, now_ns=now_ns)[ticker], []
+    while span and limit > 0:
+        rows, end_ns = tables.read_page(kind, ticker, within=span, rows=min(max(limit, _CACHED_ROWS), 2**31))
+        pages.append(rows.slice(0, limit))
+        span, limit = Range(end_ns, span.end_ns), limit - len(rows)
+    return report, pa.concat_tables(pages) if pages else kind.storage.columns.empty_table()
+
+
+def _reports(
+    tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, *, now_ns: int
+) -> dict[str, Completeness]:
+    claims, snapshot, found = _claims(tables, kind, tickers, span, now_ns), tables.snapshot(kind), {}
+    for ticker, report in claims.items():
+        if snapshot is None:
+            neighbors = tables.read_neighbors(kind, ticker, within=span)
+            runs, unnumbered = tables.read_runs(kind, ticker, within=span)
+        else:
+            neighbors, (runs, unnumbered) = snapshot.neighbors(ticker, span), snapshot.runs(ticker, span)
+        found[ticker] = report(runs=runs, unnumbered=unnumbered, neighbors=runs_of(neighbors, kind.storage.number))
+    return found
+
+
+def _claims(
+    tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, now_ns: int
+) -> dict[str, Callable[..., Completeness]]:
+    """Read spans and gaps; return for each ticker the :func:`measure` that still needs its runs."""
+    import pyarrow.compute as pc
+
+    all_spans = tables.read_spans_of(kind, tickers, within=span)
+    all_gaps = tables.read_gaps_of(tickers) if kind is TICK else GAP.storage.columns.empty_table()
+    found: dict[str, Callable[..., Completeness]] = {}
+    for ticker in tickers:
+        spans, gaps = (
+            rows.filter(pc.equal(rows["ticker"], ticker)) if len(rows) else rows for rows in (all_spans, all_gaps)
+        )
+        known = fold_gaps(_gap_rows(gaps))
+        found[ticker] = partial(measure, ticker, span, spans=spans_of(spans, gaps), gaps=known, now_ns=now_ns)
+    return found
 
 
 def _gap_rows(gaps: pa.Table) -> Iterable[KnownGap]:

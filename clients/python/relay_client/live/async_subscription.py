@@ -9,15 +9,19 @@ from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
-from relay.errors import PeerError
+from relay.errors import PeerError, RelayError
+from relay_client.common.arguments import checked_kind
 from relay_client.connection.buffer import ItemBuffer
 from relay_client.connection.session import Session
+from relay_client.live.callbacks import call_back_async
 from relay_client.live.cancellation import Items, Startup
 from relay_client.live.core import FeedItem, SubscriptionCore
 from relay_client.live.options import Plan, TopicsLike, plan_of
 from relay_client.values.feed_events import FeedEvent
 
 if TYPE_CHECKING:
+    import pyarrow as pa
+
     from relay_client.common.times import TimeLike
 
 __all__ = ["AsyncSubscription", "take"]
@@ -97,6 +101,40 @@ class AsyncSubscription:
         """Return the events met by iterating since the last call; the newest 10,000 are kept."""
         return self._core.events()
 
+    def batches(
+        self, *, max_rows: int = 10_000, max_seconds: float = 1.0, kind: str = "tick"
+    ) -> AsyncIterator[pa.RecordBatch]:
+        """Yield Arrow record batches; see :meth:`relay_client.Subscription.batches`."""
+        from relay_client.live.batches import Batcher
+
+        core = self._core
+        batcher = Batcher(checked_kind(kind), is_scaled=core.plan.is_scaled, max_rows=max_rows, max_seconds=max_seconds)
+
+        async def next_batch() -> pa.RecordBatch:
+            try:
+                async with asyncio.timeout(batcher.left_s) as due:
+                    while (taken := await self._take(items_max=batcher.room, keeps_runs=True)) is not None:
+                        if batcher.add(core.sort(taken)):
+                            break
+                        if due.when() is None and (left_s := batcher.left_s) is not None:
+                            due.reschedule(asyncio.get_running_loop().time() + left_s)
+            except (TimeoutError, RelayError):
+                # The buffer raises its error again after the last rows have been yielded.
+                if batcher.left_s is None:
+                    raise
+            if (batch := batcher.flush()) is None:
+                raise StopAsyncIteration
+            return batch
+
+        return Items(next_batch)
+
+    async def on(
+        self, callback: Callable[[FeedItem], object], *, on_event: Callable[[FeedEvent], object] | None = None
+    ) -> None:
+        """Pass each item to a callback, which may be ``async``, until the end. Its errors become events."""
+        core = self._core
+        await call_back_async(self.items(), core.is_data, core.note, callback, on_event)
+
     async def add(
         self,
         topics: TopicsLike,
@@ -153,13 +191,13 @@ class AsyncSubscription:
                 raise StopAsyncIteration
             self._unsorted = iter(taken)
 
-    async def _take(self) -> Sequence[Any] | None:
+    async def _take(self, **options: Any) -> Sequence[Any] | None:
         while self._must_begin:
             await self._startup.wait(self._begin)
-        return await take(self._core.buffer)
+        return await take(self._core.buffer, **options)
 
 
-async def take(buffer: ItemBuffer) -> Sequence[Any] | None:
+async def take(buffer: ItemBuffer, **options: Any) -> Sequence[Any] | None:
     """Take what is there, or wait for the client's thread to bring more; None at the end."""
     loop, came = asyncio.get_running_loop(), asyncio.Event()
 
@@ -169,13 +207,13 @@ async def take(buffer: ItemBuffer) -> Sequence[Any] | None:
 
     # Even a full buffer leaves the loop to others. This comes first, because a cancellation would drop taken items.
     await asyncio.sleep(0)
-    taken = buffer.take(timeout_s=0)
+    taken = buffer.take(timeout_s=0, **options)
     if taken is None or taken:
         return taken
     buffer.on_change(wake)
     try:
         while taken is not None and not taken:
-            taken = buffer.take(timeout_s=0)
+            taken = buffer.take(timeout_s=0, **options)
             if taken is not None and not taken:
                 await came.wait()
                 came.clear()

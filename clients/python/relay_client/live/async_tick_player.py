@@ -4,22 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterable
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterable, Mapping
 from contextlib import suppress
 from types import TracebackType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from relay.errors import PeerError
-from relay.protocol.kinds.kind import Record
 from relay.protocol.topics import feed_name
+from relay_client.common.arguments import checked_kind
+from relay_client.live.callbacks import call_back_async
 from relay_client.live.cancellation import Items, Startup
 from relay_client.live.options import TopicsLike
-from relay_client.live.playback import Item, Playback
-from relay_client.live.tick_player import Pace, stored_topics
+from relay_client.live.playback import Item, Playback, Source, counters_of
+from relay_client.live.tick_player import Pace, sliced, stored_topics
 from relay_client.market_flows import noting_unknown
 from relay_client.values.bar import Bar
 from relay_client.values.feed_events import FeedEvent
-from relay_client.values.tick import Tick
+
+if TYPE_CHECKING:
+    import pyarrow as pa
 
 __all__ = ["AsyncTickPlayer"]
 
@@ -48,12 +52,16 @@ class AsyncTickPlayer:
         self,
         topics: TopicsLike,
         *,
-        ticks: Callable[[str], Awaitable[Iterable[Tick | Record]]],
+        ticks: Callable[[str], Awaitable[Source]],
         bars: Callable[[str, int], Awaitable[Iterable[Bar]]],
         speed: float | None,
+        is_scaled: bool = False,
     ) -> None:
         self._pace, self._wanted = Pace(speed), stored_topics(topics)
-        self._ticks, self._bars = ticks, bars
+        self._ticks, self._bars, self._is_scaled = ticks, bars, is_scaled
+        self._reading: asyncio.Future[None] | None = None
+        self._ready: deque[pa.RecordBatch] = deque()
+        self._ready_times: tuple[int, int] | None = None
         self._playback: Playback | None = None
         self._closed = asyncio.Event()
         self._due: Item | FeedEvent | None = None
@@ -90,15 +98,24 @@ class AsyncTickPlayer:
             raise StopAsyncIteration
         return item
 
-    async def _take(self, *, with_events: bool) -> Item | FeedEvent | None:
+    async def _readable(self) -> Playback | None:
+        """Return the playback once it has an item at hand; None at the end."""
         while self._playback is None and not self._closed.is_set():
             await self._startup.wait(self._begin)
-        if self._playback is None or self._closed.is_set():
-            return None
-        if self._due is None:
-            self._due = self._playback.take(with_events=with_events)
-        if (item := self._due) is None:
-            return None
+        while (playback := self._playback) and not self._closed.is_set() and (self._reading or playback.must_read):
+            # A read outlives a cancelled wait, and the next wait takes it over.
+            reading = self._reading = self._reading or asyncio.ensure_future(asyncio.to_thread(playback.read))
+            reading.add_done_callback(lambda done: done.cancelled() or done.exception())
+            await asyncio.wait([reading])
+            self._reading = None
+            reading.result()
+        return None if playback is None or self._closed.is_set() or playback.has_ended else playback
+
+    async def _take(self, *, with_events: bool) -> Item | FeedEvent | None:
+        while (item := self._due) is None:
+            if (playback := await self._readable()) is None:
+                return None
+            self._due = playback.take(with_events=with_events)
         wait_s = self._pace.wait_s(item, time.monotonic_ns())
         self._played += 1
         if wait_s:
@@ -117,10 +134,45 @@ class AsyncTickPlayer:
         """Return the events met by iterating since the last call."""
         return self._playback.events() if self._playback else []
 
+    def batches(
+        self, *, max_rows: int = 10_000, max_seconds: float = 1.0, kind: str = "tick"
+    ) -> AsyncIterator[pa.RecordBatch]:
+        """Yield Arrow record batches; see :meth:`relay_client.TickPlayer.batches`."""
+        from relay_client.live.batches import check_limits
+
+        check_limits(max_rows, max_seconds)
+        wanted = checked_kind(kind)
+
+        async def next_batch() -> pa.RecordBatch:
+            while not self._ready and (playback := await self._readable()):
+                rows, self._ready_times = playback.take_batch(wanted, self._pace.span_ns(max_seconds))
+                self._ready += sliced(rows, max_rows)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._pace.wait_for_s(self._ready_times, time.monotonic_ns())):
+                    await self._closed.wait()
+            if self._closed.is_set() or not self._ready:
+                raise StopAsyncIteration
+            return self._ready.popleft()
+
+        return Items(next_batch)
+
+    async def on(
+        self, callback: Callable[[Item], object], *, on_event: Callable[[FeedEvent], object] | None = None
+    ) -> None:
+        """Pass each item to a callback, which may be ``async``, until the end. Its errors become events."""
+        if playback := await self._readable():
+            await call_back_async(self.items(), lambda i: isinstance(i, Item), playback.note, callback, on_event)
+
+    def counters(self) -> Mapping[str, int]:
+        """See :meth:`relay_client.TickPlayer.counters`."""
+        return counters_of(self._playback)
+
     async def close(self) -> None:
         """End; a task that waits for the next item returns at once."""
         self._closed.set()
         self._startup.cancel()
+        if self._playback is not None:
+            self._playback.close()
 
     async def __aenter__(self) -> AsyncTickPlayer:
         return await self._begin()
@@ -132,7 +184,7 @@ class AsyncTickPlayer:
 
     async def _begin(self) -> AsyncTickPlayer:
         if self._playback is None and not self._closed.is_set():
-            sources: list[Iterable[Item]] = []
+            sources: list[Source] = []
             unknown: dict[str, PeerError] = {}
             for topic in self._wanted:
                 ticker, period_seconds = str(topic.ticker), topic.period_seconds
@@ -140,5 +192,5 @@ class AsyncTickPlayer:
                     feed = feed_name(ticker, topic.kind)
                     read = self._ticks(feed) if period_seconds is None else self._bars(ticker, period_seconds)
                     sources.append(await read)
-            self._playback = self._playback or Playback(sources, unknown)
+            self._playback = self._playback or Playback(sources, unknown, is_scaled=self._is_scaled)
         return self

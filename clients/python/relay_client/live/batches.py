@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable, Iterator
 from decimal import Decimal
-from functools import partial
 from itertools import groupby
 from typing import Any
 
@@ -18,14 +17,14 @@ from relay.protocol.scaled import STORED_DECIMALS, from_scaled
 from relay.protocol.v1 import market_pb2
 from relay_client.values.tick import Origin, Tick, TickRun
 
-__all__ = ["DECIMAL_COLUMNS", "SCALED_COLUMNS", "batches", "record_batch"]
+__all__ = ["DECIMAL_COLUMNS", "SCALED_COLUMNS", "Batcher", "batches", "check_limits", "record_batch"]
 
 _TIME = pa.timestamp("ns", tz="UTC")
 _DECIMAL = pa.decimal128(38, STORED_DECIMALS)
 _HEAD = [pa.field("ticker", pa.string(), nullable=False), pa.field("trade_id", pa.string(), nullable=False)]
 _HEAD.append(pa.field("time", _TIME, nullable=False))
 _TAIL = [
-    pa.field("taker_buy", pa.bool_(), nullable=False),
+    pa.field("taker_buy", pa.bool_()),
     pa.field("received_at", _TIME, nullable=False),
     pa.field("backfill", pa.bool_(), nullable=False),
     pa.field("origin", pa.string(), nullable=False),
@@ -47,6 +46,50 @@ SCALED_COLUMNS = pa.schema(
 """Columns with ``numbers="scaled"``: units of ``10^-decimals``."""
 
 
+class Batcher:
+    """Collects one kind's items until a batch is full or its time is over."""
+
+    def __init__(self, kind: Kind, *, is_scaled: bool, max_rows: int = 1, max_seconds: float = 1.0) -> None:
+        check_limits(max_rows, max_seconds)
+        self._kind, self._is_scaled, self._max_rows, self._max_seconds = kind, is_scaled, max_rows, max_seconds
+        self._items: list[Any] = []
+        self._due, self._rows = 0.0, 0
+
+    @property
+    def left_s(self) -> float | None:
+        """Seconds until the batch is due; None while it is empty."""
+        return max(0.0, self._due - time.monotonic()) if self._items else None
+
+    @property
+    def room(self) -> int:
+        return self._max_rows - self._rows
+
+    def add(self, items: Iterable[object]) -> bool:
+        """Keep the items of the kind; return whether the batch is full or due."""
+        if self._kind is TICK:
+            fresh: list[Any] = [item for item in items if isinstance(item, Tick | TickRun)]
+        else:
+            fresh = [item for item in items if isinstance(item, Record) and item.kind is self._kind]
+        if fresh and not self._items:
+            self._due = time.monotonic() + self._max_seconds
+        self._items += fresh
+        self._rows += sum(len(item.bodies) if isinstance(item, TickRun) else 1 for item in fresh)
+        return self.room <= 0 or self.left_s == 0
+
+    def flush(self) -> pa.RecordBatch | None:
+        """Return what was collected, if anything."""
+        items, self._items, self._rows = self._items, [], 0
+        if not items:
+            return None
+        return _mixed_batch(items, is_scaled=self._is_scaled) if self._kind is TICK else _kind_batch(self._kind, items)
+
+
+def check_limits(max_rows: int, max_seconds: float) -> None:
+    """Raise ``SettingsError`` unless a batch can be made within these limits."""
+    if max_rows < 1 or max_seconds <= 0:
+        raise SettingsError(f"expected max_rows and max_seconds above zero, got {max_rows} and {max_seconds}")
+
+
 def batches(
     take: Callable[[float | None, int], Iterable[object] | None],
     *,
@@ -56,32 +99,15 @@ def batches(
     kind: Kind = TICK,
 ) -> Iterator[pa.RecordBatch]:
     """Yield one kind's items from ``take(timeout_s, items_max)`` in batches, until it returns None."""
-    if max_rows < 1 or max_seconds <= 0:
-        raise SettingsError(f"expected max_rows and max_seconds above zero, got {max_rows} and {max_seconds}")
-    to_batch = partial(_mixed_batch, is_scaled=is_scaled) if kind is TICK else partial(_kind_batch, kind)
-    ticks: list[Any] = []
-    due, rows = 0.0, 0
-    while True:
-        left_s = max(0.0, due - time.monotonic()) if ticks else None
-        try:
-            taken = take(left_s, max_rows - rows)
-        except RelayError:
-            if ticks:
-                yield to_batch(ticks)
-            raise
-        if kind is TICK:
-            fresh: list[Any] = [item for item in taken or () if isinstance(item, Tick | TickRun)]
-        else:
-            fresh = [item for item in taken or () if isinstance(item, Record) and item.kind is kind]
-        if fresh and not ticks:
-            due = time.monotonic() + max_seconds
-        ticks += fresh
-        rows += sum(len(item.bodies) if isinstance(item, TickRun) else 1 for item in fresh)
-        if ticks and (rows >= max_rows or taken is None or time.monotonic() >= due):
-            yield to_batch(ticks)
-            ticks, rows = [], 0
-        if taken is None:
-            return
+    batcher = Batcher(kind, is_scaled=is_scaled, max_rows=max_rows, max_seconds=max_seconds)
+    try:
+        while (taken := take(batcher.left_s, batcher.room)) is not None:
+            if batcher.add(taken):
+                yield batcher.flush()
+    except RelayError:
+        yield from filter(None, [batcher.flush()])
+        raise
+    yield from filter(None, [batcher.flush()])
 
 
 def record_batch(ticks: list[Tick], *, is_scaled: bool) -> pa.RecordBatch:
@@ -91,7 +117,7 @@ def record_batch(ticks: list[Tick], *, is_scaled: bool) -> pa.RecordBatch:
         "ticker": [m.ticker for m in messages],
         "trade_id": [m.trade_id for m in messages],
         "time": pa.array([m.timestamp for m in messages], pa.int64()).cast(_TIME),
-        "taker_buy": [m.taker_buy for m in messages],
+        "taker_buy": [tick.taker_buy for tick in ticks],
         "received_at": pa.array([m.received_at for m in messages], pa.int64()).cast(_TIME),
         "backfill": [m.backfill for m in messages],
         "origin": [str(tick.origin) for tick in ticks],

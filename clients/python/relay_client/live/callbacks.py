@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from inspect import isawaitable
 from types import CoroutineType
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
 
 from relay_client.live.core import FeedItem, SubscriptionCore
 
-__all__ = ["call_back", "pass_on"]
+__all__ = ["call_back", "call_back_async", "contained", "pass_on"]
 
 _LOG = logging.getLogger(__name__)
 
@@ -34,7 +35,7 @@ def call_back(
     except RelayError as error:
         core.note(CallbackFailed(str(error)))
         if on_event is not None:
-            _contained(core, on_event, CallbackFailed(str(error)))
+            contained(core.note, on_event, CallbackFailed(str(error)))
 
 
 def pass_on(
@@ -48,17 +49,46 @@ def pass_on(
     del owner  # as above
     for item in taken:
         for data in core.sort([item]):
-            _contained(core, callback, data)
+            contained(core.note, callback, data)
         if on_event is not None:
             for event in core.events():
-                _contained(core, on_event, event)
+                contained(core.note, on_event, event)
 
 
-def _contained(core: SubscriptionCore, function: Callable[[Any], object], item: Any) -> None:
+def contained(note: Callable[[FeedEvent], None], function: Callable[[Any], object], item: Any) -> None:
+    """Call a callback, and turn its error into an event."""
     try:
         if isinstance(result := function(item), CoroutineType):
             result.close()
             raise SettingsError("the callback returned a coroutine, which nothing awaits; use AsyncClient instead")
     except Exception as error:  # noqa: BLE001 - a callback's error must not end the subscription
         _LOG.exception("a subscription's callback failed")
-        core.note(CallbackFailed(repr(error)))
+        note(CallbackFailed(repr(error)))
+
+
+async def call_back_async(
+    items: AsyncIterator[Any],
+    is_data: Callable[[Any], bool],
+    note: Callable[[FeedEvent], None],
+    callback: Callable[[Any], object],
+    on_event: Callable[[FeedEvent], object] | None,
+) -> None:
+    """Run the callbacks, which may be coroutine functions, until the items end."""
+
+    async def failure_of(function: Callable[[Any], object], item: Any) -> FeedEvent | None:
+        try:
+            if isawaitable(result := function(item)):
+                await result
+        except Exception as error:  # noqa: BLE001 - a callback's error must not end the subscription
+            _LOG.exception("a subscription's callback failed")
+            return CallbackFailed(repr(error))
+        return None
+
+    if not callable(callback) or not (on_event is None or callable(on_event)):
+        raise SettingsError(f"expected functions as callback and on_event, got {callback!r} and {on_event!r}")
+    async for item in items:
+        event = await failure_of(callback, item) if is_data(item) else item
+        if event is not None and on_event is not None:
+            event = await failure_of(on_event, event)
+        if event is not None:
+            note(event)

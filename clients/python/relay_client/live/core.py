@@ -105,11 +105,15 @@ class SubscriptionCore:
         """Return the data among items; note the events."""
         data = []
         for item in items:
-            if isinstance(item, _DATA) or (isinstance(item, Gap) and f"{item.ticker}|gap" in self._topics):
+            if isinstance(item, _DATA) or self.is_data(item):
                 data.append(item)
             else:
                 self.note(item)
         return data
+
+    def is_data(self, item: object) -> bool:
+        """Return whether an item is data rather than an event."""
+        return isinstance(item, _DATA) or (isinstance(item, Gap) and f"{item.ticker}|gap" in self._topics)
 
     def note(self, event: FeedEvent) -> None:
         """Note an event."""

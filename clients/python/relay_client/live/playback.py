@@ -5,21 +5,31 @@ from __future__ import annotations
 import heapq
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import fields
+from operator import length_hint
+from typing import TYPE_CHECKING, Any
 
 from relay.errors import PeerError
-from relay.protocol.kinds.kind import Record
+from relay.protocol.kinds.kind import Kind, Record
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, describe
 from relay.protocol.topics import market_topic
-from relay_client.history.replay_reads import Track
+from relay_client.engine.feeds.loss_tracker import FeedCounters
+from relay_client.history.replay_reads import StoredTrack, Track
 from relay_client.market_flows import warn_unknown
 from relay_client.values.bar import Bar
 from relay_client.values.feed_events import FeedEvent, FeedState, Gap, StateChanged
 from relay_client.values.tick import Tick
 
-__all__ = ["Item", "Playback", "known_ns"]
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from relay_client.live.tracks import Window
+
+__all__ = ["Item", "Playback", "Source", "counters_of", "known_ns"]
 
 Item = Tick | Bar | Record
+Source = Iterable[Item] | StoredTrack
 _LOG = logging.getLogger(__name__)
 
 
@@ -30,33 +40,129 @@ class Playback:
         PeerError: every ticker is unknown.
     """
 
-    def __init__(self, sources: Sequence[Iterable[Item]], unknown: Mapping[str, PeerError]) -> None:
+    def __init__(self, sources: Sequence[Source], unknown: Mapping[str, PeerError], *, is_scaled: bool = False) -> None:
+        from relay_client.live.stored_pages import pages_of_track
+        from relay_client.live.tracks import Merge, Window, pages_of_items
+
         if unknown and not sources:
             raise next(iter(unknown.values()))
         warn_unknown(unknown)
-        self.unknown = tuple(unknown)
-        holes = [source.holes for source in sources if isinstance(source, Track) and source.holes]
+        self.unknown, self._is_scaled = tuple(unknown), is_scaled
+        holes = [source.holes for source in sources if isinstance(source, Track | StoredTrack) and source.holes]
         self._unreported = {_topic_of(of_topic[0]): of_topic for of_topic in holes}
         left_out = [StateChanged(t, FeedState.DOWN, FeedState.CONNECTING, f"{e.code}: {e}") for t, e in unknown.items()]
-        self._merged: Iterator[Item | FeedEvent] = heapq.merge(left_out, *holes, *sources, key=known_ns)
+        events: Iterable[FeedEvent] = heapq.merge(left_out, *holes, key=known_ns)
+        readers = [(pages_of_items(events, known_ns, is_events=True), False)] + [
+            (pages_of_track(one), True)
+            if isinstance(one, StoredTrack)
+            else (pages_of_items(one, known_ns, is_events=False), False)
+            for one in sources
+        ]
+        self._merge: Merge | None = Merge(readers)
+        self._window, self._played = Window(), 0
+        self._turns: list[Iterator[Any]] = []
+        self._turn: Iterator[Any] = iter(())
+        self._is_closed = False
         self._events: list[FeedEvent] = []
 
+    @property
+    def must_read(self) -> bool:
+        """Whether :meth:`read` has to come before the next item."""
+        return self._merge is not None and self._taken == len(self._window)
+
+    @property
+    def has_ended(self) -> bool:
+        return self._is_closed or (self._merge is None and self._taken == len(self._window))
+
+    def read(self) -> None:
+        """Move on to the next window, which may wait for the tables."""
+        if (merge := self._merge) is not None and self.must_read:
+            window = merge.next()
+            self._played += _data_in(self._window)
+            self._show(window)
+            if not window or self._is_closed:
+                self._merge = None
+
+    def run(self) -> Iterator[Item] | None:
+        """Return the rest of the window as an iterator that runs no Python of ours, unless it holds events."""
+        if self._window.parts and self._window.parts[0].page.is_events:
+            return None
+        return map(next, self._started())
+
     def take(self, *, with_events: bool) -> Item | FeedEvent | None:
-        """Return the next item, or None at the end. Events that are not wanted are kept for :meth:`events`."""
-        for item in self._merged:
+        """Return the window's next item, or None. Events that are not wanted are kept for :meth:`events`."""
+        for turn in self._started():
+            item: Item | FeedEvent = next(turn)
             if with_events or not isinstance(item, FeedEvent):
                 return item
-            self._events.append(item)
-            if isinstance(item, Gap) and (holes := self._unreported.pop(_topic_of(item), None)):
-                ranges = describe([Range(hole.from_ns, hole.to_ns) for hole in holes])
-                _LOG.warning("the replay of %s lacks %s; its events() report each hole", _topic_of(item), ranges)
+            self.note(item)
         return None
+
+    def take_batch(self, kind: Kind, span_ns: float | None) -> tuple[pa.RecordBatch | None, tuple[int, int] | None]:
+        """Return a kind's rows among the window's next items, and the times of the first and last data among these.
+
+        Args:
+            span_ns: how far from the first item the last may be; None for the whole window.
+        """
+        from relay_client.live.stored_pages import batch_of
+
+        done, window = self._window.split(self._taken)
+        head, rest = window.split(len(window) if span_ns is None else window.count_within(span_ns))
+        self._played += _data_in(done) + _data_in(head)
+        self._show(rest)
+        times = []
+        for page, start, end in head.parts:
+            for event in page.items(start, end) if page.is_events else ():
+                self.note(event)
+            times += [] if page.is_events else [int(page.times[start]), int(page.times[end - 1])]
+        return batch_of(head, kind, is_scaled=self._is_scaled), (min(times), max(times)) if times else None
+
+    def note(self, event: FeedEvent) -> None:
+        """Keep an event for :meth:`events`."""
+        self._events.append(event)
+        if isinstance(event, Gap) and (holes := self._unreported.pop(_topic_of(event), None)):
+            ranges = describe([Range(hole.from_ns, hole.to_ns) for hole in holes])
+            _LOG.warning("the replay of %s lacks %s; its events() report each hole", _topic_of(event), ranges)
+
+    def played(self) -> int:
+        """Return how many items of data were taken."""
+        return self._played + _data_in(self._window.split(self._taken)[0])
+
+    def close(self) -> None:
+        """End, also the iterators that :meth:`run` has returned."""
+        self._is_closed, self._merge, self._played = True, None, self.played()
+        self._show(self._window.split(0)[0])
+
+    @property
+    def _taken(self) -> int:
+        return len(self._turns) - length_hint(self._turn) if self._turns else 0
+
+    def _show(self, window: Window) -> None:
+        self._turns.clear()
+        self._window, self._turns, self._turn = window, [], iter(())
+
+    def _started(self) -> Iterator[Iterator[Any]]:
+        """Return an iterator that gives, for each item in order, the iterator of its part."""
+        if not self._turns and not self._is_closed:
+            self._turns = self._window.iterators()
+            self._turn = iter(self._turns)
+        return self._turn
 
     def events(self) -> list[FeedEvent]:
         """Return the events since the last call. A program that reads them gets no more warnings."""
         self._unreported.clear()
         events, self._events = self._events, []
         return events
+
+
+def counters_of(playback: Playback | None) -> dict[str, int]:
+    """Return the counters of a subscription. All that a replay plays is history."""
+    names = (*(field.name for field in fields(FeedCounters)), "overrun", "conflated", "lapped")
+    return dict.fromkeys(names, 0) | dict.fromkeys(("received", "history"), playback.played() if playback else 0)
+
+
+def _data_in(window: Window) -> int:
+    return sum(end - start for page, start, end in window.parts if not page.is_events)
 
 
 def known_ns(item: Item | FeedEvent) -> int:

@@ -4,23 +4,30 @@ from __future__ import annotations
 
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import chain
 from types import TracebackType
+from typing import TYPE_CHECKING
 
-from relay.errors import PeerError, SettingsError
-from relay.protocol.kinds.kind import Record
+from relay.errors import PeerError, RelayError, SettingsError
 from relay.protocol.kinds.registry import GAP, KINDS
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.topics import MarketTopic, StatisticsTopic, feed_name
-from relay_client.common.arguments import seconds
+from relay_client.common.arguments import callback as check_callback
+from relay_client.common.arguments import checked_kind, flag, seconds
+from relay_client.live.callbacks import contained
 from relay_client.live.options import TopicsLike, topics_of
-from relay_client.live.playback import Item, Playback, known_ns
+from relay_client.live.playback import Item, Playback, Source, counters_of, known_ns
 from relay_client.market_flows import noting_unknown
 from relay_client.values.bar import Bar
-from relay_client.values.feed_events import FeedEvent
-from relay_client.values.tick import Tick
+from relay_client.values.feed_events import CallbackFailed, FeedEvent
 
-__all__ = ["Pace", "TickPlayer", "open_player", "stored_topics"]
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = ["Pace", "TickPlayer", "open_player", "sliced", "stored_topics"]
 
 
 def stored_topics(topics: TopicsLike) -> list[MarketTopic]:
@@ -40,9 +47,10 @@ def stored_topics(topics: TopicsLike) -> list[MarketTopic]:
 def open_player(
     topics: TopicsLike,
     *,
-    ticks: Callable[[str], Iterable[Tick | Record]],
+    ticks: Callable[[str], Source],
     bars: Callable[[str, int], Iterable[Bar]],
     speed: float | None,
+    is_scaled: bool = False,
 ) -> TickPlayer:
     """Return a player of stored data.
 
@@ -56,7 +64,7 @@ def open_player(
         SettingsError: an argument is wrong, or a topic holds nothing that is stored.
     """
     pace, wanted = Pace(speed), stored_topics(topics)
-    sources: list[Iterable[Item]] = []
+    sources: list[Source] = []
     unknown: dict[str, PeerError] = {}
     for topic in wanted:
         ticker, period_seconds = str(topic.ticker), topic.period_seconds
@@ -64,7 +72,12 @@ def open_player(
             sources.append(
                 ticks(feed_name(ticker, topic.kind)) if period_seconds is None else bars(ticker, period_seconds)
             )
-    return TickPlayer(sources, topics=[str(topic) for topic in wanted], pace=pace, unknown=unknown)
+    return TickPlayer(sources, topics=[str(topic) for topic in wanted], pace=pace, unknown=unknown, is_scaled=is_scaled)
+
+
+def sliced(rows: pa.RecordBatch | None, rows_max: int) -> list[pa.RecordBatch]:
+    """Return rows as batches of at most so many."""
+    return [] if rows is None else [rows.slice(start, rows_max) for start in range(0, len(rows), rows_max)]
 
 
 class Pace:
@@ -92,9 +105,19 @@ class Pace:
         """
         if self._speed is None or isinstance(item, FeedEvent):
             return 0.0
-        item_ns = known_ns(item)
+        return self.wait_for_s((known_ns(item),) * 2, now_ns)
+
+    def span_ns(self, wall_s: float) -> float | None:
+        """Return the market time that is played in so many seconds; None at full speed."""
+        return None if self._speed is None else wall_s * self._speed * NANOSECONDS
+
+    def wait_for_s(self, times: tuple[int, int] | None, now_ns: int) -> float:
+        """Return the same for a batch, of which the first and the last time are given."""
+        if self._speed is None or times is None:
+            return 0.0
         if self._began is None:
-            self._began = now_ns, item_ns
+            self._began = now_ns, times[0]
+        item_ns = times[1]
         began_ns, first_ns = self._began
         return max(0, began_ns + int((item_ns - first_ns) / self._speed) - now_ns) / NANOSECONDS
 
@@ -113,14 +136,19 @@ class TickPlayer:
 
     def __init__(
         self,
-        sources: Sequence[Iterable[Item]],
+        sources: Sequence[Source],
         *,
         topics: Sequence[str],
         pace: Pace,
         unknown: Mapping[str, PeerError] | None = None,
+        is_scaled: bool = False,
     ) -> None:
-        self._playback, self._topics, self._pace = Playback(sources, unknown or {}), list(topics), pace
+        self._playback = Playback(sources, unknown or {}, is_scaled=is_scaled)
+        self._topics, self._pace = list(topics), pace
+        self._thread: threading.Thread | None = None
+        self._ready: deque[pa.RecordBatch] = deque()
         self._closed = threading.Event()
+        self._failure: RelayError | None = None
 
     @property
     def topics(self) -> list[str]:
@@ -133,7 +161,13 @@ class TickPlayer:
         return self._playback.unknown
 
     def __iter__(self) -> Iterator[Item]:
-        return self
+        return chain.from_iterable(self._runs()) if self._pace.span_ns(1) is None else self
+
+    def _runs(self) -> Iterator[Iterable[Item]]:
+        playback = self._playback
+        while not playback.has_ended:
+            playback.read()
+            yield playback.run() or iter(partial(playback.take, with_events=False), None)  # type: ignore[misc]
 
     def __next__(self) -> Item:
         if (item := self._take(with_events=False)) is None:
@@ -141,7 +175,9 @@ class TickPlayer:
         return item  # type: ignore[return-value]
 
     def _take(self, *, with_events: bool) -> Item | FeedEvent | None:
-        item = None if self._closed.is_set() else self._playback.take(with_events=with_events)
+        playback = self._playback
+        while (item := playback.take(with_events=with_events)) is None and not playback.has_ended:
+            playback.read()
         if item is not None and (wait_s := self._pace.wait_s(item, time.monotonic_ns())):
             self._closed.wait(wait_s)
         return None if self._closed.is_set() else item
@@ -160,9 +196,88 @@ class TickPlayer:
         """Return the events met by iterating since the last call."""
         return self._playback.events()
 
+    def batches(
+        self, *, max_rows: int = 10_000, max_seconds: float = 1.0, kind: str = "tick"
+    ) -> Iterator[pa.RecordBatch]:
+        """Yield Arrow record batches, as :meth:`Subscription.batches` does, without making an object for each row."""
+        from relay_client.live.batches import check_limits
+
+        check_limits(max_rows, max_seconds)
+        wanted, playback = checked_kind(kind), self._playback
+        while not self._closed.is_set() and (self._ready or not playback.has_ended):
+            if self._ready:
+                yield self._ready.popleft()
+                continue
+            playback.read()
+            rows, times = playback.take_batch(wanted, self._pace.span_ns(max_seconds))
+            self._ready += sliced(rows, max_rows)
+            self._closed.wait(self._pace.wait_for_s(times, time.monotonic_ns()))
+
+    def on(
+        self,
+        callback: Callable[[Item], object],
+        *,
+        on_event: Callable[[FeedEvent], object] | None = None,
+        direct: bool = False,
+    ) -> TickPlayer:
+        """Pass each item to a callback in a thread of the replay's own; see :meth:`Subscription.on` and :meth:`wait`.
+
+        ``direct`` makes no difference, because a replay never gets ahead of its callback.
+        """
+        check_callback("callback", callback)
+        check_callback("on_event", on_event)
+        flag("direct", direct)
+        if self._thread is not None:
+            raise SettingsError("expected one callback a replay, got a second; make another replay")
+        self._thread = threading.Thread(target=self._call_back, args=(callback, on_event), name="relay-on", daemon=True)
+        self._thread.start()
+        return self
+
+    def _call_back(self, callback: Callable[[Item], object], on_event: Callable[[FeedEvent], object] | None) -> None:
+        def report(event: FeedEvent) -> None:
+            if on_event is None:
+                self._playback.note(event)
+            else:
+                contained(self._playback.note, on_event, event)
+
+        try:
+            for item in self.items():
+                if isinstance(item, FeedEvent):
+                    report(item)
+                else:
+                    contained(report, callback, item)
+        except RelayError as error:
+            self._failure = error
+            report(CallbackFailed(str(error)))
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Wait until the callback has had the last item; return False after ``timeout`` seconds.
+
+        Raises:
+            RelayError: what ended the replay early.
+        """
+        if self._thread is None:
+            raise SettingsError("expected a callback to wait for; call on() first")
+        self._thread.join(timeout)
+        if self._failure is not None:
+            raise self._failure
+        return not self._thread.is_alive()
+
+    def counters(self) -> Mapping[str, int]:
+        """Return the counters of a subscription; ``received`` and ``history`` count what was played."""
+        return counters_of(self._playback)
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether it was closed or has reached its end."""
+        return self._closed.is_set() or (self._playback.has_ended and not self._ready)
+
     def close(self) -> None:
         """End; a reader that waits for the next item returns at once."""
         self._closed.set()
+        self._playback.close()
+        if self._thread is not None and self._thread is not threading.current_thread():
+            self._thread.join()
 
     def __enter__(self) -> TickPlayer:
         return self

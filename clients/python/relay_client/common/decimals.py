@@ -1,0 +1,72 @@
+"""Columns of decimals as scaled integers and as floats, without a Python object for each value."""
+
+from __future__ import annotations
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+__all__ = ["as_floats", "as_scaled"]
+
+_SAMPLE = 64
+_ROWS_AT_ONCE = 32_768
+_FAST_SCALE_MAX = 18
+
+
+def as_scaled(values: pa.Array, decimals_min: int = 0) -> tuple[NDArray[np.int64], int] | None:
+    """Return decimal128 values in units of ``10^-decimals``, at the least decimals that keep all of them exact.
+
+    A null becomes 0. The result is None if the units do not fit 64 bits.
+    """
+    scale = values.type.scale
+    if not len(values):
+        return np.empty(0, np.int64), decimals_min
+    words = np.frombuffer(values.buffers()[1], np.uint64, 2 * len(values), 16 * values.offset)
+    low, high = words[::2].copy(), words[1::2].copy()
+    if values.null_count:
+        nulls = values.is_null().to_numpy(zero_copy_only=False)
+        low[nulls] = high[nulls] = 0
+    sample, decimals = slice(_SAMPLE), min(decimals_min, scale)
+    doubted = low[sample], high[sample]
+    while decimals <= scale <= _FAST_SCALE_MAX:
+        if _divided(*doubted, scale - decimals)[1].all():
+            units, is_exact = _divided(low, high, scale - decimals)
+            if is_exact.all():
+                return units, decimals
+            doubted = low[~is_exact][sample], high[~is_exact][sample]
+        decimals += 1
+    return None
+
+
+def as_floats(column: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Return the nearest float of each decimal. Arrow's own cast misses it for about half of all prices."""
+    parts, decimals = [], 0
+    for start in range(0, len(column), _ROWS_AT_ONCE):
+        values = column.slice(start, _ROWS_AT_ONCE).combine_chunks()
+        if values.null_count == len(values):
+            parts.append(pa.nulls(len(values), pa.float64()))
+            continue
+        scaled = as_scaled(values, decimals) if pa.types.is_decimal128(values.type) else None
+        if scaled is None or scaled[0].max() > 2**53 or scaled[0].min() < -(2**53):
+            parts.append(values.cast("large_string").cast("float64"))
+            decimals = 0
+            continue
+        # Both operands are exact floats, so the quotient is correctly rounded.
+        units, decimals = scaled
+        nulls = values.is_null().to_numpy(zero_copy_only=False) if values.null_count else None
+        parts.append(pa.array(units / float(10**decimals), mask=nulls))
+    return pa.chunked_array(parts, pa.float64())
+
+
+def _divided(
+    low: NDArray[np.uint64], high: NDArray[np.uint64], digits: int
+) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
+    """Divide 128-bit integers by ``10^digits``; return the quotients, and which of them are exact.
+
+    An exact division is a shift and a multiplication by the inverse of ``5^digits`` modulo 2^64. Any other result is
+    wrong by a multiple of 2^64, which floats are precise enough to show.
+    """
+    shifted = (low >> np.uint64(digits)) | (high << np.uint64(64 - digits)) if digits else low
+    units = (shifted * np.uint64(pow(5**digits, -1, 2**64))).view(np.int64)
+    error = high.view(np.int64) * 2.0**64 + low - units * 10.0**digits
+    return units, (np.abs(error) < 2.0 ** (62 + digits)) & (low & np.uint64(2**digits - 1) == 0)

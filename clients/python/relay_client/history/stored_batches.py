@@ -1,0 +1,122 @@
+"""A stored range of any size as Arrow batches."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from relay.errors import SettingsError
+from relay.protocol.periods import NANOSECONDS, align_up_ns
+from relay.protocol.ranges import Range, subtract
+from relay.protocol.times import TimeUnit
+from relay.protocol.v1 import request_pb2
+from relay_client.common.arguments import checked_kind
+from relay_client.common.flow import Flow, call, run_async
+from relay_client.common.times import SpanLike, TimeLike, parse_range
+from relay_client.connection.context import ClientContext
+from relay_client.engine.stored.plan import HistoryQuery
+from relay_client.history.record_pages import PAGE_ROWS, RecordPages
+from relay_client.history.result import BAR_COLUMNS
+from relay_client.history.table_reads import read_history
+from relay_client.history.tick_flows import check_reported, read_reports
+from relay_client.live.tick_player import stored_topics
+from relay_client.market_flows import check_readable
+from relay_client.values.completeness import Completeness
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = ["StoredBatches", "read_batches"]
+
+_Page = tuple["pa.Table", int]
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class StoredBatches:
+    """The rows of one topic and range, ascending by time. Iterate it with ``for`` or ``async for``, as often as needed.
+
+    Attributes:
+        schema: of every batch: the columns of ``ticks``, ``records`` or ``history``.
+        missing: the parts of the range that were not proved to be stored in full when the call was made.
+        completeness: the full report; None for bars.
+    """
+
+    topic: str
+    span: Range
+    schema: pa.Schema
+    missing: tuple[Range, ...]
+    completeness: Completeness | None
+    _read: Callable[[Range], _Page]
+
+    def __iter__(self) -> Iterator[pa.RecordBatch]:
+        start_ns = self.span.start_ns
+        while start_ns < self.span.end_ns:
+            batches, start_ns = self._batches(start_ns)
+            yield from batches
+
+    async def __aiter__(self) -> AsyncIterator[pa.RecordBatch]:
+        start_ns = self.span.start_ns
+        while start_ns < self.span.end_ns:
+            batches, start_ns = await run_async(call(partial(self._batches, start_ns)))
+            for batch in batches:
+                yield batch
+
+    def to_reader(self) -> pa.RecordBatchReader:
+        """Return the batches as a stream, which DuckDB, polars and pyarrow's writers accept."""
+        import pyarrow as pa
+
+        return pa.RecordBatchReader.from_batches(self.schema, iter(self))
+
+    def _batches(self, start_ns: int) -> tuple[list[pa.RecordBatch], int]:
+        rows, end_ns = self._read(Range(start_ns, self.span.end_ns))
+        return list(filter(len, rows.cast(self.schema).combine_chunks().to_batches())), end_ns
+
+
+def read_batches(
+    context: ClientContext,
+    topic: str,
+    *,
+    start: TimeLike | None,
+    end: TimeLike | None,
+    last: SpanLike | None,
+    unit: TimeUnit | None,
+    timeout_s: float | None,
+) -> Flow[StoredBatches]:
+    """Read what is missing of a range. Its rows are read while they are iterated."""
+    if not isinstance(topic, str):
+        raise SettingsError(f"expected one topic as text, got {type(topic).__name__}; replay() merges several")
+    [wanted] = stored_topics(topic)
+    span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
+    ticker, period = str(wanted.ticker), wanted.period_seconds
+    context.session.check_usable()
+    reply = yield from context.located(timeout_s=timeout_s)
+    if period is None:
+        kind = checked_kind(wanted.kind)
+        report = (yield from read_reports(context, kind, [ticker], span, timeout_s=timeout_s))[ticker]
+        yield from check_reported(context, report, timeout_s=timeout_s)
+        read = partial(RecordPages(context, reply, kind).read, ticker, rows=PAGE_ROWS, columns=None)
+        return StoredBatches(str(wanted), span, kind.storage.columns, report.missing_ranges, report, read)
+
+    import pyarrow as pa
+
+    from relay.tables.schema import OHLC_COLUMNS
+
+    starts = Range(align_up_ns(span.start_ns, period), align_up_ns(span.end_ns, period))
+    found = yield from context.read(lambda t: t.series_coverage(ticker, period, within=starts), timeout_s=timeout_s)
+    if not found.delivered:
+        yield from check_readable(context, ticker, timeout_s=timeout_s)
+    schema, missing = pa.schema(map(OHLC_COLUMNS.field, BAR_COLUMNS)), tuple(subtract(starts, found.delivered))
+    return StoredBatches(str(wanted), starts, schema, missing, None, partial(_bars, context, reply, ticker, period))
+
+
+def _bars(context: ClientContext, reply: request_pb2.ProbeReply, ticker: str, period: int, span: Range) -> _Page:
+    context.session.check_usable()
+    end_ns = min(span.end_ns, span.start_ns + PAGE_ROWS // 2 * period * NANOSECONDS)
+    with context.lake.reader(reply) as tables:
+        bars = read_history(tables, HistoryQuery(ticker, period, span.start_ns, end_ns, fetch=False), ()).to_arrow()
+        if not len(bars) and end_ns < span.end_ns:
+            end_ns = tables.nth_bar_start_ns(ticker, period, within=Range(end_ns, span.end_ns), n=1) or span.end_ns
+    return bars, end_ns

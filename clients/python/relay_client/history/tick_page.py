@@ -1,0 +1,184 @@
+"""Stored ticks as objects. A tick holds its time, price and amount, and looks up the rest in its page."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from datetime import datetime
+from decimal import Context, Decimal
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+from relay.protocol.scaled import INT64_MAX, decimals_needed, plain_text, to_scaled
+from relay.protocol.v1 import market_pb2
+from relay_client.common.decimals import as_scaled
+from relay_client.common.times import from_ns
+from relay_client.values.tick import Origin, Tick
+
+__all__ = ["TickPage"]
+
+_NUMBERS = ("price", "amount")
+_EXACT = Context(prec=60)
+_DIVIDE = _EXACT.divide
+
+
+class TickPage:
+    """Stored ticks of one ticker.
+
+    Args:
+        decimals: for scaled integers, the least decimals of price and amount; None for Decimals.
+    """
+
+    def __init__(self, rows: pa.Table, decimals: tuple[int, int] | None = None) -> None:
+        self.rows, self.is_scaled = rows, decimals is not None
+        self.values = _Columns(rows)
+        self._decimals_min = dict(zip(_NUMBERS, decimals or (0, 0), strict=True))
+
+    @cached_property
+    def ticker(self) -> str:
+        return str(self.rows["ticker"][0].as_py())
+
+    @cached_property
+    def scaled(self) -> dict[str, tuple[np.ndarray, np.ndarray]]:
+        """The units of price and amount, and their decimals. These differ only where 64 bits do not hold all."""
+        found = {}
+        for name, (units, decimals) in self._units.items():
+            if decimals is None:
+                each = [decimals_needed((number,)) for number in self.values[name]]
+                found[name] = np.array(list(map(to_scaled, self.values[name], each))), np.array(each, np.int32)
+            else:
+                found[name] = units, np.full(len(units), decimals, np.int32)
+        return found
+
+    def ticks(self, start: int, end: int) -> Iterator[Tick]:
+        """Yield the ticks of some rows."""
+        times = self.rows["time_ns"].slice(start, end - start).to_numpy().tolist()
+        prices, amounts = (self._numbers(name, start, end) for name in _NUMBERS)
+        for row, time_ns, price, amount in zip(range(start, end), times, prices, amounts, strict=True):
+            tick: Any = _StoredTick()
+            tick.time_ns = time_ns
+            tick.price = price
+            tick.amount = amount
+            tick._page = self
+            tick._row = row
+            yield tick
+
+    @cached_property
+    def _units(self) -> dict[str, tuple[Any, int | None]]:
+        least = self._decimals_min
+        return {name: as_scaled(self.rows[name].combine_chunks(), least[name]) or (None, None) for name in _NUMBERS}
+
+    @cached_property
+    def _decimals(self) -> dict[str, _Decimals]:
+        return {name: _Decimals(decimals or 0) for name, (_, decimals) in self._units.items()}
+
+    def _numbers(self, name: str, start: int, end: int) -> Iterable[Decimal | int]:
+        if self.is_scaled:
+            return list(self.scaled[name][0][start:end].tolist())
+        if (units := self._units[name][0]) is None:
+            return (Decimal(plain_text(number)) for number in self.values[name][start:end])
+        return map(self._decimals[name].__getitem__, units[start:end].tolist())
+
+
+class _Columns(dict[str, list[Any]]):
+    def __init__(self, rows: pa.Table) -> None:
+        self._rows = rows
+
+    def __missing__(self, name: str) -> list[Any]:
+        self[name] = self._rows[name].to_pylist()
+        return self[name]
+
+
+class _Decimals(dict[int, Decimal]):
+    """Prices and amounts repeat, and a lookup is much cheaper than a new Decimal."""
+
+    def __init__(self, decimals: int) -> None:
+        self._divisor = Decimal(10**decimals)
+
+    def __missing__(self, units: int) -> Decimal:
+        # An exact quotient has no more decimals than it needs.
+        self[units] = number = _DIVIDE(units, self._divisor)
+        return number
+
+
+def _column(name: str) -> Any:
+    return property(lambda tick: tick._page.values[name][tick._row])
+
+
+def _scaled(number: Decimal) -> tuple[int, int]:
+    decimals = decimals_needed((number,))
+    return int(number.scaleb(decimals, _EXACT)), decimals
+
+
+class _SidelessTick(Tick):
+    """A trade that was imported from a file without sides, after it was pickled."""
+
+    __slots__ = ()
+
+    @property
+    def taker_buy(self) -> Any:
+        return None
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.message, self.origin, self._is_scaled)
+
+
+class _StoredTick(Tick):
+    __slots__ = ("_page", "_row", "amount", "price", "time_ns")
+    __init__ = object.__init__
+    _page: TickPage
+    _row: int
+
+    origin = Origin.HISTORY
+    taker_buy, backfill = _column("taker_buy"), _column("backfill")
+    received_ns, sequence = _column("received_ns"), _column("sequence")
+
+    @property
+    def ticker(self) -> str:
+        return self._page.ticker
+
+    @property
+    def trade_id(self) -> str:
+        return str(self._page.values["trade_number"][self._row])
+
+    @property
+    def time(self) -> datetime:
+        return from_ns(self.time_ns)
+
+    @property
+    def price_decimals(self) -> int:
+        return self._units("price")[1]
+
+    @property
+    def amount_decimals(self) -> int:
+        return self._units("amount")[1]
+
+    @property
+    def message(self) -> market_pb2.Tick:
+        message = market_pb2.Tick(
+            trade_id=self.trade_id,
+            ticker=self.ticker,
+            timestamp=self.time_ns,
+            taker_buy=self.taker_buy,
+            backfill=self.backfill,
+            received_at=self.received_ns,
+            sequence=self.sequence,
+        )
+        message.price, message.price_decimals = self._units("price")
+        message.amount, message.amount_decimals = self._units("amount")
+        if (quote := self._page.values["quote_amount"][self._row]) is not None and _scaled(quote)[0] <= INT64_MAX:
+            message.quote_amount, message.quote_decimals = _scaled(quote)
+        return message
+
+    _message = message  # type: ignore[assignment]
+    _is_scaled = property(lambda tick: tick._page.is_scaled)  # type: ignore[assignment]
+
+    def _units(self, name: str) -> tuple[int, int]:
+        if self._page.is_scaled:
+            return getattr(self, name), int(self._page.scaled[name][1][self._row])
+        return _scaled(getattr(self, name))
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return _SidelessTick if self.taker_buy is None else Tick, (self.message, self.origin, self._is_scaled)

@@ -1,0 +1,175 @@
+"""Merges the topics of a replay by their time columns, a window at a time."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass, field
+from functools import cache
+from itertools import groupby
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.scaled import INT64_MAX
+from relay_client.history.tick_page import TickPage
+
+__all__ = ["Merge", "Page", "Part", "Window", "pages_of_items"]
+
+_WINDOW_ROWS, _FIRST_WINDOW_ROWS, _PAGE_ITEMS = 65_536, 4_096, 1_024
+
+
+@dataclass(frozen=True, slots=True)
+class Page:
+    """Items of one topic. The next page begins at ``end_ns`` or later.
+
+    Attributes:
+        items: makes the objects from one position up to another.
+        kind, rows, ticks: its columns, if it comes from the table of a kind.
+    """
+
+    times: np.ndarray
+    end_ns: int
+    items: Callable[[int, int], Iterator[Any]]
+    kind: Kind | None = None
+    rows: pa.Table | None = None
+    ticks: TickPage | None = None
+    is_events: bool = False
+
+
+class Part(NamedTuple):
+    """A stretch of a page."""
+
+    page: Page
+    start: int
+    end: int
+
+
+@dataclass(slots=True)
+class Window:
+    """Parts of several pages. In ``order``, their rows are numbered as if the parts were concatenated."""
+
+    parts: Sequence[Part] = ()
+    order: np.ndarray = field(default_factory=lambda: np.empty(0, np.int64))
+
+    @classmethod
+    def of(cls, parts: Sequence[Part]) -> Window:
+        """Order by time. Equal times keep the order of the parts."""
+        if not (parts := [part for part in parts if part.start < part.end]):
+            return cls()
+        times = np.concatenate([page.times[start:end] for page, start, end in parts])
+        return cls(parts, np.argsort(times, kind="stable"))
+
+    def __len__(self) -> int:
+        return len(self.order)
+
+    def turns(self) -> np.ndarray:
+        """Return, for each item in order, the index of its part."""
+        return np.repeat(np.arange(len(self.parts)), [end - start for _, start, end in self.parts])[self.order]
+
+    def iterators(self) -> list[Iterator[Any]]:
+        """Return, for each item in order, an iterator whose next value it is."""
+        of_parts = np.fromiter((page.items(start, end) for page, start, end in self.parts), object, len(self.parts))
+        return list(of_parts[self.turns()].tolist()) if self.parts else []
+
+    def count_within(self, span_ns: float) -> int:
+        """Return how many items are at most so much later than the first."""
+        if not self.parts:
+            return 0
+        last_ns = min(
+            INT64_MAX, min(int(page.times[start]) for page, start, _ in self.parts) + int(min(span_ns, 2**63))
+        )
+        return sum(int(page.times[start:end].searchsorted(last_ns, "right")) for page, start, end in self.parts)
+
+    def split(self, count: int) -> tuple[Window, Window]:
+        """Return the first items, and the rest."""
+        if not 0 < count < len(self):
+            return (self, Window()) if count else (Window(), self)
+        taken = list(
+            zip(self.parts, np.bincount(self.turns()[:count], minlength=len(self.parts)).tolist(), strict=True)
+        )
+        head = Window.of([part._replace(end=part.start + rows) for part, rows in taken])
+        return head, Window.of([part._replace(start=part.start + rows) for part, rows in taken])
+
+
+class _Track:
+    def __init__(self, read: Callable[[int], Page], *, is_slow: bool) -> None:
+        self._read, self._is_slow = read, is_slow
+        self._next: Future[Page] | None = None
+        self.page, self.at = Page(np.empty(0, np.int64), -1, lambda *_: iter(())), 0
+
+    def read_ahead(self) -> None:
+        if self._is_slow and self._next is None and self.page.end_ns < INT64_MAX:
+            self._next = _readers().submit(self._read, self.page.end_ns)
+
+    def fill(self) -> bool:
+        """Return whether items are left. After an error, the same page is read again."""
+        while self.at == len(self.page.times) and self.page.end_ns < INT64_MAX:
+            ahead, self._next = self._next, None
+            self.page, self.at = ahead.result() if ahead else self._read(self.page.end_ns), 0
+        return self.at < len(self.page.times)
+
+
+class Merge:
+    """Holds a page of each topic, and reads the next ones in the background.
+
+    Args:
+        readers: for each topic, a function from the end of a page (at first -1) to the next, and whether it does I/O.
+    """
+
+    def __init__(self, readers: Iterable[tuple[Callable[[int], Page], bool]]) -> None:
+        self._tracks = [_Track(read, is_slow=is_slow) for read, is_slow in readers]
+        self._rows = _FIRST_WINDOW_ROWS
+
+    def next(self) -> Window:
+        """Return the next window, which is empty at the end."""
+        for track in self._tracks:
+            track.read_ahead()
+        self._tracks = [track for track in self._tracks if track.fill()]
+        if not self._tracks:
+            return Window()
+        share, self._rows = max(256, self._rows // len(self._tracks)), _WINDOW_ROWS
+        last_ns = min(
+            int(one.page.times[one.at + share]) if one.at + share < len(one.page.times) else one.page.end_ns - 1
+            for one in self._tracks
+        )
+        parts = [Part(one.page, one.at, int(one.page.times.searchsorted(last_ns, "right"))) for one in self._tracks]
+        for track, part in zip(self._tracks, parts, strict=True):
+            track.at = part.end
+        return Window.of(parts)
+
+
+def pages_of_items(items: Iterable[Any], time_of: Callable[[Any], int], *, is_events: bool) -> Callable[[int], Page]:
+    """Return a reader of pages for ascending objects."""
+
+    def pages() -> Iterator[Page]:
+        times, held = list[int](), list[Any]()
+
+        def page(end_ns: int) -> Page:
+            return Page(np.array(times, np.int64), end_ns, lambda a, b, of=held: iter(of[a:b]), is_events=is_events)  # type: ignore[misc]
+
+        reached_ns = 0
+        for time_ns, alike in groupby(items, time_of):
+            if len(held) >= _PAGE_ITEMS and time_ns > reached_ns:
+                yield page(time_ns)
+                times, held = [], []
+            reached_ns = max(reached_ns, time_ns)
+            held += alike
+            times += [reached_ns] * (len(held) - len(times))
+        yield page(INT64_MAX)
+
+    made = pages()
+    return lambda _: next(made)
+
+
+@cache
+def _readers() -> ThreadPoolExecutor:
+    return ThreadPoolExecutor(min(4, pa.cpu_count()), "relay-replay")
+
+
+if hasattr(os, "register_at_fork"):
+    # Backtests are often spread over forked processes, which inherit no threads.
+    os.register_at_fork(after_in_child=_readers.cache_clear)

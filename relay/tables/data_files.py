@@ -1,0 +1,124 @@
+"""Writes Parquet data files: the encodings and row groups that archive, import and compaction share (decision 0077)."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Iterator
+from itertools import pairwise
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.parquet as pq
+from pyiceberg.io import FileIO
+from pyiceberg.io import pyarrow as iceberg
+from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
+from pyiceberg.partitioning import PartitionKey
+from pyiceberg.table.locations import load_location_provider
+from pyiceberg.table.metadata import TableMetadata
+from pyiceberg.typedef import Record
+from pyiceberg.types import LongType, StringType, TimestamptzType
+
+from relay.tables.schema import SERIES_TABLES, fitted
+
+__all__ = ["ORDERED_KEY", "write_file", "write_files"]
+
+ORDERED_KEY = b"market-relay.ordered"
+"""A footer key. It says that each ticker's rows ascend by number, and that their times never go back."""
+
+_GROUP_ROWS, _GROUP_BYTES = 32_768, 8 << 20
+"""A replay holds one row group of each ticker in memory."""
+_OWN_GROUP_ROWS = 2_048
+"""Tickers with fewer rows share row groups, each of which costs more than a kilobyte in the footer."""
+_NUMBERS = {storage.number for storage in SERIES_TABLES.values()}
+
+
+def write_files(metadata: TableMetadata, rows: pa.Table, io: FileIO, *, level: int | None = None) -> list[DataFile]:
+    """Write a file for each partition. The rows keep their order."""
+    spec, schema = metadata.spec(), metadata.schema()
+    if not len(rows) or spec.is_unpartitioned():
+        return [write_file(metadata, rows, io, None, level=level)] if len(rows) else []
+    keys = rows.select(list({schema.find_column_name(field.source_id) for field in spec.fields}))
+    parts = list(iceberg._determine_partitions(spec, schema, keys.append_column("row", pa.arange(0, len(rows)))))
+    return [
+        write_file(
+            metadata,
+            rows.take(part.arrow_table_partition["row"]) if len(parts) > 1 else rows,
+            io,
+            part.partition_key,
+            level=level,
+        )
+        for part in parts
+    ]
+
+
+def write_file(
+    metadata: TableMetadata, rows: pa.Table, io: FileIO, partition: PartitionKey | None, *, level: int | None = None
+) -> DataFile:
+    """Write the rows of one partition, at a compression level that is by default the table's."""
+    schema, properties = metadata.schema(), metadata.properties
+    locations = load_location_provider(metadata.location, properties)
+    output = io.new_output(locations.new_data_location(f"{uuid.uuid4()}.parquet", partition))
+    fields, paths = iceberg.schema_to_pyarrow(schema), iceberg.parquet_path_to_id_mapping(schema)
+    rows = fitted(rows, pa.schema(f.with_type(pa.string()) if f.type == pa.large_string() else f for f in fields))
+    types = {path: schema.find_type(field_id) for path, field_id in paths.items()}
+    options, footers = iceberg._get_parquet_writer_kwargs(properties), list[pq.FileMetaData]()
+    if options["compression"] == "zstd" and options["compression_level"] is None:
+        options["compression_level"] = level
+    deltas = [path for path, kind in types.items() if isinstance(kind, LongType | TimestamptzType)]
+    cuts, is_ordered = _layout(rows)
+    with (
+        output.create() as stream,
+        pq.ParquetWriter(
+            stream,
+            rows.schema,
+            use_dictionary=[path for path, kind in types.items() if isinstance(kind, StringType)],
+            column_encoding=dict.fromkeys(deltas, "DELTA_BINARY_PACKED"),
+            store_schema=False,
+            max_rows_per_page=2 * _GROUP_ROWS,
+            metadata_collector=footers,
+            **options,
+        ) as writer,
+    ):
+        for start, end in pairwise(cuts):
+            writer.write_table(rows.slice(start, end - start))
+        if is_ordered:
+            writer.add_key_value_metadata({ORDERED_KEY: b"1"})
+    plan = iceberg.compute_statistics_plan(schema, properties)
+    return DataFile.from_args(
+        content=DataFileContent.DATA,
+        file_path=output.location,
+        file_format=FileFormat.PARQUET,
+        partition=partition.partition if partition else Record(),
+        file_size_in_bytes=len(output),
+        spec_id=metadata.default_spec_id,
+        **iceberg.data_file_statistics_from_parquet_metadata(footers[0], plan, paths).to_serialized_dict(),
+    )
+
+
+def _layout(rows: pa.Table) -> tuple[list[int], bool]:
+    """Return the bounds of the row groups, and whether :data:`ORDERED_KEY` holds."""
+    number = next((name for name in rows.column_names if name in _NUMBERS), None)
+    if number is None or "time_ns" not in rows.column_names:
+        return [0, len(rows)], False
+    tickers, times, numbers = rows["ticker"], rows["time_ns"].to_numpy(), rows[number].to_numpy()
+    changes = pc.not_equal(tickers[1:], tickers[:-1]).to_numpy()
+    starts = [0, *(np.flatnonzero(changes) + 1).tolist()]
+    is_grouped = len(starts) == 1 or len(pc.unique(tickers.take(starts))) == len(starts)
+    ascends = (times[1:] >= times[:-1]) & (numbers[1:] > numbers[:-1])
+    step = max(1, min(_GROUP_ROWS, _GROUP_BYTES * len(rows) // rows.nbytes))
+    return sorted({*_cuts([*starts, len(rows)], times, step)}), is_grouped and bool((changes | ascends).all())
+
+
+def _cuts(starts: list[int], times: np.ndarray, step: int) -> Iterator[int]:
+    cut = 0
+    for start, end in pairwise(starts):
+        if end - start >= _OWN_GROUP_ROWS or start - cut >= min(step, _OWN_GROUP_ROWS):
+            cut = start
+        yield cut
+        while end - cut > step + step // 4:
+            cut = max(cut + step, start)
+            # Pages end between timestamps, so a timestamp in two row groups would have one of them read twice.
+            cut += int(np.argmax(times[cut : cut + step // 4 + 1] != times[cut - 1]))
+            yield cut
+    yield starts[-1]

@@ -1,0 +1,103 @@
+"""The data files of a series by time and ticker. PyIceberg's planner evaluates expressions for each file instead."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import NamedTuple
+
+from cachetools import LRUCache, cached
+from pyiceberg.manifest import ManifestContent, ManifestFile
+from pyiceberg.table import Table
+from pyiceberg.transforms import BucketTransform, DayTransform
+from pyiceberg.types import StringType
+
+from relay.protocol.ranges import Range
+from relay.protocol.scaled import INT64_MAX, INT64_MIN
+from relay.tables.scan_cache import checked_entries, manifests_of
+
+__all__ = ["IndexedFile", "indexed_files"]
+
+_FILES_MAX = 100_000
+_DAY_NS = 86_400 * 10**9
+
+
+class IndexedFile(NamedTuple):
+    """What a manifest says about a data file. Bounds are inclusive, and those of the ticker may be truncated."""
+
+    first_ns: int
+    last_ns: int
+    path: str
+    rows: int
+    size_bytes: int
+    ticker_min: bytes
+    ticker_max: bytes
+    buckets: int
+    bucket: int
+
+
+def indexed_files(table: Table, ticker: str | None, within: Range) -> list[IndexedFile]:
+    """Return the files that may hold rows of a range, and of a ticker or any, ascending by their first time."""
+    snapshot, name = table.current_snapshot(), (ticker or "").encode()
+    return sorted(
+        file
+        for manifest in (manifests_of(snapshot, table.io) if snapshot and within else ())
+        if manifest.content == ManifestContent.DATA and _touches(table, manifest, within)
+        for file in _files(table, manifest)
+        if file.last_ns >= within.start_ns and file.first_ns < within.end_ns
+        if not ticker or (file.ticker_min <= name <= file.ticker_max and _bucket(ticker, file.buckets) == file.bucket)
+    )
+
+
+@lru_cache(4_096)
+def _bucket(ticker: str, buckets: int) -> int:
+    return BucketTransform(buckets).transform(StringType())(ticker) or 0
+
+
+def _partitions(table: Table, manifest: ManifestFile, column: str, kind: type) -> Iterator[int]:
+    source_id = table.schema().find_field(column).field_id
+    for place, field in enumerate(table.specs()[manifest.partition_spec_id].fields):
+        if field.source_id == source_id and isinstance(field.transform, kind):
+            yield place
+
+
+def _touches(table: Table, manifest: ManifestFile, within: Range) -> bool:
+    for place in _partitions(table, manifest, "time", DayTransform) if manifest.partitions else ():
+        days = (manifest.partitions or [])[place]
+        first, last = _integer(days.lower_bound, INT64_MIN), _integer(days.upper_bound, INT64_MAX)
+        return first * _DAY_NS < within.end_ns and (last + 1) * _DAY_NS > within.start_ns
+    return True
+
+
+@cached(
+    LRUCache(_FILES_MAX, lambda files: len(files) + 1),
+    key=lambda _, manifest: manifest.manifest_path,
+    lock=threading.Lock(),
+)
+def _files(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
+    time_id, ticker_id = (table.schema().find_field(name).field_id for name in ("time_ns", "ticker"))
+    place, fields = next(_partitions(table, manifest, "ticker", BucketTransform), None), table.specs()
+    transform = None if place is None else fields[manifest.partition_spec_id].fields[place].transform
+    found = []
+    for entry in checked_entries(manifest, table.io):
+        file = entry.data_file
+        lower, upper = file.lower_bounds or {}, file.upper_bounds or {}
+        found.append(
+            IndexedFile(
+                _integer(lower.get(time_id), INT64_MIN),
+                _integer(upper.get(time_id), INT64_MAX),
+                file.file_path,
+                file.record_count,
+                file.file_size_in_bytes,
+                lower.get(ticker_id, b""),
+                upper.get(ticker_id, b"\xff"),
+                transform.num_buckets if isinstance(transform, BucketTransform) else 1,
+                0 if place is None else file.partition[place],
+            )
+        )
+    return found
+
+
+def _integer(bound: bytes | None, default: int) -> int:
+    return default if bound is None else int.from_bytes(bound, "little", signed=True)

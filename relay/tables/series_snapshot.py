@@ -1,0 +1,195 @@
+"""Reads one version of a series row group by row group: whole, in pages, or only its evidence (decision 0077)."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cached_property
+from itertools import islice
+from typing import TypeVar
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyiceberg.expressions import AlwaysTrue
+from pyiceberg.io.pyarrow import ArrowScan
+from pyiceberg.manifest import ManifestContent
+from pyiceberg.table import FileScanTask, Table
+from pyiceberg.utils.concurrent import ExecutorFactory
+
+from relay.protocol.evidence import REACH_NS, Run, joined, runs_of, unnumbered_in
+from relay.protocol.kinds.storage import Storage
+from relay.protocol.ranges import Range
+from relay.tables.catalog import storage_errors
+from relay.tables.row_groups import RowGroup, row_groups
+from relay.tables.scan_cache import manifests_of
+from relay.tables.schema import fitted
+from relay.tables.series_index import IndexedFile, indexed_files
+
+__all__ = ["SeriesSnapshot"]
+
+T = TypeVar("T")
+_NEIGHBORS = 16
+"""More than one, because trade times can be slightly out of the order of their ids."""
+_GROUPS_AT_ONCE = 32
+
+
+class SeriesSnapshot:
+    """Needs no catalog, and may be used by several threads. A read fails once maintenance has removed its files."""
+
+    def __init__(self, table: Table | None, storage: Storage) -> None:
+        self._table, self._storage = table, storage
+        self._what = f"reading market.{storage.table}"
+        self._ids = tuple((field.name, field.field_id) for field in table.schema().fields) if table else ()
+
+    def read(self, ticker: str, within: Range, columns: pa.Schema | None = None) -> pa.Table:
+        """Return a ticker's rows by time and number. ``columns`` must include these two."""
+        with storage_errors(self._what):
+            return self._sorted(list(self.groups(ticker, within)), ticker, within, columns or self._storage.columns)
+
+    def page(self, ticker: str, within: Range, rows: int, columns: pa.Schema | None = None) -> tuple[pa.Table, int]:
+        """Return about so many of the first rows, and the time up to which they reach. No row group is split."""
+        taken, count, end_ns = list[RowGroup](), 0, within.end_ns
+        with storage_errors(self._what):
+            for group in self.groups(ticker, within):
+                if count and count + group.rows > rows and group.first_ns > within.start_ns:
+                    end_ns = group.first_ns
+                    break
+                taken.append(group)
+                # A group that spans many pages must not keep them all small.
+                count += group.rows if group.first_ns >= within.start_ns else 0
+            return self._sorted(taken, ticker, Range(within.start_ns, end_ns), columns or self._storage.columns), end_ns
+
+    def runs(self, ticker: str, within: Range) -> tuple[list[Run], int]:
+        """Return the runs in a range, and how many rows have no id. Rows are read only where statistics do not tell."""
+
+        def measure(group: RowGroup) -> tuple[list[Run], int]:
+            rows = self.rows_of(group, ticker, within, self._storage.number_columns)
+            return runs_of(rows, self._storage.number), unnumbered_in(rows, self._storage.number)
+
+        runs, unnumbered = list[Run](), 0
+        with storage_errors(self._what):
+            groups = self.groups(ticker, within)
+            while some := list(islice(groups, _GROUPS_AT_ONCE)):
+                runs += [group.run for group in some if group.run and _is_inside(group, within)]
+                for found, count in _each(measure, [one for one in some if not (one.run and _is_inside(one, within))]):
+                    runs += found
+                    unnumbered += count
+        return joined(runs), unnumbered
+
+    def neighbors(self, ticker: str, within: Range) -> pa.Table:
+        """Return number and time of the last rows before a range and of the first after it."""
+        before = Range(max(0, within.start_ns - REACH_NS), within.start_ns)
+        after = Range(within.end_ns, min(2**63 - 1, within.end_ns + REACH_NS))
+        with storage_errors(self._what):
+            return pa.concat_tables([self._nearest(ticker, before, -1), self._nearest(ticker, after, 1)])
+
+    def groups(self, ticker: str | None, within: Range, sign: int = 1) -> Iterator[RowGroup]:
+        """Yield the row groups that may hold rows, by first time, or for ``sign`` -1 back from the last.
+
+        A file is opened when its turn comes.
+        """
+        if self._table is None:
+            return
+        waiting: list[tuple[int, str, int, RowGroup]] = []
+        for file in sorted(indexed_files(self._table, ticker, within), key=lambda file: _distance(file, sign)):
+            while waiting and waiting[0][0] <= _distance(file, sign):
+                yield heapq.heappop(waiting)[-1]
+            for group in self._groups_of(self._table, file):
+                has_ticker = not ticker or not group.tickers or group.tickers[0] <= ticker <= group.tickers[1]
+                if has_ticker and group.last_ns >= within.start_ns and group.first_ns < within.end_ns:
+                    heapq.heappush(waiting, (_distance(group, sign), group.path, group.index, group))
+        while waiting:
+            yield heapq.heappop(waiting)[-1]
+
+    def rows_of(self, group: RowGroup, ticker: str | None, within: Range, columns: pa.Schema) -> pa.Table:
+        """Return a group's rows in a range, of a ticker or of all, in the order of the file."""
+        is_mixed = bool(ticker) and group.ticker is None
+        read = columns.append(self._storage.columns.field("ticker")) if is_mixed else columns
+        rows = self._whole(group, columns if "ticker" in columns.names else read)
+        if is_mixed:
+            rows = rows.filter(pc.equal(rows["ticker"], ticker)).select(columns.names)
+        if _is_inside(group, within):
+            return rows
+        times = rows["time_ns"].to_numpy()
+        if group.is_ordered and ticker:
+            start, end = times.searchsorted([within.start_ns, min(within.end_ns, 2**63 - 1)]).tolist()
+            return rows.slice(start, end - start)
+        return rows.filter((times >= within.start_ns) & (times < within.end_ns))
+
+    def _whole(self, group: RowGroup, columns: pa.Schema) -> pa.Table:
+        if (table := self._table) is None:
+            return columns.empty_table()
+        if group.footer is not None:
+            return group.read(table.io, columns)
+        present = table.schema().select(*(name for name, _ in self._ids if name in columns.names))
+        scan = ArrowScan(table.metadata, table.io, present, AlwaysTrue())
+        return fitted(scan.to_table([self._tasks[group.path]]), columns)
+
+    def _groups_of(self, table: Table, file: IndexedFile) -> list[RowGroup]:
+        """Delete files, other formats and renamed columns, which other engines can leave, go through PyIceberg."""
+        is_plain = file.path.endswith(".parquet") and not (self._has_deletes and self._tasks[file.path].delete_files)
+        groups = row_groups(table.io, file.path, self._storage.number, self._ids) if is_plain else []
+        return groups or [RowGroup(file.path, file.rows, file.size_bytes, file.first_ns, file.last_ns)]
+
+    @cached_property
+    def _has_deletes(self) -> bool:
+        if self._table is None or (snapshot := self._table.current_snapshot()) is None:
+            return False
+        return any(one.content != ManifestContent.DATA for one in manifests_of(snapshot, self._table.io))
+
+    @cached_property
+    def _tasks(self) -> dict[str, FileScanTask]:
+        return {task.file.file_path: task for task in self._table.scan().plan_files()} if self._table else {}
+
+    def _sorted(self, groups: Sequence[RowGroup], ticker: str, within: Range, columns: pa.Schema) -> pa.Table:
+        """Only row groups that overlap are sorted together."""
+        key = ("time_ns", self._storage.number)
+        order = [(name, "ascending") for name in key]
+
+        def read(group: RowGroup) -> pa.Table:
+            rows = self.rows_of(group, ticker, within, columns)
+            return rows if group.is_ordered or _ascends(rows, key) else rows.sort_by(order)
+
+        def key_at(rows: pa.Table, index: int) -> tuple[int, ...]:
+            return tuple(rows[name][index].as_py() for name in key)
+
+        if len(parts := list(filter(len, _each(read, groups)))) <= 1:
+            return parts[0] if parts else columns.empty_table()
+        clusters: list[list[pa.Table]] = []
+        reach: tuple[int, ...] = ()
+        for part in sorted(parts, key=lambda part: key_at(part, 0)):
+            if key_at(part, 0) > reach:
+                clusters.append([])
+            clusters[-1].append(part)
+            reach = max(reach, key_at(part, -1))
+        return pa.concat_tables(one[0] if len(one) == 1 else pa.concat_tables(one).sort_by(order) for one in clusters)
+
+    def _nearest(self, ticker: str, window: Range, sign: int) -> pa.Table:
+        columns = self._storage.number_columns
+        order = [(name, "ascending" if sign > 0 else "descending") for name in reversed(columns.names)]
+        best = columns.empty_table()
+        for group in self.groups(ticker, window, sign):
+            if len(best) and _distance(group, sign) > sign * best["time_ns"][0].as_py():
+                break
+            rows = self.rows_of(group, ticker, window, columns)
+            if group.is_ordered:
+                rows = rows[:_NEIGHBORS] if sign > 0 else rows[-_NEIGHBORS:]
+            best = pa.concat_tables([best, rows]).sort_by(order).slice(0, _NEIGHBORS)
+        return best
+
+
+def _each(function: Callable[[RowGroup], T], groups: Sequence[RowGroup]) -> Iterable[T]:
+    return ExecutorFactory.get_or_create().map(function, groups) if len(groups) > 1 else map(function, groups)
+
+
+def _distance(bounds: IndexedFile | RowGroup, sign: int) -> int:
+    return bounds.first_ns if sign > 0 else -bounds.last_ns
+
+
+def _is_inside(group: RowGroup, within: Range) -> bool:
+    return within.start_ns <= group.first_ns and group.last_ns < within.end_ns
+
+
+def _ascends(rows: pa.Table, key: Sequence[str]) -> bool:
+    times, numbers = (rows[name].to_numpy() for name in key)
+    return bool(((times[1:] >= times[:-1]) & (numbers[1:] > numbers[:-1])).all())
