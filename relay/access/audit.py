@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import json
 import os
@@ -15,6 +14,7 @@ from typing import Any
 
 import structlog
 
+from relay.access.locks import lock_file
 from relay.access.redaction import redact
 from relay.errors import StorageError
 
@@ -93,7 +93,7 @@ class AuditLog:
             self._folder.mkdir(mode=0o700, exist_ok=True)
             lock = os.open(self._folder, os.O_RDONLY)
             try:
-                fcntl.flock(lock, fcntl.LOCK_EX)
+                lock_file(lock)
                 self._append_locked(entries)
             finally:
                 os.close(lock)

@@ -18,7 +18,8 @@ def read_private(path: Path) -> str:
             mode, text = os.fstat(file.fileno()).st_mode, file.read(65_536)
     except OSError as error:
         raise SettingsError(f"cannot read the key file {path}: {error.strerror}") from error
-    if mode & 0o077:
+    # Windows guards files by access lists, and reports every file as readable by all.
+    if mode & 0o077 and os.name != "nt":
         raise SettingsError(f"other users can access {path} (mode {mode & 0o777:o}); run: chmod 600 {path}")
     return text
 

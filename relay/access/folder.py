@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import threading
 import time
@@ -17,6 +16,7 @@ from pydantic import ValidationError
 
 from relay.access.audit import AuditLog
 from relay.access.files import write_private
+from relay.access.locks import lock_file
 from relay.access.table import AccessTable
 from relay.errors import SettingsError
 
@@ -85,7 +85,7 @@ class KeysFolder:
         self._read()
         lock = os.open(self.path, os.O_RDONLY)
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+            lock_file(lock)
             table, now_ns = self._parse(self._read()), time.time_ns()
             values = table.model_dump() | {"version": table.version + 1}
             for name, user in table.users.items():

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import resource
-
 __all__ = ["OWN_DESCRIPTORS", "allow_descriptors"]
 
 OWN_DESCRIPTORS = 256
@@ -19,6 +17,9 @@ def allow_descriptors(wanted: int) -> int:
     Returns:
         The limit in force, at most ``wanted`` where there is none.
     """
+    # Windows has no such module, and clients there import this package.
+    import resource
+
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return wanted

@@ -56,6 +56,8 @@ def checked(message: Message) -> EventRequest:
     match message:
         case UserEvent():
             _check_name("event_id", message.event_id)
+            if message.custom_type:
+                _check_name("event type", message.custom_type)
             _check_number("payload size in bytes", len(message.payload), 0, PAYLOAD_BYTES_MAX)
             _check_number("timestamp in milliseconds", message.timestamp, 0, 2**63 // 10**6)
         case InboxQuery():

@@ -20,9 +20,10 @@ from relay.recordings.sides import without_signs
 from relay.recordings.source import BadCellError
 from relay.recordings.times import TimeParser
 
-__all__ = ["FAULT", "PARTIAL_BARS", "Batch", "Converter", "is_text"]
+__all__ = ["FAULT", "PARTIAL_BARS", "PARTIAL_TRADES", "Batch", "Converter", "is_text"]
 
 PARTIAL_BARS = "bars with an empty price or volume"
+PARTIAL_TRADES = "trades with an empty price or amount"
 FAULT = "fault"
 """The role of the column that says why a row has no cells."""
 _Columns = dict[str, pa.Array]
@@ -91,6 +92,8 @@ class Converter:
         needed = [*REQUIRED[self.kind][1:], *(roles & {"volume"})]
         if self.kind == "bars":
             batch.skip(_is_partial_bar(batch.columns, needed), PARTIAL_BARS)
+        else:
+            batch.skip(pc.xor(batch.columns["price"].is_null(), batch.columns["amount"].is_null()), PARTIAL_TRADES)
         batch.skip(any_of(batch.columns[name].is_null() for name in needed), "rows without values")
         for role in sorted(batch.columns.keys() & {"time", "id"}):
             self._step(batch, role, partial(_refuse_nulls, role))

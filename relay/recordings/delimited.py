@@ -106,7 +106,9 @@ def _find_start(rows: Sequence[Sequence[str]]) -> tuple[int | None, int]:
 def _header(names: Sequence[str], width: int) -> tuple[str, ...]:
     """Trailing separators may make the header wider or narrower than the rows."""
     if any(names[width:]) or width > len(names) + 1:
-        raise SettingsError(f"expected {len(names)} columns as in the header, but row 1 has {width}")
+        raise SettingsError(
+            f"expected {len(names)} columns as in the header, but row 1 has {width}; no cell may hold a line break"
+        )
     return (*names, "\0")[:width]
 
 

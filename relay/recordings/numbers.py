@@ -22,11 +22,16 @@ _SAFE = r"^[-+]?(\d{0,18}(\.\d{0,18})?|\d(\.\d{0,8})?[eE][-+]?0?\d)$"
 _AMBIGUOUS = re.compile(r"[1-9]\d{0,2}[.,]\d{3}")
 _STEP, _WIDE = Decimal("1e-18"), Context(prec=60)
 _DOUBLE_DIGITS = 15
+_FULL_WIDTH = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}
+"""East Asian keyboards type these for ASCII's digits and letters."""
 
 
 def cleaned(cells: pa.Array) -> pa.Array:
     """Return cells as trimmed text, with null for the usual spellings of a missing value."""
-    text = pc.utf8_trim(cells.cast(pa.string()), ' \t"\u00a0\ufeff')
+    text = cells.cast(pa.string())
+    if b"\xef\xbc" in (data := bytes(text.buffers()[2] or b"")) or b"\xef\xbd" in data:
+        text = pa.array([cell and cell.translate(_FULL_WIDTH) for cell in text.to_pylist()], pa.string())
+    text = pc.utf8_trim(text, ' \t"\u00a0\ufeff')
     return pc.if_else(pc.is_in(pc.ascii_lower(text), _MISSING), None, text)
 
 

@@ -26,7 +26,7 @@ from relay.recordings.bad_rows import BAD_ROWS, BadRows, BadRowsError
 from relay.recordings.clock_changes import Turns, find_turns
 from relay.recordings.columns import ColumnPlan, candidate_plans
 from relay.recordings.containers import open_raw_table
-from relay.recordings.conversion import FAULT, PARTIAL_BARS, Batch, Converter, is_text
+from relay.recordings.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
 from relay.recordings.layouts import REQUIRED, SIDES
 from relay.recordings.numbers import cleaned, decimal_mark
 from relay.recordings.options import ReadOptions
@@ -45,7 +45,7 @@ from relay.recordings.sides import POSITIVE, side_words
 from relay.recordings.times import TimeParser, check_zone, find_clock_digits, find_date_order
 from relay.recordings.units import VolumeUnit, is_all_zero
 
-__all__ = ["DUPLICATES", "PARTIAL_BARS", "RecordedFile"]
+__all__ = ["DUPLICATES", "PARTIAL_BARS", "PARTIAL_TRADES", "RecordedFile"]
 
 DUPLICATES = "duplicate rows"
 _SAMPLE_ROWS = 500
@@ -260,7 +260,8 @@ class RecordedFile:
         if is_bars and "volume" not in first:
             self._note("the bars have no volume in the base asset, so it is stored as null")
         for role in sorted(first.keys() & {"volume", "quote_volume", "trades", "amount", "quote_amount"}):
-            if self._options.volume_unit or not is_all_zero([first[role]]):
+            is_unused = role != "volume" and first[role].null_count == len(first[role])
+            if self._options.volume_unit or is_unused or (len(first[role]) and not is_all_zero([first[role]])):
                 continue
             if is_bars and all(batch.columns["high"].equals(batch.columns["low"]) for batch in self._batches()):
                 return
@@ -269,7 +270,7 @@ class RecordedFile:
                     raise SettingsError(
                         "expected amounts, found only zeros; --volume-unit base stores them as they are"
                     )
-                self._note(f"column {self.columns[role]!r} has only zeros, so {role} is stored as null")
+                self._note(f"column {self.columns[role]!r} has only zeros or no values, so {role} is stored as null")
                 del self.plan.positions[role]
 
     def _period_of_ends(self, head: list[pa.Array]) -> int:

@@ -15,7 +15,7 @@ from relay.errors import SettingsError
 from relay.protocol.tickers import Ticker
 from relay.recordings.columns import ColumnPlan
 from relay.recordings.layouts import normal_name
-from relay.recordings.numbers import NUMBER
+from relay.recordings.numbers import NUMBER, cleaned
 
 __all__ = ["VolumeUnit", "is_all_zero"]
 
@@ -136,14 +136,13 @@ class VolumeUnit:
 
 
 def is_all_zero(columns: Iterable[pa.Array]) -> bool:
-    """Return whether there are cells, and none has another digit than 0."""
-    has_cells = False
+    """Return whether there are rows, and all their cells are zero or empty."""
+    has_rows = False
     for cells in columns:
-        text = cells.cast(pa.string()).drop_null()
-        if pc.any(pc.match_substring_regex(text, "^[^eE]*[1-9]")).as_py():
+        if not pc.all(pc.match_substring_regex(cleaned(cells), r"^[-+]?[0.,]+([eE].*)?$"), min_count=0).as_py():
             return False
-        has_cells = has_cells or bool(len(text))
-    return has_cells
+        has_rows = has_rows or bool(len(cells))
+    return has_rows
 
 
 def _parsed(text: str, ticker: Ticker) -> tuple[Decimal, bool]:

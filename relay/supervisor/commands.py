@@ -10,6 +10,7 @@ import subprocess
 import time
 from contextlib import suppress
 from dataclasses import asdict
+from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -142,10 +143,16 @@ def down(*, config: Path | None, **overrides: Any) -> None:
 def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
     """Show each part's health, memory and restarts, each job's rate and lag, and how long the disk will last.
 
+    If no platform runs here and no data folder is named, it describes the relay that the client is set to use.
+
     Exit codes: 0 all ready, 1 something is not ready, a live feed has failed, or the platform is not running.
     """
     settings = load_settings(UpSettings, overrides=overrides, config_file=config)
     state = read_state(settings.data_folder)
+    if state is None and settings.data_folder == Path(".data") and overrides.get("data_folder") is None:
+        for point in entry_points(group="relay.status"):
+            if (code := point.load()(config, as_json=as_json)) is not None:
+                raise SystemExit(code)
     parts = [describe_part(part, status_token(settings)) for part in (state or {}).get("parts", [])]
     disk = None if state is None else disk_state(settings.data_folder, time.time())
     sizes = {} if state is None else folder_sizes(settings.data_folder)

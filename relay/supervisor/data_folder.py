@@ -9,7 +9,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import time
@@ -20,6 +19,7 @@ from typing import IO, Any
 
 import psutil
 
+from relay.access.locks import lock_file
 from relay.errors import SettingsError
 
 __all__ = ["DataFolder", "check_data_folder", "read_state", "tick_records_of"]
@@ -119,7 +119,7 @@ def read_state(data_folder: Path) -> dict[str, Any] | None:
     try:
         with (folder / _LOCK_FILE).open() as handle:
             try:
-                fcntl.flock(handle, fcntl.LOCK_SH | fcntl.LOCK_NB)
+                lock_file(handle, is_shared=True, waits=False)
             except BlockingIOError:
                 pid = _living_holder(handle.read())
             else:
@@ -142,7 +142,7 @@ def _lock(folder: Path) -> IO[str]:
     until_s = time.monotonic() + _LOCK_S
     while True:
         try:
-            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock_file(handle, waits=False)
         except BlockingIOError:
             handle.seek(0)
             pid = _living_holder(handle.read())

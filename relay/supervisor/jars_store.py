@@ -6,7 +6,6 @@ what it has, and resumes after an interruption.
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import importlib.util
 import os
@@ -16,6 +15,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from relay.access.locks import lock_file
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.supervisor.java import Java, cache_folder
@@ -116,5 +116,5 @@ def _locked(path: Path) -> Iterator[None]:
     """Let one process fetch at a time; the lock ends with its holder."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("w") as handle:
-        fcntl.flock(handle, fcntl.LOCK_EX)
+        lock_file(handle)
         yield

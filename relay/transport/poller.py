@@ -19,7 +19,8 @@ class Poller:
     """A set of sources. One thread."""
 
     def __init__(self, sources: Sequence[Socket | int] = ()) -> None:
-        self._poller, self._descriptors = zmq.Poller(), select.poll()
+        # Windows has no poll(), so there every wait goes through ZeroMQ's.
+        self._poller, self._descriptors = zmq.Poller(), select.poll() if hasattr(select, "poll") else None
         self._sources: dict[int, Socket | int] = {}
         for source in sources:
             self.add(source)
@@ -27,6 +28,8 @@ class Poller:
     def add(self, source: Socket | int) -> None:
         """Watch a socket or a file descriptor for input."""
         self._poller.register(source, zmq.POLLIN)
+        if self._descriptors is None:
+            return
         descriptor = source if isinstance(source, int) else source.fileno()
         self._descriptors.register(descriptor, select.POLLIN)
         self._sources[descriptor] = source
@@ -34,6 +37,8 @@ class Poller:
     def remove(self, source: Socket | int) -> None:
         """Stop watching."""
         self._poller.unregister(source)
+        if self._descriptors is None:
+            return
         for descriptor in [key for key, known in self._sources.items() if known == source]:
             self._descriptors.unregister(descriptor)
             del self._sources[descriptor]
@@ -45,7 +50,7 @@ class Poller:
             used: all sockets that the last wait returned or that were used since. The others show new input on their
                 descriptors, which saves two system calls each; the result may then be empty before the timeout.
         """
-        if used is None:
+        if used is None or self._descriptors is None:
             return {source for source, _ in self._poller.poll(timeout_ms)}
         ready: set[Socket | int] = {socket for socket in used if _has_input(socket)}
         for descriptor, _ in self._descriptors.poll(0 if ready else timeout_ms):

@@ -26,7 +26,7 @@ from relay.protocol.settling import default_settling
 from relay.protocol.tickers import Ticker
 from relay.recordings.bad_rows import LISTED_MAX, BadRowsError
 from relay.recordings.options import ReadOptions
-from relay.recordings.reader import PARTIAL_BARS, RecordedFile
+from relay.recordings.reader import PARTIAL_BARS, PARTIAL_TRADES, RecordedFile
 from relay.tables import TableSettings
 from relay.tables.bulk import BulkWriter
 from relay.tables.files import file_system
@@ -161,9 +161,10 @@ def _stage(path: Path, request: ImportRequest, staging: Staging) -> FileReport:
 
     with progress_bar(f"reading {_name(path)}") as show:
         staging.add(watched(show))
-    if request.complete and file.skipped[PARTIAL_BARS]:
+    partial = PARTIAL_BARS if file.plan.kind == "bars" else PARTIAL_TRADES
+    if request.complete and file.skipped[partial] and "id" not in file.columns:
         raise SettingsError(
-            f"{path} has {file.skipped[PARTIAL_BARS]} {PARTIAL_BARS}, which --complete would record as periods without "
+            f"{path} has {file.skipped[partial]} {partial}, which --complete would record as periods without "
             "trades; fill them in, or leave out --complete"
         )
     bad, is_bars = file.bad_rows, file.plan.kind == "bars"

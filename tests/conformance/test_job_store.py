@@ -336,7 +336,9 @@ def test_a_replica_applies_a_long_batch_whole_or_not_at_all(tmp_path: Path) -> N
 
 def test_the_inbox_keeps_one_row_for_each_user_and_id(store: JobStore) -> None:
     def times(**fields) -> list[int]:
-        return [entry.stored_at for entry in store.inbox.page(InboxQuery(user_id="a", limit=2, **fields))]
+        return [entry.stored_at for entry in store.inbox.page(InboxQuery(user_id="a", **{"limit": 2} | fields))]
+
+    assert times(limit=None) == times(limit=100) != times(limit=0) == []
 
     store.commit([AddEvent(n, *key, b"") for n, key in enumerate(["ax", "ax", "bx", "ay", "az"], 1)])
     with pytest.raises(StorageError):

@@ -309,6 +309,7 @@ class GatewayEngine:
             relay_epoch=facts.relay_epoch,
             protocol_versions=[VERSION],
             manager_available=self.manager_available(now_ns),
+            request_bytes_max=self._limits.message_bytes_max,
             events_port=facts.events_port,
             readers=facts.readers,
             is_simulated=facts.is_simulated,

@@ -7,6 +7,7 @@ from contextlib import closing
 from decimal import Decimal
 from pathlib import Path
 
+import numpy as np
 import pytest
 import zmq
 from click.testing import CliRunner
@@ -164,3 +165,20 @@ def test_every_mutated_request_is_answered(world):
             assert isinstance(
                 decode(dealer.recv_multipart(), Channel.USER_EVENT).message, wire.EventAck | wire.InboxPage
             )
+
+
+def test_an_event_takes_a_type_of_its_own_and_numpy_numbers(world):
+    numbers = {"count": np.int64(3), "weights": np.array([0.1, np.nan], np.float32), np.int8(1): np.bool_(True)}
+    with world.producer("quant") as events:
+        events.send("rebalanced", numbers)
+        events.flush()
+        events.send("ORDER_FILLED", np.int32(7))
+        for wrong in ("", "two words"):
+            with pytest.raises(SettingsError, match="event type"):
+                events.send(wrong)
+    with world.client() as client:
+        found = [(event.type, event.payload) for event in client.events(user="quant", follow=False)]
+    assert found == [
+        ("rebalanced", {"count": 3, "weights": [Decimal("0.1"), None], "1": True}),
+        (EventType.ORDER_FILLED, 7),
+    ]

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from relay.errors import PeerError
 from relay.protocol.v1 import market_pb2, request_pb2
 from tests.support.client_world import BTC, GatewayWorld, minutes
 from tests.support.commands import run_command
@@ -178,3 +179,44 @@ def test_the_lines_of_the_readme_run(world, tmp_path):
     done = run(world, str(path))
     assert done.returncode == 0, done.stderr
     assert done.stdout.startswith("OK")
+
+
+def test_status_without_a_platform_describes_the_clients_relay(world, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    done = relay(world, "status")
+    assert (done.returncode, done.stdout.splitlines()[0]) == (
+        0,
+        f"relay at tcp://127.0.0.1:{world.ports['request']}: ready",
+    )
+    assert json.loads(relay(world, "status", "--json").stdout)["relay"]["manager_available"]
+    assert "not running" in relay(world, "status", "--data", "other").stdout
+
+
+def test_an_oversized_request_is_refused_with_the_relays_limit(world):
+    with world.client() as client:
+        for _ in ("before the connection stands", "afterwards"):
+            with pytest.raises(PeerError, match="at most 65536 bytes, got 200"):
+                client.symbols("A" * 200_000)
+            assert client.probe().manager_available
+        assert not client.counters().get("reconnected")
+
+
+WITHOUT_UNIX = """
+import select, sys
+import asyncio, subprocess, uuid, zmq, psutil, pydantic_settings  # these choose their code by sys.platform
+for name in ("fcntl", "resource", "pwd", "grp", "termios", "relay_accel"):
+    sys.modules[name] = None
+del select.poll, select.POLLIN
+from relay.cli import main
+from relay_client import Client
+with Client() as client:
+    print(len(client.history(sys.argv[1], start=sys.argv[3], end=sys.argv[5])))
+sys.argv[1:] = ["status"]
+main()
+"""
+
+
+def test_the_sdk_and_status_work_without_unix_only_modules(world, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    done = run(world, "-c", WITHOUT_UNIX, BTC, *SPAN)
+    assert (done.returncode, done.stdout.split()[:2]) == (0, ["20", "relay"]), done.stderr

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import json
+import math
 import os
 import time
 import uuid
@@ -12,7 +13,7 @@ from contextlib import ExitStack, closing, suppress
 from datetime import date
 from decimal import Decimal
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from relay.config import load_settings
 from relay.errors import PeerError, RetryableError, SettingsError
@@ -83,7 +84,7 @@ class UserEvents:
 
     def send(
         self,
-        event_type: EventType,
+        event_type: EventType | str,
         payload: object = None,
         *,
         priority: Priority = Priority.NORMAL,
@@ -92,8 +93,9 @@ class UserEvents:
         """Queue an event and return its id, without waiting for the network.
 
         Args:
-            event_type: what happened.
-            payload: bytes, or a JSON value in which decimals and times become strings; at most 64 KiB.
+            event_type: what happened: an :class:`EventType`, or a name of your own such as ``rebalanced``.
+            payload: bytes, or a JSON value of at most 64 KiB. Decimals and times become strings, numpy's numbers and
+                arrays plain ones, and a NaN among them null.
             priority: see :class:`Priority`.
             event_id: the inbox stores each id once, so an id such as ``fill-1042`` makes a repeat harmless.
 
@@ -105,12 +107,16 @@ class UserEvents:
         self._gateways[0].session.check_usable()
         try:
             if not isinstance(payload, bytes):
-                payload = json.dumps(payload, default=_as_text, ensure_ascii=False, allow_nan=False).encode()
+                payload = json.dumps(
+                    payload if isinstance(payload, float) else _plain(payload), ensure_ascii=False, allow_nan=False
+                ).encode()
+            is_custom = isinstance(event_type, str) and event_type not in EventType.__members__
             event = UserEvent(
                 user_id=self.user,
                 event_id=str(uuid.uuid4()) if event_id is None else text("event_id", event_id),
                 timestamp=time.time_ns() // 1_000_000,
-                event_type=EventType(event_type).name,
+                event_type=_type_name(event_type),
+                custom_type=str(event_type) if is_custom else "",
                 payload=payload,
                 delivery=DeliverySpec(priority=Priority(priority).name),
             )
@@ -161,9 +167,35 @@ def _settings_for(address: str, key: str | Path | None, settings: ClientSettings
     return settings.model_copy(update=changes) if settings else load_settings(ClientSettings, overrides=changes)
 
 
-def _as_text(value: object) -> str:
+def _type_name(event_type: EventType | str) -> str:
+    if not isinstance(event_type, str):
+        return EventType(event_type).name
+    if not event_type:
+        raise ValueError("expected a name as event type, got an empty text")
+    return EventType.__members__.get(event_type, EventType.CUSTOM).name
+
+
+def _plain(value: Any) -> object:
+    """Return a value made of JSON's types."""
+    if isinstance(value, float):
+        return None if math.isnan(value) else value
+    if value is None or isinstance(value, str | int):
+        return value
+    if isinstance(value, Mapping):
+        return {_plain(key): _plain(item) for key, item in value.items()}
+    if isinstance(value, list | tuple) or (type(value).__name__ == "ndarray" and value.ndim):
+        return [_plain(item) for item in value]
+    return _scalar(value)
+
+
+def _scalar(value: Any) -> object:
     if isinstance(value, Decimal):
         return format(value, "f")
     if isinstance(value, date):
         return value.isoformat()
-    raise TypeError(f"expected JSON values, decimals or times in the payload, got {type(value).__name__}")
+    if type(value).__module__ != "numpy":
+        raise TypeError(f"expected JSON values, decimals or times in the payload, got {type(value).__name__}")
+    if value.dtype.kind in "Mm":
+        return str(value)
+    # As text, so that a float32 of 0.1 does not become 0.10000000149.
+    return _plain(float(str(value)) if value.dtype.kind == "f" else value.item())

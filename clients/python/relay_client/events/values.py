@@ -44,6 +44,7 @@ class EventType(IntEnum):
     CONTAINER_READY = 51
     CONTAINER_SHUTTING_DOWN = 52
     EVENT_ERROR = 53
+    CUSTOM = 100
 
 
 class Priority(IntEnum):
@@ -63,7 +64,7 @@ class UserEvent:
     """One event.
 
     Attributes:
-        type: a plain number if this version does not know it.
+        type: the name of a custom type; a plain number if this version does not know it.
         time: by the producer's clock.
         is_stored: False if it came by direct delivery.
         was_acknowledged: before it was fetched.
@@ -71,7 +72,7 @@ class UserEvent:
 
     user: str
     event_id: str
-    type: EventType | int
+    type: EventType | str | int
     priority: Priority
     time: datetime
     data: bytes
@@ -85,7 +86,7 @@ class UserEvent:
         return cls(
             event.user_id,
             event.event_id,
-            _TYPES.get(event.event_type, event.event_type),
+            event.custom_type or _TYPES.get(event.event_type, event.event_type),
             _PRIORITIES.get(event.delivery.priority, Priority.CRITICAL),
             from_ns(event.timestamp * 1_000_000),
             event.payload,

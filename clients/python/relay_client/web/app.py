@@ -26,6 +26,7 @@ from relay_client.web.hub import Hub
 from relay_client.web.logins import Logins
 from relay_client.web.market_routes import market_routes
 from relay_client.web.problems import ApiError, Problem, api_error
+from relay_client.web.ranges import Ranges
 from relay_client.web.rights import CALLER
 from relay_client.web.session_routes import PasswordCheck, session_routes
 from relay_client.web.settings import WebSettings
@@ -93,6 +94,7 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
     for view in ("/", "/markets", "/triggers", "/system"):
         app.add_route(view, lambda _: FileResponse(_STATIC / "index.html"))
     app.mount("/static", StaticFiles(directory=_STATIC))
+    app.add_middleware(Ranges)
     app.add_middleware(Guard, settings=settings, logins=logins)
     if origins := settings.cors_origins:
         app.add_middleware(CORSMiddleware, allow_origins=origins, allow_methods=["*"], allow_headers=["Authorization"])

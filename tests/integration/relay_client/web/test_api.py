@@ -3,10 +3,15 @@
 import csv
 import json
 import socket
+from datetime import UTC, datetime
 
+import duckdb
+import pandas as pd
+import polars as pl
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from fsspec.implementations.http import HTTPFileSystem
 
 from relay.protocol.times import format_ns
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification
@@ -125,3 +130,46 @@ def test_a_client_that_does_not_read_is_conflated_while_another_gets_every_tick(
 def test_an_unknown_market_is_reported_on_the_stream(http):
     with stream(http, "NO/SUCH.BINANCE") as unknown:
         assert next(messages(unknown))["code"] == "UNKNOWN_SYMBOL"
+
+
+class HttpFiles(HTTPFileSystem):
+    def modified(self, path):
+        return datetime.now(UTC)
+
+
+def test_data_tools_read_the_urls_as_files(world, http):
+    world.manager.store(minutes(4_000, 4_024))
+    query = {"ticker": BTC, **span(4_000, 4_030), "fetch": False}
+    urls = {
+        form: str(http.build_request("GET", "/api/history", params=query | {"format": form}).url)
+        for form in ("csv", "parquet")
+    }
+    assert (
+        len(pl.read_csv(urls["csv"]))
+        == len(pl.read_parquet(urls["parquet"]))
+        == len(pd.read_parquet(urls["parquet"]))
+        == 24
+    )
+    # DuckDB would download its own HTTP extension; through fsspec it sends the same HEAD and ranges.
+    with duckdb.connect(config={"autoinstall_known_extensions": False, "autoload_known_extensions": False}) as database:
+        database.register_filesystem(HttpFiles())
+        assert len(database.read_parquet(urls["parquet"]).fetchall()) == 24
+
+
+def test_ranges_are_cut_from_the_answer_that_head_described(world, http):
+    world.manager.store(minutes(5_000, 5_002))
+    url = http.build_request("GET", "/api/history", params={"ticker": BTC, **span(5_000, 5_009), "fetch": False}).url
+    whole, head = http.get(url).content, http.head(url)
+    assert (head.content, head.headers["Content-Length"], head.headers["Relay-Status"]) == (
+        b"",
+        str(len(whole)),
+        "PARTIAL",
+    )
+    world.manager.store(minutes(5_002, 5_009))
+    for asked, part in {"0-3": whole[:4], "-8": whole[-8:], "10-": whole[10:], "5-999999": whole[5:]}.items():
+        answer = http.get(url, headers={"Range": f"bytes={asked}"})
+        assert (answer.status_code, answer.content, answer.headers["ETag"]) == (206, part, head.headers["ETag"])
+    assert http.get(url, headers={"Range": "bytes=999999-"}).status_code == 416
+    assert http.head(url).headers["ETag"] != head.headers["ETag"]
+    assert http.get(url, headers={"Range": "bytes=0-3", "If-Match": head.headers["ETag"]}).status_code == 412
+    assert http.head("/api/history").status_code == 400

@@ -290,3 +290,9 @@ def test_a_small_parquet_file_with_long_repeated_values_takes_little_memory(tmp_
     )
     assert done.returncode == 0, done.stderr
     assert int(done.stdout) < 300 * 2**20
+
+
+def test_full_width_characters_and_empty_columns_lose_no_row(opened):
+    file = opened(f"time,symbol,price,amount\n{T},ＢＴＣＵＳＤ,１０.５,2\n{T},BTCUSD,11,2\n{T},BTCUSD,NaN,2\n")
+    assert (values(file, "price"), file.skipped) == ([(10.5,), (11,)], {"trades with an empty price or amount": 1})
+    assert values(opened(bar(",volume", ",")), "close volume") == [(22_760, None)]

@@ -151,7 +151,7 @@ class RequestTracker:
         for correlation, ask in list(self._asks.items()):
             if now_ns >= ask.deadline_ns:
                 del self._asks[correlation]
-                commands += _failed(ask.key, _unanswered(ask))
+                commands += _failed(ask.key, _unanswered(ask, is_connected=in_force))
             elif now_ns >= ask.due_ns and (in_force or isinstance(ask.message, request_pb2.Probe)):
                 ask.is_held = room <= 0 and not isinstance(ask.message, request_pb2.Probe)
                 if ask.is_held:
@@ -278,7 +278,7 @@ def _as_accepted(message: request_pb2.SubmitHistoricalRequest) -> request_pb2.Su
     )
 
 
-def _unanswered(ask: _Ask) -> RetryableError:
+def _unanswered(ask: _Ask, *, is_connected: bool) -> RetryableError:
     if ask.limit_code:
         return RetryableError(ask.last_text, code=ask.limit_code)
     if ask.failures:
@@ -286,6 +286,11 @@ def _unanswered(ask: _Ask) -> RetryableError:
             f"no answer but {ask.last_text!r} until the deadline; is the manager running (relay status)? "
             "Ask again, nothing is fetched twice",
             code=ErrorCode.UNAVAILABLE,
+        )
+    if is_connected:
+        return RetryableError(
+            "the relay is reachable, but this request was not answered by the deadline; allow more time",
+            code=ErrorCode.TIMEOUT,
         )
     fate = "did not answer until the deadline" if ask.sent else "could not be asked before the deadline"
     return RetryableError(

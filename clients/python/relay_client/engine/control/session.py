@@ -7,7 +7,7 @@ from itertools import chain
 
 from google.protobuf.message import Message
 
-from relay.errors import RetryableError
+from relay.errors import PeerError, RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import EnvelopeError, decode
 from relay.protocol.registry import Channel
@@ -22,6 +22,9 @@ from relay_client.engine.control.route import Route
 __all__ = ["CORRELATION_BYTES", "SessionEngine"]
 
 CORRELATION_BYTES = 4
+
+_SMALL_BYTES = 1_024
+"""No gateway has a lower limit for requests."""
 
 
 class SessionEngine:
@@ -52,6 +55,7 @@ class SessionEngine:
         self._requests = RequestTracker(times)
         self._count = count
         self._located: dict[int, int] = {}
+        self._large: dict[int, int] = {}
         self._updates: dict[int, int] = {}
 
     def start(self, now_ns: int) -> list[Command]:
@@ -67,6 +71,8 @@ class SessionEngine:
     def ask(self, key: int, message: Message, *, deadline_ns: int, now_ns: int) -> list[Command]:
         """Put a question; resolved with its answer."""
         self._requests.ask(key, message, deadline_ns=deadline_ns, now_ns=now_ns)
+        if (size := 1 + message.ByteSize()) > _SMALL_BYTES:
+            self._large[key] = size
         return self.on_timer(now_ns)
 
     def watch(
@@ -199,11 +205,24 @@ class SessionEngine:
         commands = self._connection.on_timer(now_ns)
         if any(isinstance(command, Reconnect) for command in commands):
             self._count("reconnected")
+        commands += self._refuse_oversized(now_ns)
         commands += self._requests.on_timer(now_ns, in_force=self._connection.in_force)
         for waiting in (self._located, self._updates):
             for key in [key for key, deadline_ns in waiting.items() if now_ns >= deadline_ns]:
                 del waiting[key]
                 commands.append(Fail(key, _silent()))
+        return commands
+
+    def _refuse_oversized(self, now_ns: int) -> list[Command]:
+        """The gateway would drop the connection instead of answering."""
+        if not self._large or (reported := self._connection.reported(now_ns)) is None:
+            return []
+        commands: list[Command] = []
+        large, self._large, limit = self._large, {}, reported.request_bytes_max
+        for key, size in large.items():
+            if 0 < limit < size:
+                text = f"expected a request of at most {limit} bytes, got {size}; shorten or split it"
+                commands += [*self.forget(key, now_ns), Fail(key, PeerError(text, code=ErrorCode.INVALID_REQUEST))]
         return commands
 
     def _on_echo(self, topic: bytes, now_ns: int) -> list[Command]:
@@ -212,7 +231,7 @@ class SessionEngine:
             return []
         self._count("barrier_passed")
         self._requests.on_connected_anew(now_ns)
-        return list(chain(passed, self._requests.on_timer(now_ns, in_force=True)))
+        return list(chain(passed, self._refuse_oversized(now_ns), self._requests.on_timer(now_ns, in_force=True)))
 
 
 def _silent() -> RetryableError:

@@ -1,0 +1,105 @@
+"""HEAD and byte ranges for the tables of the API, which polars and DuckDB read as they read files."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import tempfile
+import time
+import weakref
+from collections.abc import Iterator
+
+from starlette.datastructures import Headers
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from relay_client.web.rights import CALLER
+
+__all__ = ["Ranges"]
+
+_PATHS = frozenset(f"/api/{name}" for name in ("history", "ticks", "records", "symbols", "statistics"))
+_RANGE = re.compile(r"bytes=(\d{0,18})-(\d{0,18})", re.ASCII)
+_PART_BYTES = 2**20
+_KEPT_MAX, _KEPT_SECONDS = 8, 60
+
+
+class _Answer:
+    """A whole response in a temporary file, which goes with the last reference."""
+
+    def __init__(self) -> None:
+        self.status, self.size, self.made_s, self.caller = 500, 0, time.monotonic(), CALLER.get(None)
+        self.headers: list[tuple[bytes, bytes]] = []
+        self._file, self._hash = tempfile.SpooledTemporaryFile(_PART_BYTES), hashlib.sha256()  # noqa: SIM115
+        weakref.finalize(self, self._file.close)
+
+    @property
+    def tag(self) -> str:
+        return f'"{self._hash.hexdigest()[:32]}"'
+
+    async def take(self, message: Message) -> None:
+        if message["type"] == "http.response.start":
+            self.status = message["status"]
+            self.headers = [pair for pair in message["headers"] if pair[0] != b"content-length"]
+        else:
+            self._hash.update(body := message.get("body", b""))
+            self.size += self._file.write(body)
+
+    def parts(self, span: range) -> Iterator[bytes]:
+        for start in span[::_PART_BYTES]:
+            self._file.seek(start)
+            yield self._file.read(min(_PART_BYTES, span.stop - start))
+
+
+class Ranges:
+    """ASGI middleware, inside the guard.
+
+    A reader takes one file in several requests, and the rows may change between them. So the answer to a HEAD or to a
+    first range is kept for the same caller's next ranges.
+    """
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+        self._kept: dict[tuple[str, bytes, str], _Answer] = {}
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http" or scope["path"] not in _PATHS or scope["method"] not in ("GET", "HEAD"):
+            return await self._app(scope, receive, send)
+        headers, is_head = Headers(scope=scope), scope["method"] == "HEAD"
+        asked = _RANGE.fullmatch(headers.get("range", ""))
+        if not is_head and not (asked and any(asked.groups())):
+            return await self._app(scope, receive, send)
+        answer = await self._answer(scope, receive, is_fresh=is_head)
+        status, span, extra = answer.status, range(answer.size), {}
+        if status == 200:
+            extra = {"accept-ranges": "bytes", "etag": answer.tag}
+            if headers.get("if-match", "*") not in ("*", answer.tag):
+                status, span = 412, range(0)
+            elif asked and not is_head and headers.get("if-range", answer.tag) == answer.tag:
+                span = _part(span, asked[1], asked[2])
+                status = 206 if span else 416
+                extra["content-range"] = f"bytes {f'{span[0]}-{span[-1]}' if span else '*'}/{answer.size}"
+        added = [
+            (name.encode(), value.encode()) for name, value in (extra | {"content-length": str(len(span))}).items()
+        ]
+        await send({"type": "http.response.start", "status": status, "headers": answer.headers + added})
+        for part in () if is_head else answer.parts(span):
+            await send({"type": "http.response.body", "body": part, "more_body": True})
+        return await send({"type": "http.response.body"})
+
+    async def _answer(self, scope: Scope, receive: Receive, *, is_fresh: bool) -> _Answer:
+        oldest_s, caller = time.monotonic() - _KEPT_SECONDS, CALLER.get(None)
+        self._kept = {key: one for key, one in list(self._kept.items())[-_KEPT_MAX:] if one.made_s > oldest_s}
+        key = scope["path"], scope["query_string"], caller.name if caller else ""
+        if not is_fresh and (kept := self._kept.get(key)) is not None and kept.caller == caller:
+            return kept
+        answer = _Answer()
+        await self._app({**scope, "method": "GET"}, receive, answer.take)
+        self._kept.pop(key, None)
+        if answer.status == 200:
+            answer.made_s, self._kept[key] = time.monotonic(), answer
+        return answer
+
+
+def _part(whole: range, first: str, last: str) -> range:
+    if not first:
+        return whole[max(0, len(whole) - int(last)) :]
+    return whole[int(first) : int(last) + 1 if last else None]
