@@ -338,8 +338,6 @@ def test_the_inbox_keeps_one_row_for_each_user_and_id(store: JobStore) -> None:
     def times(**fields) -> list[int]:
         return [entry.stored_at for entry in store.inbox.page(InboxQuery(user_id="a", **{"limit": 2} | fields))]
 
-    assert times(limit=None) == times(limit=100) != times(limit=0) == []
-
     store.commit([AddEvent(n, *key, b"") for n, key in enumerate(["ax", "ax", "bx", "ay", "az"], 1)])
     with pytest.raises(StorageError):
         store.commit([AddEvent(9, "a", "lost", b""), end()])
@@ -350,6 +348,7 @@ def test_the_inbox_keeps_one_row_for_each_user_and_id(store: JobStore) -> None:
         [1, 4],
         [5, 4],
     )
+    assert times(limit=None) == times(limit=100) != times(limit=0) == []
     store.commit([DropEvents("a", 4, only_acknowledged=True)])
     assert store.inbox.usage() == [("a", 2, 0, 4), ("b", 1, 0, 3)]
 

@@ -44,6 +44,7 @@ from relay_client.pattern_builder import (
     when,
 )
 from relay_client.released import install_aliases
+from relay_client.ticker_lists import ByTicker
 from relay_client.triggers.api import AsyncTriggerEvents, AsyncTriggers, TriggerEvents, Triggers
 from relay_client.triggers.flows import Trigger
 from relay_client.values.completeness import Completeness, KnownGap, MissingIds
@@ -81,6 +82,7 @@ __all__ = [
     "AsyncTriggerEvents",
     "AsyncTriggers",
     "Bar",
+    "ByTicker",
     "CallbackFailed",
     "CaughtUp",
     "Client",

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import weakref
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from types import TracebackType
+from typing import TYPE_CHECKING
 
 from relay.errors import PeerError
 from relay_client.calls.bars import AsyncBarCalls
 from relay_client.calls.stored import AsyncStoredCalls
 from relay_client.client import SYMBOLS_MAX
-from relay_client.common.flow import run_async
+from relay_client.common.flow import call, run, run_async
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
@@ -23,10 +25,15 @@ from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
 from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
 from relay_client.recordings.api import AsyncRecordings
+from relay_client.sql.query import run_sql
+from relay_client.ticker_lists import expand_tickers, expand_topics
 from relay_client.triggers.api import AsyncTriggers
 from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics
 from relay_client.values.symbols import SymbolList, SymbolState
+
+if TYPE_CHECKING:
+    import pyarrow as pa
 
 __all__ = ["AsyncClient"]
 
@@ -117,6 +124,28 @@ class AsyncClient(AsyncBarCalls, AsyncStoredCalls, AsyncEventCalls):
             )
         )
 
+    async def tickers(
+        self, patterns: str | Iterable[str], *, kind: str | None = None, timeout: float | None = None
+    ) -> list[str]:
+        """Return the tickers of patterns; see :meth:`relay_client.Client.tickers`."""
+        return await run_async(expand_tickers(self._context, patterns, kind=kind, timeout_s=timeout))
+
+    async def sql(
+        self,
+        query: str,
+        parameters: Sequence[object] | Mapping[str, object] | None = None,
+        *,
+        tickers: str | Iterable[str] = "*",
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        timeout: float | None = None,
+    ) -> pa.Table:
+        """Run a DuckDB query on the tables; see :meth:`relay_client.Client.sql`."""
+        ask = partial(
+            run_sql, self._context, query, parameters, tickers=tickers, start=start, end=end, timeout_s=timeout
+        )
+        return await run_async(call(ask))
+
     async def symbol_history(
         self,
         ticker: str,
@@ -156,9 +185,10 @@ class AsyncClient(AsyncBarCalls, AsyncStoredCalls, AsyncEventCalls):
                 print(tick.price, tick.amount)
 
         It begins when it is iterated, awaited, or entered (``async with``), which is when errors are raised.
+        Only a pattern of tickers is looked up at once, which blocks until the relay answers.
         """
         plan = new_plan(
-            topics,
+            run(expand_topics(self._context, topics, timeout_s=timeout)),
             start=start,
             order=order,
             numbers=numbers,

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import weakref
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from types import TracebackType
+from typing import TYPE_CHECKING
 
 from relay.errors import PeerError
 from relay_client.calls.bars import BarCalls
@@ -21,10 +23,15 @@ from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Polic
 from relay_client.live.subscription import Subscription
 from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
 from relay_client.recordings.api import Recordings
+from relay_client.sql.query import run_sql
+from relay_client.ticker_lists import expand_tickers, expand_topics
 from relay_client.triggers.api import Triggers
 from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics
 from relay_client.values.symbols import SymbolList, SymbolState
+
+if TYPE_CHECKING:
+    import pyarrow as pa
 
 __all__ = ["SYMBOLS_MAX", "Client"]
 
@@ -149,6 +156,43 @@ class Client(BarCalls, StoredCalls, EventCalls):
             )
         )
 
+    def tickers(
+        self, patterns: str | Iterable[str], *, kind: str | None = None, timeout: float | None = None
+    ) -> list[str]:
+        """Return the tickers that a pattern such as ``*/USDT.BINANCE``, or a list of patterns and tickers, stands for.
+
+        Args:
+            kind: match what is stored of this data kind, or of ``"ohlc"``, instead of the markets that trade.
+
+        Raises:
+            PeerError: UNKNOWN_SYMBOL; a pattern matches nothing.
+        """
+        return run(expand_tickers(self._context, patterns, kind=kind, timeout_s=timeout))
+
+    def sql(
+        self,
+        query: str,
+        parameters: Sequence[object] | Mapping[str, object] | None = None,
+        *,
+        tickers: str | Iterable[str] = "*",
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        timeout: float | None = None,
+    ) -> pa.Table:
+        """Run a DuckDB query on the tables ``ohlc``, ``ticks`` and those of other data kinds. Nothing is fetched.
+
+        It runs in this process, on a temporary copy of the rows that this client may read. Conditions on ``ticker``,
+        ``period_seconds`` and the time in the ``WHERE`` of a single table limit what is copied.
+
+        Args:
+            parameters: values for ``?`` or ``$name``.
+            tickers, start, end: limit every table, also in a join.
+        """
+        ask = partial(
+            run_sql, self._context, query, parameters, tickers=tickers, start=start, end=end, timeout_s=timeout
+        )
+        return ask()
+
     def symbol_history(self, ticker: str, *, timeout: float | None = None) -> list[SymbolState]:
         """Return what a market was and when; see :func:`relay_client.market_flows.read_symbol_history`."""
         return run(read_symbol_history(self._context, ticker, timeout_s=timeout))
@@ -177,7 +221,7 @@ class Client(BarCalls, StoredCalls, EventCalls):
 
         Args:
             topics: one or many of ``TICKER`` (its ticks), ``TICKER|tick``, ``TICKER|ohlc:1m``, ``TICKER|gap``,
-                ``EXCHANGE|ticker24h``.
+                ``EXCHANGE|ticker24h``. A pattern such as ``*/USDT.BINANCE`` stands for the markets that trade now.
             start: ticks since this time first: as :meth:`history` takes it, of topics of ticks only.
             order: ``arrival``: at once, repaired and backfilled ticks behind later ones; ``strict``: by trade id, which
                 waits for what is missing (at most ``order_wait_ms``, then a ``Skipped`` event).
@@ -194,7 +238,7 @@ class Client(BarCalls, StoredCalls, EventCalls):
             RetryableError: the gateway or the manager is unavailable.
         """
         plan = new_plan(
-            topics,
+            run(expand_topics(self._context, topics, timeout_s=timeout)),
             start=start,
             order=order,
             numbers=numbers,

@@ -16,6 +16,7 @@ from relay_client.history.tick_flows import read_completeness, read_filled_gaps,
 from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.options import NumberKind, TopicsLike
 from relay_client.live.tick_player import TickPlayer, open_player, stored_topics
+from relay_client.ticker_lists import expand_topics
 from relay_client.values.completeness import Completeness, KnownGap
 
 __all__ = ["AsyncStoredCalls", "StoredCalls"]
@@ -141,7 +142,7 @@ class StoredCalls:
             numbers: ``decimal``, or ``scaled`` integers with their decimals.
             timeout: seconds for each read.
         """
-        wanted = stored_topics(topics)
+        wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=True, timeout_s=timeout)))
         topics = [str(topic) for topic in wanted]
         reads = ReplayReads(self._context, wanted, start=start, end=end, numbers=numbers, timeout_s=timeout)
         return open_player(
@@ -251,7 +252,7 @@ class AsyncStoredCalls:
 
         It reads when it is iterated, awaited, or entered (``async with``), which is when errors of reading are raised.
         """
-        wanted = stored_topics(topics)
+        wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=True, timeout_s=timeout)))
         topics = [str(topic) for topic in wanted]
         reads = ReplayReads(self._context, wanted, start=start, end=end, numbers=numbers, timeout_s=timeout)
         return AsyncTickPlayer(

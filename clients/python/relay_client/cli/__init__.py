@@ -2,11 +2,13 @@
 
 from relay_client.cli.data import command as data
 from relay_client.cli.events import command as events
+from relay_client.cli.export import command as export
 from relay_client.cli.history import command as history
 from relay_client.cli.record import command as record
 from relay_client.cli.repair import command as repair
 from relay_client.cli.report import command as report
 from relay_client.cli.requests import request_status, submit
+from relay_client.cli.sql import command as sql
 from relay_client.cli.statistics import command as statistics
 from relay_client.cli.symbols import command as symbols
 from relay_client.cli.triggers import command as triggers
@@ -15,11 +17,13 @@ from relay_client.cli.watch import command as watch
 __all__ = [
     "data",
     "events",
+    "export",
     "history",
     "record",
     "repair",
     "report",
     "request_status",
+    "sql",
     "statistics",
     "submit",
     "symbols",

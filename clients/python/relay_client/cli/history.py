@@ -13,7 +13,7 @@ from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client, range_options
 
 if TYPE_CHECKING:
-    from relay_client.history.result import History
+    from relay_client.history.result import Histories, History
 
 __all__ = ["command"]
 
@@ -35,7 +35,7 @@ _RANGES_SHOWN = 5
 @click.option("--strict", is_flag=True, help=f"Exit with {EXIT_PARTIAL} when something is missing that could exist.")
 @connection_options
 def command(
-    ticker: str,
+    ticker: tuple[str, ...],
     output: Path | None,
     timeout: int | None,
     *,
@@ -45,6 +45,8 @@ def command(
     **options: Any,
 ) -> None:
     """Show bars of TICKER: what the tables hold, and what is missing there fetched first.
+
+    Several tickers, or a pattern such as '*/USDT.BINANCE', are shown one after the other, or written into one file.
 
     \b
     relay history BTC/USDT.BINANCE --last 1h
@@ -61,15 +63,20 @@ def command(
         check_format(output)
     asked = {name: options.pop(name) for name in ("start", "end", "last", "period", "limit", "refresh", "fetch")}
     with open_client(**options) as client:
-        bars = client.history(ticker, **asked, timeout=timeout)
+        bars: History | Histories = client.history(ticker if ticker[1:] else ticker[0], **asked, timeout=timeout)
+    each = list(bars.values()) if isinstance(bars, dict) else [bars]
     if output is not None:
         write_file(bars, output)
-        click.echo(f"{len(bars)} {'simulated ' * bars.is_simulated}bars written to {output}", err=True)
+        click.echo(
+            f"{sum(map(len, each))} {'simulated ' * any(one.is_simulated for one in each)}bars written to {output}",
+            err=True,
+        )
     if as_json:
         write_json(bars, sys.stdout)
-    elif output is None:
-        _show(bars, chart=sys.stdout.isatty() if chart is None else chart)
-    _print_notes(bars)
+    for one in each:
+        if not as_json and output is None:
+            _show(one, chart=sys.stdout.isatty() and len(each) == 1 if chart is None else chart)
+        _print_notes(one, f"{one.query.ticker}: " if len(each) > 1 else "")
     if strict and bars.status == "PARTIAL":
         raise SystemExit(EXIT_PARTIAL)
 
@@ -89,21 +96,24 @@ def _show(bars: History, *, chart: bool) -> None:
         )
 
 
-def _print_notes(bars: History) -> None:
+def _print_notes(bars: History, prefix: str) -> None:
+    def note(text: str) -> None:
+        click.echo(prefix + text, err=True)
+
     if bars.query.refresh:
-        click.echo(f"refreshed: {bars.rows_changed} of {len(bars)} rows changed", err=True)
+        note(f"refreshed: {bars.rows_changed} of {len(bars)} rows changed")
     if bars.provisional:
         spans = ", ".join(map(_span, bars.provisional[:_RANGES_SHOWN]))
-        click.echo(f"provisional: {spans} (the exchange may still correct these; they are fetched again)", err=True)
+        note(f"provisional: {spans} (the exchange may still correct these; they are fetched again)")
     if bars.missing:
         spans = ", ".join(map(_span, bars.missing[:_RANGES_SHOWN]))
         more = len(bars.missing) - _RANGES_SHOWN
-        click.echo(f"missing: {spans}" + (f" and {more} more" if more > 0 else ""), err=True)
+        note(f"missing: {spans}" + (f" and {more} more" if more > 0 else ""))
     if bars.warning:
-        click.echo(f"because: {bars.warning}", err=True)
+        note(f"because: {bars.warning}")
     elif bars.missing:
         reason = "not closed yet" if bars.query.fetch else "not stored; leave out --no-fetch to fetch them"
-        click.echo(f"these bars are {reason}", err=True)
+        note(f"these bars are {reason}")
 
 
 def _span(span: Range) -> str:

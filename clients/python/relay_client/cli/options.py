@@ -38,7 +38,7 @@ def range_options(command: F) -> F:
     """Add the options that say which bars."""
     times = "ISO 8601 with Z or an offset; a date alone is midnight UTC"
     options = (
-        click.argument("ticker"),
+        click.argument("ticker", metavar="TICKER...", nargs=-1, required=True),
         click.option("--start", help=f"First bar start: {times}."),
         click.option("--end", help="Bars start before it. [default: now]"),
         click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end."),

@@ -17,7 +17,7 @@ from relay.protocol.times import format_ns
 from relay_client.history.result import BAR_COLUMNS
 
 if TYPE_CHECKING:
-    from relay_client.history.result import History
+    from relay_client.history.result import Histories, History
 
 __all__ = ["check_format", "ranges_json", "write_file", "write_json"]
 
@@ -32,7 +32,7 @@ def check_format(path: Path) -> None:
         raise SettingsError(f"expected a file name that ends in {', '.join(_WRITERS)}, got {path.name!r}")
 
 
-def write_file(bars: History, path: Path) -> None:
+def write_file(bars: History | Histories, path: Path) -> None:
     """Write bars in the format of the file's name; the file appears whole or not at all.
 
     Raises:
@@ -47,8 +47,14 @@ def write_file(bars: History, path: Path) -> None:
         raise StorageError(f"cannot write {path}: {error}") from error
 
 
-def write_json(bars: History, out: TextIO) -> None:
-    """Write one JSON object: what was asked, how it ended, what is missing, and the bars."""
+def write_json(bars: History | Histories, out: TextIO) -> None:
+    """Write one JSON object: what was asked, how it ended, what is missing, and the bars. Several make a list."""
+    if isinstance(bars, dict):
+        for index, one in enumerate(bars.values()):
+            out.write("," if index else "[")
+            write_json(one, out)
+        out.write("]\n")
+        return
     query = bars.query
     head = {
         "ticker": query.ticker,
@@ -77,25 +83,26 @@ def ranges_json(ranges: tuple[Range, ...]) -> list[dict[str, str]]:
     return [{"start": format_ns(r.start_ns), "end": format_ns(r.end_ns)} for r in ranges]
 
 
-def _write_json_file(bars: History, path: Path) -> None:
+def _write_json_file(bars: History | Histories, path: Path) -> None:
     with path.open("w", encoding="utf-8") as file:
         write_json(bars, file)
 
 
-def _write_csv(bars: History, path: Path) -> None:
+def _write_csv(bars: History | Histories, path: Path) -> None:
     with path.open("w", encoding="utf-8", newline="") as file:
         writer = csv.writer(file, lineterminator="\n")
         writer.writerow(BAR_COLUMNS)
-        writer.writerows([_text(getattr(bar, name)) for name in BAR_COLUMNS] for bar in bars)
+        for one in bars.values() if isinstance(bars, dict) else [bars]:
+            writer.writerows([_text(getattr(bar, name)) for name in BAR_COLUMNS] for bar in one)
 
 
-def _write_parquet(bars: History, path: Path) -> None:
+def _write_parquet(bars: History | Histories, path: Path) -> None:
     import pyarrow.parquet as pq
 
     pq.write_table(bars.to_arrow(), path, compression="zstd")
 
 
-def _write_arrow(bars: History, path: Path) -> None:
+def _write_arrow(bars: History | Histories, path: Path) -> None:
     import pyarrow as pa
 
     table = bars.to_arrow()
@@ -114,7 +121,7 @@ def _text(value: object, *, keep: tuple[type, ...] = ()) -> Any:
     return str(value)
 
 
-_WRITERS: dict[str, Callable[[History, Path], None]] = {
+_WRITERS: dict[str, Callable[[History | Histories, Path], None]] = {
     ".csv": _write_csv,
     ".parquet": _write_parquet,
     ".arrow": _write_arrow,

@@ -63,7 +63,7 @@ def command(
     with open_client(**options) as client:
         asked: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "unit": "ns", "timeout": timeout}
         found, unknown = [], dict[str, PeerError]()
-        for name in tickers:
+        for name in client.tickers(tickers, kind="tick", timeout=timeout):
             with noting_unknown(name, unknown):
                 found.append((client.completeness(name, **asked), client.checks.disagreements(name, **asked)))
     if found:

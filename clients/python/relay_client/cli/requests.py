@@ -10,7 +10,7 @@ import click
 from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client, range_options
 from relay_client.cli.output import ranges_json
-from relay_client.history.outcome import Outcome
+from relay_client.history.outcome import Outcome, Request
 
 __all__ = ["request_status", "submit"]
 
@@ -20,8 +20,10 @@ __all__ = ["request_status", "submit"]
 @click.option("--request-id", help="UUID, to submit the same request again. [default: a new one]")
 @json_option
 @connection_options
-def submit(ticker: str, request_id: str | None, timeout: int | None, *, as_json: bool, **options: Any) -> None:
-    """Submit a history request of TICKER without waiting; prints its request_id.
+def submit(
+    ticker: tuple[str, ...], request_id: str | None, timeout: int | None, *, as_json: bool, **options: Any
+) -> None:
+    """Submit a history request for each TICKER, or match of a pattern, without waiting; prints each request_id.
 
     It is stored durably when this returns; submitting the same id again never fetches twice.
 
@@ -34,7 +36,14 @@ def submit(ticker: str, request_id: str | None, timeout: int | None, *, as_json:
     """
     asked = {name: options.pop(name) for name in ("start", "end", "last", "period", "limit")}
     with open_client(**options) as client:
-        request = client.submit(ticker, **asked, request_id=request_id, timeout=timeout)
+        names = client.tickers(ticker, timeout=timeout)
+        if request_id and len(names) > 1:
+            raise click.UsageError(f"expected one ticker with --request-id, got {len(names)}")
+        for name in names:
+            _print_request(client.submit(name, **asked, request_id=request_id, timeout=timeout), as_json=as_json)
+
+
+def _print_request(request: Request, *, as_json: bool) -> None:
     if not as_json:
         click.echo(request.request_id)
         return

@@ -82,7 +82,7 @@ def command(
     ):
         note_simulation(client)
         is_reported = as_json or (view is None and file is None)
-        items = _noted(_taken(subscription, count, seconds), SilenceNotice(asked), view)
+        items = _noted(_taken(subscription, count, seconds), SilenceNotice(subscription.topics), view)
         _watch(items, subscription, view, file, is_reported=is_reported, as_json=as_json)
 
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from google.protobuf.message import Message
 
@@ -33,6 +33,7 @@ from relay_client.history.outcome import Outcome, Progress, Request, RequestStat
 from relay_client.history.result import Histories, History
 from relay_client.history.table_reads import StoredCoverage, count_changes, read_history, read_rolled_up, stored_state
 from relay_client.market_flows import check_readable, is_stored, noting_unknown, unknown_symbol, warn_unknown
+from relay_client.ticker_lists import expand_tickers, is_several
 from relay_client.values.relay_info import RelayInfo
 
 __all__ = [
@@ -53,6 +54,8 @@ _AT_ONCE_MAX = 2
 """Requests of one call that run at a time: a long history must leave slots to others."""
 _UPDATE_WAIT_S = 10.0
 """How long a call that could be answered from provisional bars waits for newer ones."""
+_ANY_TICKER = "BTC/USD.ANY"
+"""Stands in while the other arguments of a list are checked."""
 
 
 def history_query(
@@ -191,12 +194,21 @@ def histories(
     on_progress: OnProgress | None,
 ) -> Flow[History | Histories]:
     """Return the history of one ticker, or of several over the same range."""
-    if isinstance(tickers, str | bytes) or not isinstance(tickers, Iterable):
-        return (yield from known_history(context, query_of(tickers), timeout_s=timeout_s, on_progress=on_progress))
-    names = list(dict.fromkeys(map(checked_ticker, tickers)))
-    if not names:
-        raise SettingsError("expected at least one ticker, got none", code=ErrorCode.INVALID_TICKER)
-    first, settings = query_of(names[0]), context.settings
+    if not is_several(tickers):
+        return (
+            yield from known_history(
+                context, query_of(cast("str", tickers)), timeout_s=timeout_s, on_progress=on_progress
+            )
+        )
+    first, settings = query_of(_ANY_TICKER), context.settings
+    names = yield from expand_tickers(
+        context,
+        tickers,
+        kind=None if first.fetch else "ohlc",
+        since_ns=first.start_ns,
+        period_seconds=first.period_seconds,
+        timeout_s=timeout_s,
+    )
     queries = [replace(first, ticker=name) for name in names]
     wait_s = seconds("timeout", timeout_s, settings.history_timeout_seconds)
     reply = yield from context.located(timeout_s=min(wait_s, settings.request_timeout_seconds))

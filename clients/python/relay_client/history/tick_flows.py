@@ -20,6 +20,7 @@ from relay_client.engine.stored.completeness import Completeness, KnownGap, fold
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.market_flows import check_readable
+from relay_client.ticker_lists import takes_lists
 from relay_client.values.relay_info import RelayInfo
 
 if TYPE_CHECKING:
@@ -43,6 +44,7 @@ _CACHED_ROWS = 65_536
 """Numbers and times of so many rows stay in the processor's cache while they are compared."""
 
 
+@takes_lists
 def read_ticks(
     context: ClientContext,
     ticker: str,
@@ -59,6 +61,7 @@ def read_ticks(
     return cast("StoredTicks", (yield from read(context, ticker, TICK.name)))
 
 
+@takes_lists
 def read_records(
     context: ClientContext,
     ticker: str,
@@ -89,6 +92,7 @@ def read_records(
     return result(report.ticker, span, report, rows, found, is_simulated)
 
 
+@takes_lists
 def read_completeness(
     context: ClientContext,
     ticker: str,
@@ -108,6 +112,7 @@ def read_completeness(
     return report
 
 
+@takes_lists
 def read_filled_gaps(context: ClientContext, ticker: str, *, timeout_s: float | None) -> Flow[list[KnownGap]]:
     """Read the filled gaps of a ticker, without the interruptions in which nothing was traded."""
     context.session.check_usable()

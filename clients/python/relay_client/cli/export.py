@@ -1,0 +1,164 @@
+"""``relay export``: stored data as files."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from relay.errors import PeerError, SettingsError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.ranges import describe
+from relay.protocol.topics import MarketTopic
+from relay_client.cli.options import connection_options, note_simulation, open_client
+from relay_client.client import Client
+from relay_client.common.times import parse_time_ns
+from relay_client.live.tick_player import stored_topics
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from relay_client.history.stored_batches import StoredBatches
+
+__all__ = ["command"]
+
+EXIT_PARTIAL = 5
+_Sources = dict[MarketTopic, "StoredBatches"]
+
+
+@click.command("export")
+@click.argument("tickers", metavar="TICKER...", nargs=-1, required=True)
+@click.option(
+    "--output",
+    required=True,
+    type=click.Path(path_type=Path),
+    help="File; - for standard output; for freqtrade a folder.",
+)
+@click.option(
+    "--format",
+    "form",
+    type=click.Choice(["parquet", "csv", "freqtrade", "tardis"]),
+    help="[default: by the file's name]",
+)
+@click.option("--period", help="Export bars of this period, such as 1m.")
+@click.option("--kind", help="Export this data kind. [default: tick]")
+@click.option("--start", help="ISO 8601 with Z or an offset, or a UTC date. [default: the first stored row]")
+@click.option("--end", help="Rows lie before it. [default: now]")
+@click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")
+@click.option("--strict", is_flag=True, help=f"Exit with {EXIT_PARTIAL} when a part of the range is missing.")
+@connection_options
+def command(
+    tickers: tuple[str, ...],
+    output: Path,
+    form: str | None,
+    period: str | None,
+    kind: str | None,
+    timeout: int | None,
+    *,
+    strict: bool,
+    **options: Any,
+) -> None:
+    """Write stored data of TICKER, or of a pattern such as '*/USDT.BINANCE', in bounded memory. Nothing is fetched.
+
+    \b
+    relay export BTC/USDT.BINANCE --last 7d --output trades.parquet
+    relay export '*/USDT.BINANCE' --period 5m --format freqtrade --output user_data/data/binance
+    relay export BTC/USDT.BINANCE --format tardis --output trades.csv.gz
+
+    \b
+    Exit codes: 0 done, also when ranges are missing (reported on standard error); 2 wrong arguments;
+    3 unknown ticker, or no rows; 4 try again; 5 with --strict when something is missing.
+    """
+    form = form or _format_of(output)
+    if period and kind not in (None, "ohlc"):
+        raise SettingsError(f"expected either --period or --kind {kind}, got both")
+    if kind == "ohlc" and not period:
+        raise SettingsError("expected --period for bars, such as --period 1m")
+    span = {name: options.pop(name) for name in ("start", "end", "last")}
+    with open_client(**options) as client:
+        topics = _topics(client, tickers, f"ohlc:{period}" if period else kind or "tick", timeout)
+        _check(topics, form)
+        sources = {topic: found for topic in topics if (found := _source(client, topic, span, timeout)) is not None}
+        counts = dict.fromkeys(topics, 0)
+        _write(client, sources, form, output, counts)
+        if not any(counts.values()):
+            raise PeerError(
+                "expected stored rows, found none in the range; `relay data list` shows what is stored, and "
+                "`relay history` fetches bars",
+                code=ErrorCode.INVALID_RANGE,
+            )
+        note_simulation(client)
+    for topic, count in counts.items():
+        missing = sources[topic].missing if topic in sources else ()
+        click.echo(f"{topic}: {count} rows" + f"; missing {describe(missing)}" * bool(missing), err=True)
+    if strict and (len(sources) < len(topics) or any(source.missing for source in sources.values())):
+        raise SystemExit(EXIT_PARTIAL)
+
+
+def _format_of(output: Path) -> str:
+    if output.suffix == ".parquet":
+        return "parquet"
+    if output.name.endswith((".csv", ".csv.gz")) or str(output) == "-":
+        return "csv"
+    raise SettingsError(f"expected --format, or a name that ends in .parquet, .csv or .csv.gz, got {output.name!r}")
+
+
+def _topics(client: Client, tickers: Sequence[str], default: str, timeout: int | None) -> Sequence[MarketTopic]:
+    texts = []
+    for text in tickers:
+        name, _, kind = text.partition("|")
+        kind = kind or default
+        texts += [f"{one}|{kind}" for one in client.tickers(name, kind=kind.partition(":")[0], timeout=timeout)]
+    return stored_topics(texts)
+
+
+def _check(topics: Sequence[MarketTopic], form: str) -> None:
+    from relay_client.export.layouts import check_kind
+
+    for topic in topics:
+        check_kind(form, topic)
+    if form == "freqtrade" and len({topic.ticker.exchange for topic in topics}) > 1:
+        raise SettingsError("expected tickers of one exchange, as in a folder of freqtrade; export each by itself")
+    if form != "freqtrade" and len({topic.kind for topic in topics}) > 1:
+        raise SettingsError("expected one data kind in a file, got several; export each by itself")
+
+
+def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: int | None) -> StoredBatches | None:
+    if span["start"] or span["last"]:
+        return client.batches(str(topic), **span, timeout=timeout)
+    series = client.inventory(str(topic.ticker), kind=topic.kind, timeout=timeout)
+    whole = next((one.span for one in series if one.period_seconds == (topic.period_seconds or 0)), None)
+    end_ns = parse_time_ns(span["end"], what="end") if span["end"] else whole.end_ns if whole else 0
+    if not whole or end_ns <= whole.start_ns:
+        return None
+    return client.batches(str(topic), start=whole.start_ns, end=end_ns, unit="ns", timeout=timeout)
+
+
+def _write(client: Client, sources: _Sources, form: str, output: Path, counts: dict[MarketTopic, int]) -> None:
+    from relay_client.export.files import write_batches
+    from relay_client.export.layouts import freqtrade_path, freqtrade_rows, tardis_rows
+
+    def batches() -> Iterator[pa.RecordBatch]:
+        for topic, source in sources.items():
+            symbol = _native_symbol(client, topic) if form == "tardis" else ""
+            for rows in source:
+                counts[topic] += len(rows)
+                yield tardis_rows(rows, exchange=topic.ticker.exchange, symbol=symbol) if symbol else rows
+
+    if form != "freqtrade":
+        write_batches(batches(), output, "parquet" if form == "parquet" else "csv")
+        return
+    for topic, source in sources.items():
+        counts[topic] = write_batches(map(freqtrade_rows, source), freqtrade_path(output, topic), "feather")
+
+
+def _native_symbol(client: Client, topic: MarketTopic) -> str:
+    # Imported tickers may be of an exchange that the relay does not know.
+    with suppress(PeerError):
+        for market in client.symbols(ticker=str(topic.ticker)):
+            if market.native_symbol:
+                return market.native_symbol
+    return topic.ticker.base + topic.ticker.quote

@@ -1,0 +1,1 @@
+"""Stored data as files for other programs."""

@@ -1,0 +1,79 @@
+"""The columns and file names that freqtrade and Tardis's readers expect."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.errors import SettingsError
+from relay.protocol.topics import MarketTopic
+from relay_client.common.decimals import as_floats
+
+__all__ = ["check_kind", "freqtrade_path", "freqtrade_rows", "tardis_rows"]
+
+_KINDS = {"freqtrade": ("ohlc", "tick"), "tardis": ("tick",)}
+_TIMEFRAMES = (("w", 604_800), ("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
+
+
+def check_kind(form: str, topic: MarketTopic) -> None:
+    """Refuse a kind of data that a format has no place for."""
+    if topic.kind not in _KINDS.get(form, (topic.kind,)):
+        raise SettingsError(
+            f"expected {' or '.join(_KINDS[form])} for {form}, got {topic}; export it as parquet or csv"
+        )
+
+
+def freqtrade_path(folder: Path, topic: MarketTopic) -> Path:
+    """Return a topic's file in the data folder of one exchange."""
+    pair = str(topic.ticker).rpartition(".")[0]
+    name, is_future, seconds = re.sub(r"[/ .@$+:]", "_", pair), ":" in pair, topic.period_seconds
+    if seconds is None:
+        return folder / ("futures" * is_future) / f"{name}-trades.feather"
+    timeframe = next(f"{seconds // size}{unit}" for unit, size in _TIMEFRAMES if not seconds % size)
+    return folder / ("futures" * is_future) / f"{name}-{timeframe}{'-futures' * is_future}.feather"
+
+
+def freqtrade_rows(rows: pa.RecordBatch) -> pa.RecordBatch:
+    """Return bars or trades as freqtrade stores them, in floats and milliseconds."""
+
+    def floats(name: str) -> pa.Array:
+        return as_floats(pa.chunked_array([rows[name]])).combine_chunks()
+
+    if "start" in rows.schema.names:
+        if rows["volume"].null_count:
+            raise SettingsError("expected bars with a volume, which freqtrade needs; export these as parquet or csv")
+        numbers = {name: floats(name) for name in ("open", "high", "low", "close", "volume")}
+        return pa.record_batch({"date": rows["start"].cast(pa.timestamp("ms", "UTC")), **numbers})
+    price, amount = floats("price"), floats("amount")
+    return pa.record_batch(
+        {
+            "timestamp": pc.divide(rows["time_ns"], 1_000_000),
+            "id": rows["trade_number"].cast(pa.string()),
+            "type": pa.nulls(len(rows), pa.string()),
+            "side": pc.if_else(rows["taker_buy"], "buy", "sell"),
+            "price": price,
+            "amount": amount,
+            "cost": pc.multiply(price, amount),
+        }
+    )
+
+
+def tardis_rows(rows: pa.RecordBatch, *, exchange: str, symbol: str) -> pa.RecordBatch:
+    """Return trades in the columns of Tardis's ``trades``."""
+    # Imported and backfilled trades were not received when they happened, and backtests run on this time.
+    was_live = pc.and_not(pc.greater(rows["received_ns"], 0), rows["backfill"])
+    return pa.record_batch(
+        {
+            "exchange": pa.repeat(exchange.lower(), len(rows)),
+            "symbol": pa.repeat(symbol, len(rows)),
+            "timestamp": pc.divide(rows["time_ns"], 1_000),
+            "local_timestamp": pc.divide(pc.if_else(was_live, rows["received_ns"], rows["time_ns"]), 1_000),
+            "id": pc.if_else(pc.less(rows["trade_number"], 0), None, rows["trade_number"]),
+            "side": pc.if_else(rows["taker_buy"], "buy", "sell").fill_null("unknown"),
+            "price": rows["price"],
+            "amount": rows["amount"],
+        }
+    )

@@ -1,0 +1,1 @@
+"""SQL on the tables, with DuckDB in the client."""

@@ -1,0 +1,143 @@
+"""Finds in a query which rows of a table it can need. Wherever that is unclear, the answer is all of them."""
+
+from __future__ import annotations
+
+import copy
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from relay_client.common.extras import extra
+
+__all__ = ["Bounds", "needed_rows"]
+
+_Node = dict[str, Any]
+_MIRRORED = {"GREATERTHAN": "LESSTHAN", "LESSTHAN": "GREATERTHAN", "EQUAL": "EQUAL"}
+_TIME_TYPES = {"time": "TIMESTAMPTZ", "start": "TIMESTAMPTZ", "time_ns": "BIGINT"}
+_SLACK_NS = 60 * 10**9
+"""The query itself evaluates ``now()`` later."""
+
+
+@dataclass(frozen=True, slots=True)
+class Bounds:
+    """Rows of these tickers and periods (None for any) in [start_ns, end_ns)."""
+
+    tickers: frozenset[str] | None = None
+    periods: frozenset[int] | None = None
+    start_ns: int = 0
+    end_ns: int = 2**63 - 1
+
+    def allows(self, ticker: str, period_seconds: int) -> bool:
+        """Return whether a series may be needed."""
+        return (self.tickers is None or ticker in self.tickers) and (
+            self.periods is None or period_seconds in self.periods
+        )
+
+
+def needed_rows(connection: Any, query: str, parameters: Any, tables: Sequence[str]) -> dict[str, list[Bounds]]:
+    """Return, for each table that the query reads, the bounds of each place where it does."""
+    if re.match(r"\s*(describe|show)\b", query, re.IGNORECASE):
+        return {}
+    tree = _parsed(connection, query)
+    if tree["error"] or re.search(r"\bquery(_table)?\s*\(", query, re.IGNORECASE):
+        # Only SELECT can be parsed this way, and the function query() hides its tables in text.
+        return {table: [Bounds()] for table in tables if re.search(rf"\b{table}\b", query, re.IGNORECASE)}
+    found: dict[str, list[Bounds]] = {}
+    for node, parent in _nodes(tree, {}):
+        if node.get("type") == "BASE_TABLE" and (table := _table_name(node)) in tables:
+            is_alone = parent.get("from_table") is node and not node.get("column_name_alias") and not node.get("sample")
+            bounds = Bounds()
+            for column, operator, values in _conditions(parent.get("where_clause") if is_alone else None):
+                name = column[-1].lower()
+                is_own = column[:-1] in ([], [node.get("alias") or table]) and (
+                    name in ("start", "period_seconds")
+                ) == (table == "ohlc")
+                if is_own or column in (["ticker"], [node.get("alias") or table, "ticker"]):
+                    bounds = _narrowed(bounds, name, operator, _Evaluator(connection, parameters), values)
+            found.setdefault(table, []).append(bounds)
+    return found
+
+
+class _Evaluator:
+    """Has DuckDB evaluate an expression, which fails unless it is constant."""
+
+    def __init__(self, connection: Any, parameters: Any) -> None:
+        self._connection = connection
+        self._parameters = (
+            parameters if isinstance(parameters, Mapping) else {str(n): v for n, v in enumerate(parameters or (), 1)}
+        )
+
+    def __call__(self, expression: _Node, kind: str) -> Any:
+        expression = copy.deepcopy(expression)
+        nodes = [node for node, _ in _nodes(expression, {})]
+        if any(
+            node.get("class") in ("SUBQUERY", "COLUMN_REF") or node.get("function_name") == "random" for node in nodes
+        ):
+            return None
+        values = {}
+        for node in nodes:
+            if node.get("class") == "PARAMETER":
+                values[f"p{node['identifier']}"] = self._parameters.get(node["identifier"])
+                node["identifier"] = f"p{node['identifier']}"
+        tree = _parsed(self._connection, "SELECT 1")
+        tree["statements"][0]["node"]["select_list"] = [expression | {"alias": "value"}]
+        value = f"value::{kind}" if kind != "TIMESTAMPTZ" else "epoch_ns(value::TIMESTAMPTZ)"
+        try:
+            text = self._connection.execute("SELECT json_deserialize_sql(?::JSON)", [json.dumps(tree)]).fetchone()[0]
+            return self._connection.execute(f"SELECT {value} FROM ({text})", values).fetchone()[0]  # noqa: S608
+        except extra("duckdb").Error:
+            return None
+
+
+def _parsed(connection: Any, query: str) -> _Node:
+    tree: _Node = json.loads(connection.execute("SELECT json_serialize_sql(?::VARCHAR)", [query]).fetchone()[0])
+    return tree
+
+
+def _nodes(value: Any, parent: _Node) -> Iterator[tuple[_Node, _Node]]:
+    if isinstance(value, dict):
+        yield value, parent
+    for child in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
+        yield from _nodes(child, value if isinstance(value, dict) else parent)
+
+
+def _table_name(node: _Node) -> str:
+    return str(node.get("table_name", "")).lower()
+
+
+def _conditions(node: _Node | None) -> Iterator[tuple[list[str], str, list[_Node]]]:
+    """Yield column, comparison and values of the conditions that every row must meet."""
+    if node is None:
+        return
+    kind = node["type"].removeprefix("COMPARE_").removesuffix("OREQUALTO")
+    found: list[tuple[_Node, str, list[_Node]]] = []
+    if kind == "CONJUNCTION_AND":
+        for child in node["children"]:
+            yield from _conditions(child)
+    elif kind == "IN":
+        found = [(node["children"][0], "EQUAL", node["children"][1:])]
+    elif kind == "BETWEEN":
+        found = [(node["input"], "GREATERTHAN", [node["lower"]]), (node["input"], "LESSTHAN", [node["upper"]])]
+    elif kind in _MIRRORED:
+        found = [(node["left"], kind, [node["right"]]), (node["right"], _MIRRORED[kind], [node["left"]])]
+    yield from (
+        (column["column_names"], how, values) for column, how, values in found if column["type"] == "COLUMN_REF"
+    )
+
+
+def _narrowed(bounds: Bounds, column: str, operator: str, evaluate: _Evaluator, nodes: Sequence[_Node]) -> Bounds:
+    kind = {"ticker": "VARCHAR", "period_seconds": "BIGINT", **_TIME_TYPES}.get(column)
+    is_collated = any(node.get("class") == "COLLATE" for node, _ in _nodes(list(nodes), {}))
+    if kind is None or is_collated or None in (values := [evaluate(node, kind) for node in nodes]):
+        return bounds
+    if column in _TIME_TYPES:
+        start_ns = min(values) - 1_000 if operator != "LESSTHAN" else 0
+        end_ns = max(values) + _SLACK_NS if operator != "GREATERTHAN" else bounds.end_ns
+        return replace(bounds, start_ns=max(bounds.start_ns, start_ns), end_ns=min(bounds.end_ns, end_ns))
+    if operator != "EQUAL":
+        return bounds
+    return (
+        replace(bounds, tickers=frozenset(values)) if column == "ticker" else replace(bounds, periods=frozenset(values))
+    )

@@ -1,0 +1,164 @@
+"""Lists of tickers, and patterns such as ``*/USDT.BINANCE``, wherever a call takes a ticker."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Sequence
+from fnmatch import fnmatchcase
+from functools import wraps
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+from relay.errors import PeerError, SettingsError
+from relay.protocol.codes import ErrorCode
+from relay_client.common.arguments import checked_pattern, items
+from relay_client.common.flow import Flow
+from relay_client.common.frames import Tabular
+from relay_client.common.times import parse_range
+from relay_client.market_flows import find_symbols, noting_unknown, warn_unknown
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from relay_client.connection.context import ClientContext
+
+__all__ = ["ByTicker", "expand_tickers", "expand_topics", "is_several", "takes_lists"]
+
+T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
+_LISTED_MAX = 100_000
+
+
+class ByTicker(dict[str, T], Tabular):
+    """The results of several tickers. Ticks and records make one frame, indexed by ticker and time.
+
+    Attributes:
+        unknown: the tickers that were left out, because they are neither listed nor stored.
+    """
+
+    unknown: tuple[str, ...] = ()
+
+    def to_arrow(self) -> pa.Table:
+        """Return the rows of one ticker after the other."""
+        import pyarrow as pa
+
+        if not all(isinstance(one, Tabular) for one in self.values()):
+            raise SettingsError("expected ticks or records for a table, got reports; read them one by one")
+        return pa.concat_tables(cast("Tabular", one).to_arrow() for one in self.values())
+
+    def _index(self) -> list[str]:
+        return ["ticker", "time"]
+
+
+def is_several(tickers: object) -> bool:
+    """Return whether an argument is a list or a pattern."""
+    return (
+        "*" in tickers if isinstance(tickers, str) else isinstance(tickers, Iterable) and not isinstance(tickers, bytes)
+    )
+
+
+def expand_tickers(
+    context: ClientContext,
+    tickers: str | Iterable[str],
+    *,
+    kind: str | None = None,
+    since_ns: int = 0,
+    period_seconds: int | None = None,
+    timeout_s: float | None,
+) -> Flow[list[str]]:
+    """Return each ticker once. A pattern stands for the markets that trade, or with ``kind``, for the stored ones.
+
+    Raises:
+        PeerError: UNKNOWN_SYMBOL; a pattern matches nothing.
+    """
+    given = [tickers] if isinstance(tickers, str) else items("tickers", tickers, code=ErrorCode.INVALID_TICKER)
+    if not given:
+        raise SettingsError("expected at least one ticker, got none", code=ErrorCode.INVALID_TICKER)
+    found: list[str] = []
+    for pattern in [checked_pattern(one) for one in given]:
+        if "*" not in pattern:
+            matches = [pattern]
+        elif kind is None:
+            matches = yield from _listed(context, pattern, timeout_s)
+        else:
+            matches = yield from _stored(context, pattern, kind, since_ns, period_seconds, timeout_s)
+        if not matches:
+            where = "trading market (see `relay symbols`)" if kind is None else f"stored {kind} (see `relay data list`)"
+            raise PeerError(f"expected {pattern} to match a ticker, found no {where}", code=ErrorCode.UNKNOWN_SYMBOL)
+        found += matches
+    return list(dict.fromkeys(found))
+
+
+def expand_topics(
+    context: ClientContext, topics: Any, *, is_stored: bool = False, timeout_s: float | None
+) -> Flow[Any]:
+    """Return topics with each pattern replaced by its tickers. Whatever else is wrong is left to the topics' parser."""
+    if not is_several(topics):
+        return topics
+    found = []
+    for topic in [topics] if isinstance(topics, str) else items("topics", topics, code=ErrorCode.INVALID_TOPIC):
+        name, bar, rest = topic.partition("|") if isinstance(topic, str) else ("", "", "")
+        if "*" in name:
+            kind = (rest.partition(":")[0] or "tick") if is_stored else None
+            tickers = yield from expand_tickers(context, name, kind=kind, timeout_s=timeout_s)
+            found += [ticker + bar + rest for ticker in tickers]
+        else:
+            found.append(topic)
+    return found
+
+
+def takes_lists(read: F) -> F:
+    """Let a flow ``read(context, ticker, [kind], …)`` take several tickers, which all get the same range."""
+
+    @wraps(read)
+    def flow(context: ClientContext, tickers: Any, *kind: str, **options: Any) -> Flow[Any]:
+        if not is_several(tickers):
+            return (yield from read(context, tickers, *kind, **options))
+        start_ns = 0
+        if "start" in options:
+            span = {name: options[name] for name in ("start", "end", "last", "unit")}
+            start_ns, end_ns = parse_range(**span, now_ns=time.time_ns())
+            options |= {"start": start_ns, "end": end_ns, "last": None, "unit": "ns"}
+        stored = None if options.get("fetch") else kind[0] if kind else "tick"
+        names = yield from expand_tickers(
+            context, tickers, kind=stored, since_ns=start_ns, timeout_s=options["timeout_s"]
+        )
+        found, unknown = ByTicker[Any](), dict[str, PeerError]()
+        for name in names:
+            with noting_unknown(name, unknown):
+                found[name] = yield from read(context, name, *kind, **options)
+        if not found:
+            raise unknown[names[0]]
+        warn_unknown(unknown)
+        found.unknown = tuple(unknown)
+        return found
+
+    return cast("F", flow)
+
+
+def _listed(context: ClientContext, pattern: str, timeout_s: float | None) -> Flow[list[str]]:
+    _, dot, exchange = pattern.rpartition(".")
+    markets = yield from find_symbols(
+        context,
+        ticker="",
+        exchange=exchange if dot and "*" not in exchange else "",
+        text="",
+        refresh=False,
+        limit=_LISTED_MAX,
+        timeout_s=timeout_s,
+    )
+    return [one.ticker for one in markets if one.status == "ACTIVE" and _matches(one.ticker, pattern)]
+
+
+def _stored(
+    context: ClientContext, pattern: str, kind: str, since_ns: int, period_seconds: int | None, timeout_s: float | None
+) -> Flow[list[str]]:
+    wide = pattern if "." in pattern or pattern.endswith("*") else f"{pattern}.*"
+    series: Sequence[Any] = yield from context.read(
+        lambda tables: tables.inventory(wide, kind=kind, since_ns=since_ns), timeout_s=timeout_s
+    )
+    return [one.ticker for one in series if period_seconds is None or period_seconds % one.period_seconds == 0]
+
+
+def _matches(ticker: str, pattern: str) -> bool:
+    """``*/USDT`` leaves the exchange open."""
+    return fnmatchcase(ticker, pattern) or ("." not in pattern and fnmatchcase(ticker, f"{pattern}.*"))
