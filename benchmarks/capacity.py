@@ -18,12 +18,13 @@ from benchmarks.release import RELEASE, install_release
 from benchmarks.report import Report
 from benchmarks.tick_paths import TickPath
 
-__all__ = ["run"]
+__all__ = ["Contender", "run"]
 
 _IDLE_RATE, _COMPARED_RATE = 100, 10_000
 _LAG_MAX_S = {"client": 1.0, "bars": 5.0, "archive": 12.0}
 """Heartbeats move the bars' watermark once a second; the archive commits every five, which may take as long again."""
 _GROWTH_MAX_S, _STALLED_S = 2.5, 20
+_STALL_S, _CAUGHT_UP_S = 5, 15
 _UP, _DOWN = 1.4, 0.85
 _LIVE_PATH = ("ingestor", "gateway", "client")
 
@@ -38,7 +39,7 @@ class _Trial(NamedTuple):
         return sum(self.cpu_us.get(name, 0) for name in names or self.cpu_us)
 
 
-class _Contender(ExitStack):
+class Contender(ExitStack):
     """A path with its consumer. It is replaced after a trial that it has not recovered from."""
 
     def __init__(
@@ -64,19 +65,32 @@ class _Contender(ExitStack):
             self._path = None
         return trial
 
+    @property
+    def path(self) -> TickPath:
+        if self._path is None:
+            raise RuntimeError(f"{self.name} has lost ticks in its last trial")
+        return self._path
+
     def stall(self, report: Report, rate: int) -> None:
-        """Stop the gateway for a second, so that the client has to replay ticks of every ticker."""
-        if (path := self._path) is None:
-            return
+        """Stop the gateway, so that the client has to repair every ticker while the feed goes on."""
+        path = self.path
         received, stored = path.received()["ticks"], (path.job_counters() or {}).get("ticks.rows", 0)
-        sent = path.exchange.set_rate(rate)
+        sent, began = path.exchange.set_rate(rate), time.monotonic()
         time.sleep(2)
         path.processes["gateway"].suspend()
-        time.sleep(1)
+        time.sleep(_STALL_S)
         path.processes["gateway"].resume()
-        time.sleep(20)
+        resumed = time.monotonic()
+        while (behind_s := time.monotonic() - resumed) < 2 * _CAUGHT_UP_S:
+            if time.monotonic() - began - (path.received()["ticks"] - received) / rate < _LAG_MAX_S["client"] / 2:
+                break
+            time.sleep(0.25)
         missing = _catch_up(path, sent=sent, received=received, stored=stored)
-        report.add(f"{self.name}, {rate:,} a second, gateway stopped for 1 s", result=missing or "nothing lost")
+        case = f"{self.name}, {rate:,} a second, gateway stopped for {_STALL_S} s"
+        report.add(case, result=missing or "nothing lost", caught_up_s=behind_s, repaired=path.received()["repaired"])
+        report.ratio(
+            "seconds_to_catch_up_after_a_stall", 2 * _CAUGHT_UP_S if missing else behind_s, goal_max=_CAUGHT_UP_S
+        )
 
 
 def run(*, quick: bool) -> Report:
@@ -89,26 +103,27 @@ def run(*, quick: bool) -> Report:
         durability="every tick goes to Kafka and Iceberg and into bars; the proxy and ccxt store nothing",
     )
     seconds = 6 if quick else 60
-    with _Contender("current", tickers, TickPath.start_platform) as current:
+    with Contender("current", tickers, TickPath.start_platform) as current:
         best = _search(report, current, 100_000, seconds)
+        report.notes["share of ticks on executors"] = current.path.executor_shares()
         compared = current.trial(report, _COMPARED_RATE, seconds // 6)
         idle = current.trial(report, _IDLE_RATE, seconds // 3)
-        current.stall(report, best.rate * 3 // 4)
+        current.stall(report, best.rate // 2)
     report.ratio("memory_to_2_gib", sum(best.memory_mib.values()) / 2048, goal_max=1.0)
     report.notes["memory at the sustained rate, MiB"] = best.memory_mib
     with tempfile.TemporaryDirectory() as folder:
         if (release := install_release(Path(folder))) is None:
             report.notes["release"] = f"not measured: this clone lacks commit {RELEASE}"
         else:
-            with _Contender("release", tickers, lambda path: path.start_platform(release)) as released:
+            with Contender("release", tickers, lambda path: path.start_platform(release)) as released:
                 old = _search(report, released, 100_000, seconds)
                 old_idle = released.trial(report, _IDLE_RATE, seconds // 3)
-            report.ratio("sustained_rate_to_release", best.rate / old.rate, goal_min=0.95)
+            report.ratio("sustained_rate_to_release", best.rate / old.rate, goal_min=1.0)
             report.ratio("cpu_at_100_a_second_to_release", idle.cpu_of() / old_idle.cpu_of(), goal_max=1.2)
             report.ratio("cpu_a_tick_at_capacity_to_release", best.cpu_of() / old.cpu_of())
-    with _Contender("proxy", tickers, TickPath.start_proxy, "plain") as proxy:
+    with Contender("proxy", tickers, TickPath.start_proxy, "plain") as proxy:
         report.ratio("sustained_rate_to_plain_proxy", best.rate / _search(report, proxy, 50_000, seconds // 6).rate)
-    with _Contender("ccxt", tickers, lambda _: None, "ccxt") as library:
+    with Contender("ccxt", tickers, lambda _: None, "ccxt") as library:
         ccxt = library.trial(report, _COMPARED_RATE, seconds // 6)
     if ccxt.failure:
         report.notes["ccxt"] = "not compared: it did not deliver the offered rate"
@@ -118,7 +133,7 @@ def run(*, quick: bool) -> Report:
     return report
 
 
-def _search(report: Report, contender: _Contender, rate: float, seconds: int) -> _Trial:
+def _search(report: Report, contender: Contender, rate: float, seconds: int) -> _Trial:
     """Raise the rate in short trials until one fails, then lower it until a long trial holds."""
     while not contender.trial(report, int(rate), max(2, seconds // 5)).failure:
         rate *= _UP

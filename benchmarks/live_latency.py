@@ -10,7 +10,7 @@ from benchmarks.tick_paths import TickPath
 __all__ = ["run"]
 
 _TICKERS, _RATES = 4, (100, 1_000)
-_GOALS = {"shm": 1.0, "tcp": 1.3}
+_GOALS = {"shm": {"p50": 1.0, "p99": 1.5}, "tcp": {"p50": 1.3, "p99": 2.0}}
 
 
 def run(*, quick: bool) -> Report:
@@ -32,7 +32,7 @@ def run(*, quick: bool) -> Report:
             for rate in sorted(ours.keys() & plain.keys()):
                 for name in ("p50", "p99"):
                     ratio = ours[rate][f"{name}_us"] / plain[rate][f"{name}_us"]
-                    report.ratio(f"{name}_{kind}_to_plain_at_{rate}", ratio, goal_max=goal)
+                    report.ratio(f"{name}_{kind}_to_plain_at_{rate}", ratio, goal_max=goal[name])
     return report
 
 

@@ -37,7 +37,7 @@ class TickPath(ExitStack):
         self._url = f"ws://127.0.0.1:{self.exchange.port}"
         self._address, self._jobs_port, self._release = f"{self._url}/ws", "", dict[str, str]()
 
-    def start_platform(self, release: Mapping[str, str] | None = None) -> None:
+    def start_platform(self, release: Mapping[str, str] | None = None, *, spark_workers: int = 0) -> None:
         """Run ``relay up``: this checkout's, or that which an environment selects."""
         self._release = dict(release or {})
         settings = {
@@ -46,6 +46,7 @@ class TickPath(ExitStack):
             "RELAY_INGESTOR_BINANCE_SOCKET_URL": self._url,
             "RELAY_INGESTOR_OTHER_REALTIME_SLOTS": str(len(self.exchange.symbols)),
         }
+        settings |= {"RELAY_UP_SPARK_WORKERS": str(spark_workers)} if spark_workers else {}
         ports = self.enter_context(running_platform(self._folder / "data", release=self._release, settings=settings))
         self._address = f"{ports['request']},{ports['subscribe']}"
         self._jobs_port = ports["history_status"]
@@ -94,6 +95,17 @@ class TickPath(ExitStack):
             with suppress(psutil.Error):
                 used[name] += cpu_seconds(process)
         return used
+
+    def driver_python_seconds(self) -> float:
+        """Return the CPU time of the driver's Python process, without its JVM and Spark's workers."""
+        return cpu_seconds(self.processes["history"])
+
+    def executor_shares(self) -> dict[str, float]:
+        """Return for each job the share of ticks that executors have handled so far."""
+        counted = self.job_counters() or {}
+        jobs = ("ticks", "bars", "triggers")
+        done = {job: [counted.get(f"{job}.ticks.in_{where}", 0) for where in ("executors", "driver")] for job in jobs}
+        return {job: round(ticks[0] / sum(ticks), 3) for job, ticks in done.items() if sum(ticks)}
 
     def memory_mib(self) -> dict[str, int]:
         """Return the proportional set size of each process."""

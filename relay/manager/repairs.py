@@ -14,6 +14,7 @@ from relay.manager.engine.commands import SendReply
 from relay.manager.engine.model import Route
 from relay.manager.engine.repair import RepairCollector, RepairWanted
 from relay.manager.imported_tickers import IMPORTED_REASON, ImportedTickers
+from relay.manager.recent_scans import RecentScans
 from relay.manager.workers import WorkerPool
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import GAP, KINDS
@@ -73,6 +74,7 @@ class _RepairQueue:
         self._further, self._windows_ns = further, _WINDOWS_NS if further is None else _RECENT_WINDOWS_NS
         self._pool, self._lane, self._topic_prefix = pool, pool.lane("replay_failed"), topic_prefix
         self._waiting: dict[RepairWanted, dict[Route, None]] = {}
+        self._recent = RecentScans() if further else None
 
     def ask(self, wanted: RepairWanted, routing: Route) -> SendReply | None:
         """Start a scan, or join the same one; return an answer at once if the request is refused."""
@@ -93,6 +95,9 @@ class _RepairQueue:
         self._step(self._serve(similar), similar)
 
     def _serve(self, similar: Sequence[RepairWanted]) -> Iterator[_Answers]:
+        if (recent := self._recent) and (known := {one: found for one in similar if (found := recent.answer(one))}):
+            yield dict(known)
+            return
         log, topic = self._pool.log(), self._topic_prefix + _TOPIC_OF[similar[0].topic.kind]
         if len(similar) == 1:
             yield from _replay_together(log, topic, None, similar, self._windows_ns)
@@ -100,7 +105,7 @@ class _RepairQueue:
         partitions = len(log.end_offsets(topic))
         partition = partition_of(similar[0].key, partitions)
         sharing = [one for one in similar if partition_of(one.key, partitions) == partition]
-        yield from _replay_together(log, topic, partition, sharing[:_SHARING_MAX], self._windows_ns)
+        yield from _replay_together(log, topic, partition, sharing[:_SHARING_MAX], self._windows_ns, recent)
 
     def _step(self, scan: Iterator[_Answers], similar: Sequence[RepairWanted]) -> None:
         self._lane.submit(lambda: next(scan, None), partial(self._on_step, scan, similar))
@@ -150,12 +155,17 @@ def _scan_start(wanted: RepairWanted) -> tuple[object, ...]:
 
 
 def _replay_together(
-    log: EventLog, topic: str, partition: int | None, replays: Sequence[RepairWanted], windows_ns: Sequence[int | None]
+    log: EventLog,
+    topic: str,
+    partition: int | None,
+    replays: Sequence[RepairWanted],
+    windows_ns: Sequence[int | None],
+    recent: RecentScans | None = None,
 ) -> Iterator[_Answers]:
     """Yield the finished answers after each scan, so that none waits for a replay that has to look further back."""
     # One collector for all windows: a long scan that is cut off must not lose what a short one has found.
     pending = {wanted: RepairCollector(wanted) for wanted in replays}
-    scan, cursor = partial(_scan, log, topic, partition, pending), replays[0].cursor
+    scan, cursor = partial(_scan, log, topic, partition, pending, recent=recent), replays[0].cursor
     if replays[0].by == "time":
         from_ns = None if cursor else max(0, min(one.first for one in replays) - _CLOCK_SLACK_NS)
         scan(from_offset=cursor // ROWS_MAX or None, from_time_ns=from_ns)
@@ -182,6 +192,7 @@ def _scan(
     *,
     from_offset: int | None,
     from_time_ns: int | None,
+    recent: RecentScans | None,
 ) -> None:
     pending = {collector: wanted.key for wanted, collector in collectors.items()}
     scanned, step = Counter[bytes](), min(_STEP_RECORDS, _BATCH_STEP_RECORDS)
@@ -190,6 +201,8 @@ def _scan(
         records = log.read(
             topic, key=only, partition=partition, from_offset=from_offset, from_time_ns=from_time_ns, limit=step
         )
+        if recent is not None and only is None:
+            recent.add(records)
         by_key: defaultdict[bytes, list[tuple[int, bytes]]] = defaultdict(list)
         for record in records:
             if record.key in keys:

@@ -48,12 +48,21 @@ from relay.tables.schema import (
 )
 from relay.tables.transaction import LeanTransaction
 
-__all__ = ["COMPACTED_TABLES", "Compacted", "CompactionRules", "SmallFile", "compact", "groups_of", "small_files"]
+__all__ = [
+    "COMPACTED_TABLES",
+    "ZSTD_LEVEL",
+    "Compacted",
+    "CompactionRules",
+    "SmallFile",
+    "compact",
+    "groups_of",
+    "small_files",
+]
 
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
 _TRIES_MAX = 10
-_ZSTD_LEVEL = 9
+ZSTD_LEVEL = 9
 _PAUSE_S = 0.2
 _DAY_NS = 86_400 * NANOSECONDS
 _HOUR_US = 3_600 * 10**6
@@ -298,7 +307,7 @@ def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> 
     ordered = rows.sort_by([(column, "ascending") for column in layout.sorted_by])
     output = _NotingIO(table.io)
     try:
-        new = write_files(table.metadata, ordered, output, level=_ZSTD_LEVEL)
+        new = write_files(table.metadata, ordered, output, level=ZSTD_LEVEL)
         swap = _Swap([task.file for task in tasks], new)
         if swap.rows != expected:
             raise _RowsDifferError(f"{len(tasks)} files: {expected} rows were read, {swap.rows} written")

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from datetime import datetime
 
 from pyiceberg.catalog import Catalog
 from pyiceberg.exceptions import CommitFailedException, ValidationException
 from pyiceberg.table import Table
+from pyiceberg.table.snapshots import Snapshot
 from pyiceberg.table.update.snapshot import ExpireSnapshots
 
 from relay.tables.catalog import open_table, storage_errors
@@ -41,14 +43,23 @@ def expirable_snapshots(table: Table, *, older_than: datetime, count_max: int) -
     ]
 
 
-def expire_snapshots(catalog: Catalog, name: str, *, older_than: datetime, count_max: int, at_least: int = 1) -> int:
-    """Forget old snapshots; return how many. Their files stay until :mod:`relay.tables.orphans` removes them.
+def expire_snapshots(
+    catalog: Catalog,
+    name: str,
+    *,
+    older_than: datetime,
+    count_max: int,
+    at_least: int = 1,
+    on_expired: Callable[[Table, list[Snapshot]], None] | None = None,
+) -> int:
+    """Forget old snapshots; return how many. Their files stay.
 
     Args:
         catalog: of the tables.
         name: of the table.
         older_than, count_max: see :func:`expirable_snapshots`.
         at_least: fewer are not worth a commit.
+        on_expired: is given the table after the commit, and the snapshots that it has lost.
 
     Raises:
         RetryableError: the table is unavailable.
@@ -58,6 +69,7 @@ def expire_snapshots(catalog: Catalog, name: str, *, older_than: datetime, count
         old = expirable_snapshots(table, older_than=older_than, count_max=count_max) if table is not None else []
         if table is None or not old or len(old) < at_least:
             return 0
+        before = list(table.metadata.snapshots)
         try:
             with LeanTransaction(table) as change:
                 ExpireSnapshots(change).by_ids(old).commit()
@@ -65,4 +77,7 @@ def expire_snapshots(catalog: Catalog, name: str, *, older_than: datetime, count
             # A writer was quicker; the next time comes soon.
             _LOG.info("snapshot_expiry_lost_a_race table=%s", name)
             return 0
+        if on_expired is not None:
+            left = {snapshot.snapshot_id for snapshot in table.metadata.snapshots}
+            on_expired(table, [snapshot for snapshot in before if snapshot.snapshot_id not in left])
     return len(old)

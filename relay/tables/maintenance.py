@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import threading
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 
 from relay.errors import SettingsError
 from relay.tables.catalog import TableSettings, open_catalog, open_table, storage_errors
 from relay.tables.compaction import COMPACTED_TABLES, Compacted, CompactionRules, compact, groups_of, small_files
+from relay.tables.dead_files import DeadFiles
 from relay.tables.expiry import expirable_snapshots, expire_snapshots
 from relay.tables.orphans import find_orphans, remove_orphans
 from relay.tables.schema import TABLE_COLUMNS
@@ -72,6 +75,7 @@ class TableMaintenance:
     def __init__(self, settings: TableSettings) -> None:
         self._catalog = open_catalog(settings)
         self._seen: dict[str, str] = {}
+        self._dead = defaultdict[str, DeadFiles](DeadFiles)
 
     def compact(
         self, name: str, rules: CompactionRules, *, closed_before_ns: int, stopping: threading.Event, now_ns: int = 0
@@ -91,9 +95,20 @@ class TableMaintenance:
             self._seen[name] = seen
         return done
 
-    def expire(self, name: str, *, older_than: datetime, count_max: int, at_least: int = 1) -> int:
-        """Forget old snapshots; see :func:`relay.tables.expiry.expire_snapshots`."""
-        return expire_snapshots(self._catalog, name, older_than=older_than, count_max=count_max, at_least=at_least)
+    def expire(
+        self, name: str, *, older_than: datetime, count_max: int, at_least: int = 1, now: datetime | None = None
+    ) -> int:
+        """Forget old snapshots. With ``now``, their files are noted for :meth:`remove_dead`."""
+        note = None if now is None else partial(self._dead[name].note, now=now)
+        return expire_snapshots(
+            self._catalog, name, older_than=older_than, count_max=count_max, at_least=at_least, on_expired=note
+        )
+
+    def remove_dead(self, name: str, *, now: datetime) -> int:
+        """Remove the files of the snapshots that expired some minutes ago; return how many."""
+        with storage_errors(f"removing dead files of market.{name}"):
+            table = open_table(self._catalog, name) if self._dead[name].is_due(now) else None
+            return 0 if table is None else self._dead[name].remove(table, now)
 
     def remove_orphans(self, name: str, *, older_than: datetime) -> RemovedFiles:
         """Remove what no snapshot names; see :func:`relay.tables.orphans.find_orphans`."""

@@ -21,7 +21,7 @@ from relay.tables.catalog import DamagedTableError
 from relay.tables.recovery import is_whole_avro
 from relay.tables.schema import fitted
 
-__all__ = ["checked_entries", "manifests_of", "plan_files", "read_cached"]
+__all__ = ["checked_entries", "checked_manifests", "manifests_of", "plan_files", "read_cached"]
 
 _SNAPSHOTS_MAX, _ENTRIES_MAX = 16, 2_000
 _ROWS_BYTES_MAX = 32 << 20
@@ -52,11 +52,16 @@ def checked_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
 @cached(LRUCache(_SNAPSHOTS_MAX), key=lambda snapshot, _: snapshot.manifest_list, lock=threading.Lock())
 def manifests_of(snapshot: Snapshot, io: FileIO) -> list[_CachedManifest]:
     """Return the manifests of a snapshot."""
+    return [_CachedManifest(*manifest._data) for manifest in checked_manifests(snapshot, io)]
+
+
+def checked_manifests(snapshot: Snapshot, io: FileIO) -> list[ManifestFile]:
+    """Return the same without caching, from a manifest list that is not truncated."""
     _check_whole(io, snapshot.manifest_list)
     manifests = snapshot.manifests(io)
     if not manifests and snapshot.summary and int(snapshot.summary["added-data-files"] or 0):
         raise _truncated(snapshot.manifest_list)
-    return [_CachedManifest(*manifest._data) for manifest in manifests]
+    return manifests
 
 
 def _check_whole(io: FileIO, path: str, *, size_min: int = 0) -> None:

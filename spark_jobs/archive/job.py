@@ -37,12 +37,14 @@ class ArchiveJob(StreamJob[ArchiveParameters, ArchiveResult]):
         self._kinds = ARCHIVES[name]
         self._series = [kind.storage.table for kind in self._kinds if kind.storage.number]
         self._small = [kind.storage.table for kind in self._kinds if not kind.storage.number]
+        records_max, ticks_max = context.driver_limits("archive")
         spec = StreamSpec(
             name,
             (context.topic(self._kinds[0].log_topic),),
             trigger_ms=context.settings.ticks_trigger_seconds * 1_000,
             batch_records_max=context.settings.ticks_per_batch_max,
-            driver_records_max=context.driver_ticks_max,
+            driver_records_max=records_max,
+            driver_ticks_max=ticks_max,
         )
         super().__init__(context, spec, archive_step)
         self._tables, self._refetch, self._holes = tables, RefetchRequests(context, name), ArchiveHoles({})

@@ -50,12 +50,14 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
 
     def __init__(self, context: JobContext, open_lake: Callable[[], BarLake]) -> None:
         settings = context.settings
+        records_max, ticks_max = context.driver_limits("bars")
         spec = StreamSpec(
             "bars",
             (context.topic(TICK_TOPIC),),
             trigger_ms=settings.bars_trigger_ms,
             batch_records_max=settings.bars_records_per_batch_max,
-            driver_records_max=context.driver_ticks_max,
+            driver_records_max=records_max,
+            driver_ticks_max=ticks_max,
             control_topic=context.topic(CONTROL_TOPIC),
             save_seconds=settings.bars_state_seconds,
         )

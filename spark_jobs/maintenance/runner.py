@@ -146,11 +146,13 @@ class MaintenanceRunner:
             )
 
     def _expire(self, name: str, work: MaintenanceWork) -> None:
+        self._counters.add("maintenance.files.removed", self._opened().remove_dead(name, now=self._now()))
         expired = self._opened().expire(
             name,
             older_than=self._now() - timedelta(hours=self._settings.snapshot_retention_hours),
             count_max=self._settings.snapshots_max,
             at_least=1 if work.is_removing_orphans else _WORTH_A_COMMIT,
+            now=self._now() if self._settings.maintenance_orphans_seconds else None,
         )
         if expired:
             self._counters.add("maintenance.snapshots.expired", expired)

@@ -13,7 +13,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 
-from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, offset_ranges
+from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, offset_ranges, ticks_in
 from spark_jobs.runtime.session import projections
 from spark_jobs.runtime.stream_job import StepFunction, StreamJob, encoded
 
@@ -28,6 +28,8 @@ class ShardOutput(NamedTuple):
     state: bytes
     result: Any
     ranges: list[OffsetRange]
+    records: int
+    ticks: int
 
 
 class SparkBatch:
@@ -90,7 +92,7 @@ class SparkBatch:
 def run_shard(step: StepFunction[Any, Any], state: bytes, parameters: object, records: pa.Table) -> ShardOutput:
     """Do a task's work for one shard."""
     after, result = step(state, parameters, records)
-    return ShardOutput(encoded(after), result, offset_ranges(records))
+    return ShardOutput(encoded(after), result, offset_ranges(records), len(records), ticks_in(records))
 
 
 def _tune_worker() -> None:

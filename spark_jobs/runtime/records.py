@@ -11,6 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.eventlog import LogRecord
+from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW
 
 __all__ = [
     "NO_RECORDS",
@@ -23,6 +24,7 @@ __all__ = [
     "quarantine_row",
     "record_tables",
     "records_of",
+    "ticks_in",
     "with_keys",
 ]
 
@@ -120,3 +122,11 @@ def quarantine_row(record: RawRecord, reason: str, error: Exception, *, seen_at_
         "size_bytes": len(record.value or b""),
         "seen_at": seen_at_us,
     }
+
+
+def ticks_in(records: pa.Table) -> int:
+    """Return the rows of the tick batches among records, plus one for every other record."""
+    values = records["value"]
+    sizes = pc.binary_length(values).filter(pc.starts_with(values, BATCH_PREFIX))
+    rows = ((pc.sum(sizes).as_py() or 0) - HEADER.size * len(sizes)) // ROW.size
+    return int(len(records) + max(0, rows - len(sizes)))

@@ -27,7 +27,7 @@ from relay.eventlog.access import read_range
 from relay.eventlog.cursor import LogCursor
 from spark_jobs.runtime.executors import SparkBatch
 from spark_jobs.runtime.progress import QueryProgress
-from spark_jobs.runtime.records import NO_RECORDS, offset_ranges, record_tables
+from spark_jobs.runtime.records import NO_RECORDS, offset_ranges, record_tables, ticks_in
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob
 from spark_jobs.runtime.topic_reader import BROKER_RESTART_S, TopicReader
 
@@ -58,6 +58,7 @@ class StreamRunner:
         self._saved_at = self._processed_at = time.monotonic()
         self.progress: QueryProgress | None = None
         self.records = 0
+        self._ticks_a_record = 1.0
 
     @property
     def cursors(self) -> dict[str, LogCursor]:
@@ -221,6 +222,7 @@ class StreamRunner:
         else:
             records = self._follow(pending) if spec.driver_records_max else None
         if records is not None:
+            self._count_ticks("in_driver", len(records), ticks_in(records))
             results = job.step_in_driver(job.parameters(self._read_control(), 0), records)
             return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
         for reader in self._inputs:
@@ -231,6 +233,7 @@ class StreamRunner:
         batch = open_batch({reader.topic: reader.cursor.offsets for reader in self._inputs})
         if self._fits_driver(min(pending, spec.batch_records_max), batch):
             records = batch.collect()
+            self._count_ticks("in_driver", len(records), ticks_in(records))
             results, ranges, frame = (
                 job.step_in_driver(job.parameters(control, 0), records),
                 offset_ranges(records),
@@ -238,6 +241,7 @@ class StreamRunner:
             )
         else:
             outputs = batch.run(job, job.parameters(control, batch.cores))
+            self._count_ticks("in_executors", sum(one.records for one in outputs), sum(one.ticks for one in outputs))
             job.states = [output.state for output in outputs]
             results, frame = [output.result for output in outputs], batch.frame
             ranges = [one for output in outputs for one in output.ranges]
@@ -245,13 +249,26 @@ class StreamRunner:
             batch_id, {reader.topic: reader.cursor_after(ranges) for reader in self._inputs}, frame
         )
 
+    def _count_ticks(self, where: str, records: int, ticks: int) -> None:
+        self._counters.add(f"{self._spec.name}.ticks.{where}", ticks)
+        if records:
+            self._ticks_a_record = ticks / records
+
+    @property
+    def _driver_records_max(self) -> int:
+        """The log tells only how many records wait. They are taken to be as full as those of the last micro-batch."""
+        spec = self._spec
+        if not spec.driver_ticks_max or self.job.is_idle:
+            return spec.driver_records_max
+        return min(spec.driver_records_max, max(1, int(spec.driver_ticks_max / self._ticks_a_record)))
+
     def _fits_driver(self, records: int, batch: SparkBatch) -> bool:
-        records_max, bytes_max = self._spec.driver_records_max, self._spec.driver_bytes_max
+        records_max, bytes_max = self._driver_records_max, self._spec.driver_bytes_max
         return records_max > 0 and (records <= records_max or (bytes_max > 0 and batch.size_bytes() <= bytes_max))
 
     def _follow(self, pending: int) -> pa.Table | None:
         """Return the pending records if they are few; None leaves the reading to Spark."""
-        if pending > min(self._spec.driver_records_max, self._spec.batch_records_max):
+        if pending > min(self._driver_records_max, self._spec.batch_records_max):
             return None
         try:
             return pa.concat_tables([reader.read() for reader in self._inputs])

@@ -79,8 +79,8 @@ class JobSettings(LogClientSettings):
         None,
         ge=0,
         le=10_000_000,
-        description="ticks, bars and triggers run larger micro-batches on executors; 0 runs all there; "
-        "unset: 25,000 records on a local master, 20,000 on a cluster",
+        description="the archive, bars and triggers run micro-batches of more ticks on executors; 0 runs all there; "
+        "unset: a default for each job and kind of master",
     )
     tick_bars_wait_seconds: int = Field(
         10, ge=0, le=600, description="how long bars made from ticks are collected for one commit; 0 commits at once"

@@ -27,6 +27,12 @@ __all__ = ["BatchEnd", "JobContext", "ShardState", "StepFunction", "StreamJob", 
 
 Parameters = TypeVar("Parameters")
 Result = TypeVar("Result")
+_DRIVER_LIMITS = {
+    "archive": ((10_000, 25_000), (0, 0)),
+    "bars": ((25_000, 500_000), (10_000, 10_000)),
+    "triggers": ((25_000, 500_000), (2_500, 2_500)),
+}
+"""Records and ticks, on a local master and on a cluster (decision 0077)."""
 
 
 class ShardState(Protocol):
@@ -59,11 +65,10 @@ class JobContext:
         """Return a topic's name with the configured prefix."""
         return self.settings.topic_prefix + name
 
-    @property
-    def driver_ticks_max(self) -> int:
-        """The largest micro-batch of the tick topic that stays in the driver."""
+    def driver_limits(self, job: str) -> tuple[int, int]:
+        """Return the records and the ticks of the largest micro-batch that stays in the driver."""
         chosen = self.settings.driver_ticks_max
-        return chosen if chosen is not None else 20_000 if self.is_cluster else 25_000
+        return _DRIVER_LIMITS[job][self.is_cluster] if chosen is None else (chosen, chosen)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +81,7 @@ class StreamSpec:
         trigger_ms: time between micro-batches; 0 starts one as soon as there are records.
         batch_records_max: size limit of a micro-batch.
         driver_records_max: larger micro-batches run on executors; 0 sends all there.
+        driver_ticks_max: so do those with more ticks, of which a record holds up to 100; 0 for no such limit.
         driver_bytes_max: a micro-batch of more records still stays in the driver up to this size.
         control_topic: read by the driver and turned into parameters.
         save_seconds: time between snapshots; 0 for a job without state, which needs no order across partitions.
@@ -89,6 +95,7 @@ class StreamSpec:
     driver_bytes_max: int = 0
     control_topic: str | None = None
     save_seconds: int = 0
+    driver_ticks_max: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -54,12 +54,14 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
 
     def __init__(self, context: JobContext) -> None:
         settings = context.settings
+        records_max, ticks_max = context.driver_limits("triggers")
         spec = StreamSpec(
             "triggers",
             (context.topic(TICK_TOPIC),),
             trigger_ms=settings.triggers_trigger_ms,
             batch_records_max=settings.triggers_records_per_batch_max,
-            driver_records_max=context.driver_ticks_max,
+            driver_records_max=records_max,
+            driver_ticks_max=ticks_max,
             control_topic=context.topic(CONTROL_TOPIC),
             save_seconds=settings.triggers_state_seconds,
         )

@@ -1,19 +1,31 @@
 """Every reader of the log gets from tick batches what it gets from one record for each tick."""
 
+import pickle
 import random
+from concurrent.futures import Future
 from dataclasses import replace
+from itertools import pairwise
 
 import pyarrow as pa
 import pytest
 
 from relay.eventlog import TICK_TOPIC, platform_topics
 from relay.eventlog.memory import MemoryEventLog
-from relay.manager.engine.repair import RepairWanted
+from relay.manager.engine.repair import RepairWanted, read_replay
+from relay.manager.recent_scans import RecentScans
 from relay.manager.repairs import replay
 from relay.protocol.envelope import encode_record
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW, TickRow, batch_rows, tick_of_row
 from relay.protocol.topics import parse_market_topic
 from relay.protocol.v1 import market_pb2
+from relay_client import Tick
+from relay_client.connection.repair_requests import RepairRequests
+from relay_client.engine.feeds.loss_tracker import FeedCounters
+from relay_client.engine.feeds.rules import FeedRules
+from relay_client.engine.feeds.tick_feed import TickFeed
+from relay_client.live.batches import Batcher, record_batch
+from relay_client.values.repaired_tick import RepairedTick
 from spark_jobs.bars.engine.values import BarRules
 from spark_jobs.bars.step import BarParameters, bars_step
 from spark_jobs.bars.wanted import WantedPeriods
@@ -126,3 +138,67 @@ def test_replays_have_the_same_pages(by, first, last, limit):
     batched, single = (list(pages(records)) for records in logs(0))
     assert batched == single
     assert sum(len(records) for _, records in batched) > 200
+
+
+def consecutive(chance, *, is_plain):
+    """Return batches of trades 1 to 1,000 with sequences from 11, some of them logged twice."""
+    rows = [
+        TickRow(
+            *(n, START_NS + n, chance.getrandbits(30) + 1, chance.getrandbits(35), START_NS, START_NS, n + 10, -1),
+            *(chance.choice([2, 3]), 8 if is_plain else chance.choice([8, 17])),
+            chance.randrange(2) + 2 * (not is_plain and n % 301 == 0),
+        )
+        for n in range(1, 1_001)
+    ]
+    starts = sorted({*range(0, 1_000, 100), *chance.sample(range(1_000), 10)})
+    batches = [batch(rows[start:end]) for start, end in pairwise([*starts, 1_000])]
+    return rows, [*batches[:5], batches[3], batch(rows[90:140]), *batches[5:]]
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_repair_by_batches_delivers_what_one_by_ticks_does(seed):
+    chance, topic = random.Random(seed), f"{TICKERS[0]}|tick"
+    (rows, batches), log = consecutive(chance, is_plain=seed % 2), MemoryEventLog()
+    log.ensure_topics(platform_topics(prefix="", partitions=1, retention_hours=1))
+    for value in batches:
+        log.append(TICK_TOPIC, key=TICKERS[0].encode(), value=value)
+    live = sorted({0, 999, *chance.sample(range(1_000), 3)})
+
+    def repaired(*, takes_batches):
+        out, counters = [], FeedCounters()
+        feed = TickFeed(topic, rules=FeedRules(), out=out, counters=counters, is_scaled=False)
+        for index in live:
+            feed.take(tick_of_row(TICKERS[0], EPOCH, rows[index]._replace(flags=0)), 0)
+
+        def ask(request):
+            answer = Future()
+            request.limit, request.takes_batches = 250, takes_batches and request.takes_batches
+            answer.set_result(replay(log, TICK_TOPIC, read_replay(request)))
+            return answer
+
+        requests = RepairRequests(ask, lambda _: None, lambda _: None)
+        while question := feed.next_question(10**9):
+            requests.ask([(feed, question)])
+        return [one for one in out if isinstance(one, Tick)], counters
+
+    (ticks, counters), expected = repaired(takes_batches=True), repaired(takes_batches=False)
+    assert (ticks, counters) == expected
+    assert sorted(int(one.trade_id) for one in ticks) == list(range(1, 1_001))
+    assert sum(isinstance(one, RepairedTick) for one in ticks) > 300
+    assert pickle.loads(pickle.dumps(ticks)) == ticks
+    for is_scaled in (False, True):
+        batcher = Batcher(TICK, is_scaled=is_scaled)
+        batcher.add(ticks)
+        assert batcher.flush() == record_batch(expected[0], is_scaled=is_scaled)
+
+
+def test_a_recent_scan_answers_only_what_it_holds_in_full():
+    batches, log, recent = consecutive(random.Random(1), is_plain=True)[1], MemoryEventLog(), RecentScans()
+    log.ensure_topics(platform_topics(prefix="", partitions=1, retention_hours=1))
+    for value in batches:
+        log.append(TICK_TOPIC, key=TICKERS[0].encode(), value=value)
+    recent.add(log.read(TICK_TOPIC, key=TICKERS[0].encode())[:-1])
+    wanted = RepairWanted(parse_market_topic(f"{TICKERS[0]}|tick"), "sequence", 50, 700, EPOCH, takes_batches=True)
+    assert recent.answer(wanted) == replay(log, TICK_TOPIC, wanted)
+    assert recent.answer(replace(wanted, last=1_010)) is None
+    assert recent.answer(replace(wanted, epoch=EPOCH + 1)) is None

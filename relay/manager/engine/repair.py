@@ -17,6 +17,8 @@ from relay.protocol.registry import Channel, MessageType, channel_types
 from relay.protocol.tick_batch import (
     BACKFILL,
     BATCH_PREFIX,
+    HEADER,
+    ROW,
     ROWS_MAX,
     TickRow,
     batch_ends,
@@ -61,6 +63,7 @@ class RepairWanted:
     cursor: int = 0
     limit: int = _LIMIT_DEFAULT
     published_after_ns: int = 0
+    takes_batches: bool = False
 
     @property
     def key(self) -> bytes:
@@ -88,6 +91,7 @@ def read_replay(message: request_pb2.ReplayRequest) -> RepairWanted:
                 0,
                 limit,
                 message.published_after,
+                message.takes_batches and limit >= ROWS_MAX,
             )
         )
     if message.from_trade_id or message.to_trade_id:
@@ -192,12 +196,15 @@ class RepairCollector:
             )
         records: list[bytes] = []
         next_from = size = 0
-        for number in sorted(self._found):
-            size += len(self._found[number])
-            if records and (len(records) >= wanted.limit or size > REPLAY_BYTES_MAX):
+        for index, number in enumerate(sorted(self._found)):
+            if not (value := self._found[number]):
+                continue
+            size += len(value)
+            rows = (len(value) - HEADER.size) // ROW.size if value.startswith(BATCH_PREFIX) else 1
+            if records and (index + rows > wanted.limit or size > REPLAY_BYTES_MAX):
                 next_from = number
                 break
-            records.append(self._found[number])
+            records.append(value)
         if not records:
             return request_pb2.ReplayResponse(
                 status=_STATUS.GONE,
@@ -216,7 +223,9 @@ class RepairCollector:
                 continue
             with suppress(PeerError, ValueError):
                 rows, epoch = batch_rows(value), batch_epoch(value)
-                for index, row in enumerate(rows if self._is_batch_asked(value, epoch) else ()):
+                if not self._is_batch_asked(value, epoch) or (wanted.takes_batches and self._take_batch(value)):
+                    continue
+                for index, row in enumerate(rows):
                     if offset * ROWS_MAX + index >= wanted.cursor and self._is_row_asked(row):
                         body = tick_of_row(ticker, epoch, row).SerializeToString()
                         yield offset, index, self._row_number(row), _TICK_HEAD + body
@@ -232,6 +241,18 @@ class RepairCollector:
         low, high = self._row_number(first), self._row_number(last)
         self._in_range(low, is_backfill=bool(first.flags & BACKFILL))
         return low <= wanted.last and high >= wanted.first and self._fits_page(low)
+
+    def _take_batch(self, value: bytes) -> bool:
+        """Keep the wanted rows as a batch under the first sequence, if they are consecutive and all new."""
+        low, high = (row.topic_sequence for row in batch_ends(value))
+        numbers = range(max(low, self._wanted.first), min(high, self._wanted.last) + 1)
+        if (high - low + 1) * ROW.size != len(value) - HEADER.size or not self._found.keys().isdisjoint(numbers):
+            return False
+        start = HEADER.size + (numbers[0] - low) * ROW.size
+        self._found |= dict.fromkeys(numbers, b"")
+        self._found[numbers[0]] = value[: HEADER.size] + value[start : start + len(numbers) * ROW.size]
+        self._highest = max(self._highest, numbers[-1])
+        return True
 
     def _is_row_asked(self, row: TickRow) -> bool:
         if self._wanted.by == "time":

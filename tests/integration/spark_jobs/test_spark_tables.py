@@ -5,8 +5,11 @@ from __future__ import annotations
 import shutil
 from dataclasses import replace
 
+import duckdb
+import pyarrow as pa
 import pytest
 
+from benchmarks.trades import invented
 from relay.observability import Counters
 from relay.supervisor.moved_tables import adopt_moved_tables
 from relay.tables.offsets import SourceOffsets
@@ -84,3 +87,16 @@ def test_a_merge_works_in_the_session_that_its_batch_belongs_to_case_142(lake):
             lake.session.conf.set(key, value)
     starts = contents(lake.settings, OHLC_TABLE, key=("start",))["start"].cast("int64").to_pylist()
     assert starts == [(BASE_NS + minute * MINUTE_NS) // 1000 for minute in range(3)]
+
+
+def test_spark_duckdb_and_pyiceberg_read_the_encodings_of_tick_files(lake):
+    rows = invented(BTC, 50_000, first=1, start_ns=BASE_NS, span_ns=MINUTE_NS)
+    sequences = pa.array([None if n % 7 == 0 else n * 2**40 for n in range(len(rows))], pa.int64())
+    rows = rows.set_column(rows.column_names.index("sequence"), "sequence", sequences)
+    lake.tables.append_ticks(rows, reached=SourceOffsets("ticks", "c", "t"), batch_id=0)
+    assert contents(lake.settings, "ticks", key=("trade_number",)).cast(rows.schema) == rows
+    by_spark = lake.session.table(f"{lake.name}.market.ticks").toArrow()
+    assert by_spark.sort_by("trade_number").cast(rows.schema) == rows
+    files = f"{lake.settings.warehouse.removeprefix('file://')}/market/ticks/data/**/*.parquet"
+    by_duckdb = pa.table(duckdb.read_parquet(files, hive_partitioning=False).order("trade_number"))
+    assert by_duckdb.cast(rows.schema) == rows

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from relay.errors import RetryableError
 from relay.eventlog import TICK_TOPIC
 from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
+from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext, StreamJob, StreamSpec
 from tests.support.stream_jobs import DrivenJob
@@ -83,3 +86,20 @@ def test_a_closed_job_reads_nothing(driven, monkeypatch):
     monkeypatch.setattr(driven.job.context.log, "follow", lambda _: pytest.fail("the log is read"))
     with pytest.raises(RetryableError, match="interrupted"):
         driven.turn()
+
+
+def test_the_ticks_in_its_records_decide_where_a_micro_batch_runs(driven):
+    driven.job.spec = replace(driven.job.spec, driver_ticks_max=250)
+    full = HEADER.pack(BATCH_PREFIX, 1) + bytes(100 * ROW.size)
+    for value, count in ((full, 2), (full, 3), (full, 2), (b"v", 1), (b"v", 10)):
+        for _ in range(count):
+            driven.job.context.log.append(TICK_TOPIC, key=b"k", value=value)
+        driven.turn()
+    assert driven.job.seen == list(range(18))
+    assert counted(driven, "ticks.in_driver", "ticks.in_executors") == [411, 300]
+
+
+def test_a_cluster_archives_on_executors_and_one_setting_sends_every_job_there():
+    assert JobContext(JobSettings(), None, None, Counters(), is_cluster=True).driver_limits("archive") == (0, 0)
+    forced = JobContext(JobSettings(driver_ticks_max=0), None, None, Counters())
+    assert {forced.driver_limits(job) for job in ("archive", "bars", "triggers")} == {(0, 0)}

@@ -106,7 +106,7 @@ class RemoteTables(TableReader):
         """A reader keeps no version of a table for its clients."""
 
     def read_page(self, kind: Kind, ticker: str, *, within: Range, rows: int) -> tuple[pa.Table, int]:
-        bounds = {"start": max(0, within.start_ns), "end": max(0, within.end_ns)}
+        bounds: dict[str, Any] = {"start": max(0, within.start_ns), "end": max(0, within.end_ns)}
         request = ReadRequest(kind="RECORDS", ticker=ticker, data_kind=kind.name, page_rows=rows, **bounds)
         page, header = self._link.read(request, is_one_page=True)
         return page, header.next_start or within.end_ns

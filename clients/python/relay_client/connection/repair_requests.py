@@ -12,6 +12,7 @@ from google.protobuf.message import Message
 
 from relay.errors import PeerError, RelayError, SettingsError
 from relay.protocol.envelope import VERSION
+from relay.protocol.tick_batch import BATCH_PREFIX, batch_rows
 from relay.protocol.v1 import request_pb2
 from relay_client.connection.topic_types import NONSENSE, PARSERS, type_of
 from relay_client.engine.feeds.rules import RepairQuestion
@@ -78,8 +79,16 @@ class RepairRequests:
         feed.on_records(question, self._records(question, response), response.next_from if is_more else 0, now_ns)
 
     def _records(self, question: RepairQuestion, response: request_pb2.ReplayResponse) -> list[Any]:
-        type_id, found = type_of(question.topic.encode()), []
+        type_id, found = type_of(question.topic.encode()), list[Any]()
+        takes_batches = question.to_wire().takes_batches
         for record in response.records:
+            if takes_batches and record.startswith(BATCH_PREFIX):
+                try:
+                    batch_rows(record)
+                    found.append(record)
+                except PeerError:
+                    self._count("rejected.undecodable")
+                continue
             if len(record) < 2 or record[0] != VERSION or record[1] != type_id:
                 self._count("rejected.wrong_type")
                 continue

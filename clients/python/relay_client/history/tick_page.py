@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from decimal import Context, Decimal
 from functools import cached_property
+from itertools import repeat
 from typing import Any
 
 import numpy as np
@@ -17,11 +18,10 @@ from relay_client.common.decimals import as_scaled
 from relay_client.common.times import from_ns
 from relay_client.values.tick import Origin, Tick
 
-__all__ = ["TickPage"]
+__all__ = ["TickPage", "merged_ticks"]
 
 _NUMBERS = ("price", "amount")
 _EXACT = Context(prec=60)
-_DIVIDE = _EXACT.divide
 
 
 class TickPage:
@@ -55,15 +55,12 @@ class TickPage:
     def ticks(self, start: int, end: int) -> Iterator[Tick]:
         """Yield the ticks of some rows."""
         times = self.rows["time_ns"].slice(start, end - start).to_numpy().tolist()
-        prices, amounts = (self._numbers(name, start, end) for name in _NUMBERS)
-        for row, time_ns, price, amount in zip(range(start, end), times, prices, amounts, strict=True):
-            tick: Any = _StoredTick()
-            tick.time_ns = time_ns
-            tick.price = price
-            tick.amount = amount
-            tick._page = self
-            tick._row = row
-            yield tick
+        prices, amounts = (self.numbers(name)[start:end].tolist() for name in _NUMBERS)
+        return _ticks(times, prices, amounts, repeat(self), range(start, end))
+
+    def numbers(self, name: str) -> np.ndarray:
+        """Return the prices or the amounts as a tick gives them."""
+        return self.scaled[name][0] if self.is_scaled else self._decimals[name]
 
     @cached_property
     def _units(self) -> dict[str, tuple[Any, int | None]]:
@@ -71,15 +68,37 @@ class TickPage:
         return {name: as_scaled(self.rows[name].combine_chunks(), least[name]) or (None, None) for name in _NUMBERS}
 
     @cached_property
-    def _decimals(self) -> dict[str, _Decimals]:
-        return {name: _Decimals(decimals or 0) for name, (_, decimals) in self._units.items()}
+    def _decimals(self) -> dict[str, np.ndarray]:
+        found = {}
+        for name, (units, decimals) in self._units.items():
+            if decimals is None:
+                found[name] = np.fromiter((Decimal(plain_text(number)) for number in self.values[name]), object)
+                continue
+            # Values repeat, so each is made once. An exact quotient has no more decimals than it needs.
+            distinct, places = np.unique(units, return_inverse=True)
+            made = map(_EXACT.divide, distinct.tolist(), repeat(Decimal(10**decimals)))
+            found[name] = np.fromiter(made, object, len(distinct))[places]
+        return found
 
-    def _numbers(self, name: str, start: int, end: int) -> Iterable[Decimal | int]:
-        if self.is_scaled:
-            return list(self.scaled[name][0][start:end].tolist())
-        if (units := self._units[name][0]) is None:
-            return (Decimal(plain_text(number)) for number in self.values[name][start:end])
-        return map(self._decimals[name].__getitem__, units[start:end].tolist())
+
+def merged_ticks(parts: Sequence[tuple[TickPage, int, int]], order: np.ndarray, times: Iterator[int]) -> Iterator[Tick]:
+    """Yield the ticks of some stretches of pages in an order, for as long as ``times`` gives their times."""
+    pages = np.fromiter((page for page, _, _ in parts), object).repeat([end - start for _, start, end in parts])
+    rows = np.concatenate([np.arange(start, end) for _, start, end in parts])
+    prices, amounts = (np.concatenate([page.numbers(n)[start:end] for page, start, end in parts]) for n in _NUMBERS)
+    return _ticks(times, *(column[order].tolist() for column in (prices, amounts, pages, rows)))
+
+
+def _ticks(*columns: Iterable[Any]) -> Iterator[Tick]:
+    new: Any = _StoredTick
+    for time_ns, price, amount, page, row in zip(*columns, strict=False):
+        tick = new()
+        tick.time_ns = time_ns
+        tick.price = price
+        tick.amount = amount
+        tick._page = page
+        tick._row = row
+        yield tick
 
 
 class _Columns(dict[str, list[Any]]):
@@ -89,18 +108,6 @@ class _Columns(dict[str, list[Any]]):
     def __missing__(self, name: str) -> list[Any]:
         self[name] = self._rows[name].to_pylist()
         return self[name]
-
-
-class _Decimals(dict[int, Decimal]):
-    """Prices and amounts repeat, and a lookup is much cheaper than a new Decimal."""
-
-    def __init__(self, decimals: int) -> None:
-        self._divisor = Decimal(10**decimals)
-
-    def __missing__(self, units: int) -> Decimal:
-        # An exact quotient has no more decimals than it needs.
-        self[units] = number = _DIVIDE(units, self._divisor)
-        return number
 
 
 def _column(name: str) -> Any:
@@ -172,8 +179,8 @@ class _StoredTick(Tick):
             message.quote_amount, message.quote_decimals = _scaled(quote)
         return message
 
-    _message = message  # type: ignore[assignment]
-    _is_scaled = property(lambda tick: tick._page.is_scaled)  # type: ignore[assignment]
+    _message = message
+    _is_scaled = property(lambda tick: tick._page.is_scaled)
 
     def _units(self, name: str) -> tuple[int, int]:
         if self._page.is_scaled:

@@ -8,19 +8,26 @@ from decimal import Decimal
 from itertools import groupby
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from relay.errors import RelayError, SettingsError
 from relay.protocol.kinds.kind import Kind, Record
 from relay.protocol.kinds.registry import TICK
-from relay.protocol.scaled import STORED_DECIMALS, from_scaled
+from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, from_scaled
+from relay.protocol.tick_batch import ROW, TAKER_BUY, TickRow
 from relay.protocol.v1 import market_pb2
+from relay_client.values.repaired_tick import RepairedTick
 from relay_client.values.tick import Origin, Tick, TickRun
 
 __all__ = ["DECIMAL_COLUMNS", "SCALED_COLUMNS", "Batcher", "batches", "check_limits", "record_batch"]
 
 _TIME = pa.timestamp("ns", tz="UTC")
 _DECIMAL = pa.decimal128(38, STORED_DECIMALS)
+_ROW = np.dtype(
+    [(name, "<i8" if code == "q" else "u1") for name, code in zip(TickRow._fields, ROW.format[1:], strict=True)]
+)
 _HEAD = [pa.field("ticker", pa.string(), nullable=False), pa.field("trade_id", pa.string(), nullable=False)]
 _HEAD.append(pa.field("time", _TIME, nullable=False))
 _TAIL = [
@@ -152,12 +159,8 @@ def _stored_quote(tick: market_pb2.Tick) -> Decimal | None:
 
 
 def _mixed_batch(items: list[Any], *, is_scaled: bool) -> pa.RecordBatch:
-    parts = [
-        _run_batch(list(alike), is_scaled=is_scaled)
-        if kind is TickRun
-        else record_batch(list(alike), is_scaled=is_scaled)
-        for kind, alike in groupby(items, type)
-    ]
+    makers: dict[type, Any] = {TickRun: _run_batch, RepairedTick: _repaired_batch}
+    parts = [makers.get(kind, record_batch)(list(alike), is_scaled=is_scaled) for kind, alike in groupby(items, type)]
     return parts[0] if len(parts) == 1 else pa.concat_batches(parts)
 
 
@@ -171,3 +174,35 @@ def _run_batch(runs: list[TickRun], *, is_scaled: bool) -> pa.RecordBatch:
         wrapped = [None if one is None else pa.py_buffer(one) for one in buffers]
         columns[name] = pa.Array.from_buffers(schema.field(name).type, rows, wrapped)
     return pa.RecordBatch.from_pydict(columns, schema=schema)
+
+
+def _repaired_batch(ticks: list[Any], *, is_scaled: bool) -> pa.RecordBatch:
+    rows = np.frombuffer(b"".join([tick.row for tick in ticks]), _ROW)
+    columns = {
+        "ticker": [tick.ticker for tick in ticks],
+        "trade_id": pa.array(rows["number"]).cast(pa.string()),
+        "time": pa.array(rows["time_ns"]).cast(_TIME),
+        "taker_buy": (rows["flags"] & TAKER_BUY) > 0,
+        "received_at": pa.array(rows["received_ns"]).cast(_TIME),
+        "backfill": pa.repeat(False, len(rows)),
+        "origin": pa.repeat(str(Origin.REPAIR), len(rows)),
+    }
+    if is_scaled:
+        columns |= {name: rows[name] for name in ("price", "price_decimals", "amount", "amount_decimals")}
+        return pa.RecordBatch.from_pydict(columns, schema=SCALED_COLUMNS)
+    prices, amounts = rows["price"], rows["amount"]
+    decimals = rows["price_decimals"].astype(int) + rows["amount_decimals"]
+    if decimals.max() > STORED_DECIMALS or min(prices.min(), amounts.min()) < 0:
+        return record_batch(ticks, is_scaled=False)
+    columns |= {
+        "price": _decimals(prices, rows["price_decimals"]),
+        "amount": _decimals(amounts, rows["amount_decimals"]),
+        "quote_amount": _decimals(prices * amounts, decimals, nulls=prices > INT64_MAX // np.maximum(amounts, 1)),
+    }
+    return pa.RecordBatch.from_pydict(columns, schema=DECIMAL_COLUMNS)
+
+
+def _decimals(units: np.ndarray, decimals: np.ndarray, nulls: np.ndarray | None = None) -> pa.Array:
+    factors, whole = 10 ** (STORED_DECIMALS - decimals.astype(np.int64)), pa.decimal256(19, 0)
+    product = pc.multiply(pa.array(units, mask=nulls).cast(whole), pa.array(factors).cast(whole))
+    return product.cast(pa.decimal128(38, 0)).view(_DECIMAL)

@@ -60,8 +60,9 @@ class Playback:
         ]
         self._merge: Merge | None = Merge(readers)
         self._window, self._played = Window(), 0
-        self._turns: list[Iterator[Any]] = []
-        self._turn: Iterator[Any] = iter(())
+        self._entries: list[Any] = []
+        self._left: Iterator[Any] = iter(())
+        self._items = self._left
         self._is_closed = False
         self._events: list[FeedEvent] = []
 
@@ -84,15 +85,15 @@ class Playback:
                 self._merge = None
 
     def run(self) -> Iterator[Item] | None:
-        """Return the rest of the window as an iterator that runs no Python of ours, unless it holds events."""
+        """Return the rest of the window as a plain iterator, unless it holds events."""
         if self._window.parts and self._window.parts[0].page.is_events:
             return None
-        return map(next, self._started())
+        return self._started()
 
     def take(self, *, with_events: bool) -> Item | FeedEvent | None:
         """Return the window's next item, or None. Events that are not wanted are kept for :meth:`events`."""
-        for turn in self._started():
-            item: Item | FeedEvent = next(turn)
+        item: Item | FeedEvent
+        for item in self._started():
             if with_events or not isinstance(item, FeedEvent):
                 return item
             self.note(item)
@@ -135,18 +136,16 @@ class Playback:
 
     @property
     def _taken(self) -> int:
-        return len(self._turns) - length_hint(self._turn) if self._turns else 0
+        return len(self._entries) - length_hint(self._left) if self._entries else 0
 
     def _show(self, window: Window) -> None:
-        self._turns.clear()
-        self._window, self._turns, self._turn = window, [], iter(())
+        self._entries.clear()
+        self._window, self._entries, self._items = window, [], iter(())
 
-    def _started(self) -> Iterator[Iterator[Any]]:
-        """Return an iterator that gives, for each item in order, the iterator of its part."""
-        if not self._turns and not self._is_closed:
-            self._turns = self._window.iterators()
-            self._turn = iter(self._turns)
-        return self._turn
+    def _started(self) -> Iterator[Any]:
+        if not self._entries and not self._is_closed:
+            self._entries, self._left, self._items = self._window.items()
+        return self._items
 
     def events(self) -> list[FeedEvent]:
         """Return the events since the last call. A program that reads them gets no more warnings."""

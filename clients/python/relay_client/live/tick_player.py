@@ -167,7 +167,7 @@ class TickPlayer:
         playback = self._playback
         while not playback.has_ended:
             playback.read()
-            yield playback.run() or iter(partial(playback.take, with_events=False), None)  # type: ignore[misc]
+            yield playback.run() or iter(partial(playback.take, with_events=False), None)  # type: ignore[arg-type]
 
     def __next__(self) -> Item:
         if (item := self._take(with_events=False)) is None:

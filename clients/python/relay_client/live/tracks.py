@@ -15,7 +15,7 @@ import pyarrow as pa
 
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.scaled import INT64_MAX
-from relay_client.history.tick_page import TickPage
+from relay_client.history.tick_page import TickPage, merged_ticks
 
 __all__ = ["Merge", "Page", "Part", "Window", "pages_of_items"]
 
@@ -61,19 +61,33 @@ class Window:
         if not (parts := [part for part in parts if part.start < part.end]):
             return cls()
         times = np.concatenate([page.times[start:end] for page, start, end in parts])
-        return cls(parts, np.argsort(times, kind="stable"))
+        first_ns, bits = int(times.min()), len(times).bit_length()
+        if (int(times.max()) - first_ns) >> (63 - bits):
+            return cls(parts, np.argsort(times, kind="stable"))
+        # With the position in the low bits, the sort needs neither stability nor indices, and is several times faster.
+        keys = (times - first_ns) << bits | np.arange(len(times))
+        keys.sort()
+        return cls(parts, keys & (1 << bits) - 1)
 
     def __len__(self) -> int:
         return len(self.order)
 
     def turns(self) -> np.ndarray:
         """Return, for each item in order, the index of its part."""
-        return np.repeat(np.arange(len(self.parts)), [end - start for _, start, end in self.parts])[self.order]
+        return np.repeat(np.arange(len(self.parts)), [end - start for _, start, end in self.parts]).take(self.order)
 
-    def iterators(self) -> list[Iterator[Any]]:
-        """Return, for each item in order, an iterator whose next value it is."""
+    def items(self) -> tuple[list[Any], Iterator[Any], Iterator[Any]]:
+        """Return a list with an entry for each item, an iterator over it, and the items, which advance that iterator.
+
+        So the iterator tells how many items are left, and clearing the list ends them, at no cost for each item.
+        """
+        ticks = [(page.ticks, start, end) for page, start, end in self.parts if page.ticks is not None]
+        if ticks and len(ticks) == len(self.parts):
+            entries = np.concatenate([page.times[start:end] for page, start, end in self.parts])[self.order].tolist()
+            return entries, (left := iter(entries)), merged_ticks(ticks, self.order, left)
         of_parts = np.fromiter((page.items(start, end) for page, start, end in self.parts), object, len(self.parts))
-        return list(of_parts[self.turns()].tolist()) if self.parts else []
+        entries = of_parts[self.turns()].tolist() if self.parts else []
+        return entries, (left := iter(entries)), map(next, left)
 
     def count_within(self, span_ns: float) -> int:
         """Return how many items are at most so much later than the first."""

@@ -168,3 +168,20 @@ def test_metadata_that_a_kill_has_left_half_written_are_an_orphan_like_any_other
     (folder / "00009-half.metadata.json").write_bytes(left)
     found = find_orphans(open_catalog(settings), TICKS_TABLE, older_than=datetime.now(UTC) + FOUR_DAYS)
     assert [Path(orphan.path).name for orphan in found] == ["00009-half.metadata.json"]
+
+
+def test_the_files_of_expired_snapshots_go_within_minutes_and_young_orphans_stay(settings, tmp_path):
+    tables, later = open_writable_tables(settings), [timedelta()]
+    for number in range(4):
+        tables.merge_bars(bars(range(3), close=number + 1, fetched_at_ns=number + 1), reached=HISTORY, batch_id=number)
+    young, rows = planted(tmp_path, OHLC_TABLE, age=timedelta()), contents(settings, OHLC_TABLE, key=OHLC_KEY)
+    job = job_settings(tmp_path, snapshots_max=1)
+    runner = MaintenanceRunner(job, Counters(), now=lambda: datetime.now(UTC) + later[0])
+    for minutes, data_files in ((0, 5), (1, 5), (5, 2)):
+        later[0] = timedelta(minutes=minutes)
+        assert runner.run(MaintenanceWork(), stopping=threading.Event())
+        assert sum(str(path).endswith(".parquet") for path in files_on_disk(tmp_path, OHLC_TABLE)) == data_files
+    runner.close()
+    unnamed = find_orphans(open_catalog(settings), OHLC_TABLE, older_than=datetime.now(UTC) + FOUR_DAYS)
+    assert [orphan.path for orphan in unnamed] == [str(young)]
+    assert contents(settings, OHLC_TABLE, key=OHLC_KEY) == rows

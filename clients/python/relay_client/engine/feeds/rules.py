@@ -36,6 +36,7 @@ class RepairQuestion:
         asked = request_pb2.ReplayRequest(topic=self.topic, limit=self.limit, published_after=self.published_after_ns)
         if self.by == "sequence":
             asked.publisher_epoch, asked.from_sequence, asked.to_sequence = self.epoch, self.first, self.last
+            asked.takes_batches = self.topic.endswith("|tick")
         elif self.by == "trade_id":
             asked.from_trade_id, asked.to_trade_id = str(self.first), str(self.last)
         else:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol
+from itertools import chain
+from typing import Any, Protocol
 
 from relay.protocol.scaled import INT64_MAX
+from relay.protocol.tick_batch import batch_epoch
 from relay.protocol.v1 import market_pb2
+from relay_client.engine.feeds.batch_repair import fill_hole, messages_of
 from relay_client.engine.feeds.history_join import Join, JoinPhase
 from relay_client.engine.feeds.loss_tracker import FeedCounters, LossTracker
 from relay_client.engine.feeds.reorder_buffer import StrictOrder
@@ -14,6 +17,7 @@ from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 from relay_client.engine.feeds.sequences import Arrival, SequenceLedger, Stream
 from relay_client.engine.feeds.trade_ids import TradeIds, number_of
 from relay_client.values.feed_events import HistoryJoined
+from relay_client.values.repaired_tick import repaired_ticks
 from relay_client.values.tick import Origin, Tick
 
 __all__ = ["TickFeed", "TopicLane"]
@@ -160,9 +164,7 @@ class TickFeed:
                 return question
         return self._losses.next_question(now_ns)
 
-    def on_records(
-        self, question: RepairQuestion, messages: Sequence[market_pb2.Tick], next_from: int, now_ns: int
-    ) -> None:
+    def on_records(self, question: RepairQuestion, messages: Sequence[Any], next_from: int, now_ns: int) -> None:
         """Take the answer to a question."""
         self._close_lane()
         if question.by == "time" and self._join is not None:
@@ -176,12 +178,24 @@ class TickFeed:
                     break
             self._join.on_page(next_from, numbers, now_ns)
         else:
-            for message in messages:
+            for message in chain.from_iterable(map(self._unpacked, messages)):
                 if self._ledger.stream(message.stamp.publisher_epoch) is not None:
                     self._on_stamp(message, Origin.REPAIR, now_ns)
                 self._admit(message, Origin.REPAIR, now_ns)
             self._losses.on_answer(next_from, now_ns)
         self.on_timer(now_ns)
+
+    def _unpacked(self, record: market_pb2.Tick | bytes) -> Sequence[market_pb2.Tick]:
+        """Return the messages of a repair's record. A tick batch that only fills a hole is delivered whole instead."""
+        if not isinstance(record, bytes):
+            return [record]
+        ticker, stream = self.topic.rpartition("|")[0], self._ledger.stream(batch_epoch(record))
+        is_plain = self._is_direct and not self._is_rejoining and self._first_live is not None
+        if is_plain and stream is not None and fill_hole(record, stream, self._ids):
+            self._out += (ticks := repaired_ticks(ticker, record, is_scaled=self._is_scaled))
+            self._count(Origin.REPAIR, len(ticks))
+            return []
+        return messages_of(ticker, record)
 
     def on_failed(self, question: RepairQuestion, text: str, now_ns: int, *, is_final: bool) -> None:
         """A question was refused for good, or not answered in time."""

@@ -51,9 +51,9 @@ class TradeIds:
         return True
 
     def take_span(self, first: int, last: int) -> None:
-        """Note the trades that follow the newest."""
+        """Note trades with consecutive ids."""
         self._seen.add_span(first, last)
-        self.newest = last
+        self.newest = max(last, self.newest or 0)
 
     def declare(self, first: int, last: int, *, is_fillable: bool = True) -> None:
         """Note a gap that the ingestor declares; what came from it and was forgotten has been published after all."""
