@@ -193,7 +193,7 @@ class RequestTracker:
         if now_ns >= watch.deadline_ns:
             del self._watches[watch.key]
             held = [ask for ask in self._asks.values() if ask.limit_code and ask.request_id == watch.request_id]
-            return [Fail(watch.key, _unanswered(held[0]) if held else _still_running(watch))]
+            return [Fail(watch.key, _unanswered(held[0], is_connected=True) if held else _still_running(watch))]
         if now_ns >= watch.query_due_ns:
             watch.query_due_ns = now_ns + self._times.status_ns
             if not any(ask.request_id == watch.request_id for ask in self._asks.values()):
