@@ -148,7 +148,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         status.close()
         await live.close()
         for exchange in exchanges.values():
-            await exchange.adapter.close()
+            await exchange.close()
         context.term()
         if shared is not None:
             shared.close()

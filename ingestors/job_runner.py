@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
+from importlib import import_module
 from typing import TypeVar
 
 import structlog
@@ -12,7 +14,7 @@ import structlog
 from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.history.attempt import HistoryEngine
-from ingestors.engine.history.batches import BatchLimits, JobIdentity
+from ingestors.engine.history.batches import BatchLimits, JobIdentity, bar_message
 from ingestors.engine.history.commands import (
     Command,
     EmitBatch,
@@ -29,11 +31,13 @@ from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.retry import GiveUp, Park, RetryPolicy
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.values import Listing
+from ingestors.exchanges.archives import ArchivedBars
 from ingestors.exchanges.exchange import Exchange
 from ingestors.log_writer import AttemptLog, Progress
+from ingestors.running_bar import RunningBar
 from ingestors.statistics_fetch import fetch_statistics
 from relay.errors import PeerError, RelayError
-from relay.eventlog import HISTORY_TOPIC, SYMBOL_TOPIC, TICKER_STATS_TOPIC, EventLog
+from relay.eventlog import HISTORY_TOPIC, PAST_TOPIC, SYMBOL_TOPIC, TICKER_STATS_TOPIC, EventLog
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import check_period
@@ -45,7 +49,8 @@ __all__ = ["BannedError", "JobRunner"]
 
 _LOG = structlog.get_logger(__name__)
 T = TypeVar("T")
-_TOPICS = {work_pb2.DataRequest.SYMBOLS: SYMBOL_TOPIC, work_pb2.DataRequest.STATISTICS: TICKER_STATS_TOPIC}
+_Type = work_pb2.DataRequest
+_TOPICS = {_Type.SYMBOLS: SYMBOL_TOPIC, _Type.STATISTICS: TICKER_STATS_TOPIC, _Type.TRADES: PAST_TOPIC}
 
 
 class BannedError(RelayError):
@@ -113,6 +118,13 @@ class JobRunner:
                 return await self._symbols(exchange, attempt, listing_id=f"{request.job_id}:{request.attempt}")
             if request.type == work_pb2.DataRequest.STATISTICS:
                 return await self._statistics(exchange, attempt)
+            if request.type in (_Type.TRADES, _Type.TRADES_COST):
+                # NumPy is loaded on a thread, because this loop carries the live ticks.
+                fetch = (await asyncio.to_thread(import_module, "ingestors.trades_fetch")).TradesFetch
+                result: JobResult = await fetch(exchange, request, attempt, ask=self._call, clock=self._clock).run()
+                return result
+            if request.type == _Type.RUNNING_BAR:
+                return await self._running_bar(exchange, request)
             return await self._history(exchange, request, attempt)
         finally:
             await attempt.abandon()
@@ -144,6 +156,21 @@ class JobRunner:
         _LOG.info("statistics_fetched", exchange=exchange.name, rows=len(rows), bad=bad_count, records=len(parts))
         return JobResult(True, len(rows))
 
+    async def _running_bar(self, exchange: Exchange, request: work_pb2.DataRequest) -> JobResult:
+        params = request.historical
+        try:
+            listing = await self._call(lambda: exchange.markets.find(request.ticker))
+            running = RunningBar(exchange, listing, Range(params.start_time, params.end_time), ask=self._call)
+            is_now = not params.HasField("trade")
+            bar = await (running.now(self._clock.wall_ns()) if is_now else running.until(params.trade.number))
+            if bar is None:
+                return JobResult(True)
+            message = bar_message(bar, request.ticker, params.period_seconds)
+        except RelayError as error:
+            return _failed(error)
+        message.is_final = False
+        return JobResult(True, 1, bar=message)
+
     async def _history(self, exchange: Exchange, request: work_pb2.DataRequest, attempt: AttemptLog) -> JobResult:
         market = market_pb2.Market(market_id=request.ticker, exchange_id=exchange.name)
         engine = self._engine(exchange, request, market)
@@ -159,7 +186,11 @@ class JobRunner:
         else:
             market.CopyFrom(self._market(exchange, listing))
             commands = engine.start(self._clock.wall_ns())
-        result = await self._drive(exchange, listing, engine, deque(commands), attempt)
+        params, archive = request.historical, exchange.past and exchange.past.archive
+        files = None
+        if archive and listing and not params.refresh and not params.HasField("limit"):
+            files = archive.bars(listing, Range(params.start_time, params.end_time), now_ns=self._clock.wall_ns())
+        result = await self._drive(exchange, listing, engine, deque(commands), attempt, files)
         self._report(request, engine, result)
         return result
 
@@ -170,6 +201,7 @@ class JobRunner:
         engine: HistoryEngine,
         commands: deque[Command],
         attempt: AttemptLog,
+        files: ArchivedBars | None,
     ) -> JobResult:
         while True:
             command = commands.popleft()
@@ -180,6 +212,10 @@ class JobRunner:
             elif isinstance(command, Finish):
                 await attempt.settle()
                 return JobResult(command.success, command.rows, command.code, command.message)
+            elif isinstance(command, FetchBars) and files and (page := await files.page(command.wanted)):
+                commands.extend(engine.on_bars(page, command.wanted, self._clock.wall_ns()))
+                # No request is awaited between these pages, and this loop carries the live ticks.
+                await asyncio.sleep(0)
             else:
                 commands.extend(await self._answer(exchange, listing, engine, command, attempt))
                 attempt.notify(engine.notice(self._clock.wall_ns()))

@@ -73,6 +73,13 @@ class AttemptLog:
         if batch.is_last:
             await self.settle()
 
+    async def emit_trades(self, trades: market_pb2.PastTrades) -> None:
+        """Append fetched trades. One record follows the other, because each relies on those before it."""
+        await self.settle()
+        await self._start(self._write_trades(trades))
+        if trades.is_last:
+            await self.settle()
+
     async def emit_market(self, market: market_pb2.Market) -> None:
         """Append a market record, keyed by its ticker."""
         await self._start(self._write_market(market))
@@ -122,6 +129,13 @@ class AttemptLog:
         self._covered = union([*self._covered, *from_wire(batch.covered)])
         self._newest_ns = max([self._newest_ns, *(row.timestamp for row in batch.rows[-1:])])
         self._progress(self._rows, tuple(self._covered), self._newest_ns)
+
+    async def _write_trades(self, trades: market_pb2.PastTrades) -> None:
+        await self._write(trades.ticker, trades)
+        self._counters.add("history.trades", len(trades.taker_buys))
+        self._rows += len(trades.taker_buys)
+        self._covered = union([*self._covered, *from_wire([trades.covered])])
+        self._progress(self._rows, tuple(self._covered), trades.covered.end)
 
     async def _write_market(self, market: market_pb2.Market) -> None:
         await self._write(market.market_id, market)

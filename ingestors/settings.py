@@ -86,7 +86,7 @@ class IngestorSettings(_Base):
     fast_path_queue_max: int = Field(default=100_000, ge=1, le=10_000_000)
     """Messages kept for a slow gateway; beyond it they are dropped, and clients replay them."""
     spill_path: Path = Path(".data/ingestor/spill")
-    """Folder for live records while the event log is unreachable; each ingestor needs its own."""
+    """Folder for live records while the event log is unreachable, and for downloads; each ingestor needs its own."""
     spill_bytes_max: int = Field(default=1024 * 1024 * 1024, ge=1024 * 1024)
     """Size limit of the spill; trades beyond it are fetched again later."""
     tick_records: Literal["single", "batched"] = "single"
@@ -179,6 +179,7 @@ class IngestorSettings(_Base):
             self.simulation_url,
             self.proxy_url.get_secret_value(),
             self.request_timeout_seconds,
+            self.spill_path,
         )
 
     def slots_of(self, exchange: str) -> int:

@@ -23,6 +23,7 @@ from spark_jobs.archive.job import ARCHIVES, ArchiveJob
 from spark_jobs.bars.job import BarsJob
 from spark_jobs.history.job import HistoryJob
 from spark_jobs.maintenance.service import MAINTENANCE, MaintenanceThread
+from spark_jobs.past.job import PAST, PastJob
 from spark_jobs.runtime.causes import is_damage
 from spark_jobs.runtime.checkpoints import lock_checkpoints
 from spark_jobs.runtime.notifier import ManagerNotifier
@@ -43,6 +44,7 @@ def _archive(name: str, context: JobContext) -> ArchiveJob:
 STREAMING_JOBS: Mapping[str, Callable[[JobContext], StreamJob[Any, Any]]] = {
     "history": lambda context: HistoryJob(context, open_writable_tables(context.settings.tables())),
     **{name: partial(_archive, name) for name in ARCHIVES},
+    PAST: lambda context: PastJob(context, open_writable_tables(context.settings.tables())),
     "bars": lambda context: BarsJob(context, partial(open_tables, context.settings.tables())),
     "triggers": TriggersJob,
 }
@@ -93,8 +95,8 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         # libzmq's thread blocks in name lookups, for a minute when the manager's container has stopped first.
         opened.callback(threading.Thread(target=sockets.term, name="sockets-close", daemon=True).start)
         queries = []
-        # "ticks" is the archive, with one query for each log topic.
-        for name in (query for job in names for query in (ARCHIVES if job == "ticks" else [job])):
+        # "ticks" is the archive, with one query for each log topic, and one for fetched trades.
+        for name in (query for job in names for query in ([*ARCHIVES, PAST] if job == "ticks" else [job])):
             if name == MAINTENANCE:
                 opened.callback(MaintenanceThread(settings, counters).close)
                 continue

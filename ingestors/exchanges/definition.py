@@ -14,15 +14,16 @@ from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
 from ingestors.engine.connections.commands import LiveProtocol
 from ingestors.engine.feeds.ordering import Sequencer
 from ingestors.engine.values import Listing
+from ingestors.exchanges.archives import FileArchive
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.http import Dialect, HostClient
 from ingestors.exchanges.port import ExchangeAdapter
 from ingestors.exchanges.settings import ExchangeConfig, SettingsT
-from ingestors.exchanges.trade_paging import LiveFiller
+from ingestors.exchanges.trade_paging import LiveFiller, PastTradeSource
 from relay.observability import Counters
 from relay.protocol.settling import SLOWEST_SETTLING, SettlingTimes
 
-__all__ = ["AdapterContext", "ConsecutiveIds", "ExchangeDefinition", "LiveSide", "RestSide"]
+__all__ = ["AdapterContext", "ConsecutiveIds", "ExchangeDefinition", "LiveSide", "PastSide", "RestSide"]
 
 
 @dataclass(frozen=True)
@@ -58,6 +59,13 @@ class RestSide(NamedTuple):
     adapter: ExchangeAdapter
     gate: HostGate
     host: HostClient | None = None
+
+
+class PastSide(NamedTuple):
+    """Where an exchange's past trades come from."""
+
+    trades: PastTradeSource
+    archive: FileArchive | None = None
 
 
 class ConsecutiveIds(NamedTuple):
@@ -98,6 +106,8 @@ class ExchangeDefinition(Generic[SettingsT]):
         settings: the model of ``[ingestor.exchange.NAME]``.
         live: by data kind, such as "tick"; each is given the host that ``open_rest`` returned.
         historical_slots: history jobs at once, by default.
+        open_past: only for an exchange with an archive. Otherwise the filler of its ticks serves past trades, if it
+            is a :class:`~ingestors.exchanges.trade_paging.PastTradeSource`.
         busy_symbol: a market that trades all the time, for ``relay doctor --live``.
     """
 
@@ -107,3 +117,13 @@ class ExchangeDefinition(Generic[SettingsT]):
     settling: SettlingTimes = SLOWEST_SETTLING
     historical_slots: int = 1
     busy_symbol: str = "BTC/USDT"
+    open_past: Callable[[AdapterContext[SettingsT], HostClient], PastSide] | None = None
+
+    def past_side(self, context: AdapterContext[SettingsT], host: HostClient | None) -> PastSide | None:
+        """Return the source of past trades; None if the exchange has none."""
+        if host is None or self.open_past is not None:
+            return self.open_past(context, host) if host and self.open_past else None
+        ordering = self.live["tick"](context, host).ordering if "tick" in self.live else None
+        if isinstance(ordering, ConsecutiveIds) and isinstance(ordering.filler, PastTradeSource):
+            return PastSide(ordering.filler)
+        return None

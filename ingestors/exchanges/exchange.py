@@ -8,7 +8,7 @@ import httpx
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, Jitter
-from ingestors.exchanges.definition import AdapterContext
+from ingestors.exchanges.definition import AdapterContext, PastSide
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import MarketList
@@ -34,6 +34,7 @@ class Exchange:
         clock: time.
         settling: overrides the exchange's default settling times.
         gate: of its host, for limits that the broker sets.
+        past: its past trades and its archive.
     """
 
     def __init__(
@@ -44,7 +45,9 @@ class Exchange:
         clock: Clock,
         settling: SettlingTimes | None = None,
         gate: HostGate | None = None,
+        past: PastSide | None = None,
     ) -> None:
+        self.past = past
         self.settling = settling or definition_of(adapter.capabilities.exchange).settling
         self.adapter = adapter
         self.host = host
@@ -62,6 +65,12 @@ class Exchange:
         if self._server_ns < enough_ns:
             self._server_ns = await self.adapter.server_time_ns()
         return self._server_ns
+
+    async def close(self) -> None:
+        """Close connections."""
+        await self.adapter.close()
+        if self.past is not None and self.past.archive is not None:
+            await self.past.archive.close()
 
     def set_weight_per_minute(self, weight: int) -> None:
         """Change the host's budget."""
@@ -85,5 +94,7 @@ def open_exchange(
         SettingsError: no adapter serves the name.
     """
     config = settings.config_of(name)
-    adapter, gate, host = definition_of(name).open_rest(AdapterContext(config, clock, jitter, counters, transport))
-    return Exchange(adapter, host=host, clock=clock, settling=config.settling, gate=gate)
+    definition, context = definition_of(name), AdapterContext(config, clock, jitter, counters, transport)
+    adapter, gate, host = definition.open_rest(context)
+    past = definition.past_side(context, host)
+    return Exchange(adapter, host=host, clock=clock, settling=config.settling, gate=gate, past=past)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import ipaddress
+import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import ClassVar, Generic, TypeVar
 from urllib.parse import urlsplit
 
@@ -37,6 +39,7 @@ class ExchangeConfig(Generic[SettingsT]):
     simulation_url: str = ""
     proxy_url: str = field(default="", repr=False)
     timeout_seconds: int = 15
+    download_folder: Path = field(default_factory=lambda: Path(tempfile.gettempdir()))
 
     def url(self, key: str) -> str:
         """Return the URL of a host by its setting. Adapters take every URL from here.

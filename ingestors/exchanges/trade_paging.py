@@ -4,19 +4,32 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, Protocol, runtime_checkable
 
-from ingestors.engine.feeds.values import LiveTrade
+from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_parsing import BAD, Scale
 from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["PAGES_MAX", "STEPS_BACK_NS", "IdPage", "LiveFiller", "ReadRow", "not_shown", "page_by_id", "read_rows"]
+__all__ = [
+    "PAGES_MAX",
+    "STEPS_BACK_NS",
+    "IdPage",
+    "LiveFiller",
+    "PastTradeSource",
+    "ReadRow",
+    "first_by_id",
+    "not_shown",
+    "page_by_id",
+    "read_rows",
+]
 
 PAGES_MAX = 2_000
 STEPS_BACK_NS: tuple[int, ...] = tuple(60 * 4**n * NANOSECONDS for n in range(12))
 """How far before the newest trade the first one is looked for: a minute, four, sixteen, … up to thirty years."""
+
+_FIRST_STEP = 256
 
 ReadRow = Callable[[Any, Scale, int], LiveTrade]
 """Reads a row, given the scale and the wall time of the answer."""
@@ -35,6 +48,14 @@ class LiveFiller(Protocol):
 
     async def newest(self, listing: Listing) -> int | None:
         """Return the id of the newest trade, None when there is none."""
+
+
+@runtime_checkable
+class PastTradeSource(LiveFiller, Protocol):
+    """A filler that can also find a trade by its time, so that clients can ask for past trades."""
+
+    async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
+        """Return the first trade at or after a whole second, None when there is none yet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +104,26 @@ async def page_by_id(
     raise ExchangeError(
         CallOutcome(OutcomeKind.UNKNOWN, f"expected the end within {PAGES_MAX} pages, reached {wanted}")
     )
+
+
+async def first_by_id(
+    at_or_before: Callable[[int], Awaitable[LiveTrade | None]], newest: LiveTrade | None, time_ns: int
+) -> TradeMark | None:
+    """Search for the first trade at or after a time, where trades are served by id alone.
+
+    The steps grow from the newest trade backwards, so a recent time takes few requests.
+    """
+    if newest is None or newest.time_ns < time_ns:
+        return None
+    found, low, high, step = newest, -1, newest.number, _FIRST_STEP
+    while high - low > 1:
+        middle = max(high - step, (low + high) // 2)
+        trade = await at_or_before(middle)
+        if trade is None or trade.time_ns < time_ns:
+            low = middle
+        else:
+            found, high, step = trade, min(middle, trade.number), step * 8
+    return found.number, found.time_ns
 
 
 def read_rows(

@@ -3,6 +3,7 @@
 from relay.eventlog.port import (
     CONTROL_TOPIC,
     HISTORY_TOPIC,
+    PAST_TOPIC,
     SYMBOL_TOPIC,
     TICK_TOPIC,
     TICKER_STATS_TOPIC,
@@ -21,6 +22,7 @@ from relay.eventlog.port import (
 __all__ = [
     "CONTROL_TOPIC",
     "HISTORY_TOPIC",
+    "PAST_TOPIC",
     "SYMBOL_TOPIC",
     "TICKER_STATS_TOPIC",
     "TICK_TOPIC",

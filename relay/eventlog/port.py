@@ -13,6 +13,7 @@ from relay.protocol.kinds.registry import LOG_TOPICS, TICK
 __all__ = [
     "CONTROL_TOPIC",
     "HISTORY_TOPIC",
+    "PAST_TOPIC",
     "RECORD_BYTES_MAX",
     "SYMBOL_TOPIC",
     "TICKER_STATS_TOPIC",
@@ -37,6 +38,8 @@ SYMBOL_TOPIC = "symbol-metadata"
 """Market, key = ticker."""
 TICK_TOPIC = TICK.log_topic
 """Tick, Gap and Heartbeat of a ticker, key = ticker, so that they stay in order."""
+PAST_TOPIC = "market-past"
+"""PastTrades, key = ticker. Not the topic of ticks, so that a large fetch delays neither bars nor triggers."""
 TICKER_STATS_TOPIC = "market-ticker"
 CONTROL_TOPIC = "market-control"
 """DataRequest: which periods of a ticker's bars are wanted, key = ticker; republished while they are.
@@ -221,5 +224,5 @@ def partition_of(key: bytes, partitions: int) -> int:
 def platform_topics(*, prefix: str, partitions: int, retention_hours: int) -> Sequence[TopicSpec]:
     """Return the topics of the platform."""
     retention_ms = retention_hours * 3_600_000
-    names = (HISTORY_TOPIC, SYMBOL_TOPIC, *LOG_TOPICS, TICKER_STATS_TOPIC, CONTROL_TOPIC, TRIGGER_TOPIC)
+    names = (HISTORY_TOPIC, SYMBOL_TOPIC, *LOG_TOPICS, TICKER_STATS_TOPIC, CONTROL_TOPIC, TRIGGER_TOPIC, PAST_TOPIC)
     return [TopicSpec(prefix + name, partitions, retention_ms) for name in names]

@@ -37,11 +37,13 @@ T = TypeVar("T")
 _encode = json.JSONEncoder(
     separators=(",", ":"), default=lambda value: {name: getattr(value, name) for name in value.__dataclass_fields__}
 ).encode
+_SINCE_FORMAT_4 = ("trade_number", "trade_ns")
+"""Left out of the jobs that an older manager of the cluster knows, so that it can still read them."""
 
 
 def encode_job(job: Job) -> str:
     """Return a job as text."""
-    return _encode(job)
+    return _encode(_without(job, _SINCE_FORMAT_4) if job.trade_number < 0 else job)
 
 
 def decode_job(text: str) -> Job:
@@ -65,12 +67,13 @@ def decode_job(text: str) -> Job:
 
 def encode_request(request: HistoryRequest) -> str:
     """Return a request as text."""
-    return _encode(request)
+    return _encode(_without(request, ("kind", *_SINCE_FORMAT_4)) if request.kind is JobKind.HISTORICAL else request)
 
 
 def decode_request(text: str) -> HistoryRequest:
     """Return the request of a text."""
-    return _sound(HistoryRequest(**json.loads(text)))
+    values: dict[str, Any] = json.loads(text)
+    return _sound(HistoryRequest(**values | {"kind": JobKind(values.get("kind", JobKind.HISTORICAL))}))
 
 
 def encode_realtime(job: RealtimeJob) -> str:
@@ -106,6 +109,10 @@ def decode_trigger(trigger_id: str, definition: bytes, registered_ns: int, state
     if named != trigger_id:
         raise ValueError(f"expected the definition of {trigger_id}, got that of {named[:80]!r}")
     return _sound(StoredTrigger(trigger_id, definition, registered_ns, TriggerState(state), ended_ns))
+
+
+def _without(value: Job | HistoryRequest, names: tuple[str, ...]) -> dict[str, Any]:
+    return {name: getattr(value, name) for name in value.__dataclass_fields__ if name not in names}
 
 
 def _sound(value: T) -> T:

@@ -18,12 +18,14 @@ from relay.manager.engine.evidence import (
     is_worth_counting,
     last_row,
 )
-from relay.manager.engine.model import Job, JobState, Route
+from relay.manager.engine.model import Job, JobKind, JobState, Route
 from relay.manager.engine.refetch import provisional_of
 from relay.manager.workers import WorkerPool
-from relay.protocol.market_names import suggestion
+from relay.protocol.market_names import matches_search, suggestion
 from relay.protocol.ranges import Range
+from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import market_pb2, request_pb2
+from relay.protocol.v1.market_pb2 import Market
 from relay.tables.port import CoverageRow, SeriesRange, TableReader
 
 __all__ = ["Answered", "Failed", "JobsQuestion", "SymbolsFound", "SymbolsQuestion", "TableLookups", "gather_evidence"]
@@ -158,7 +160,20 @@ def _find_symbols(tables: TableReader, question: SymbolsQuestion) -> SymbolsFoun
         advice = suggestion(query.ticker or query.text, (market.market_id for market in everything))
         # Counted before the last read, so that a record that arrived since is never reported as unknown.
         markets, snapshot_id = tables.markets(**wanted, limit=limit)
+    # Not for a query by ticker: that one asks whether an exchange serves the market.
+    if not query.ticker and len(markets) < limit:
+        markets = [*markets, *_imported(tables, question, markets)][:limit]
     return SymbolsFound(question, tuple(markets), snapshot_id, stored, advice)
+
+
+def _imported(tables: TableReader, question: SymbolsQuestion, listed: Sequence[Market]) -> Iterable[Market]:
+    for name in sorted(tables.imported_markets() - {market.market_id for market in listed}):
+        ticker = parse_ticker(name)
+        if question.exchange in ("", ticker.exchange) and matches_search(question.query.text, name, ""):
+            assets = {"base_asset": ticker.base, "quote_asset": ticker.quote}
+            yield Market(
+                market_id=name, exchange_id=ticker.exchange, status=Market.DELISTED, is_imported=True, **assets
+            )  # type: ignore[arg-type]
 
 
 def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Sequence[LogEnds] = ()) -> list[Evidence]:
@@ -184,7 +199,9 @@ def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Seque
     ending = [
         j
         for j in jobs
-        if j.limit is None and is_worth_counting(j, covered_by(j, rows[j.job_id]), last_row(j, rows[j.job_id]))
+        if j.period_seconds
+        and j.limit is None
+        and is_worth_counting(j, covered_by(j, rows[j.job_id]), last_row(j, rows[j.job_id]))
     ]
     bars = _BarCounts(tables, [SeriesRange(job.ticker, job.period_seconds, job.fetch) for job in ending if job.fetch])
     return [replace(_evaluate(bars, job, rows[job.job_id]), log_read_ns=log_read_ns) for job in jobs]
@@ -216,6 +233,8 @@ def _evaluate(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> Evidence:
         provisional=provisional,
         settles_ns=settles_ns,
     )
+    if job.kind is JobKind.TRADES:
+        return replace(evidence, bars=sum(row.rows for row in rows))
     piece = beginning(job, covered)
     if job.limit is not None and piece:
         nth_ns = bars.nth_start_ns(job, piece, job.limit)

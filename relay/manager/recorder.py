@@ -9,7 +9,7 @@ import structlog
 
 from relay.access.table import Caller
 from relay.errors import PeerError, RelayError
-from relay.manager.engine.backfill import BarBackfill, wanted_bars
+from relay.manager.engine.backfill import Backfill, wanted_ranges
 from relay.manager.engine.commands import Command, SendReply
 from relay.manager.engine.model import Job, JobKind, Route
 from relay.manager.engine.recording_health import RecordingHealth
@@ -65,7 +65,7 @@ class Recorder:
     def __init__(
         self,
         recordings: RecordingList,
-        backfill: BarBackfill,
+        backfill: Backfill,
         reads: RecorderReads,
         *,
         feed_problem: Callable[[str], str],
@@ -160,7 +160,7 @@ class Recorder:
         names = (one.recording.name for one in self.recordings.entries.values() if "*" in one.recording.name)
         if any(stored.isdisjoint(self.recordings.exchanges_of(name)) for name in names):
             self._read_due_ns = min(self._read_due_ns, now_ns + _READ_SOON_NS)
-        if wanted := wanted_bars(self.recordings.entries.values(), now_ns=now_ns):
+        if wanted := wanted_ranges(self.recordings.entries.values(), now_ns=now_ns):
             done = partial(self._on_coverage, self._version, wanted)
             self._reads.lane.submit(partial(self._reads.coverage, list(wanted)), done)
 

@@ -13,7 +13,7 @@ import structlog
 from relay.errors import StorageError
 from relay.eventlog import TRIGGER_TOPIC
 from relay.manager.control_publisher import ControlPublisher
-from relay.manager.engine.backfill import BarBackfill
+from relay.manager.engine.backfill import Backfill
 from relay.manager.engine.broker import Broker
 from relay.manager.engine.commands import Command, EndJob, PublishOutcome, SendReply
 from relay.manager.engine.demand import PeriodGrace
@@ -185,7 +185,7 @@ class ManagerService:
         self._realtime.is_recorded = recordings.names_feed
         self._recorder = Recorder(
             recordings,
-            BarBackfill(self._table, self._quotas, _new_job_id),
+            Backfill(self._table, self._quotas, _new_job_id),
             self._recorder_reads,
             feed_problem=lambda feed: self._imported.reason(feed) or self._realtime.problem_of(feed),
             fetch_symbols=self._symbols.refresh,

@@ -37,6 +37,7 @@ class SpanSource(StrEnum):
 
     FEED = "FEED"
     IMPORT = "IMPORT"
+    FETCH = "FETCH"
 
 
 class Span(NamedTuple):

@@ -34,7 +34,7 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
     for period in periods:
         check_period(period)
     if entry.since:
-        _check_since(entry.since, periods, now_ns=now_ns)
+        _check_since(entry.since, periods, has_trades=TICK.name in kinds or not (kinds or periods), now_ns=now_ns)
     if entry.notify_user:
         check_user(entry.notify_user)
     return Recording(
@@ -48,13 +48,14 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
     )
 
 
-def _check_since(since_ns: int, periods: list[int], *, now_ns: int) -> None:
-    if not periods:
+def _check_since(since_ns: int, periods: list[int], *, has_trades: bool, now_ns: int) -> None:
+    if not (periods or has_trades):
         raise PeerError(
-            "since applies to bars, but no period is given; add one. Trades are recorded from now on, and earlier "
-            "ones come from files with `relay import`",
+            "since applies to trades and bars, but the entry has neither. Other kinds are recorded from now on, and "
+            "earlier data come from files with `relay import`",
             code=ErrorCode.INVALID_RANGE,
         )
     if check_time_ns(since_ns, what="since") > now_ns:
         raise PeerError(f"expected since in the past, got {format_ns(since_ns)}", code=ErrorCode.INVALID_RANGE)
-    check_bar_count(since_ns, now_ns, periods[0])
+    for period in periods[:1]:
+        check_bar_count(since_ns, now_ns, period)

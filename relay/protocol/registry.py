@@ -37,6 +37,7 @@ class MessageType(IntEnum):
     OHLC_BATCH = 0x0C
     GAP = KINDS["gap"].type_id
     TICKER_24H = 0x0E
+    PAST_TRADES = 0x2B
     SUBMIT_HISTORICAL_REQUEST = 0x10
     SUBMIT_RESPONSE = 0x11
     HISTORY_READY = 0x12
@@ -116,6 +117,7 @@ _CLASSES: Mapping[int, type[Message]] = MappingProxyType(
         _T.CEP_TRIGGER_EVENT: trigger_pb2.CEPTriggerEvent,
         _T.OHLC_BATCH: market_pb2.OHLCBatch,
         _T.TICKER_24H: market_pb2.Ticker24h,
+        _T.PAST_TRADES: market_pb2.PastTrades,
         _T.SUBMIT_HISTORICAL_REQUEST: request_pb2.SubmitHistoricalRequest,
         _T.SUBMIT_RESPONSE: request_pb2.SubmitResponse,
         _T.HISTORY_READY: request_pb2.HistoryReadyNotification,
@@ -181,7 +183,7 @@ _IDS: Mapping[Channel, tuple[int, ...]] = MappingProxyType(
         Channel.WORK_TO_BROKER: (_T.WORKER_READY, _T.WORK_COMPLETE, _T.WORK_HEARTBEAT, _T.WORK_REJECT),
         Channel.READER_REQUEST: (_T.READ_REQUEST, _T.READ_MORE),
         Channel.READER_REPLY: (_T.READ_PART,),
-        Channel.EVENT_LOG: (*_LOG_AND_MARKET, _T.OHLC_BATCH, _T.DATA_REQUEST, _T.CEP_TRIGGER_REQUEST),
+        Channel.EVENT_LOG: (*_LOG_AND_MARKET, _T.OHLC_BATCH, _T.PAST_TRADES, _T.DATA_REQUEST, _T.CEP_TRIGGER_REQUEST),
     }
 )
 _USER_EVENTS: Mapping[int, type[Message]] = MappingProxyType(

@@ -32,7 +32,8 @@ def check_read(request: ReadRequest) -> None:
         raise PeerError(f"unknown kind of read {request.kind}; upgrade the reader", code=ErrorCode.NOT_IMPLEMENTED)
     if request.kind not in ACROSS_TICKERS:
         request.ticker = str(parse_ticker(request.ticker))
-    if request.kind in (ReadRequest.BARS, ReadRequest.BAR_COUNT, ReadRequest.COVERAGE):
+    # The coverage of the period 0 is that of fetched trades.
+    if request.kind in (ReadRequest.BARS, ReadRequest.BAR_COUNT) or request.period_seconds:
         check_period(request.period_seconds)
     if request.kind == ReadRequest.INVENTORY:
         request.text = check_ticker_pattern(request.text)

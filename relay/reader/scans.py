@@ -83,8 +83,8 @@ def _read_page(tables: PagedTables, request: ReadRequest, header: ReadPart, page
             rows = tables.disagreements(ticker, within=span)
         case ReadRequest.COVERAGE:
             rows = _records([tables.series_coverage(ticker, period, within=span)])
-        case ReadRequest.IMPORTED_PERIODS:
-            rows = pa.table({"period_seconds": tables.imported_periods(ticker, within=span)})
+        case ReadRequest.STORED_PERIODS:
+            rows = pa.table({"period_seconds": tables.stored_periods(ticker, within=span)})
         case ReadRequest.INVENTORY:
             found = tables.inventory(
                 request.text, kind=request.data_kind, since_ns=span.start_ns, allowed=request.allowed

@@ -192,7 +192,7 @@ def premature_ranges(rows: pa.Table, *, settling_seconds: int | None) -> list[Pr
         for row in batch.to_pylist():
             series = row["ticker"], row["period_seconds"]
             edge_ns = 2**63
-            if settling_seconds is not None or row["settling_seconds"] is None:
+            if row["period_seconds"] and (settling_seconds is not None or row["settling_seconds"] is None):
                 edge_ns = align_down_ns(row["fetched_at_ns"] - settling_ns(row["ticker"]), row["period_seconds"])
             for span in _ranges(row["covered"]):
                 settled[series].add_span(span.start_ns, min(span.end_ns, edge_ns) - 1)

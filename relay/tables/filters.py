@@ -23,12 +23,12 @@ from pyiceberg.expressions import (
 from relay.protocol.ranges import Range
 
 __all__ = [
+    "bars_coverage_filter",
     "bars_filter",
     "bars_of_filter",
     "coverage_filter",
     "coverage_of_filter",
     "exchanges_filter",
-    "imported_coverage_filter",
     "jobs_filter",
     "markets_filter",
     "since_filter",
@@ -81,10 +81,10 @@ def coverage_of_filter(tickers: Iterable[str], period_seconds: int, within: Rang
     )
 
 
-def imported_coverage_filter(ticker: str, within: Range) -> BooleanExpression:
-    """Coverage rows of a ticker that touch a range and have no place in the event log."""
+def bars_coverage_filter(ticker: str, within: Range) -> BooleanExpression:
+    """Coverage rows of a ticker's bars, of any period, that touch a range."""
     return And(
-        And(EqualTo("ticker", ticker), LessThan("log_partition", 0)),
+        And(EqualTo("ticker", ticker), GreaterThan("period_seconds", 0)),
         And(LessThan("covered_from", _text(within.end_ns + 999)), GreaterThan("covered_to", _text(within.start_ns))),
     )
 

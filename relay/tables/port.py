@@ -130,6 +130,9 @@ class TableReader(Protocol):
         A partition that is left out has not been read as far as is known; a log of another identity reaches nothing.
         """
 
+    def imported_markets(self) -> frozenset[str]:
+        """Return the tickers that have imported rows."""
+
     def imported_tickers(self) -> frozenset[str]:
         """Return the tickers that an import has taken away from the simulation."""
         return frozenset()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -26,10 +27,10 @@ from relay.tables.coverage import (
 )
 from relay.tables.feed_reads import FeedReads
 from relay.tables.filters import (
+    bars_coverage_filter,
     bars_filter,
     bars_of_filter,
     coverage_filter,
-    imported_coverage_filter,
     jobs_filter,
     markets_filter,
     ticker_bars_filter,
@@ -37,6 +38,7 @@ from relay.tables.filters import (
     union,
 )
 from relay.tables.imported import import_marks
+from relay.tables.imported_markets import ImportedMarkets
 from relay.tables.markets import market_of_row
 from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask, latest_tick_bars, series_spans
 from relay.tables.offsets import HISTORY_JOB, SourceOffsets, covered_offsets, stored_offsets
@@ -137,9 +139,9 @@ class LakeTables(FeedReads):
             table = open_table(self._catalog.current(), OHLC_TABLE)
         return frozenset(import_marks(table.properties) if table is not None else ())
 
-    def imported_periods(self, ticker: str, *, within: Range) -> list[int]:
-        """Return the periods of which an import has covered part of a range."""
-        rows = self._coverage_rows(imported_coverage_filter(ticker, within), ("period_seconds",))
+    def stored_periods(self, ticker: str, *, within: Range) -> list[int]:
+        """Return the periods of the bars that cover part of a range."""
+        rows = self._coverage_rows(bars_coverage_filter(ticker, within), ("period_seconds",))
         return sorted(pc.unique(rows["period_seconds"]).to_pylist())
 
     def has_bars(self, ticker: str) -> bool:
@@ -296,6 +298,13 @@ class LakeTables(FeedReads):
             names = zip(found["ticker"].to_pylist(), found["native_symbol"].to_pylist(), strict=True)
             found = found.filter(pa.array([matches_search(text, *pair) for pair in names], pa.bool_()))
         return [market_of_row(row) for row in found.slice(0, limit).to_pylist()], snapshot.snapshot_id
+
+    def imported_markets(self) -> frozenset[str]:
+        return self._imported_markets.tickers(self._catalog.current())
+
+    @cached_property
+    def _imported_markets(self) -> ImportedMarkets:
+        return ImportedMarkets()
 
     def market_changes(self, ticker: str) -> Sequence[market_pb2.Market]:
         """Return what was known of a market, each state since its ``valid_from``, oldest first."""

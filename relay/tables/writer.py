@@ -145,11 +145,11 @@ class IcebergTables:
         )
 
     def merge_spans(self, rows: pa.Table) -> None:
-        """Store the spans of feeds. Each replaces the earlier ones of its origin and day, so the table stays small."""
+        """Store spans of one source. Each replaces the earlier ones of its origin and day, so the table stays small."""
         self._replace(
             SPANS_TABLE,
             lambda existing, marks: latest_spans(pa.concat_tables([existing, without_simulated(rows, marks)])),
-            matching=spans_of_days_filter(SpanSource.FEED, days_of(rows)),
+            matching=spans_of_days_filter(SpanSource(rows["source"][0].as_py()), days_of(rows)),
             key=SPAN_KEY,
             kept={},
             fence=None,
@@ -205,21 +205,22 @@ class IcebergTables:
         name: str,
         written: Sequence[SeriesFiles],
         *,
-        reached: SourceOffsets,
-        batch_id: int,
-        known: SourceOffsets | None,
+        reached: SourceOffsets | None = None,
+        batch_id: int = 0,
+        known: SourceOffsets | None = None,
     ) -> int:
         """Commit what :meth:`series_writer` has written; return the number of rows."""
-        fence, files = _Fence(known, reached), [file for part in written for file in part.files]
+        files = [file for part in written for file in part.files]
+        kept = {} if reached is None else reached.summary(batch_id=batch_id)
 
         def commit(table: Table) -> None:
-            if fence.is_passed(table):
+            if reached is not None and _Fence(known, reached).is_passed(table):
                 return
             if table.properties.get(BULK_WRITE_PROPERTY) != self._bulk_write.get(name):
                 raise RetryableError("an import has added rows since this batch was deduplicated; it is read again")
             with (
                 LeanTransaction(table) as change,
-                change.update_snapshot(reached.summary(batch_id=batch_id)).merge_append() as append,
+                change.update_snapshot(kept).merge_append() as append,
             ):
                 for file in files:
                     append.append_data_file(file)

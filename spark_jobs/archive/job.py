@@ -14,6 +14,7 @@ from relay.tables.schema import GAPS_TABLE, QUARANTINE_TABLE, TICKS_TABLE
 from relay.tables.writer import IcebergTables
 from spark_jobs.archive.holes import ArchiveHoles
 from spark_jobs.archive.step import ArchiveParameters, ArchiveResult, archive_step
+from spark_jobs.archive.turns import TICK_WRITERS
 from spark_jobs.runtime.refetch import RefetchRequests
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
 from spark_jobs.runtime.table_sink import TableSink
@@ -48,6 +49,8 @@ class ArchiveJob(StreamJob[ArchiveParameters, ArchiveResult]):
         )
         super().__init__(context, spec, archive_step)
         self._tables, self._refetch, self._holes = tables, RefetchRequests(context, name), ArchiveHoles({})
+        if TICKS_TABLE in self._series:
+            self.turn = TICK_WRITERS.turn
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         [topic] = self.spec.topics
@@ -63,6 +66,8 @@ class ArchiveJob(StreamJob[ArchiveParameters, ArchiveResult]):
         shards = max(executor_cores, 1)
         self.states = [b""] * (shards if shards <= TICKER_BUCKETS else shards - shards % TICKER_BUCKETS)
         series = {name: (self._tables.series_writer(name), self._sink.stored(name)) for name in self._series}
+        if TICKS_TABLE in series:
+            series[TICKS_TABLE] = TICK_WRITERS.aware(series[TICKS_TABLE][0]), series[TICKS_TABLE][1]
         return [ArchiveParameters(self._kinds, series, self.context.clock() // 1000)] * len(self.states)
 
     def route(self, records: DataFrame) -> DataFrame:

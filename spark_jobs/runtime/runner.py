@@ -141,7 +141,7 @@ class StreamRunner:
             if self.progress is None:
                 self._report(batch_id, 0, started, started)
             return True
-        with self._changing(), ExitStack() as running:
+        with self.job.turn, self._changing(), ExitStack() as running:
             refreshed, pending = time.monotonic(), sum(reader.pending for reader in self._readers.values())
             self._counters.set(f"{name}.batch.running", 1)
             running.callback(self._counters.set, f"{name}.batch.running", 0)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import Any, Generic, Protocol, TypeVar
 
@@ -112,11 +113,13 @@ class StreamJob(ABC, Generic[Parameters, Result]):
 
     Attributes:
         states: one for each shard; empty bytes for a shard that has none.
+        turn: held for a whole micro-batch, by jobs that write the same table.
     """
 
     def __init__(self, context: JobContext, spec: StreamSpec, step: StepFunction[Parameters, Result]) -> None:
         self.context, self.spec, self.step = context, spec, step
         self.states: list[ShardState | bytes] = [b""]
+        self.turn: AbstractContextManager[object] = nullcontext()
 
     @property
     def is_idle(self) -> bool:

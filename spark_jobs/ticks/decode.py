@@ -16,7 +16,7 @@ from spark_jobs.runtime.stored_numbers import stored_numbers_of_units
 from spark_jobs.ticks.batch_columns import BatchColumns, batch_columns
 from spark_jobs.ticks.checks import check_tick, quote_of
 
-__all__ = ["TickRows"]
+__all__ = ["TickRows", "ticks_table"]
 
 _TICK_NAMES = (
     "ticker",
@@ -48,7 +48,7 @@ class TickRows:
         """Take the valid tick batches among records; return the other records."""
         columns = batch_columns(records)
         if len(columns.rows):
-            self._tables.append(_table(_batch_values(records, columns)))
+            self._tables.append(ticks_table(_batch_values(records, columns)))
         return records.filter(~columns.is_decoded)
 
     def add(self, tick: market_pb2.Tick, record: RawRecord) -> None:
@@ -58,7 +58,7 @@ class TickRows:
     def table(self) -> pa.Table:
         """Return the rows."""
         values = zip(*self._rows, strict=True) if self._rows else ((),) * len(_TICK_NAMES)
-        return pa.concat_tables([_table(dict(zip(_TICK_NAMES, values, strict=True))), *self._tables])
+        return pa.concat_tables([ticks_table(dict(zip(_TICK_NAMES, values, strict=True))), *self._tables])
 
 
 def _batch_values(records: pa.Table, columns: BatchColumns) -> dict[str, Any]:
@@ -98,7 +98,8 @@ def _tick(tick: market_pb2.Tick, record: RawRecord, number: int) -> tuple[Any, .
     )
 
 
-def _table(values: dict[str, Any]) -> pa.Table:
+def ticks_table(values: dict[str, Any]) -> pa.Table:
+    """Return rows of ``market.ticks`` from columns, with each number as its units and its decimals."""
     times = pa.array(values["time_ns"], pa.int64())
     made: dict[str, Any] = {
         "time": pa.array(np.asarray(values["time_ns"], dtype=np.int64) // 1000, pa.timestamp("us", tz="UTC")),

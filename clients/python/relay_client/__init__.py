@@ -23,6 +23,7 @@ from relay_client.events.values import EventType, Priority, UserEvent
 from relay_client.history.checks import Disagreement
 from relay_client.history.inventory import Inventory
 from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
+from relay_client.history.past_trades import TickFetch
 from relay_client.history.result import Bar, Histories, History
 from relay_client.history.stored_batches import StoredBatches
 from relay_client.history.stored_records import StoredRecords
@@ -130,6 +131,7 @@ __all__ = [
     "SymbolList",
     "SymbolState",
     "Tick",
+    "TickFetch",
     "TickPlayer",
     "TickerStatistics",
     "Trigger",

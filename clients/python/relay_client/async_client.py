@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from relay.errors import PeerError
 from relay_client.calls.bars import AsyncBarCalls
+from relay_client.calls.past_trades import AsyncFetchCalls
 from relay_client.calls.stored import AsyncStoredCalls
 from relay_client.client import SYMBOLS_MAX
 from relay_client.common.flow import call, run, run_async
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
 __all__ = ["AsyncClient"]
 
 
-class AsyncClient(AsyncBarCalls, AsyncStoredCalls, AsyncEventCalls):
+class AsyncClient(AsyncBarCalls, AsyncFetchCalls, AsyncStoredCalls, AsyncEventCalls):
     """A client of one relay whose calls are awaited; see :class:`relay_client.Client` for arguments and errors.
 
     Cancelling a call stops the waiting only: a submitted request continues, and asking again fetches nothing twice.
@@ -176,6 +177,7 @@ class AsyncClient(AsyncBarCalls, AsyncStoredCalls, AsyncEventCalls):
         conflate: bool = False,
         repair: bool = True,
         timeout: float | None = None,
+        warmup: int | None = None,
     ) -> AsyncSubscription:
         """Subscribe live data; see :meth:`relay_client.Client.subscribe`.
 
@@ -197,8 +199,11 @@ class AsyncClient(AsyncBarCalls, AsyncStoredCalls, AsyncEventCalls):
             conflate=conflate,
             repair=repair,
             settings=self._context.settings,
+            warmup=warmup,
         )
-        return AsyncSubscription(self._context.session, plan, self._check_tickers, timeout=timeout)
+        return AsyncSubscription(
+            self._context.session, plan, self._check_tickers, timeout=timeout, context=self._context
+        )
 
     async def _check_tickers(self, plan: Plan, timeout: float | None) -> dict[str, PeerError]:
         return await run_async(check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, timeout_s=timeout))

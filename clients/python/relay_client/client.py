@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from relay.errors import PeerError
 from relay_client.calls.bars import BarCalls
+from relay_client.calls.past_trades import FetchCalls
 from relay_client.calls.stored import StoredCalls
 from relay_client.common.flow import run
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
@@ -38,7 +39,7 @@ __all__ = ["SYMBOLS_MAX", "Client"]
 SYMBOLS_MAX = 1_000
 
 
-class Client(BarCalls, StoredCalls, EventCalls):
+class Client(BarCalls, FetchCalls, StoredCalls, EventCalls):
     """A client of one relay.
 
     Use it as a context manager, or call :meth:`close`; a client that is dropped closes itself. One background thread
@@ -213,6 +214,7 @@ class Client(BarCalls, StoredCalls, EventCalls):
         conflate: bool = False,
         repair: bool = True,
         timeout: float | None = None,
+        warmup: int | None = None,
     ) -> Subscription:
         """Subscribe live data; history first where ``start`` is given.
 
@@ -222,7 +224,8 @@ class Client(BarCalls, StoredCalls, EventCalls):
         Args:
             topics: one or many of ``TICKER`` (its ticks), ``TICKER|tick``, ``TICKER|ohlc:1m``, ``TICKER|gap``,
                 ``EXCHANGE|ticker24h``. A pattern such as ``*/USDT.BINANCE`` stands for the markets that trade now.
-            start: ticks since this time first: as :meth:`history` takes it, of topics of ticks only.
+            start: ticks and bars since this time come first, given as for :meth:`history`.
+            warmup: instead of ``start``: the bars of this many closed periods come first.
             order: ``arrival``: at once, repaired and backfilled ticks behind later ones; ``strict``: by trade id, which
                 waits for what is missing (at most ``order_wait_ms``, then a ``Skipped`` event).
             numbers: ``decimal``, or ``scaled`` integers with their decimals.
@@ -247,8 +250,10 @@ class Client(BarCalls, StoredCalls, EventCalls):
             conflate=conflate,
             repair=repair,
             settings=self._context.settings,
+            warmup=warmup,
         )
-        return Subscription(self._context.session, plan, self._check_tickers, self._check_tickers(plan, timeout))
+        unknown = self._check_tickers(plan, timeout)
+        return Subscription(self._context.session, plan, self._check_tickers, unknown, self._context)
 
     def _check_tickers(self, plan: Plan, timeout: float | None) -> dict[str, PeerError]:
         return run(check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, timeout_s=timeout))

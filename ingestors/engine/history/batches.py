@@ -20,7 +20,7 @@ from relay.protocol.scaled import (
 )
 from relay.protocol.v1 import market_pb2
 
-__all__ = ["BatchLimits", "BatchWriter", "JobIdentity", "first_bars"]
+__all__ = ["BatchLimits", "BatchWriter", "JobIdentity", "bar_message", "first_bars"]
 
 _ENVELOPE_SLACK_BYTES = 64
 _MESSAGE_CHARACTERS_MAX = 500
@@ -190,7 +190,7 @@ class BatchWriter:
             fetched_at=now_ns,
             is_bracketed=True,
             settling_seconds=self._settling_seconds,
-            rows=[self._row(bar, price_decimals) for bar in part.bars],
+            rows=[bar_message(bar, job.ticker, job.period_seconds, price_decimals) for bar in part.bars],
             covered=to_wire(part.covered),
             market=self._scaled_market(part.bars, price_decimals),
         )
@@ -201,32 +201,6 @@ class BatchWriter:
                 :_MESSAGE_CHARACTERS_MAX
             ]
         return batch
-
-    def _row(self, bar: FetchedBar, price_decimals: int) -> market_pb2.OHLC:
-        row = market_pb2.OHLC(
-            ticker=self._job.ticker,
-            timestamp=bar.start_ns,
-            period_seconds=self._job.period_seconds,
-            open=to_scaled(bar.open, price_decimals),
-            high=to_scaled(bar.high, price_decimals),
-            low=to_scaled(bar.low, price_decimals),
-            close=to_scaled(bar.close, price_decimals),
-            volume=plain_text(bar.volume),
-            trades=bar.trades,
-            is_final=True,
-            source=market_pb2.OHLC.Source.Name(bar.source),
-            price_decimals=price_decimals,
-            incomplete=bar.incomplete,
-            first_trade_id=bar.first_trade_id,
-            last_trade_id=bar.last_trade_id,
-        )
-        if bar.quote_volume is not None:
-            row.quote_volume = plain_text(bar.quote_volume)
-        if bar.buy_volume is not None:
-            row.buy_volume = plain_text(bar.buy_volume)
-        if bar.sell_volume is not None:
-            row.sell_volume = plain_text(bar.sell_volume)
-        return row
 
     def _scaled_market(self, bars: Sequence[FetchedBar], price_decimals: int) -> market_pb2.Market:
         market = market_pb2.Market()
@@ -259,6 +233,37 @@ class BatchWriter:
         batch.batch_index = self._next_index
         self._next_index += 1
         return batch
+
+
+def bar_message(
+    bar: FetchedBar, ticker: str, period_seconds: int, price_decimals: int | None = None
+) -> market_pb2.OHLC:
+    """Return a bar as a final one on the wire, by default with the fewest decimals that its prices need."""
+    price_decimals = _price_decimals([bar]) if price_decimals is None else price_decimals
+    row = market_pb2.OHLC(
+        ticker=ticker,
+        timestamp=bar.start_ns,
+        period_seconds=period_seconds,
+        open=to_scaled(bar.open, price_decimals),
+        high=to_scaled(bar.high, price_decimals),
+        low=to_scaled(bar.low, price_decimals),
+        close=to_scaled(bar.close, price_decimals),
+        volume=plain_text(bar.volume),
+        trades=bar.trades,
+        is_final=True,
+        source=market_pb2.OHLC.Source.Name(bar.source),
+        price_decimals=price_decimals,
+        incomplete=bar.incomplete,
+        first_trade_id=bar.first_trade_id,
+        last_trade_id=bar.last_trade_id,
+    )
+    if bar.quote_volume is not None:
+        row.quote_volume = plain_text(bar.quote_volume)
+    if bar.buy_volume is not None:
+        row.buy_volume = plain_text(bar.buy_volume)
+    if bar.sell_volume is not None:
+        row.sell_volume = plain_text(bar.sell_volume)
+    return row
 
 
 def first_bars(settled: Settled, count: int, *, period_seconds: int) -> Settled:

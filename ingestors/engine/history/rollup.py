@@ -11,7 +11,7 @@ from ingestors.engine.values import EXACT, BarOrigin, FetchedBar
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range, subtract, union
 
-__all__ = ["Roller"]
+__all__ = ["Roller", "merge_bars"]
 
 
 class Roller:
@@ -49,7 +49,9 @@ class Roller:
         for bar in self._bars:
             if bar.start_ns < span.end_ns:
                 groups.setdefault(align_down_ns(bar.start_ns, self._period_seconds), []).append(bar)
-        bars = tuple(_merge(start_ns, group) for start_ns, group in sorted(groups.items()) if start_ns not in unknown)
+        bars = tuple(
+            merge_bars(start_ns, group) for start_ns, group in sorted(groups.items()) if start_ns not in unknown
+        )
         covered = subtract(span, [Range(b, b + self._period_ns) for b in unknown])
         settled = Settled(span, bars, bad, tuple(covered), tuple(self._unplaced))
         self._start_ns = span.end_ns
@@ -71,7 +73,8 @@ class Roller:
         return pieces
 
 
-def _merge(start_ns: int, group: Sequence[FetchedBar]) -> FetchedBar:
+def merge_bars(start_ns: int, group: Sequence[FetchedBar]) -> FetchedBar:
+    """Return the sum of ascending bars."""
     priced = [bar for bar in group if bar.is_traded] or group
     first, last = priced[0], priced[-1]
     return replace(

@@ -8,7 +8,7 @@ from google.protobuf.message import Message
 
 from ingestors.engine.slots.log_watermark import NOT_LOGGED, Logged
 from relay.protocol.ranges import Range
-from relay.protocol.v1 import work_pb2
+from relay.protocol.v1 import market_pb2, work_pb2
 
 __all__ = [
     "CancelJob",
@@ -41,6 +41,7 @@ class JobResult:
     rows: int = 0
     code: str = ""
     message: str = ""
+    bar: market_pb2.OHLC | None = None
 
 
 @dataclass(frozen=True, slots=True)

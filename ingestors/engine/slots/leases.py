@@ -150,6 +150,7 @@ class SlotEngine:
             error_code=result.code,
             error_message=result.message,
             rows=result.rows,
+            bar=result.bar,
         )
         return self._end(key, message, now_ns)
 

@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+from ingestors.exchanges.binance.archive import ARCHIVE_URL, BinanceArchive
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.binance.fills import MARKET_DATA_HOST, BinanceFiller
 from ingestors.exchanges.binance.rest import BinanceAdapter
 from ingestors.exchanges.binance.settings import BinanceSettings
 from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.binance.transport import api_key_headers, sbe_protocol
-from ingestors.exchanges.definition import AdapterContext, ConsecutiveIds, ExchangeDefinition, LiveSide, RestSide
-from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.definition import (
+    AdapterContext,
+    ConsecutiveIds,
+    ExchangeDefinition,
+    LiveSide,
+    PastSide,
+    RestSide,
+)
+from ingestors.exchanges.http import HostClient, transport_for
 from ingestors.exchanges.settings import ExchangeConfig
 from relay.protocol.settling import SettlingTimes
 
@@ -17,16 +25,27 @@ __all__ = ["DEFINITION"]
 
 
 def _open_rest(context: AdapterContext[BinanceSettings]) -> RestSide:
-    host = context.host("base_url", DIALECT, DEFAULT_LIMITS, fallback_url=_fallback_url(context.config))
+    fallback_url = _own_url(context.config, "fallback_url", f"https://{MARKET_DATA_HOST}")
+    host = context.host("base_url", DIALECT, DEFAULT_LIMITS, fallback_url=fallback_url)
     return RestSide(BinanceAdapter(host), host.gate, host)
 
 
-def _fallback_url(config: ExchangeConfig[BinanceSettings]) -> str:
-    if config.own.fallback_url is not None:
-        return config.own.fallback_url and config.url("fallback_url")
+def _open_past(context: AdapterContext[BinanceSettings], host: HostClient) -> PastSide:
+    config, stream = context.config, context.config.own.stream
+    filler, url = BinanceFiller(host, clock=context.clock, stream=stream), _own_url(config, "archive_url", ARCHIVE_URL)
+    if not url:
+        return PastSide(filler)
+    transport, url = context.transport or transport_for(url, config.proxy_url), f"{url.rstrip('/')}/data/spot"
+    folder = config.download_folder
+    return PastSide(filler, BinanceArchive(url, transport, stream=stream, folder=folder, counters=context.counters))
+
+
+def _own_url(config: ExchangeConfig[BinanceSettings], key: str, default: str) -> str:
+    if (url := getattr(config.own, key)) is not None:
+        return config.url(key) if url else ""
     # Another base URL may be another market (Binance.US, a test net), whose data must not be mixed with this one's.
     is_default = config.url("base_url").rstrip("/") == BinanceSettings().base_url
-    return f"https://{MARKET_DATA_HOST}" if is_default else ""
+    return default if is_default else ""
 
 
 def _open_ticks(context: AdapterContext[BinanceSettings], host: HostClient) -> LiveSide:
@@ -46,5 +65,10 @@ def _open_ticks(context: AdapterContext[BinanceSettings], host: HostClient) -> L
 
 
 DEFINITION = ExchangeDefinition(
-    BinanceSettings, _open_rest, live={"tick": _open_ticks}, settling=SettlingTimes(300, 60), historical_slots=3
+    BinanceSettings,
+    _open_rest,
+    live={"tick": _open_ticks},
+    settling=SettlingTimes(300, 60),
+    historical_slots=3,
+    open_past=_open_past,
 )

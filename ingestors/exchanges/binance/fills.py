@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import LiveTrade
+from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.socket import BinanceStream
@@ -71,6 +71,15 @@ class BinanceFiller:
         answer = await self._host.get("/api/v3/aggTrades", params, weight=4)
         numbers = [whole(row["l" if self._is_single else "a"]) for row in as_list(answer.json, "aggTrades")]
         return max(numbers, default=None)
+
+    async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
+        """The trades of an aggregate share its time, and it names the first of them."""
+        params = {"symbol": listing.native_symbol, "limit": "1", "startTime": str(time_ns // 1_000_000)}
+        answer = await self._host.get("/api/v3/aggTrades", params, weight=4, headers=_MICROSECONDS)
+        rows = as_list(answer.json, "aggTrades")
+        return min(
+            ((whole(row["f" if self._is_single else "a"]), ticks_ns(whole(row["T"]))) for row in rows), default=None
+        )
 
     def _lacks_old_trades(self) -> bool:
         return self._is_single and (self._host.is_on_fallback or self._host.host == MARKET_DATA_HOST)

@@ -33,9 +33,9 @@ from relay.errors import PeerError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import from_unit, magnitude_unit
 
-__all__ = ["BinanceAdapter", "read_binance_row"]
+__all__ = ["INTERVALS", "BinanceAdapter", "bars_page", "read_binance_row"]
 
-_INTERVALS = {
+INTERVALS = {
     1: "1s",
     60: "1m",
     180: "3m",
@@ -71,7 +71,7 @@ class BinanceAdapter:
         self._listed_ns: dict[str, int | None] = {}
         self._capabilities = Capabilities(
             exchange=exchange,
-            native_periods=tuple(_INTERVALS),
+            native_periods=tuple(INTERVALS),
             page_rows_max=_PAGE_ROWS_MAX,
             trades_by_time=True,
             sends_empty_buckets=True,
@@ -105,14 +105,14 @@ class BinanceAdapter:
         """Both bounds of the endpoint are inclusive."""
         rows = await self._klines(
             listing.native_symbol,
-            _INTERVALS[wanted.period_seconds],
+            INTERVALS[wanted.period_seconds],
             {
                 "startTime": wanted.window.start_ns // _MILLISECOND_NS,
                 "endTime": wanted.window.end_ns // _MILLISECOND_NS - 1,
                 "limit": wanted.rows_max,
             },
         )
-        return read_bars(rows, _bar, start_ns=lambda row: _time_ns(row[0]))
+        return bars_page(rows)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
         """The cursor is the first id of the next page."""
@@ -203,6 +203,11 @@ def _time_ns(value: object) -> int:
     """Return ns of a time in ms or us: the exchange switched units once, so the magnitude decides."""
     units = whole(value)
     return units * _UNIT_NS[magnitude_unit(units)]
+
+
+def bars_page(rows: Sequence[Any]) -> BarsPage:
+    """Read klines, which the API and the archive send with the same columns."""
+    return read_bars(rows, _bar, start_ns=lambda row: _time_ns(row[0]))
 
 
 def _bar(row: list[Any]) -> FetchedBar:

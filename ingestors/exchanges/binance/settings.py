@@ -28,6 +28,11 @@ class BinanceSettings(ExchangeSettings):
 
     Unset, it is ``https://data-api.binance.vision`` as long as ``base_url`` has its default.
     """
+    archive_url: str | None = None
+    """Where whole days and months of trades and candles are downloaded; empty for none.
+
+    Unset, it is ``https://data.binance.vision`` as long as ``base_url`` has its default.
+    """
     socket_url: str = "wss://data-stream.binance.vision"
     """WebSocket URL."""
     stream: Literal["trade", "aggTrade"] = "trade"

@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import LiveTrade
+from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.values import Listing
 from ingestors.exchanges.coinbase.socket import is_bought
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.numbers import as_list, whole
-from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
+from ingestors.exchanges.trade_paging import IdPage, first_by_id, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade
 from relay.protocol.times import parse_iso_ns
 
@@ -48,6 +48,13 @@ class CoinbaseFiller:
     async def newest(self, listing: Listing) -> int | None:
         trades = await self._trades(listing, {"limit": 1})
         return trades[-1].number if trades else None
+
+    async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
+        async def last_of(params: Mapping[str, int]) -> LiveTrade | None:
+            trades = await self._trades(listing, {"limit": 1, **params})
+            return trades[-1] if trades else None
+
+        return await first_by_id(lambda number: last_of({"after": number + 1}), await last_of({}), time_ns)
 
     async def _trades(self, listing: Listing, params: Mapping[str, int]) -> Sequence[LiveTrade]:
         answer = await self._host.get(f"/products/{listing.native_symbol}/trades", params, endpoint="trades")

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import LiveTrade
+from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.http import HostClient
@@ -62,6 +62,10 @@ class KrakenFiller:
     async def newest(self, listing: Listing) -> int | None:
         trades, _ = await self._trades(listing, None)
         return trades[-1].number if trades else None
+
+    async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
+        trades, _ = await self._trades(listing, cursor_before(time_ns))
+        return next(((trade.number, trade.time_ns) for trade in trades if trade.time_ns >= time_ns), None)
 
     async def _since_before(self, listing: Listing, first: int) -> str:
         """Return a cursor before a trade whose time is not known, without paging through all of history."""

@@ -1,4 +1,4 @@
-"""Turns the bars that standing recordings lack into low-priority jobs, newest first. No I/O."""
+"""Turns the bars and past trades that standing recordings lack into low-priority jobs, newest first. No I/O."""
 
 from __future__ import annotations
 
@@ -13,11 +13,12 @@ from relay.manager.engine.model import Job, JobKind
 from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.recordings import Entry
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, subtract, union
 from relay.tables.port import SeriesRange
 
-__all__ = ["BarBackfill", "wanted_bars"]
+__all__ = ["Backfill", "wanted_ranges"]
 
 _JOBS_MAX = 8
 """At once for each exchange."""
@@ -25,10 +26,12 @@ _JOB_BARS_MAX = 5_000
 """A few pages, so that a client's request soon gets the slot."""
 _TAIL_NS = 900 * NANOSECONDS
 """New bars are fetched once this much time has gathered, which keeps a pattern within the exchange's rate limit."""
+_HANDOVER_NS = 120 * NANOSECONDS
+_DAY_SECONDS = 86_400
 _RETRY_NS = 86_400 * NANOSECONDS
 """A job's own refetches go on for about this long."""
 _HARMLESS = ("", ErrorCode.NO_DATA, ErrorCode.NOT_CLOSED_YET, ErrorCode.BEFORE_LISTING)
-_FINAL = (ErrorCode.BEFORE_LISTING, ErrorCode.UNKNOWN_SYMBOL, ErrorCode.UNSUPPORTED_PERIOD)
+_FINAL = (ErrorCode.BEFORE_LISTING, ErrorCode.UNKNOWN_SYMBOL, ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.NOT_IMPLEMENTED)
 _Series = tuple[str, int]
 
 
@@ -38,10 +41,17 @@ class _Lack(NamedTuple):
     owner: Caller | None
 
 
-def wanted_bars(entries: Iterable[Entry], *, now_ns: int) -> dict[SeriesRange, Caller | None]:
-    """Return the closed bars that entries ask for, each with the user whose entry reaches back furthest."""
+def wanted_ranges(entries: Iterable[Entry], *, now_ns: int) -> dict[SeriesRange, Caller | None]:
+    """Return the closed bars that entries ask for, each with the user whose entry reaches back furthest.
+
+    Trades have the period 0. They are wanted until a little after the entry was added, when its feed has taken over.
+    """
     wanted: dict[_Series, tuple[SeriesRange, Caller | None]] = {}
     for entry in sorted(entries, key=lambda one: one.recording.since or one.recording.added_at):
+        if TICK.name in entry.recording.kinds and entry.recording.since:
+            past = Range(entry.recording.since, min(entry.recording.added_at + _HANDOVER_NS, now_ns))
+            for ticker in entry.tickers:
+                wanted.setdefault((ticker, 0), (SeriesRange(ticker, 0, past), entry.owner))
         for period in entry.recording.periods:
             start_ns = align_up_ns(entry.recording.since, period) if entry.recording.since else 0
             start_ns = start_ns or align_down_ns(entry.recording.added_at, period)
@@ -51,7 +61,7 @@ def wanted_bars(entries: Iterable[Entry], *, now_ns: int) -> dict[SeriesRange, C
     return dict(wanted.values())
 
 
-class BarBackfill:
+class Backfill:
     """Remembers what it has asked for, so that bars which an exchange does not have are tried once a day.
 
     Attributes:
@@ -82,7 +92,7 @@ class BarBackfill:
             series = ticker, period
             ranges = list(subtract(within, union([*stored, *self._asked[series], *pending[series]])))
             is_tail = ranges and within.start_ns < ranges[-1].start_ns and ranges[-1].end_ns == within.end_ns
-            if is_tail and within.end_ns - ranges[-1].start_ns < _TAIL_NS:
+            if period and is_tail and within.end_ns - ranges[-1].start_ns < _TAIL_NS:
                 ranges.pop()
             if ranges:
                 self._lacking[ticker.rpartition(".")[2]].append(_Lack(series, ranges, owner))
@@ -123,8 +133,12 @@ class BarBackfill:
     def _next_job(self, lack: _Lack, exchange: str, now_ns: int) -> Job | None:
         (ticker, period), last = lack.series, lack.ranges.pop()
         bars_max = _JOB_BARS_MAX if lack.owner is None else min(_JOB_BARS_MAX, lack.owner.user.limits.rows_per_day)
-        end_ns = align_up_ns(last.end_ns, period)
-        start_ns = max(align_down_ns(last.start_ns, period), end_ns - bars_max * period * NANOSECONDS)
+        if period:
+            end_ns = align_up_ns(last.end_ns, period)
+            start_ns = max(align_down_ns(last.start_ns, period), end_ns - bars_max * period * NANOSECONDS)
+        else:
+            # A day is what an archive's file holds.
+            end_ns, start_ns = last.end_ns, max(last.start_ns, align_down_ns(last.end_ns - 1, _DAY_SECONDS))
         if start_ns > last.start_ns:
             lack.ranges.append(Range(last.start_ns, start_ns))
         fetch = Range(start_ns, end_ns)
@@ -132,7 +146,7 @@ class BarBackfill:
         self._created_ns = max(now_ns, self._created_ns + 1)
         job = Job(
             self._new_id(),
-            JobKind.HISTORICAL,
+            JobKind.HISTORICAL if period else JobKind.TRADES,
             ticker,
             exchange,
             self._created_ns,

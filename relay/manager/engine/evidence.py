@@ -10,7 +10,7 @@ from relay.manager.engine.model import Job, JobState
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, subtract, union
-from relay.protocol.v1 import request_pb2
+from relay.protocol.v1 import market_pb2, request_pb2
 from relay.tables.port import CoverageRow
 
 __all__ = [
@@ -103,6 +103,7 @@ class Evidence:
         log_read_ns: whatever the log had acknowledged before this time is in the tables, or is gone; 0 for unknown.
         provisional: the part of ``covered`` that answers this job only, because it had not settled.
         settles_ns: when all of that will have settled.
+        bar: what the ingestor answered to a request for the running bar.
     """
 
     job_id: str
@@ -118,6 +119,7 @@ class Evidence:
     log_read_ns: int = 0
     provisional: tuple[Range, ...] = ()
     settles_ns: int = 0
+    bar: market_pb2.OHLC | None = None
 
 
 def can_pass(error_code: str) -> bool:
@@ -210,6 +212,8 @@ def missing_of(job: Job, evidence: Evidence, wanted: Range) -> list[Range]:
 def conclude(job: Job, evidence: Evidence) -> tuple[_STATUS.Status, str, str]:
     """Return status, error code and error text of a job that ends."""
     last = evidence.last
+    if job.is_of_exchange and not job.error_code:
+        return _STATUS.OK if evidence.bars else _STATUS.NOT_FOUND, "", job.error_message
     if is_complete(job, evidence):
         if evidence.bars:
             return _STATUS.OK, "", ""

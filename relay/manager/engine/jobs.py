@@ -18,7 +18,7 @@ from relay.manager.engine.unknown_ranges import UnknownRanges
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, union
-from relay.protocol.v1 import work_pb2
+from relay.protocol.v1 import market_pb2, work_pb2
 
 __all__ = ["JobRules", "JobTable"]
 
@@ -43,6 +43,7 @@ class JobRules:
     requests: RequestRules = field(default_factory=RequestRules)
 
 
+_STORE_NS_PER_TRADE = 10_000
 _CHECK_NS_PER_JOB = 10_000
 """A check visits every job, so checks are spaced by their number."""
 
@@ -115,6 +116,8 @@ class JobTable:
         if running is not None:
             return [AddRequest(request)]
         self._add(job)
+        if job.state is JobState.QUEUED:
+            self._enqueue(job)
         self.mark(job.job_id, is_urgent=True)
         return [AddJob(job), AddRequest(request)]
 
@@ -146,7 +149,7 @@ class JobTable:
     def mark(self, job_id: str, *, is_urgent: bool = False) -> None:
         """Look at the tables for this job soon; at once when what is known of it has changed."""
         job = self._jobs.get(job_id)
-        if job is not None and job.kind is JobKind.HISTORICAL:
+        if job is not None and not job.is_of_exchange:
             self._lookups.mark(job_id, is_urgent=is_urgent)
 
     def mark_all(self) -> None:
@@ -177,15 +180,20 @@ class JobTable:
             self.save(replace(job, logged=logged, progress_rows=max(rows, job.progress_rows), deadline_ns=deadline_ns))
         ]
 
-    def delivered(self, job: Job, *, rows: int = 0, notice: str = "", now_ns: int) -> list[Command]:
+    def delivered(
+        self, job: Job, *, rows: int = 0, notice: str = "", bar: market_pb2.OHLC | None = None, now_ns: int
+    ) -> list[Command]:
         """An attempt wrote everything to the log: the rest is the history job's, and the deadline stands still."""
         if job.is_of_exchange:
             job = replace(job, progress_rows=rows, error_message=notice[:500])
-            return self._end(job, Evidence(job.job_id, job.attempt, ()), now_ns=now_ns)
+            return self._end(job, Evidence(job.job_id, job.attempt, (), bars=rows, bar=bar), now_ns=now_ns)
         self.mark(job.job_id, is_urgent=True)
-        return [
-            self.save(replace(job, state=JobState.DELIVERED, delivered_ns=now_ns, deadline_ns=None, assignment=None))
-        ]
+        if job.kind is JobKind.TRADES:
+            # Another job stores trades, so the history job's progress says nothing about them.
+            due_ns = now_ns + self._rules.deadline_ns + rows * _STORE_NS_PER_TRADE
+            return [self.save(replace(job, state=JobState.DELIVERED, deadline_ns=due_ns, assignment=None))]
+        delivered = replace(job, state=JobState.DELIVERED, delivered_ns=now_ns, deadline_ns=None, assignment=None)
+        return [self.save(delivered)]
 
     def failed_for_good(self, job: Job, *, code: str, text: str, now_ns: int) -> list[Command]:
         """An attempt failed and there will be no other: its closing batch, once visible, ends the job."""
@@ -333,7 +341,9 @@ class JobTable:
         for request in requests:
             del self._by_request[request.request_id]
         outcomes = tuple(outcome_of(job, request, evidence, now_ns=now_ns) for request in requests)
-        ended = EndJob(replace(job, state=JobState.ENDED, assignment=None), outcomes, now_ns)
+        # Programs poll for running bars, and nobody asks for an old answer, so those go at the next pruning.
+        ended_ns = 0 if job.kind is JobKind.RUNNING_BAR else now_ns
+        ended = EndJob(replace(job, state=JobState.ENDED, assignment=None), outcomes, ended_ns)
         # Committed together with the end, so that a restart cannot lose it.
         refetch = next_refetch(job, evidence, now_ns=now_ns)
         return [ended, *(self.schedule(refetch) if refetch else ()), *cancel, *map(PublishOutcome, outcomes)]

@@ -40,6 +40,9 @@ class JobKind(StrEnum):
     HISTORICAL = "historical"
     SYMBOLS = "symbols"
     STATISTICS = "statistics"
+    TRADES = "trades"
+    TRADES_COST = "trades_cost"
+    RUNNING_BAR = "running_bar"
 
 
 class JobState(StrEnum):
@@ -65,6 +68,7 @@ class HistoryRequest:
 
     Attributes:
         start_ns, end_ns: as submitted, neither rounded nor clipped.
+        trade_number, trade_ns: the request's ``trade``; -1 and 0 without one.
     """
 
     request_id: str
@@ -77,6 +81,9 @@ class HistoryRequest:
     limit: int | None
     submitted_ns: int
     refresh: bool = False
+    kind: JobKind = JobKind.HISTORICAL
+    trade_number: int = -1
+    trade_ns: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,21 +145,24 @@ class Job:
     refusals: int = 0
     refresh: bool = False
     refetch_round: int = 0
+    trade_number: int = -1
+    trade_ns: int = 0
 
     @property
     def bars(self) -> int:
-        """How many bars its range spans."""
-        return (self.fetch.end_ns - self.fetch.start_ns) // (self.period_seconds * NANOSECONDS or 1)
+        """How many bars its range spans. Trades, which are not counted yet, weigh as much as bars of a second."""
+        return (self.fetch.end_ns - self.fetch.start_ns) // ((self.period_seconds or 1) * NANOSECONDS)
 
     @property
     def is_of_exchange(self) -> bool:
         """Whether it is over with its WorkComplete: no table says what it brought."""
-        return self.kind is not JobKind.HISTORICAL
+        return self.kind not in (JobKind.HISTORICAL, JobKind.TRADES)
 
     @property
-    def join_key(self) -> tuple[str, str, int, Range, int | None, bool, bool]:
+    def join_key(self) -> tuple[object, ...]:
         """Identical running fetches share one job."""
-        return self.kind, self.ticker, self.period_seconds, self.fetch, self.limit, self.refresh, self.is_refetch
+        asked = self.kind, self.ticker, self.period_seconds, self.fetch, self.limit, self.trade_number
+        return *asked, self.refresh, self.is_refetch
 
     @property
     def is_refetch(self) -> bool:

@@ -8,7 +8,7 @@ from relay.manager.engine.requests import notification_topic, wanted_range
 from relay.protocol.codes import ErrorCode
 from relay.protocol.ranges import intersect, to_wire
 from relay.protocol.v1 import request_pb2
-from relay.tables.schema import NAMESPACE, OHLC_TABLE
+from relay.tables.schema import NAMESPACE, OHLC_TABLE, TICKS_TABLE
 
 __all__ = ["outcome_of", "pending", "unknown_request"]
 
@@ -25,7 +25,10 @@ def outcome_of(job: Job, request: HistoryRequest, evidence: Evidence, *, now_ns:
     notification.row_count = evidence.bars
     notification.snapshot_id = evidence.snapshot_id
     notification.completed_at = now_ns
-    notification.missing.extend(to_wire(missing_of(job, evidence, wanted_range(request))))
+    if not job.is_of_exchange:
+        notification.missing.extend(to_wire(missing_of(job, evidence, wanted_range(request))))
+    if evidence.bar is not None:
+        notification.bar.CopyFrom(evidence.bar)
     notification.provisional.extend(to_wire(intersect(wanted_range(request), evidence.provisional)))
     return StoredOutcome(request.request_id, notification_topic(request), notification.SerializeToString(), now_ns)
 
@@ -57,6 +60,6 @@ def _about(request: HistoryRequest) -> _Notification:
         start_time=request.start_ns,
         end_time=request.end_ns,
         namespace=NAMESPACE,
-        table=OHLC_TABLE,
+        table=OHLC_TABLE if request.period_seconds else TICKS_TABLE,
         refresh=request.refresh,
     )

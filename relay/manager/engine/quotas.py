@@ -9,8 +9,7 @@ from relay.access.rates import TokenBucket
 from relay.access.table import AccessTable, Caller
 from relay.errors import AccessError, RetryableError
 from relay.manager.engine.model import HistoryRequest
-from relay.manager.engine.requests import fetch_range
-from relay.protocol.periods import bar_count
+from relay.manager.engine.requests import charged_rows
 
 __all__ = ["Quotas"]
 
@@ -39,9 +38,7 @@ class Quotas:
         if sum(mark_of(one) == mark for one in running_ids) >= limits.running:
             error = self._refusal(owner, "running", "wait for a history request to end")
             raise RetryableError(str(error), code=error.code)
-        fetch = fetch_range(request, now_ns=now_ns)
-        rows = bar_count(fetch.start_ns, fetch.end_ns, request.period_seconds)
-        rows = min(rows, request.limit or rows)
+        rows = charged_rows(request, now_ns=now_ns)
         if wait_ns := self.take_rows(owner, rows, now_ns=now_ns):
             advice = "ask for fewer rows" if rows > limits.rows_per_day else f"retry in {wait_ns // 10**9 + 1} s"
             raise self._refusal(owner, "rows_per_day", advice)

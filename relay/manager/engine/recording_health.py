@@ -7,6 +7,7 @@ import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from relay.manager.engine.recordings import Entry
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.recordings import BARS
 from relay.protocol.times import format_ns
@@ -81,8 +82,9 @@ class RecordingHealth:
     def _reasons(self, entry: Entry) -> Iterator[tuple[_Place, str]]:
         yield ("", "", 0), entry.problem
         for ticker in entry.tickers:
+            past = self._bar_failures.get((ticker, 0), "") if entry.recording.since else ""
             for kind in entry.recording.kinds:
-                yield (ticker, kind, 0), self._feed_problem(feed_name(ticker, kind))
+                yield (ticker, kind, 0), self._feed_problem(feed_name(ticker, kind)) or past * (kind == TICK.name)
             for period in entry.recording.periods:
                 yield (ticker, BARS, period), self._bar_failures.get((ticker, period), "")
 

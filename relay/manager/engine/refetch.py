@@ -6,7 +6,7 @@ import uuid
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 
-from relay.manager.engine.evidence import Evidence
+from relay.manager.engine.evidence import Evidence, can_pass
 from relay.manager.engine.model import Job, JobKind
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
@@ -22,6 +22,7 @@ _CLOCK_SLACK_NS = NANOSECONDS
 _REPAIR_INTERVAL_NS = 2 * NANOSECONDS
 _REPAIR_BARS_MAX = 1_000
 """About one page of candles, so that a repair holds a slot only briefly."""
+_EXHAUSTED = ErrorCode.ATTEMPTS_EXHAUSTED
 _PERMANENT = frozenset({ErrorCode.UNKNOWN_SYMBOL, ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.BEFORE_LISTING})
 
 
@@ -39,14 +40,16 @@ def next_refetch(ended: Job, evidence: Evidence, *, now_ns: int) -> Job | None:
     """Return the job that fetches what an ended job left provisional, or what a refetch failed to get."""
     left = list(evidence.provisional)
     code = ended.error_code or (evidence.last.error_code if evidence.last else "")
-    if ended.is_refetch and code not in _PERMANENT:
+    # Trades that an exchange does not have stay missing, so only a failure is worth another try.
+    is_final = code in _PERMANENT or (ended.kind is JobKind.TRADES and not can_pass(code) and code != _EXHAUSTED)
+    if ended.is_refetch and not is_final:
         left = union([*left, *subtract(ended.fetch, evidence.covered)])
     if not left or ended.refetch_round >= ROUNDS_MAX:
         return None
     backoff_ns = min(NANOSECONDS * 3**ended.refetch_round, _BACKOFF_MAX_NS)
     return Job(
         job_id=str(uuid.uuid5(uuid.NAMESPACE_OID, ended.job_id)),
-        kind=JobKind.HISTORICAL,
+        kind=ended.kind,
         ticker=ended.ticker,
         exchange=ended.exchange,
         created_ns=now_ns,

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from relay.errors import PeerError
-from relay.manager.engine.model import HistoryRequest, Job, JobKind
+from relay.manager.engine.model import HistoryRequest, Job, JobKind, JobState
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, bar_count, check_period
 from relay.protocol.ranges import Range
@@ -19,6 +19,7 @@ __all__ = [
     "ADD_EXCHANGE",
     "REQUEST_ROWS_MAX",
     "RequestRules",
+    "charged_rows",
     "check_admission",
     "fetch_range",
     "is_same_request",
@@ -30,6 +31,16 @@ __all__ = [
 
 ADD_EXCHANGE = "add others to the setting ingestor.exchanges (up.exchanges for relay up --live)"
 REQUEST_ROWS_MAX = 1_000_000
+_Submit = request_pb2.SubmitHistoricalRequest
+_KINDS = {
+    _Submit.BARS: JobKind.HISTORICAL,
+    _Submit.TRADES: JobKind.TRADES,
+    _Submit.TRADES_COST: JobKind.TRADES_COST,
+    _Submit.RUNNING_BAR: JobKind.RUNNING_BAR,
+}
+_ANSWER_NS = 60 * NANOSECONDS
+"""Nobody waits longer for a running bar."""
+_OF_TRADES = (JobKind.TRADES, JobKind.TRADES_COST)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,17 +73,26 @@ def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, n
             f"expected client_id as a lower-case UUID of 36 characters, got {client_id[:80]!r}; or leave it out",
             code=ErrorCode.INVALID_CLIENT_ID,
         )
+    if (kind := _KINDS.get(message.type)) is None:
+        raise PeerError(f"expected a request type from 0 to {len(_KINDS) - 1}, got {message.type}")
+    if kind is not JobKind.HISTORICAL and message.HasField("limit"):
+        raise PeerError("expected a limit only in a request for bars", code=ErrorCode.INVALID_LIMIT)
+    if kind in _OF_TRADES and message.period_seconds:
+        raise PeerError("expected no period in a request for trades", code=ErrorCode.INVALID_PERIOD)
     request = HistoryRequest(
         request_id=message.request_id,
         job_id=job_id,
         client_id=client_id,
         ticker=str(parse_ticker(message.ticker)),
-        period_seconds=check_period(message.period_seconds),
+        period_seconds=0 if kind in _OF_TRADES else check_period(message.period_seconds),
         start_ns=check_time_ns(message.start_time, what="start_time"),
         end_ns=check_time_ns(message.end_time, what="end_time"),
         limit=message.limit if message.HasField("limit") else None,
         submitted_ns=now_ns,
         refresh=message.refresh,
+        kind=kind,
+        trade_number=message.trade.number if message.HasField("trade") else -1,
+        trade_ns=message.trade.timestamp,
     )
     _check_range(request)
     return request
@@ -89,7 +109,7 @@ def _check_range(request: HistoryRequest) -> None:
             "expected a limit of at least 1, got 0; leave it out for all bars", code=ErrorCode.INVALID_LIMIT
         )
     wanted = wanted_range(request)
-    if not bar_count(wanted.start_ns, wanted.end_ns, request.period_seconds):
+    if request.kind is JobKind.HISTORICAL and not bar_count(wanted.start_ns, wanted.end_ns, request.period_seconds):
         raise PeerError(
             f"no bar of {request.period_seconds} s starts in [{request.start_ns}, {request.end_ns}); widen the range",
             code=ErrorCode.INVALID_RANGE,
@@ -108,11 +128,7 @@ def check_admission(request: HistoryRequest, *, exchanges: Collection[str], rule
             f"unknown exchange {exchange}; known are {', '.join(sorted(exchanges)) or 'none yet'}; {ADD_EXCHANGE}",
             code=ErrorCode.UNKNOWN_EXCHANGE,
         )
-    fetch = fetch_range(request, now_ns=now_ns)
-    rows = bar_count(fetch.start_ns, fetch.end_ns, request.period_seconds)
-    if request.limit is not None:
-        rows = min(rows, request.limit)
-    if rows > rules.rows_max:
+    if request.kind is JobKind.HISTORICAL and (rows := charged_rows(request, now_ns=now_ns)) > rules.rows_max:
         raise PeerError(
             f"expected at most {rules.rows_max} rows a request, got a range of {rows}; "
             f"split it into {-(-rows // rules.rows_max)} requests",
@@ -120,13 +136,29 @@ def check_admission(request: HistoryRequest, *, exchanges: Collection[str], rule
         )
 
 
+def charged_rows(request: HistoryRequest, *, now_ns: int) -> int:
+    """Return the rows that a request counts as. Trades are not known yet, so each second of them counts as one."""
+    if request.kind in (JobKind.TRADES_COST, JobKind.RUNNING_BAR):
+        return 1
+    fetch = fetch_range(request, now_ns=now_ns)
+    rows = bar_count(fetch.start_ns, fetch.end_ns, request.period_seconds or 1)
+    return min(rows, request.limit or rows)
+
+
 def wanted_range(request: HistoryRequest) -> Range:
     """Return what the client asked for: from the first bar start that is in the range to its end as submitted."""
+    if request.kind is not JobKind.HISTORICAL:
+        return Range(request.start_ns, request.end_ns)
     return Range(align_up_ns(request.start_ns, request.period_seconds), request.end_ns)
 
 
 def fetch_range(request: HistoryRequest, *, now_ns: int) -> Range:
     """Return the whole bars to fetch: ends on the grid, clipped to bars that are closed now."""
+    if request.kind in _OF_TRADES:
+        return Range(request.start_ns, max(request.start_ns, min(request.end_ns, now_ns)))
+    if request.kind is JobKind.RUNNING_BAR:
+        start_ns = align_down_ns(request.start_ns, request.period_seconds)
+        return Range(start_ns, start_ns + request.period_seconds * NANOSECONDS)
     start_ns = align_up_ns(request.start_ns, request.period_seconds)
     end_ns = min(align_up_ns(request.end_ns, request.period_seconds), align_down_ns(now_ns, request.period_seconds))
     return Range(start_ns, max(start_ns, end_ns))
@@ -136,7 +168,8 @@ def new_history_job(request: HistoryRequest, *, rules: RequestRules, now_ns: int
     """Return the job of a request that nothing running answers."""
     return Job(
         job_id=request.job_id,
-        kind=JobKind.HISTORICAL,
+        kind=request.kind,
+        state=JobState.CHECKING if request.kind in (JobKind.HISTORICAL, JobKind.TRADES) else JobState.QUEUED,
         ticker=request.ticker,
         exchange=parse_ticker(request.ticker).exchange,
         created_ns=now_ns,
@@ -145,7 +178,9 @@ def new_history_job(request: HistoryRequest, *, rules: RequestRules, now_ns: int
         fetch=fetch_range(request, now_ns=now_ns),
         limit=request.limit,
         refresh=request.refresh,
-        deadline_ns=now_ns + rules.deadline_ns,
+        deadline_ns=now_ns + (_ANSWER_NS if request.kind is JobKind.RUNNING_BAR else rules.deadline_ns),
+        trade_number=request.trade_number,
+        trade_ns=request.trade_ns,
     )
 
 
@@ -153,7 +188,7 @@ def is_same_request(left: HistoryRequest, right: HistoryRequest) -> bool:
     """Return whether two requests of one id ask the same."""
 
     def asked(r: HistoryRequest) -> tuple[object, ...]:
-        return r.client_id, r.ticker, r.period_seconds, r.start_ns, r.end_ns, r.limit, r.refresh
+        return r.client_id, r.ticker, r.period_seconds, r.start_ns, r.end_ns, r.limit, r.refresh, r.kind
 
     return asked(left) == asked(right)
 

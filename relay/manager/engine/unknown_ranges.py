@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from relay.manager.engine.evidence import Evidence, missing_of
-from relay.manager.engine.model import Job
+from relay.manager.engine.model import Job, JobKind
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, subtract
@@ -37,7 +37,7 @@ class UnknownRanges:
     def note(self, job: Job, evidence: Evidence, *, now_ns: int) -> None:
         """Take a job that ends. Only an attempt that read its whole range says what is unknown."""
         last = evidence.last
-        if last is None or last.status == "ERROR":
+        if last is None or last.status == "ERROR" or job.kind is JobKind.TRADES:
             return
         known = self._series.pop((job.ticker, job.period_seconds), [])
         settled = Range(0, last.fetched_at_ns - last.settling_seconds * NANOSECONDS)

@@ -26,6 +26,9 @@ _TYPES = {
     JobKind.HISTORICAL: work_pb2.DataRequest.HISTORICAL_OHLC,
     JobKind.SYMBOLS: work_pb2.DataRequest.SYMBOLS,
     JobKind.STATISTICS: work_pb2.DataRequest.STATISTICS,
+    JobKind.TRADES: work_pb2.DataRequest.TRADES,
+    JobKind.TRADES_COST: work_pb2.DataRequest.TRADES_COST,
+    JobKind.RUNNING_BAR: work_pb2.DataRequest.RUNNING_BAR,
 }
 _EXCHANGE = re.compile(r"[A-Z0-9_]+", re.ASCII)
 _NAME_BYTES_MAX = 128
@@ -160,7 +163,8 @@ class WorkEngine:
         if lease is None or job is None:
             return []
         if message.success:
-            return self._table.delivered(job, rows=message.rows, notice=message.error_message, now_ns=now_ns)
+            bar = message.bar if message.HasField("bar") else None
+            return self._table.delivered(job, rows=message.rows, notice=message.error_message, bar=bar, now_ns=now_ns)
         code = message.error_code or ErrorCode.INTERNAL
         if can_pass(code):
             return self._table.try_again(job, code=code, text=message.error_message, now_ns=now_ns, is_reported=True)
@@ -221,7 +225,7 @@ class WorkEngine:
             slot_id=slot.slot_id,
             offer_sequence=slot.offer_sequence,
         )
-        if job.kind is JobKind.HISTORICAL:
+        if job.kind not in (JobKind.SYMBOLS, JobKind.STATISTICS):
             _describe(job, message)
         return SendWork(lease.route, message, job.job_id, lease.attempt)
 
@@ -250,6 +254,9 @@ def _describe(job: Job, message: work_pb2.DataRequest) -> None:
         job.fetch.end_ns,
         job.period_seconds,
     )
+    params.refresh = job.refresh
+    if job.trade_number >= 0:
+        params.trade.number, params.trade.timestamp = job.trade_number, job.trade_ns
     if job.limit is None:
         message.covered.extend(to_wire(union((*job.stored, *job.logged))))
     else:

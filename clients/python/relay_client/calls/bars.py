@@ -46,6 +46,7 @@ class BarCalls:
         refresh: bool = False,
         fetch: bool = True,
         last_bars: int | None = None,
+        running: bool = False,
     ) -> History: ...
     @overload
     def history(
@@ -63,6 +64,7 @@ class BarCalls:
         refresh: bool = False,
         fetch: bool = True,
         last_bars: int | None = None,
+        running: bool = False,
     ) -> Histories: ...
     def history(
         self,
@@ -79,6 +81,7 @@ class BarCalls:
         refresh: bool = False,
         fetch: bool = True,
         last_bars: int | None = None,
+        running: bool = False,
     ) -> History | Histories:
         """Return bars: what the tables hold, and what is missing there fetched first.
 
@@ -96,6 +99,7 @@ class BarCalls:
             refresh: ask the exchange again for stored ranges too; see ``History.rows_changed``.
             fetch: False returns what is stored, and asks no exchange.
             last_bars: instead of ``start``: this many closed periods before the end.
+            running: add the bar that has not closed yet, if the range reaches to now. Its ``is_final`` is False.
 
         Raises:
             SettingsError: an argument is wrong.
@@ -103,7 +107,9 @@ class BarCalls:
             RetryableError: a service is unavailable, or the deadline has passed; what was fetched is not fetched twice.
         """
         span = partial(history_query, self._context, start=start, end=end, last=last, unit=unit)
-        query_of = partial(span, period=period, limit=limit, refresh=refresh, fetch=fetch, last_bars=last_bars)
+        query_of = partial(
+            span, period=period, limit=limit, refresh=refresh, fetch=fetch, last_bars=last_bars, running=running
+        )
         return run(histories(self._context, ticker, query_of, timeout_s=timeout, on_progress=on_progress))
 
     def submit(
@@ -183,6 +189,7 @@ class AsyncBarCalls:
         refresh: bool = False,
         fetch: bool = True,
         last_bars: int | None = None,
+        running: bool = False,
     ) -> History: ...
     @overload
     async def history(
@@ -200,6 +207,7 @@ class AsyncBarCalls:
         refresh: bool = False,
         fetch: bool = True,
         last_bars: int | None = None,
+        running: bool = False,
     ) -> Histories: ...
     async def history(
         self,
@@ -216,10 +224,13 @@ class AsyncBarCalls:
         refresh: bool = False,
         fetch: bool = True,
         last_bars: int | None = None,
+        running: bool = False,
     ) -> History | Histories:
         """Return bars; see :meth:`relay_client.Client.history`. ``on_progress`` is called in the loop."""
         span = partial(history_query, self._context, start=start, end=end, last=last, unit=unit)
-        query_of = partial(span, period=period, limit=limit, refresh=refresh, fetch=fetch, last_bars=last_bars)
+        query_of = partial(
+            span, period=period, limit=limit, refresh=refresh, fetch=fetch, last_bars=last_bars, running=running
+        )
         return await run_async(histories(self._context, ticker, query_of, timeout_s=timeout, on_progress=on_progress))
 
     async def submit(

@@ -8,11 +8,13 @@ from relay.protocol.times import TimeUnit
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
+from relay_client.history.past_trades import fetched_ticks, span_of
 from relay_client.history.replay_reads import ReplayReads
+from relay_client.history.requests import OnProgress
 from relay_client.history.stored_batches import StoredBatches, read_batches
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
-from relay_client.history.tick_flows import read_completeness, read_filled_gaps, read_records, read_ticks
+from relay_client.history.tick_flows import read_completeness, read_filled_gaps, read_records
 from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.options import NumberKind, TopicsLike
 from relay_client.live.tick_player import TickPlayer, open_player, stored_topics
@@ -37,6 +39,8 @@ class StoredCalls:
         limit: int | None = None,
         unit: TimeUnit | None = None,
         timeout: float | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> StoredTicks:
         """Return stored ticks of a span by exchange time, and how complete they are.
 
@@ -45,10 +49,17 @@ class StoredCalls:
         Args:
             ticker, start, end, last, unit, limit: as in :meth:`history`.
             timeout: seconds for finding the tables; else ``request_timeout_seconds``.
+            fetch, on_progress: first ask the exchange for what is missing, as :meth:`fetch_ticks` does.
         """
         return run(
-            read_ticks(
-                self._context, ticker, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout
+            fetched_ticks(
+                self._context,
+                ticker,
+                span_of(start, end, last, unit),
+                limit=limit,
+                fetch=fetch,
+                on_progress=on_progress,
+                timeout_s=timeout,
             )
         )
 
@@ -128,6 +139,7 @@ class StoredCalls:
         speed: float | None = None,
         numbers: NumberKind = "decimal",
         timeout: float | None = None,
+        fetch: bool = False,
     ) -> TickPlayer:
         """Play stored ticks and bars as :meth:`subscribe` would give them: a strategy runs unchanged on yesterday.
 
@@ -141,10 +153,13 @@ class StoredCalls:
             speed: seconds of market time in a second; as fast as it goes without.
             numbers: ``decimal``, or ``scaled`` integers with their decimals.
             timeout: seconds for each read.
+            fetch: first ask the exchanges for the ticks that are missing.
         """
         wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=True, timeout_s=timeout)))
         topics = [str(topic) for topic in wanted]
-        reads = ReplayReads(self._context, wanted, start=start, end=end, numbers=numbers, timeout_s=timeout)
+        reads = ReplayReads(
+            self._context, wanted, start=start, end=end, numbers=numbers, timeout_s=timeout, fetch=fetch
+        )
         return open_player(
             topics,
             ticks=lambda feed: run(reads.records(feed)),
@@ -169,11 +184,19 @@ class AsyncStoredCalls:
         limit: int | None = None,
         unit: TimeUnit | None = None,
         timeout: float | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> StoredTicks:
         """Return stored ticks; see :meth:`relay_client.Client.ticks`."""
         return await run_async(
-            read_ticks(
-                self._context, ticker, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout
+            fetched_ticks(
+                self._context,
+                ticker,
+                span_of(start, end, last, unit),
+                limit=limit,
+                fetch=fetch,
+                on_progress=on_progress,
+                timeout_s=timeout,
             )
         )
 
@@ -242,6 +265,7 @@ class AsyncStoredCalls:
         speed: float | None = None,
         numbers: NumberKind = "decimal",
         timeout: float | None = None,
+        fetch: bool = False,
     ) -> AsyncTickPlayer:
         """Play stored ticks and bars as :meth:`subscribe` would give them; see :meth:`relay_client.Client.replay`.
 
@@ -254,7 +278,9 @@ class AsyncStoredCalls:
         """
         wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=True, timeout_s=timeout)))
         topics = [str(topic) for topic in wanted]
-        reads = ReplayReads(self._context, wanted, start=start, end=end, numbers=numbers, timeout_s=timeout)
+        reads = ReplayReads(
+            self._context, wanted, start=start, end=end, numbers=numbers, timeout_s=timeout, fetch=fetch
+        )
         return AsyncTickPlayer(
             topics,
             ticks=lambda feed: run_async(reads.records(feed)),

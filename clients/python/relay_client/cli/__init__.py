@@ -11,6 +11,7 @@ from relay_client.cli.requests import request_status, submit
 from relay_client.cli.sql import command as sql
 from relay_client.cli.statistics import command as statistics
 from relay_client.cli.symbols import command as symbols
+from relay_client.cli.ticks import command as ticks
 from relay_client.cli.triggers import command as triggers
 from relay_client.cli.watch import command as watch
 
@@ -27,6 +28,7 @@ __all__ = [
     "statistics",
     "submit",
     "symbols",
+    "ticks",
     "triggers",
     "watch",
 ]

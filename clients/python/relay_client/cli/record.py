@@ -39,7 +39,7 @@ def command() -> None:
     "--kind", "kinds", multiple=True, help="Data kind to record live. [default: tick, unless --bars is given]"
 )
 @click.option("--bars", multiple=True, metavar="PERIODS", help="Keep these bars fetched: 1m, or 1m,1h,1d.")
-@click.option("--since", help="Fetch those bars back to this date or time.")
+@click.option("--since", help="Fetch trades and those bars back to this date or time.")
 @connection_options
 def add(
     tickers: Sequence[str],
@@ -88,7 +88,7 @@ def remove(tickers: Sequence[str], timeout: int | None, **options: Any) -> None:
 def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
     """Show each recording, how complete it is, and what waits.
 
-    Live kinds are judged over the last 24 hours or since they were added, and bars from their start. Exit code 1 if a
+    Live kinds are judged over the last 24 hours; bars, and trades with --since, from their start. Exit code 1 if a
     recording has stalled.
     """
     with open_client(**options) as client:
@@ -148,7 +148,7 @@ def _show_problems(entry: Recording) -> None:
 def _what(entry: Recording) -> str:
     bars = f"bars of {', '.join(map(format_period, entry.periods))}" if entry.periods else ""
     since = f" since {entry.since:%Y-%m-%d %H:%M}" if entry.since else ""
-    return "; ".join(filter(None, (*entry.kinds, bars + since)))
+    return "; ".join(filter(None, (*entry.kinds, bars))) + since
 
 
 def _split(values: Sequence[str]) -> list[str]:

@@ -134,8 +134,8 @@ class RemoteTables(TableReader):
             for row in rows.to_pylist()
         ]
 
-    def imported_periods(self, ticker: str, *, within: Range) -> list[int]:
-        return list(self._read("IMPORTED_PERIODS", ticker, within)[0]["period_seconds"].to_pylist())
+    def stored_periods(self, ticker: str, *, within: Range) -> list[int]:
+        return list(self._read("STORED_PERIODS", ticker, within)[0]["period_seconds"].to_pylist())
 
     def is_stored(self, ticker: str) -> bool:
         return bool(self._read("IS_STORED", ticker)[0]["is_stored"][0].as_py())

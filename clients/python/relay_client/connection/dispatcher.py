@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, Protocol
 from relay.errors import RelayError
 from relay.protocol.envelope import SBE_VERSION_FRAME, VERSION_FRAME
 from relay.protocol.topics import MarketTopic, StatisticsTopic, TriggerTopic, is_broadcast_topic, is_whole_in_sbe
-from relay_client.connection.buffer import ItemBuffer
 from relay_client.connection.lanes import open_lanes
 from relay_client.connection.repair_requests import Ask, Feed, RepairRequests
 from relay_client.connection.topic_types import NONSENSE, PARSERS, type_of
@@ -58,6 +57,14 @@ class Group(Protocol):
         """Return the replays to ask for now."""
 
 
+class Sink(Protocol):
+    """Takes a subscription's items: its buffer, or something before it."""
+
+    def push(self, items: Sequence[Any]) -> None: ...
+
+    def close(self, error: RelayError | None = None) -> None: ...
+
+
 @dataclass(slots=True, eq=False)
 class LiveFeed:
     """One subscription as the client's thread sees it.
@@ -67,7 +74,7 @@ class LiveFeed:
     """
 
     group: Group
-    buffer: ItemBuffer
+    buffer: Sink
     laps: int = 0
 
     def flush(self) -> None:

@@ -6,32 +6,30 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, cast
+from typing import cast
 
-from google.protobuf.message import Message
-
-from relay.access.owners import mark_of, new_id, owned_id
+from relay.access.owners import mark_of, owned_id
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
-from relay.observability.progress import is_interactive, progress_bar
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import BARS_MAX, align_down_ns, check_bar_count
+from relay.protocol.periods import BARS_MAX, align_down_ns, bar_count, check_bar_count
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.times import TimeUnit
 from relay.protocol.topics import is_uuid_text
 from relay.protocol.v1 import request_pb2
-from relay_client.common.acting import ACTING_MARK
 from relay_client.common.arguments import callback, checked_period, checked_ticker, flag, seconds, whole
 from relay_client.common.arguments import text as checked_text
-from relay_client.common.flow import Flow, call, result_of, wait, wait_for_one
+from relay_client.common.flow import Flow, call, wait
 from relay_client.common.lake import load_readers
 from relay_client.common.times import PeriodLike, SpanLike, TimeLike, parse_range
 from relay_client.connection.context import ClientContext, Deadline, answer_of, unexpected
-from relay_client.connection.session import Pending
 from relay_client.engine.control.answers import error_for
 from relay_client.engine.stored.plan import HistoryQuery, plan_requests
+from relay_client.history.derived import with_derived
 from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
+from relay_client.history.requests import PROGRESS_S, OnProgress, RequestRun, new_request
 from relay_client.history.result import Histories, History
-from relay_client.history.table_reads import StoredCoverage, count_changes, read_history, read_rolled_up, stored_state
+from relay_client.history.running import with_running_bar
+from relay_client.history.table_reads import StoredCoverage, count_changes, read_history, stored_state
 from relay_client.market_flows import check_readable, is_stored, noting_unknown, unknown_symbol, warn_unknown
 from relay_client.ticker_lists import expand_tickers, is_several
 from relay_client.values.relay_info import RelayInfo
@@ -47,11 +45,8 @@ __all__ = [
     "wait_for_requests",
 ]
 
-OnProgress = Callable[[Progress], object]
-_PROGRESS_S = 1.0
-_BAR_AFTER_S = 2
-_AT_ONCE_MAX = 2
-"""Requests of one call that run at a time: a long history must leave slots to others."""
+_NO_EXCHANGE = (ErrorCode.UNKNOWN_EXCHANGE, ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.BLOCKED, ErrorCode.NO_DATA)
+"""The exchange cannot serve the bars, but shorter stored ones or trades may."""
 _UPDATE_WAIT_S = 10.0
 """How long a call that could be answered from provisional bars waits for newer ones."""
 _ANY_TICKER = "BTC/USD.ANY"
@@ -71,6 +66,7 @@ def history_query(
     refresh: bool = False,
     fetch: bool = True,
     last_bars: int | None = None,
+    running: bool = False,
 ) -> HistoryQuery:
     """Return the checked query.
 
@@ -95,6 +91,10 @@ def history_query(
     if refresh and not fetch:
         raise SettingsError("expected either refresh=True or fetch=False, got both; leave one out")
     query = HistoryQuery(parsed_ticker, period_seconds, start_ns, end_ns, limit, refresh, fetch)
+    if flag("running", running):
+        if not fetch:
+            raise SettingsError("expected either running=True or fetch=False, got both: a running bar is not stored")
+        query = replace(query, running=end is None or end_ns > align_down_ns(time.time_ns(), period_seconds))
     query.check(rows_max=context.settings.rows_per_request_max)
     if fetch and limit is None:
         try:
@@ -137,7 +137,7 @@ def history(
         return replace(found, status=RequestStatus.PARTIAL) if is_partial else found
     if query.refresh:
         before = yield from call(read)
-        outcomes = yield from _Fetch(context, reply, query, deadline, on_progress).run(plan(()), limit=query.limit)
+        outcomes = yield from _fetch(context, reply, query, deadline, on_progress, plan(()), limit=query.limit)
         after = yield from call(lambda: read(outcomes))
         return replace(after, rows_changed=(yield from call(lambda: count_changes(before, after))))
     stored = yield from call(lambda: _stored_state(context, reply, query))
@@ -149,9 +149,7 @@ def history(
         deadline = Deadline(min(deadline.left_s(), _UPDATE_WAIT_S))
     limit = None if query.limit is None else query.limit - stored.bars_covered
     try:
-        outcomes = yield from _Fetch(context, reply, query, deadline, on_progress).run(
-            plan(stored.covered), limit=limit
-        )
+        outcomes = yield from _fetch(context, reply, query, deadline, on_progress, plan(stored.covered), limit=limit)
     except RelayError as error:
         if is_update:
             return replace((yield from call(read)), warning=f"provisional bars could not be updated: {error}")
@@ -166,17 +164,25 @@ def known_history(
     context: ClientContext, query: HistoryQuery, *, timeout_s: float | None, on_progress: OnProgress | None
 ) -> Flow[History]:
     """Like :func:`history`, but a ticker that is neither listed nor stored is an error instead of an empty result."""
-    rolled_up = context.read(partial(read_rolled_up, query=query), timeout_s=None)
+    if query.running:
+        closed = partial(known_history, context, timeout_s=timeout_s, on_progress=on_progress)
+        return (yield from with_running_bar(context, query, closed, timeout_s=timeout_s))
     try:
         found = yield from history(context, query, timeout_s=timeout_s, on_progress=on_progress)
     except PeerError as error:
-        if error.code != ErrorCode.UNKNOWN_EXCHANGE or (made := (yield from rolled_up)) is None:
+        if error.code not in _NO_EXCHANGE or query.refresh:
             raise
-        return made
+        stored = yield from history(context, replace(query, fetch=False), timeout_s=timeout_s, on_progress=None)
+        found = yield from with_derived(
+            context, replace(stored, warning=f"{error.code}: {error}"), now_ns=time.time_ns()
+        )
+        if len(found) == len(stored):
+            raise
+        return replace(found, query=query)
+    if not query.refresh:
+        found = yield from with_derived(context, found, now_ns=time.time_ns())
     if len(found) or found.coverage or found.provisional:
         return found
-    if (made := (yield from rolled_up)) is not None:
-        return replace(made, requests=found.requests)
     refusal = next((one for one in found.requests if one.error_code == ErrorCode.UNKNOWN_SYMBOL), None)
     if not found.requests:
         yield from check_readable(context, query.ticker, timeout_s=None)
@@ -256,7 +262,7 @@ def submit(
 ) -> Flow[Request]:
     """Submit one request and return once it is durable."""
     span = Range(query.start_ns, query.end_ns)
-    message = _submission(query, span, context.session.client_id, limit=query.limit, request_id=request_id)
+    message = _submission(context, query, span, limit=query.limit, request_id=request_id)
     answer = yield from answer_of(context.ask(message, timeout_s), context.session)
     if not isinstance(answer, request_pb2.SubmitResponse):
         raise unexpected(answer)
@@ -294,7 +300,7 @@ def wait_for_requests(
     ]
     try:
         while not all(w.future.done() for w in waited):
-            yield from wait(*(w.future for w in waited), timeout_s=_PROGRESS_S if on_progress else None)
+            yield from wait(*(w.future for w in waited), timeout_s=PROGRESS_S if on_progress else None)
             if on_progress is not None:
                 done = sum(w.future.done() for w in waited)
                 on_progress(Progress(done, len(waited), 0, 0, deadline.elapsed_s()))
@@ -303,87 +309,49 @@ def wait_for_requests(
         context.session.forget(*waited)
 
 
-class _Fetch:
-    """Submits the ranges of one history and waits for all their ends."""
+def _fetch(
+    context: ClientContext,
+    reply: request_pb2.ProbeReply,
+    query: HistoryQuery,
+    deadline: Deadline,
+    on_progress: OnProgress | None,
+    ranges: Sequence[Range],
+    *,
+    limit: int | None,
+) -> Flow[list[Outcome]]:
+    """Submit the ranges of one history and wait for all their ends."""
+    closed_ns, period = _closed_ns(reply, query), query.period_seconds
+    wanted = Range(query.wanted.start_ns, min(query.end_ns, closed_ns))
 
-    def __init__(
-        self,
-        context: ClientContext,
-        reply: request_pb2.ProbeReply,
-        query: HistoryQuery,
-        deadline: Deadline,
-        on_progress: OnProgress | None,
-    ) -> None:
-        self._context, self._reply, self._query, self._deadline = context, reply, query, deadline
-        self._on_progress, self._quiet_s = on_progress, 0
-        self._wanted = Range(query.wanted.start_ns, min(query.end_ns, _closed_ns(reply, query)))
-
-    def run(self, ranges: Sequence[Range], *, limit: int | None) -> Flow[list[Outcome]]:
-        """Submit the ranges, a few at a time, and return their ends in the same order."""
-        with progress_bar(self._query.ticker) as show:
-            if self._on_progress is None and is_interactive() and self._context.settings.progress:
-                self._on_progress = lambda progress: show(progress.covered_ns / max(progress.wanted_ns, 1))
-                self._quiet_s = _BAR_AFTER_S
-            return (yield from self._submit_all(ranges, limit))
-
-    def _submit_all(self, ranges: Sequence[Range], limit: int | None) -> Flow[list[Outcome]]:
-        session = self._context.session
-        ask: Pending[Message] | None = None
-        watches: list[Pending[request_pb2.HistoryReadyNotification]] = []
+    def covered_ns() -> int:
         try:
-            for span in ranges:
-                yield from self._until_fewer(watches, _AT_ONCE_MAX, total=len(ranges))
-                message = _submission(self._query, span, session.client_id, limit=limit)
-                left_s = self._deadline.left_s()
-                watches.append(session.watch(message.request_id, submitted=message, timeout_s=left_s))
-                ask = session.ask(message, timeout_s=left_s)
-                yield from result_of(ask.future)
-            yield from self._until_fewer(watches, 1, total=len(ranges))
-            outcomes = [Outcome.of(watch.future.result()) for watch in watches]
-        finally:
-            session.forget(*([ask] if ask else []), *watches)
-        outcomes = [outcome.raise_for_status() for outcome in outcomes]
-        if self._query.refresh and not all(watch.future.result().refresh for watch in watches):
-            raise PeerError("the manager does not support refresh; upgrade it", code=ErrorCode.NOT_IMPLEMENTED)
-        return outcomes
-
-    def _until_fewer(self, watches: Sequence[Pending[Any]], count: int, *, total: int) -> Flow[None]:
-        """Wait until fewer than so many requests run; report the progress meanwhile."""
-        while True:
-            running = [watch.future for watch in watches if not watch.future.done()]
-            if self._on_progress is not None and watches and self._deadline.elapsed_s() >= self._quiet_s:
-                covered_ns = yield from call(self._covered_ns)
-                wanted_ns = max(0, self._wanted.end_ns - self._wanted.start_ns)
-                done = len(watches) - len(running)
-                self._on_progress(Progress(done, total, covered_ns, wanted_ns, self._deadline.elapsed_s()))
-            if len(running) < count:
-                return None
-            yield from wait_for_one(running, timeout_s=_PROGRESS_S if self._on_progress is not None else None)
-
-    def _covered_ns(self) -> int:
-        query = self._query
-        try:
-            with self._context.lake.reader(self._reply) as tables:
-                covered = tables.coverage(query.ticker, query.period_seconds, within=query.wanted)
+            with context.lake.reader(reply) as tables:
+                covered = tables.coverage(query.ticker, period, within=query.wanted)
         except RetryableError:
             return 0
-        return sum(r.end_ns - r.start_ns for r in intersect(self._wanted, covered))
+        return sum(r.end_ns - r.start_ns for r in intersect(wanted, covered))
+
+    rows = limit or sum(bar_count(span.start_ns, min(span.end_ns, closed_ns), period) for span in ranges)
+    wanted_ns = max(0, wanted.end_ns - wanted.start_ns)
+    requests = RequestRun(
+        context, deadline, on_progress, covered_ns=covered_ns, wanted_ns=wanted_ns, rows=rows, cost=f"{rows:,} bars"
+    )
+    ends = yield from requests.run([_submission(context, query, span, limit=limit) for span in ranges])
+    outcomes = [Outcome.of(end).raise_for_status() for end in ends]
+    if query.refresh and not all(end.refresh for end in ends):
+        raise PeerError("the manager does not support refresh; upgrade it", code=ErrorCode.NOT_IMPLEMENTED)
+    return outcomes
 
 
 def _submission(
-    query: HistoryQuery, span: Range, client_id: str, *, limit: int | None, request_id: str | None = None
+    context: ClientContext, query: HistoryQuery, span: Range, *, limit: int | None, request_id: str | None = None
 ) -> request_pb2.SubmitHistoricalRequest:
-    mark = ACTING_MARK.get() or mark_of(client_id)
-    return request_pb2.SubmitHistoricalRequest(
-        request_id=new_id(mark) if request_id is None else _checked_id(request_id, mark),
-        client_id=client_id,
-        ticker=query.ticker,
-        start_time=span.start_ns,
-        end_time=span.end_ns,
-        period_seconds=query.period_seconds,
-        limit=limit,
-        refresh=query.refresh,
+    message = new_request(
+        context, query.ticker, span, period_seconds=query.period_seconds, limit=limit, refresh=query.refresh
     )
+    if request_id is not None:
+        message.request_id = _checked_id(request_id, mark_of(message.request_id))
+    return message
 
 
 def _checked_id(request_id: object, mark: str) -> str:

@@ -118,12 +118,14 @@ class Outcome:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """How far a history has come.
+    """How far a fetch has come. The first one is reported before anything is fetched.
 
     Attributes:
         requests_done, requests_total: how many of its requests have ended.
         covered_ns, wanted_ns: time that the table covers of the whole time asked for.
         elapsed_seconds: since the call began, whole seconds.
+        rows: how many bars or trades are being fetched; of bars, an upper bound.
+        cost: the same in words, for trades with the files and requests that it takes.
     """
 
     requests_done: int
@@ -131,6 +133,8 @@ class Progress:
     covered_ns: int
     wanted_ns: int
     elapsed_seconds: int
+    rows: int = 0
+    cost: str = ""
 
 
 def id_of(request: str | Request) -> str:

@@ -13,11 +13,12 @@ from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.topics import MarketTopic, split_feed
-from relay_client.common.arguments import check_choice, checked_kind
+from relay_client.common.arguments import check_choice, checked_kind, flag
 from relay_client.common.flow import Flow
 from relay_client.common.times import TimeLike, parse_range
 from relay_client.connection.context import ClientContext
 from relay_client.history.flows import history_query, known_history
+from relay_client.history.past_trades import fetch_trades
 from relay_client.history.record_pages import RecordPages
 from relay_client.history.tick_flows import check_reported, read_reports
 from relay_client.live.options import NumberKind
@@ -68,7 +69,9 @@ class ReplayReads:
         end: TimeLike | None,
         numbers: NumberKind,
         timeout_s: float | None,
+        fetch: bool = False,
     ) -> None:
+        self._fetch = flag("fetch", fetch)
         check_choice("numbers", numbers, get_args(NumberKind))
         self._context, self._start, self._end, self._timeout_s = context, start, end, timeout_s
         self._topics, self._is_scaled = topics, numbers == "scaled"
@@ -84,6 +87,8 @@ class ReplayReads:
         if name not in self._opened:
             # The evidence of all tickers is read at once, and before any row.
             kind, tickers = checked_kind(name), [str(one.ticker) for one in self._topics if one.kind == name]
+            for one in tickers if self._fetch and kind is TICK else ():
+                yield from fetch_trades(context, one, self._span, timeout_s=timeout_s)
             reports = yield from read_reports(context, kind, tickers, self._span, timeout_s=timeout_s)
             self._opened[name] = RecordPages(context, (yield from context.located(timeout_s=timeout_s)), kind), reports
         pages, reports = self._opened[name]

@@ -33,6 +33,7 @@ class StoredRecords(Tabular, Generic[T]):
         completeness: ids expected and stored, gaps with causes, share of time covered. With a ``limit`` it is about
             the whole span.
         is_simulated: a simulated exchange has invented the records.
+        warning: after ``fetch=True``, why something is still missing.
     """
 
     ticker: str
@@ -41,6 +42,7 @@ class StoredRecords(Tabular, Generic[T]):
     _rows: pa.Table
     kind: Kind = TICK
     is_simulated: bool = False
+    warning: str = ""
 
     def __len__(self) -> int:
         return int(self._rows.num_rows)

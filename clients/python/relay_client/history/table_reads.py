@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS, align_up_ns
+from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, subtract, union
 from relay_client.engine.stored.plan import HistoryQuery
 from relay_client.history.outcome import Outcome, RequestStatus
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from relay_client.common.lake import Tables
 
-__all__ = ["StoredCoverage", "count_changes", "read_history", "read_rolled_up", "stored_state"]
+__all__ = ["StoredCoverage", "count_changes", "read_history", "stored_state"]
 
 _SNAPSHOT_TRIES = 20
 _SNAPSHOT_WAIT_S = 0.1
@@ -105,19 +105,6 @@ def read_history(tables: Tables, query: HistoryQuery, outcomes: Sequence[Outcome
         requests=tuple(outcomes),
         _bars=bars.select(BAR_COLUMNS),
     )
-
-
-def read_rolled_up(tables: Tables, query: HistoryQuery) -> History | None:
-    """Build a period out of imported bars of a shorter one; None if there are none in the range."""
-    period = query.period_seconds
-    wanted = Range(query.wanted.start_ns, align_up_ns(query.end_ns, period))
-    for shorter in sorted(tables.imported_periods(query.ticker, within=wanted), reverse=True):
-        if shorter < period and not period % shorter:
-            parts = HistoryQuery(query.ticker, shorter, wanted.start_ns, wanted.end_ns, fetch=False)
-            made = read_history(tables, parts, ()).rolled_up(period)
-            if len(made):
-                return replace(made, query=query, _bars=made.to_arrow().slice(0, query.limit))
-    return None
 
 
 def _without_withdrawn(bars: pa.Table, covered: Sequence[Range]) -> pa.Table:

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
     from relay_client.common.times import TimeLike
+    from relay_client.connection.context import ClientContext
 
 __all__ = ["AsyncSubscription", "take"]
 
@@ -41,8 +42,9 @@ class AsyncSubscription:
         check: Callable[[Plan, float | None], Awaitable[Mapping[str, PeerError] | None]],
         *,
         timeout: float | None,
+        context: ClientContext | None = None,
     ) -> None:
-        self._core, self._check, self._timeout = SubscriptionCore(session, plan), check, timeout
+        self._core, self._check, self._timeout = SubscriptionCore(session, plan, context), check, timeout
         self._chunk: Iterator[Any] = iter(())
         self._unsorted: Iterator[Any] = iter(())
         self._has_started, self._startup = False, Startup()
@@ -141,10 +143,11 @@ class AsyncSubscription:
         *,
         start: TimeLike | None = None,
         timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, enforced by the engine
+        warmup: int | None = None,
     ) -> None:
         """Subscribe more topics; see :meth:`relay_client.Subscription.add`."""
-        self._core.check_start(topics, start)
-        plan = plan_of(topics, start=start, like=self._core.plan)
+        self._core.check_start(topics, start or warmup)
+        plan = plan_of(topics, start=start, like=self._core.plan, warmup=warmup)
         await self._begin()
         self._core.add(plan, await self._check(plan, timeout))
 

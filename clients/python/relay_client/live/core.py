@@ -17,6 +17,7 @@ from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.live.event_queue import EventQueue
 from relay_client.live.options import LiveTopic, Plan, TopicsLike, topics_of
+from relay_client.live.whole_bars import WholeBars
 from relay_client.market_flows import warn_unknown
 from relay_client.values.bar import Bar
 from relay_client.values.feed_events import FeedEvent, FeedState, Gap, StateChanged
@@ -26,6 +27,7 @@ from relay_client.values.tick import Tick, TickRun
 
 if TYPE_CHECKING:
     from relay_client.common.times import TimeLike
+    from relay_client.connection.context import ClientContext
 
 __all__ = ["FeedItem", "SubscriptionCore"]
 
@@ -41,14 +43,16 @@ class SubscriptionCore:
     Args:
         session: of the client.
         plan: what was asked for.
+        context: for the history of bars. Without it they pass as they come.
     """
 
-    def __init__(self, session: Session, plan: Plan) -> None:
+    def __init__(self, session: Session, plan: Plan, context: ClientContext | None = None) -> None:
         self._session, self.plan = session, plan
         self._topics = {str(topic): topic for topic in plan.topics}
         self.buffer = ItemBuffer(plan.buffer_max, plan.policy, is_conflating=plan.is_conflating)
         self._group = FeedGroup(plan.rules, is_scaled=plan.is_scaled, is_strict=plan.is_strict)
-        self._feed = LiveFeed(self._group, self.buffer)
+        self._bars = WholeBars(context, self.buffer, items_max=plan.buffer_max) if context else None
+        self._feed = LiveFeed(self._group, self._bars or self.buffer)
         self.event_queue = EventQueue()
         self._is_open = False
         self.unknown: dict[str, PeerError] = {}
@@ -73,7 +77,14 @@ class SubscriptionCore:
     def open(self) -> None:
         """Begin; the tickers have been checked."""
         self._is_open = True
-        self._session.follow(self._feed, list(self._topics.values()), start_ns=self.plan.start_ns)
+        self._follow(list(self._topics.values()), self.plan)
+
+    def _follow(self, topics: list[LiveTopic], plan: Plan) -> None:
+        if self._bars is not None:
+            for topic in _of_bars(topics):
+                self._bars.add(topic, plan.first_bar_ns(topic.period_seconds or 0, time.time_ns()))
+            self._bars.begin()
+        self._session.follow(self._feed, topics, start_ns=plan.start_ns)
 
     def add(self, plan: Plan, unknown: Mapping[str, PeerError] | None) -> None:
         """Begin more topics."""
@@ -81,14 +92,16 @@ class SubscriptionCore:
         self.leave_out(unknown)
         fresh = [topic for topic in plan.topics if str(topic) not in self._topics and not self._is_unknown(topic)]
         self._topics |= {str(topic): topic for topic in fresh}
-        self._session.follow(self._feed, fresh, start_ns=plan.start_ns)
+        self._follow(fresh, plan)
 
     def remove(self, topics: TopicsLike) -> None:
         """End topics."""
         gone = [topic for topic in topics_of(topics) if self._topics.pop(str(topic), None) is not None]
         self._session.unfollow(self._feed, gone)
+        for topic in _of_bars(gone) if self._bars else ():
+            self._bars.remove(topic)  # type: ignore[union-attr]
 
-    def check_start(self, topics: TopicsLike, start: TimeLike | None) -> None:
+    def check_start(self, topics: TopicsLike, start: TimeLike | int | None) -> None:
         """Raise when a start is given for a topic that has begun: it is too late for history.
 
         Raises:
@@ -157,4 +170,8 @@ class SubscriptionCore:
             self._is_open = False
             self._session.unfollow(self._feed, list(self._topics.values()))
             self._session.leave(self._feed)
-        self.buffer.close()
+        (self._bars or self.buffer).close()
+
+
+def _of_bars(topics: Sequence[LiveTopic]) -> list[MarketTopic]:
+    return [topic for topic in topics if isinstance(topic, MarketTopic) and topic.kind == "ohlc"]

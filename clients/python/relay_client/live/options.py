@@ -9,8 +9,9 @@ from typing import Literal
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import parse_period
+from relay.protocol.periods import BARS_MAX, NANOSECONDS, align_down_ns, check_bar_count, parse_period
 from relay.protocol.tickers import check_exchange
+from relay.protocol.times import TIME_NS_MIN
 from relay.protocol.topics import MarketTopic, StatisticsTopic, parse_market_topic
 from relay_client.common.arguments import check_choice, flag, items, upper_case, whole
 from relay_client.common.arguments import text as checked_text
@@ -56,6 +57,13 @@ class Plan:
     policy: BufferPolicy
     is_conflating: bool
     rules: FeedRules
+    warmup: int = 0
+
+    def first_bar_ns(self, period_seconds: int, now_ns: int) -> int | None:
+        """Return from when past bars come first; None for none."""
+        if not self.warmup:
+            return self.start_ns
+        return max(TIME_NS_MIN, align_down_ns(now_ns, period_seconds) - self.warmup * period_seconds * NANOSECONDS)
 
     @property
     def tickers(self) -> list[str]:
@@ -79,6 +87,7 @@ def new_plan(
     conflate: bool,
     repair: bool,
     settings: ClientSettings,
+    warmup: int | None = None,
 ) -> Plan:
     """Return the checked call.
 
@@ -109,30 +118,45 @@ def new_plan(
         is_conflating=conflate,
         rules=rules,
     )
-    return plan_of(topics, start=start, like=plan)
+    return plan_of(topics, start=start, like=plan, warmup=warmup)
 
 
-def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan) -> Plan:
+def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan, warmup: int | None = None) -> Plan:
     """Return a plan of other topics and another start.
 
     Raises:
         SettingsError: a topic cannot be subscribed, or not from ``start``.
     """
     parsed = topics_of(topics)
+    like = replace(like, warmup=0 if warmup is None else _checked_warmup(warmup, parsed, start, like))
     if start is None:
         return replace(like, topics=parsed, start_ns=None)
     start_ns = parse_time_ns(start, what="start")
     if start_ns > time.time_ns():
         raise SettingsError("expected a start in the past, got one in the future", code=ErrorCode.INVALID_TIME)
-    other = next((topic for topic in parsed if topic.kind != "tick"), None)
+    other = next((topic for topic in parsed if topic.kind not in ("tick", "ohlc")), None)
     if other is not None or like.is_conflating:
         raise SettingsError(
-            f"expected start with topics TICKER|tick, got {other}; bars of the past are read by history()"
+            f"expected start with topics of ticks or bars, got {other}"
             if other is not None
             else "expected conflate without start: it keeps only the newest of each topic",
             code=ErrorCode.INVALID_TOPIC,
         )
+    try:
+        for topic in (topic for topic in parsed if isinstance(topic, MarketTopic) and topic.period_seconds):
+            check_bar_count(start_ns, time.time_ns(), topic.period_seconds or 0)
+    except PeerError as error:
+        raise SettingsError(str(error), code=error.code) from error
     return replace(like, topics=parsed, start_ns=start_ns)
+
+
+def _checked_warmup(warmup: int, topics: tuple[LiveTopic, ...], start: TimeLike | None, like: Plan) -> int:
+    if start is not None or like.is_conflating:
+        raise SettingsError("expected warmup without start and conflate; leave one out", code=ErrorCode.INVALID_RANGE)
+    if all(topic.kind != "ohlc" for topic in topics):
+        text = f"expected warmup with a topic of bars, such as TICKER|ohlc:1m, got {topics[0]}; ticks take start"
+        raise SettingsError(text, code=ErrorCode.INVALID_TOPIC)
+    return whole("warmup", warmup, low=0, high=BARS_MAX, code=ErrorCode.INVALID_LIMIT)
 
 
 def topics_of(topics: TopicsLike) -> tuple[LiveTopic, ...]:

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
     from relay_client.common.times import TimeLike
+    from relay_client.connection.context import ClientContext
 
 __all__ = ["FeedItem", "Subscription"]
 
@@ -43,9 +44,10 @@ class Subscription:
         plan: Plan,
         check: Callable[[Plan, float | None], Mapping[str, PeerError] | None],
         unknown: Mapping[str, PeerError] | None = None,
+        context: ClientContext | None = None,
     ) -> None:
         # The check is the client's: a client that nobody else holds lives as long as its subscriptions.
-        self._core, self._check = SubscriptionCore(session, plan), check
+        self._core, self._check = SubscriptionCore(session, plan, context), check
         self._chunk: Iterator[Any] = iter(())
         self._unsorted: Iterator[Any] = iter(())
         self._thread: threading.Thread | None = None
@@ -210,20 +212,27 @@ class Subscription:
             kind=checked_kind(kind),
         )
 
-    def add(self, topics: TopicsLike, *, start: TimeLike | None = None, timeout: float | None = None) -> None:
+    def add(
+        self,
+        topics: TopicsLike,
+        *,
+        start: TimeLike | None = None,
+        timeout: float | None = None,
+        warmup: int | None = None,
+    ) -> None:
         """Subscribe more topics; those that are subscribed already stay as they are.
 
         Args:
             topics: one or many.
-            start: history of the new topics first.
+            start, warmup: history of the new topics first.
             timeout: seconds for the check of the tickers.
 
         Raises:
             SettingsError: ``start`` for a topic that is live already, and what
                 :meth:`relay_client.Client.subscribe` raises.
         """
-        self._core.check_start(topics, start)
-        plan = plan_of(topics, start=start, like=self._core.plan)
+        self._core.check_start(topics, start or warmup)
+        plan = plan_of(topics, start=start, like=self._core.plan, warmup=warmup)
         self._core.add(plan, self._check(plan, timeout))
 
     def remove(self, topics: TopicsLike) -> None:

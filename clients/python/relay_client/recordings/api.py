@@ -34,7 +34,7 @@ class Recordings:
             ticker: a ticker, or a pattern such as ``*/USDT.BINANCE``, which follows new listings.
             kinds: data kinds to record live, such as ``"tick"``.
             bars: periods to fetch from the exchange, such as ``["1m", "1d"]``.
-            since: fetch those bars back to this time.
+            since: fetch trades and those bars back to this time.
 
         Raises:
             PeerError: UNKNOWN_SYMBOL or UNKNOWN_EXCHANGE.

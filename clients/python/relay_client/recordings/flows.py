@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, format_period
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS, checked_recording
@@ -89,6 +90,8 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
         shares = {}
         for kind in entry.kinds:
             start_ns = max(added_ns + _STARTING_NS, now_ns - _RECENT_NS)
+            if kind == TICK.name and entry.since is not None:
+                start_ns = parse_time_ns(entry.since)
             stored = tables.inventory(entry.name, kind=kind, since_ns=start_ns)
             shares[kind] = _share(entry.tickers, stored, start_ns, now_ns - _STORING_NS)
         since_ns = added_ns if entry.since is None else parse_time_ns(entry.since)

@@ -157,11 +157,11 @@ class Overrun:
 
 @dataclass(frozen=True, slots=True)
 class HistoryJoined:
-    """History is over and the live ticks follow.
+    """History is over and the live ticks or bars follow.
 
     Attributes:
-        count: ticks of history.
-        is_complete: whether the log could be read from the start to the live ticks.
+        count: ticks or bars of history.
+        is_complete: whether nothing is missing between the start and the live data.
         text: what was wrong, else empty.
     """
 

@@ -23,7 +23,8 @@ class Symbol:
     Attributes:
         ticker: ``BASE/QUOTE.EXCHANGE``.
         supported_periods_seconds: bar periods that the exchange serves itself.
-        status: ACTIVE, HALTED, PRE, or DELISTED: the exchange does not list it any more.
+        status: ACTIVE, HALTED, PRE, or DELISTED: the exchange does not list it any more. IMPORTED: it is
+            known from imported files alone.
         history_start_ns: the first bar known; None when unknown.
         alias_of: ticker whose book it shares.
         updated_at_ns: when the exchange last listed it so, or ceased to.
@@ -59,7 +60,7 @@ class Symbol:
             quote=market.quote_asset,
             settle=market.settle_asset if market.HasField("settle_asset") else None,
             market_type=market_pb2.Market.Type.Name(market.market_type),
-            status=market_pb2.Market.Status.Name(market.status),
+            status="IMPORTED" if market.is_imported else market_pb2.Market.Status.Name(market.status),
             price_increment=market.price_increment,
             amount_increment=market.amount_increment,
             min_amount=market.min_amount,

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from contextlib import aclosing
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import LiveTrade
+from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.values import Listing
 from ingestors.exchanges.coinbase.socket import is_bought
 from ingestors.exchanges.http import HostClient
@@ -72,6 +73,20 @@ class CoinbaseAdvancedFiller:
     async def newest(self, listing: Listing) -> int | None:
         trades = await self._trades(listing, {"limit": 1})
         return trades[-1].number if trades else None
+
+    async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
+        """A window's newest trade is cheap, so the answer is the successor of the last trade before the time."""
+        before = await self._trades(listing, {"start": 0, "end": time_ns // NANOSECONDS - 1, "limit": 1})
+        first = before[-1].number + 1 if before else 0
+        async with aclosing(self._pages(listing, first, time_ns - NANOSECONDS)) as pages:
+            async for page in pages:
+                if found := [trade for trade in page if trade.time_ns >= time_ns]:
+                    return found[0].number, found[0].time_ns
+        return None
+
+    async def _pages(self, listing: Listing, first: int, after_ns: int) -> AsyncGenerator[Sequence[LiveTrade], None]:
+        async for page in self.fill(listing, first=first, last=None, after_time_ns=after_ns):
+            yield page
 
     async def _start_before(self, listing: Listing, first: int, newest_ns: int) -> int:
         """Return a time before a trade whose time is not known."""

@@ -11,7 +11,7 @@ from relay.access.policy import authorize_request
 from relay.access.table import AccessTable, Caller, Limits, User
 from relay.config.recordings import RecordingSetting
 from relay.errors import AccessError
-from relay.manager.engine.backfill import BarBackfill
+from relay.manager.engine.backfill import Backfill
 from relay.manager.engine.commands import SendReply
 from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.recordings import RecordingList
@@ -41,7 +41,7 @@ class Desk(LiveWorld):
         self.realtime.is_recorded = self.list.names_feed
         self.recorder = Recorder(
             self.list,
-            BarBackfill(self.table, quotas, lambda: str(uuid.uuid4())),
+            Backfill(self.table, quotas, lambda: str(uuid.uuid4())),
             self,
             feed_problem=self.realtime.problem_of,
             fetch_symbols=lambda exchange, _: self.refreshed.append(exchange) or [],
@@ -135,7 +135,7 @@ def test_adding_again_extends_and_keeps_the_start():
         ("*/USDT.BINANC", {}, "UNKNOWN_EXCHANGE"),
         (BTC, {"kinds": ["trades"]}, "INVALID_TOPIC"),
         (BTC, {"periods": [0]}, "INVALID_PERIOD"),
-        (BTC, {"since": NOW - DAY}, "INVALID_RANGE"),
+        (BTC, {"since": NOW + DAY}, "INVALID_RANGE"),
         (BTC, {"periods": [60], "since": NOW + DAY}, "INVALID_RANGE"),
         (BTC, {"periods": [1], "since": NOW - 3_000 * DAY}, "TOO_MANY_ROWS"),
         (BTC, {"owner_mark": "settings"}, "INVALID_REQUEST"),

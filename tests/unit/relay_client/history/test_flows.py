@@ -16,7 +16,7 @@ from relay_client.common.flow import run
 from relay_client.common.settings import ClientSettings
 from relay_client.connection.context import Deadline
 from relay_client.engine.stored.plan import HistoryQuery
-from relay_client.history.flows import _Fetch, history
+from relay_client.history.flows import _fetch, history
 from relay_client.history.table_reads import StoredCoverage
 
 HOUR_NS = 3_600 * NANOSECONDS
@@ -56,8 +56,7 @@ def test_a_long_call_runs_two_requests_at_a_time() -> None:
     ranges = [Range(START_NS + n * HOUR_NS, START_NS + (n + 1) * HOUR_NS) for n in range(7)]
     query = HistoryQuery("BTC/USDT.BINANCE", 60, ranges[0].start_ns, ranges[-1].end_ns, None)
     reply = request_pb2.ProbeReply(server_time=ranges[-1].end_ns)
-    watched = _Fetch(SimpleNamespace(session=session), reply, query, Deadline(60), None)  # type: ignore[arg-type]
-    assert len(run(watched.run(ranges, limit=None))) == 7
+    assert len(run(_fetch(SimpleNamespace(session=session), reply, query, Deadline(60), None, ranges, limit=None))) == 7
     assert session.most == 2
 
 

@@ -25,6 +25,7 @@ class HistoryQuery:
         limit: the first N bars from start; None for all.
         refresh: stored ranges are fetched again.
         fetch: missing ranges are fetched.
+        running: the bar that has not closed yet follows the others.
     """
 
     ticker: str
@@ -34,6 +35,7 @@ class HistoryQuery:
     limit: int | None = None
     refresh: bool = False
     fetch: bool = True
+    running: bool = False
 
     @property
     def wanted(self) -> Range:

@@ -1,0 +1,83 @@
+"""The clients' call that fetches past trades without reading them."""
+
+from __future__ import annotations
+
+from relay.protocol.ranges import Range
+from relay.protocol.times import TimeUnit
+from relay_client.common.arguments import flag
+from relay_client.common.flow import Flow, run, run_async
+from relay_client.common.times import SpanLike, TimeLike
+from relay_client.connection.context import ClientContext
+from relay_client.history.past_trades import TickFetch, fetch_cost, fetch_trades, span_of
+from relay_client.history.requests import OnProgress
+
+__all__ = ["AsyncFetchCalls", "FetchCalls"]
+
+
+class FetchCalls:
+    """The part of :class:`~relay_client.Client` that fetches past trades."""
+
+    _context: ClientContext
+
+    def fetch_ticks(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        dry_run: bool = False,
+        timeout: float | None = None,
+        on_progress: OnProgress | None = None,
+    ) -> TickFetch:
+        """Store the trades that a range lacks, without reading them. The range is given as for :meth:`history`.
+
+        Args:
+            dry_run: only ask the exchange how many they are.
+            timeout: seconds for the whole call. By default it grows with the number of trades.
+
+        Raises:
+            PeerError: TOO_MANY_ROWS; REQUEST_CONFLICT if stored trades have another kind of id; NOT_IMPLEMENTED if
+                the exchange serves no past trades.
+            RetryableError: a service is unavailable, or the time is over. What was fetched is not fetched again.
+        """
+        span = span_of(start, end, last, unit)
+        return run(_fetch(self._context, ticker, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress))
+
+
+class AsyncFetchCalls:
+    """The same call of :class:`~relay_client.AsyncClient`."""
+
+    _context: ClientContext
+
+    async def fetch_ticks(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        dry_run: bool = False,
+        timeout: float | None = None,
+        on_progress: OnProgress | None = None,
+    ) -> TickFetch:
+        """Store the trades that a range lacks; see :meth:`relay_client.Client.fetch_ticks`."""
+        span = span_of(start, end, last, unit)
+        flow = _fetch(self._context, ticker, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
+        return await run_async(flow)
+
+
+def _fetch(
+    context: ClientContext,
+    ticker: str,
+    span: Range,
+    *,
+    dry_run: bool,
+    timeout_s: float | None,
+    on_progress: OnProgress | None,
+) -> Flow[TickFetch]:
+    if flag("dry_run", dry_run):
+        return fetch_cost(context, ticker, span, timeout_s=timeout_s)
+    return fetch_trades(context, ticker, span, timeout_s=timeout_s, on_progress=on_progress)

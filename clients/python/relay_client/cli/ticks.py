@@ -1,0 +1,107 @@
+"""``relay ticks``: fetch the past trades of a range, and show or save them."""
+
+from __future__ import annotations
+
+import json
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from relay.errors import SettingsError, StorageError
+from relay.observability.progress import progress_bar
+from relay.protocol.ranges import describe
+from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
+from relay_client.common.times import parse_range
+
+if TYPE_CHECKING:
+    from relay_client.history.outcome import Progress
+    from relay_client.history.stored_ticks import StoredTicks
+    from relay_client.values.completeness import Completeness
+
+__all__ = ["command"]
+
+_EXIT_PARTIAL = 5
+
+
+@click.command("ticks")
+@click.argument("ticker")
+@click.option("--start", help="ISO 8601 with Z or an offset; a date alone is midnight UTC.")
+@click.option("--end", help="[default: now]")
+@click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")
+@click.option("--fetch/--no-fetch", default=True, help="With --no-fetch, report only what is stored.")
+@click.option("--dry-run", is_flag=True, help="Only say what the fetch would take.")
+@click.option("--output", type=click.Path(path_type=Path, dir_okay=False), help="Write to FILE.parquet or .csv.")
+@json_option
+@click.option("--strict", is_flag=True, help=f"Exit with {_EXIT_PARTIAL} if the range is not complete.")
+@connection_options
+def command(
+    ticker: str,
+    output: Path | None,
+    timeout: int | None,
+    *,
+    fetch: bool,
+    dry_run: bool,
+    as_json: bool,
+    strict: bool,
+    **options: Any,
+) -> None:
+    """Fetch the trades of TICKER that are not stored yet, and report how complete the range is.
+
+    \b
+    relay ticks BTC/USDT.BINANCE --start 2026-01-05 --end 2026-01-06
+    relay ticks BTC/USDT.BINANCE --last 1h --output trades.parquet
+
+    If it is interrupted, the same command continues. Exit codes are those of relay history.
+    """
+    if output is not None and output.suffix not in (".parquet", ".csv"):
+        raise SettingsError(f"expected a file name that ends in .parquet or .csv, got {output.name!r}")
+    given = {name: options.pop(name) for name in ("start", "end", "last")}
+    start_ns, end_ns = parse_range(**given, unit=None, now_ns=time.time_ns())
+    span: dict[str, Any] = {"start": start_ns, "end": end_ns, "unit": "ns", "timeout": timeout}
+    with open_client(**options) as client:
+        note_simulation(client)
+        if dry_run:
+            cost = client.fetch_ticks(ticker, dry_run=True, **span)
+            return click.echo(json.dumps({"trades": cost.trades, "cost": cost.cost}) if as_json else cost.cost)
+        with progress_bar(ticker) as show:
+            said = set[str]()
+
+            def on_progress(progress: Progress) -> None:
+                if progress.cost not in said:
+                    said.add(progress.cost)
+                    click.echo(f"fetching {progress.cost}", err=True)
+                show(progress.covered_ns / max(progress.wanted_ns, 1))
+
+            warning = client.fetch_ticks(ticker, on_progress=on_progress, **span).warning if fetch else ""
+        report = client.completeness(ticker, **span)
+        if output is not None:
+            _write(client.ticks(ticker, **span), output)
+    _print(report, warning, output, as_json=as_json)
+    if strict and not report.is_complete:
+        raise SystemExit(_EXIT_PARTIAL)
+    return None
+
+
+def _write(ticks: StoredTicks, path: Path) -> None:
+    import pyarrow.csv
+
+    try:
+        if path.suffix == ".csv":
+            pyarrow.csv.write_csv(ticks.to_arrow(), path)
+        else:
+            ticks.to_parquet(path)
+    except OSError as error:
+        raise StorageError(f"cannot write {path}: {error}") from error
+
+
+def _print(report: Completeness, warning: str, output: Path | None, *, as_json: bool) -> None:
+    from relay_client.cli.output import ranges_json
+
+    if as_json:
+        found = {"ticker": report.ticker, "trades": report.stored, "is_complete": report.is_complete}
+        return click.echo(json.dumps(found | {"missing": ranges_json(report.missing_ranges), "warning": warning}))
+    state = f"missing {describe(report.missing_ranges)}" if report.missing_ranges else "complete"
+    click.echo(f"{report.ticker}: {report.stored:,} trades{f' written to {output}' if output else ''}, {state}")
+    return click.echo(f"because: {warning}", err=True) if warning else None

@@ -1,0 +1,84 @@
+"""Past bars first, then live ones: history is read up to the first live bar, so none is missing or doubled. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
+from relay.protocol.ranges import Range, intersect
+from relay_client.engine.feeds.bar_seed import start_ns_of
+from relay_client.values.bar import Bar
+
+__all__ = ["BarJoin"]
+
+_CLOSE_NS = 5 * NANOSECONDS
+"""A quiet feed's final bar comes within this time of its end."""
+_PAUSE_NS, _PAUSE_MAX_NS = NANOSECONDS, 60 * NANOSECONDS
+_LAG_NS = 30 * NANOSECONDS
+"""How long live bars wait for an exchange that does not show its newest candle yet."""
+
+
+class BarJoin:
+    """The join of one topic.
+
+    Attributes:
+        cursor_ns: the start of the first bar that has not been delivered.
+        is_joined: all further live bars pass.
+    """
+
+    def __init__(self, start_ns: int, period_seconds: int) -> None:
+        self._period_seconds, self.cursor_ns = period_seconds, align_up_ns(start_ns, period_seconds)
+        self._held: list[Bar] = []
+        self._waiting_ns = self._due_ns = self._first_ns = 0
+        self._pause_ns, self._is_first = _PAUSE_NS, True
+        self._is_asking = self.is_joined = False
+
+    def take(self, bars: Sequence[Bar], now_ns: int) -> list[Bar]:
+        """Take live bars, perhaps none; return those that are ready. History has answered for earlier buckets."""
+        for bar in bars:
+            if self._held and not self._held[-1].is_final and self._held[-1].start == bar.start:
+                self._held.pop()
+            self._held.append(bar)
+        self._held = sorted((bar for bar in self._held if start_ns_of(bar) >= self.cursor_ns), key=start_ns_of)
+        ready = []
+        while self._held and not self._is_asking and (self.is_joined or self._needed_ns == self.cursor_ns):
+            ready.append(bar := self._held.pop(0))
+            self._first_ns = self._first_ns or start_ns_of(bar)
+            # The final bar of the first bucket is made from the tables, and may come after later ones.
+            self.is_joined |= not bar.incomplete and (bar.is_final or start_ns_of(bar) > self._first_ns)
+        if self._held and not self._waiting_ns:
+            self._due_ns, self._pause_ns = 0, _PAUSE_NS
+        self._waiting_ns = (self._waiting_ns or now_ns) if self._held else 0
+        return ready
+
+    @property
+    def is_live(self) -> bool:
+        """Whether a live bar has been delivered."""
+        return bool(self._first_ns)
+
+    def question(self, now_ns: int) -> Range | None:
+        """Return the bars to read now. Without a live bar it goes on, because a market may be quiet for long."""
+        closed_ns = align_down_ns(now_ns - (0 if self._is_first else _CLOSE_NS), self._period_seconds)
+        end_ns = self._needed_ns if self._held else closed_ns
+        if self.is_joined or self._is_asking or now_ns < self._due_ns or end_ns <= self.cursor_ns:
+            return None
+        self._is_asking, self._is_first = True, False
+        return Range(self.cursor_ns, end_ns)
+
+    def settled(self, asked: Range, missing: Sequence[Range], now_ns: int) -> Range:
+        """Return the part of an answer to deliver. What is missing at its very end is asked for again."""
+        is_patient = not self._held or now_ns < self._waiting_ns + _LAG_NS
+        tail = next((part for part in intersect(asked, missing) if part.end_ns == asked.end_ns and is_patient), None)
+        return Range(asked.start_ns, align_down_ns(tail.start_ns, self._period_seconds)) if tail else asked
+
+    def on_delivered(self, asked: Range, delivered: Range, now_ns: int) -> None:
+        """Note that the bars of :meth:`settled` were delivered."""
+        self._is_asking, self.cursor_ns = False, delivered.end_ns
+        self._due_ns = 0 if self._held and delivered == asked else now_ns + self._pause_ns
+        self._pause_ns = min(2 * self._pause_ns, 4 * _PAUSE_NS if self._held else _PAUSE_MAX_NS)
+
+    @property
+    def _needed_ns(self) -> int:
+        """How far history has to go before the first held bar. It also replaces a final one that is incomplete."""
+        bar = self._held[0]
+        return start_ns_of(bar) + (bar.is_final and bar.incomplete) * self._period_seconds * NANOSECONDS

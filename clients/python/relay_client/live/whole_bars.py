@@ -1,0 +1,204 @@
+"""Stands between a subscription's feeds and its buffer, to put history before live bars and to complete the first."""
+
+from __future__ import annotations
+
+import heapq
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, Any
+
+from relay.errors import AccessError, RelayError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, describe, intersect
+from relay.protocol.topics import MarketTopic
+from relay_client.common.flow import run
+from relay_client.connection.buffer import ItemBuffer
+from relay_client.engine.feeds.bar_join import BarJoin
+from relay_client.engine.feeds.bar_seed import BarSeed, start_ns_of
+from relay_client.engine.stored.plan import HistoryQuery
+from relay_client.history.flows import known_history
+from relay_client.history.running import running_bar
+from relay_client.values.bar import Bar
+from relay_client.values.feed_events import Gap, HistoryJoined
+
+if TYPE_CHECKING:
+    from relay_client.connection.context import ClientContext
+
+__all__ = ["WholeBars"]
+
+_SEEDED_SECONDS_MIN = 60
+"""A shorter bar would be over before the exchange has answered."""
+_SEEDS_AT_ONCE = 2
+_SEED_WAIT_S = 60
+_TICK_S = 0.05
+_CHUNK = 1_024
+_FINAL_CODES = (ErrorCode.NOT_IMPLEMENTED, ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.UNKNOWN_SYMBOL)
+
+
+@dataclass(slots=True)
+class _Topic:
+    ticker: str
+    period_seconds: int
+    seed: BarSeed | None
+    join: BarJoin | None
+    past_count: int = 0
+    lack: str = ""
+
+    @property
+    def is_busy(self) -> bool:
+        return (self.seed is not None and not self.seed.is_done) or (self.join is not None and not self.join.is_joined)
+
+
+class WholeBars:
+    """Has the two methods of a buffer that the client's thread calls. Its own threads ask the relay."""
+
+    def __init__(self, context: ClientContext, buffer: ItemBuffer, *, items_max: int) -> None:
+        self._context, self._buffer, self._room = context, buffer, max(1, items_max // 2)
+        self._topics: dict[tuple[str, int], _Topic] = {}
+        self._lock, self._closed = threading.RLock(), threading.Event()
+        self._seeding, self._is_reading, self._is_ticking = 0, False, False
+
+    def add(self, topic: MarketTopic, start_ns: int | None) -> None:
+        """Begin a topic of bars, with history from a time on."""
+        ticker, period = str(topic.ticker), topic.period_seconds or 0
+        seed = BarSeed(time.time_ns()) if period >= _SEEDED_SECONDS_MIN else None
+        with self._lock:
+            self._topics[ticker, period] = _Topic(
+                ticker, period, seed, None if start_ns is None else BarJoin(start_ns, period)
+            )
+
+    def begin(self) -> None:
+        """Start what the added topics need."""
+        with self._lock:
+            if not self._is_ticking and any(topic.is_busy for topic in self._topics.values()):
+                self._is_ticking = True
+                _start(self._tick)
+
+    def remove(self, topic: MarketTopic) -> None:
+        """End a topic of bars."""
+        with self._lock:
+            self._topics.pop((str(topic.ticker), topic.period_seconds or 0), None)
+
+    def push(self, items: Sequence[Any]) -> None:
+        """Pass items on, except the bars that have to wait."""
+        if not self._topics:
+            return self._buffer.push(items)
+        with self._lock:
+            out: list[Any] = []
+            for item in items:
+                topic = self._topics.get((item.ticker, item.period_seconds)) if type(item) is Bar else None
+                out += [item] if topic is None else self._ready(topic, [item])
+            return self._buffer.push(out) if out else None
+
+    def close(self, error: RelayError | None = None) -> None:
+        """End the threads and the buffer."""
+        self._closed.set()
+        self._buffer.close(error)
+
+    def _ready(self, topic: _Topic, bars: list[Bar]) -> list[Any]:
+        now_ns = time.time_ns()
+        if topic.seed is not None:
+            for bar in bars:
+                topic.seed.take(bar, now_ns)
+            bars = topic.seed.release(now_ns)
+        if topic.join is None:
+            return bars
+        was_live, bars = topic.join.is_live, topic.join.take(bars, now_ns)
+        if was_live or not bars:
+            return bars
+        return [
+            HistoryJoined(f"{topic.ticker}|ohlc:{topic.period_seconds}", topic.past_count, not topic.lack, topic.lack),
+            *bars,
+        ]
+
+    def _tick(self) -> None:
+        wait_s = 0.0
+        while not self._closed.wait(wait_s):
+            with self._lock:
+                if not (busy := [topic for topic in self._topics.values() if topic.is_busy]):
+                    self._is_ticking = False
+                    return
+                self._ask(busy)
+            wait_s = _TICK_S * (1 + len(busy) // 100)
+
+    def _ask(self, busy: Sequence[_Topic]) -> None:
+        now_ns, reads = time.time_ns(), list[tuple[_Topic, BarJoin, Range]]()
+        for topic in busy:
+            if ready := self._ready(topic, []):
+                self._buffer.push(ready)
+            if topic.seed and self._seeding < _SEEDS_AT_ONCE and (bar := topic.seed.question(now_ns)):
+                self._seeding += 1
+                _start(partial(self._seed, topic.seed, bar))
+            if topic.join and not self._is_reading and (span := topic.join.question(now_ns)):
+                reads.append((topic, topic.join, span))
+        if reads:
+            self._is_reading = True
+            _start(partial(self._read, reads))
+
+    def _seed(self, seed: BarSeed, bar: Bar) -> None:
+        whole, is_final, until = None, False, int(bar.last_trade_id or 0)
+        try:
+            flow = running_bar(
+                self._context, bar.ticker, bar.period_seconds, start_ns_of(bar), until=until, timeout_s=_SEED_WAIT_S
+            )
+            whole = run(flow)
+        except RelayError as error:
+            is_final = isinstance(error, AccessError) or error.code in _FINAL_CODES
+        finally:
+            with self._lock:
+                self._seeding -= 1
+                seed.on_answer(bar, whole, time.time_ns(), is_final=is_final)
+                if (topic := self._topics.get((bar.ticker, bar.period_seconds))) and (ready := self._ready(topic, [])):
+                    self._buffer.push(ready)
+
+    def _read(self, reads: Sequence[tuple[_Topic, BarJoin, Range]]) -> None:
+        """Deliver the history of some topics in the order of the bars' ends. A failure ends the subscription."""
+        try:
+            tracks = [self._track(*read) for read in reads]
+            merged = heapq.merge(*(items for _, items in tracks), key=_known_ns)
+            while chunk := list(islice(merged, min(_CHUNK, self._room))):
+                while len(self._buffer) >= self._room and not self._closed.wait(_TICK_S):
+                    pass
+                if self._closed.is_set():
+                    return
+                self._buffer.push(chunk)
+        except Exception as error:  # noqa: BLE001 - the reader must not wait for bars that will never come
+            self.close(error if isinstance(error, RelayError) else RelayError(f"reading past bars failed: {error!r}"))
+            return
+        with self._lock:
+            self._is_reading = False
+            for (_, join, asked), (delivered, _) in zip(reads, tracks, strict=True):
+                join.on_delivered(asked, delivered, time.time_ns())
+
+    def _track(self, topic: _Topic, join: BarJoin, asked: Range) -> tuple[Range, Iterator[Bar | Gap]]:
+        query = HistoryQuery(topic.ticker, topic.period_seconds, asked.start_ns, asked.end_ns)
+        found = run(known_history(self._context, query, timeout_s=None, on_progress=None))
+        with self._lock:
+            within = join.settled(asked, found.missing, time.time_ns())
+        if missing := intersect(within, found.missing):
+            topic.lack = f"missing {describe(missing)}. {found.warning}".rstrip()
+
+        def bars() -> Iterator[Bar]:
+            for bar in found:
+                if start_ns_of(bar) < within.end_ns:
+                    topic.past_count += 1
+                    yield bar
+
+        gaps = (
+            Gap(topic.ticker, "UNFILLABLE", "NOT_STORED", "", "", *span, topic.period_seconds, "ohlc")
+            for span in ((part.start_ns, part.end_ns) for part in missing)
+        )
+        return within, heapq.merge(gaps, bars(), key=_known_ns)
+
+
+def _known_ns(item: Bar | Gap) -> int:
+    return start_ns_of(item) + item.period_seconds * NANOSECONDS if isinstance(item, Bar) else item.from_ns + 1
+
+
+def _start(work: Callable[[], None]) -> None:
+    threading.Thread(target=work, name="relay-bars", daemon=True).start()

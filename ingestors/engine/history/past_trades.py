@@ -1,0 +1,141 @@
+"""Turns fetched trades into log records that claim only what consecutive ids prove (spec 0033). No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingestors.engine.feeds.values import LiveTrade
+from relay.protocol.ranges import Range
+from relay.protocol.v1 import common_pb2, market_pb2
+
+__all__ = ["RECORD_TRADES_MAX", "TradeColumns", "TradeWalk", "columns_of"]
+
+RECORD_TRADES_MAX = 32_000
+"""At 25 bytes each, they fit the log's limit for a record."""
+
+
+class TradeColumns(NamedTuple):
+    """Trades with consecutive ids from ``first`` on. Prices and amounts are scaled integers."""
+
+    first: int
+    times: NDArray[np.int64]
+    prices: NDArray[np.int64]
+    amounts: NDArray[np.int64]
+    taker_buys: NDArray[np.bool_]
+    price_decimals: int
+    amount_decimals: int
+
+    @property
+    def last(self) -> int:
+        """The id of the last trade."""
+        return self.first + len(self.times) - 1
+
+    def part(self, start: int, end: int) -> TradeColumns:
+        """Return the trades at the indexes [start, end)."""
+        at = slice(start, end)
+        columns = self.times[at], self.prices[at], self.amounts[at], self.taker_buys[at]
+        return TradeColumns(self.first + start, *columns, self.price_decimals, self.amount_decimals)
+
+
+def columns_of(trades: Sequence[LiveTrade]) -> Iterator[TradeColumns]:
+    """Yield an ascending page as runs of consecutive ids and one scale."""
+
+    def run_of(item: tuple[int, LiveTrade]) -> tuple[int, int, int]:
+        return item[1].number - item[0], item[1].price_decimals, item[1].amount_decimals
+
+    for (_, price_decimals, amount_decimals), items in groupby(enumerate(trades), run_of):
+        run = [trade for _, trade in items]
+        times, prices, amounts = np.array([(t.time_ns, t.price, t.amount) for t in run], np.int64).T
+        sides = np.array([trade.taker_buy for trade in run])
+        yield TradeColumns(run[0].number, times, prices, amounts, sides, price_decimals, amount_decimals)
+
+
+class TradeWalk:
+    """Walks upwards through the ids of one range of time.
+
+    Args:
+        within: trades outside it are dropped, and nothing outside it is claimed.
+        first: no earlier trade lies in that range.
+        last: no later trade lies in it before ``quiet_until_ns``.
+
+    Attributes:
+        next: the lowest id that is still wanted.
+        next_ns: the time of the trade before it, or the start of the range.
+        skipped: how many ids never came.
+    """
+
+    def __init__(self, within: Range, first: int, last: int, *, quiet_until_ns: int) -> None:
+        self._quiet_until_ns = quiet_until_ns
+        self.within, self.next, self.last = within, first, last
+        self.next_ns, self.skipped = within.start_ns, 0
+        self._proved_ns: int | None = within.start_ns
+        self._newest: tuple[int, int] | None = None
+        self._is_unbroken = True
+
+    @property
+    def is_done(self) -> bool:
+        """Whether no id is wanted any more."""
+        return self.next > self.last
+
+    def take(self, trades: TradeColumns) -> Iterator[market_pb2.PastTrades]:
+        """Yield the records for some trades. Ids below them that have not come are given up."""
+        trades = trades.part(max(0, self.next - trades.first), max(0, self.last + 1 - trades.first))
+        if not len(trades.times):
+            return
+        self.skip_to(trades.first)
+        self.next, self.next_ns = trades.last + 1, int(trades.times[-1])
+        # Times may be slightly out of order, so the range is cut by position and its ids stay consecutive.
+        started = np.flatnonzero(trades.times >= self.within.start_ns)
+        start = 0 if self._newest is not None else int(started[0]) if len(started) else len(trades.times)
+        if start and self._newest is None:
+            self._proved_ns, self._is_unbroken = self.within.start_ns, True
+        before_end = np.flatnonzero(trades.times < self.within.end_ns)
+        end = int(before_end[-1]) + 1 if len(before_end) else 0
+        for at in range(start, end, RECORD_TRADES_MAX):
+            yield self._record(trades.part(at, min(at + RECORD_TRADES_MAX, end)))
+        if end < len(trades.times):
+            self.last, self._quiet_until_ns = min(self.last, trades.first + end - 1), self.within.end_ns
+
+    def skip_to(self, number: int) -> None:
+        """Give up the ids below a number."""
+        if number > self.next:
+            self.skipped += number - self.next
+            self.next, self._proved_ns, self._is_unbroken = number, None, False
+
+    def finish(self) -> market_pb2.PastTrades:
+        """Return the record that vouches for the time after the last trade, if no id is missing there."""
+        self.skip_to(self.last + 1)
+        record, end_ns = market_pb2.PastTrades(), min(self.within.end_ns, self._quiet_until_ns)
+        if self._proved_ns is not None and self._proved_ns < end_ns:
+            record.covered.CopyFrom(common_pb2.TimeRange(start=self._proved_ns, end=end_ns))
+            record.spans.add(start=self._proved_ns, end=end_ns, last_number=self._newest and self._newest[0])
+        return record
+
+    def _record(self, trades: TradeColumns) -> market_pb2.PastTrades:
+        first_ns, last_ns = int(trades.times[0]), int(trades.times[-1])
+        record = market_pb2.PastTrades(
+            first_number=trades.first,
+            times=_bytes(trades.times),
+            prices=_bytes(trades.prices),
+            amounts=_bytes(trades.amounts),
+            taker_buys=trades.taker_buys.astype(np.uint8).tobytes(),
+            price_decimals=trades.price_decimals,
+            amount_decimals=trades.amount_decimals,
+        )
+        if self._newest is None and self._is_unbroken:
+            record.spans.add(start=self.within.start_ns, end=first_ns + 1, first_number=trades.first)
+        # A missing neighbor may share the time of the first trade, and the next record that of the last.
+        start_ns = first_ns + 1 if self._proved_ns is None else self._proved_ns
+        if start_ns < last_ns:
+            record.covered.CopyFrom(common_pb2.TimeRange(start=start_ns, end=last_ns))
+        self._proved_ns, self._newest = max(start_ns, last_ns), (trades.last, last_ns)
+        return record
+
+
+def _bytes(column: NDArray[Any]) -> bytes:
+    return column.astype("<i8", copy=False).tobytes()

@@ -1,0 +1,208 @@
+"""Fetches past trades: it finds the ids of a range, takes what the exchange's files have, and pages for the rest."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import aclosing, suppress
+from functools import partial
+from typing import NamedTuple
+
+from ingestors.clock import Clock
+from ingestors.engine.history.past_trades import TradeWalk, columns_of
+from ingestors.engine.slots.job_state import JobResult
+from ingestors.engine.values import Listing
+from ingestors.exchanges.archives import ArchiveError, ArchiveFile
+from ingestors.exchanges.definition import PastSide
+from ingestors.exchanges.exchange import Exchange
+from ingestors.log_writer import AttemptLog
+from ingestors.statistics_fetch import Retrying
+from relay.errors import PeerError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
+from relay.protocol.ranges import Range, from_wire, subtract
+from relay.protocol.times import format_ns
+from relay.protocol.v1 import market_pb2, work_pb2
+
+__all__ = ["PAGED_TRADES_MAX", "TRADES_MAX", "TradesFetch"]
+
+TRADES_MAX = 2_000_000_000
+PAGED_TRADES_MAX = 100_000_000
+"""Of one request: all its trades, and those that no file holds. The latter take more than a day on some exchanges."""
+_PAGE_TRADES = 1_000
+_CALL_TRADES_MAX = 50 * _PAGE_TRADES
+"""The retry policy counts failures for each call, and a filler bounds the pages of one."""
+
+
+class _Piece(NamedTuple):
+    within: Range
+    first: int
+    last: int
+    first_ns: int
+    files: Sequence[ArchiveFile]
+    quiet_until_ns: int
+
+    @property
+    def trades(self) -> int:
+        return max(0, self.last - self.first + 1)
+
+    @property
+    def paged(self) -> int:
+        """About how many of its trades no file holds."""
+        traded = Range(min(max(self.within.start_ns, self.first_ns), self.within.end_ns - 1), self.within.end_ns)
+        rest = subtract(traded, [file.span for file in self.files])
+        return self.trades * sum(r.end_ns - r.start_ns for r in rest) // (traded.end_ns - traded.start_ns)
+
+
+class TradesFetch:
+    """One attempt of a job of the type TRADES or TRADES_COST."""
+
+    def __init__(
+        self, exchange: Exchange, request: work_pb2.DataRequest, log: AttemptLog, *, ask: Retrying, clock: Clock
+    ) -> None:
+        self._exchange, self._request, self._log, self._ask, self._clock = exchange, request, log, ask, clock
+        self._rows = self._records = self._skipped = 0
+
+    async def run(self) -> JobResult:
+        """Return the result; the last record of a fetch says the same.
+
+        Raises:
+            BannedError: give the job back.
+        """
+        request = self._request
+        try:
+            pieces = await self._locate()
+            count = sum(piece.trades for piece in pieces)
+            self._log.notify(cost := _cost(self._exchange.name, pieces))
+            if request.type == work_pb2.DataRequest.TRADES_COST:
+                return JobResult(True, count, message=cost)
+            for piece in pieces:
+                await self._fetch(piece)
+        except PeerError as error:
+            result = JobResult(False, self._rows, error.code, str(error))
+        else:
+            lack = f"{self._exchange.name} did not send {self._skipped:,} of the trades"
+            result = JobResult(True, self._rows, *((ErrorCode.NO_DATA, lack) if self._skipped else ("", "")))
+        if request.type == work_pb2.DataRequest.TRADES:
+            closing = {"total_rows": self._rows, "error_code": result.code, "error_message": result.message[:500]}
+            await self._emit(market_pb2.PastTrades(is_last=True, **closing))  # type: ignore[arg-type]
+        return result
+
+    @property
+    def _past(self) -> PastSide:
+        if self._exchange.past is None:
+            text = f"{self._exchange.name} serves no past trades here; load its files with `relay import`"
+            raise PeerError(text, code=ErrorCode.NOT_IMPLEMENTED)
+        return self._exchange.past
+
+    async def _locate(self) -> list[_Piece]:
+        params, source = self._request.historical, self._past.trades
+        self._listing: Listing = await self._ask(partial(self._exchange.markets.find, self._request.ticker))
+        if params.HasField("trade"):
+            await self._check_ids(params.trade)
+        pieces = []
+        for within in subtract(Range(params.start_time, params.end_time), from_wire(self._request.covered)):
+            now_ns = await self._ask(partial(self._exchange.server_time_ns, enough_ns=within.end_ns + self._lag_ns))
+            first = await self._ask(partial(source.first_at, self._listing, align_down_ns(within.start_ns, 1)))
+            after = first
+            if first is not None and first[1] < within.end_ns:
+                after = await self._ask(partial(source.first_at, self._listing, align_up_ns(within.end_ns, 1)))
+            if first is not None and after is not None:
+                pieces.append(self._piece(within, first[0], after[0] - 1, first[1], now_ns, within.end_ns))
+                continue
+            # Nothing follows yet. The newest trade is the evidence, for as long ago as the API may lag.
+            newest = await self._ask(partial(source.newest, self._listing))
+            if newest is not None:
+                first = first or (newest, 0)
+                pieces.append(self._piece(within, first[0], newest, first[1], now_ns, now_ns - self._lag_ns))
+        return pieces
+
+    @property
+    def _lag_ns(self) -> int:
+        return self._exchange.settling.trades_seconds * NANOSECONDS
+
+    def _piece(self, within: Range, first: int, last: int, first_ns: int, now_ns: int, quiet_ns: int) -> _Piece:
+        archive = self._past.archive
+        traded = Range(min(max(within.start_ns, align_down_ns(first_ns, 86_400)), within.end_ns), within.end_ns)
+        is_long = last - first > 3 * _PAGE_TRADES
+        files = archive.trade_files(self._listing, traded, now_ns=now_ns) if archive and is_long else ()
+        return _Piece(within, first, last, first_ns, files, quiet_ns)
+
+    async def _check_ids(self, stored: market_pb2.TradeReference) -> None:
+        """Single and aggregated trades have ids of their own, and one ticker must not get both."""
+        first_at, second_ns = partial(self._past.trades.first_at, self._listing), align_down_ns(stored.timestamp, 1)
+        first = await self._ask(partial(first_at, second_ns - NANOSECONDS))
+        after = await self._ask(partial(first_at, second_ns + 2 * NANOSECONDS))
+        if first is not None and (stored.number < first[0] or (after is not None and stored.number >= after[0])):
+            raise PeerError(
+                f"the stored trade {stored.number} of {format_ns(stored.timestamp)} has another kind of id than "
+                f"{self._exchange.name}'s trades of that time, which begin at {first[0]}; aggregated and single trades "
+                "never mix. Set the ingestor's stream to the stored kind, or remove them with `relay data delete`",
+                code=ErrorCode.REQUEST_CONFLICT,
+            )
+
+    async def _fetch(self, piece: _Piece) -> None:
+        walk = TradeWalk(piece.within, piece.first, piece.last, quiet_until_ns=piece.quiet_until_ns)
+        walk.next_ns = piece.first_ns
+        for file in piece.files:
+            await self._read(walk, file)
+        await self._page(walk, walk.last)
+        await self._emit(walk.finish())
+        self._skipped += walk.skipped
+
+    async def _read(self, walk: TradeWalk, file: ArchiveFile) -> None:
+        if walk.is_done or self._past.archive is None:
+            return
+        with suppress(ArchiveError):
+            async with aclosing(self._past.archive.trades(self._listing, file)) as runs:
+                async for run in runs:
+                    if not file.span.start_ns <= run.times.min() <= run.times.max() < file.span.end_ns:
+                        continue
+                    await self._page(walk, run.first - 1)
+                    for record in walk.take(run):
+                        await self._emit(record)
+                    if walk.next > walk.last:
+                        break
+            return
+        for part in file.parts:
+            if part.span.end_ns > walk.next_ns:
+                await self._read(walk, part)
+
+    async def _page(self, walk: TradeWalk, last: int) -> None:
+        """Ask the API for the wanted ids up to one."""
+
+        async def fill(until: int) -> None:
+            if walk.next > until:
+                return
+            pages = self._past.trades.fill(self._listing, first=walk.next, last=until, after_time_ns=walk.next_ns)
+            async for page in pages:
+                for record in (record for run in columns_of(page) for record in walk.take(run)):
+                    await self._emit(record)
+
+        while walk.next <= min(last, walk.last):
+            until = min(last, walk.last, walk.next + _CALL_TRADES_MAX - 1)
+            await self._ask(partial(fill, until))
+            walk.skip_to(min(until, walk.last) + 1)
+
+    async def _emit(self, record: market_pb2.PastTrades) -> None:
+        request = self._request
+        record.ticker, record.job_id, record.attempt = request.ticker, request.job_id, request.attempt
+        record.batch_index, record.fetched_at = self._records, self._clock.wall_ns()
+        self._records, self._rows = self._records + 1, self._rows + len(record.taker_buys)
+        await self._log.emit_trades(record)
+
+
+def _cost(exchange: str, pieces: Sequence[_Piece]) -> str:
+    """Describe what a fetch takes.
+
+    Raises:
+        PeerError: TOO_MANY_ROWS.
+    """
+    count, paged = sum(piece.trades for piece in pieces), sum(piece.paged for piece in pieces)
+    for found, limit in ((count, TRADES_MAX), (paged, PAGED_TRADES_MAX)):
+        if found > limit:
+            text = f"expected at most {limit:,} trades from {exchange} in a request, got a range of {found:,}"
+            raise PeerError(f"{text}; ask for a shorter range", code=ErrorCode.TOO_MANY_ROWS)
+    files, requests = sum(len(piece.files) for piece in pieces), -(-paged // _PAGE_TRADES)
+    sources = [f"{files:,} archive file{'s' * (files != 1)}"] * bool(files)
+    sources += [f"about {requests:,} request{'s' * (requests != 1)}"] * bool(requests)
+    return f"{count:,} trades from {exchange}" + (f", in {' and '.join(sources)}" if sources else "")

@@ -1,0 +1,1 @@
+"""Stores the past trades that ingestors fetch on request (spec 0033)."""

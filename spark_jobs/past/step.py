@@ -1,0 +1,71 @@
+"""The step of the job for past trades: decodes records and writes data files, which the driver then commits."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.errors import PeerError
+from relay.protocol.codes import ErrorCode, RejectReason
+from relay.protocol.envelope import EnvelopeError
+from relay.protocol.scaled import INT64_MAX
+from relay.tables.other_ids import has_other_ids
+from relay.tables.series_files import SeriesFiles, SeriesFileWriter
+from spark_jobs.past.decode import Fetched, coverage_of, read_fetched, rows_of, span_rows
+from spark_jobs.runtime.records import in_log_order, quarantine_row, records_of
+
+__all__ = ["PastParameters", "PastResult", "past_step"]
+
+_OTHER_IDS = (
+    ErrorCode.REQUEST_CONFLICT,
+    "the table holds trades of this time with another kind of id, or without ids, and fetched ones would double them; "
+    "remove them with `relay data delete` or `relay import --undo`, or ask for another range",
+)
+
+
+class PastParameters(NamedTuple):
+    """The writer of ``market.ticks``, and the time of quarantine rows."""
+
+    writer: SeriesFileWriter
+    seen_at_us: int
+
+
+class PastResult(NamedTuple):
+    """One shard's part of the commits."""
+
+    files: list[SeriesFiles]
+    spans: list[dict[str, Any]]
+    coverage: list[dict[str, Any]]
+    quarantine: list[dict[str, Any]]
+
+
+def past_step(state: bytes, parameters: PastParameters, records: pa.Table) -> tuple[bytes, PastResult]:
+    """Write the trades that the table lacks. A shard has all records of its tickers."""
+    result, attempts = PastResult([], [], [], []), defaultdict[tuple[str, str, int], list[Fetched]](list)
+    for record in records_of(in_log_order(records)):
+        try:
+            fetched = read_fetched(record)
+        except (ValueError, PeerError) as error:
+            reason = error.reason if isinstance(error, EnvelopeError) else RejectReason.INVALID_FIELD
+            result.quarantine.append(quarantine_row(record, str(reason), error, seen_at_us=parameters.seen_at_us))
+        else:
+            attempts[fetched.message.ticker, fetched.message.job_id, fetched.message.attempt].append(fetched)
+    written = defaultdict[str, list[pa.Array]](list)
+    # One attempt at a time: they may be years apart, and the table is searched between the first row and the last.
+    for (ticker, _, _), own in attempts.items():
+        if tables := [rows_of(one) for one in own if one.message.taker_buys]:
+            rows, writer = pa.concat_tables(tables), replace(parameters.writer, highest={ticker: INT64_MAX})
+            if has_other_ids(writer, rows):
+                result.coverage.append(coverage_of(own, refusal=_OTHER_IDS))
+                continue
+            if written[ticker]:
+                rows = rows.filter(pc.invert(pc.is_in(rows[writer.number], pa.concat_arrays(written[ticker]))))
+            written[ticker] += rows[writer.number].chunks
+            result.files.append(writer.write(rows))
+        result.spans.extend(row for one in own for row in span_rows(one.message))
+        result.coverage.append(coverage_of(own))
+    return state, result
