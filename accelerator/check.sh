@@ -10,7 +10,7 @@ if ! command -v cargo >/dev/null 2>&1; then
 fi
 cargo fmt --all --check
 cargo clippy --quiet --workspace --all-targets --locked -- -D warnings
-cargo test --quiet --locked --workspace --exclude relay-accel-binding --exclude relay-accel-capi --exclude relay-accel-ticks
+cargo test --quiet --locked --workspace --exclude relay-accel-binding --exclude relay-accel-capi --exclude relay-accel-ticks --exclude relay-accel-books
 # The library of the C interface, which tests/integration/relay_accel links C programs to.
 cargo build --quiet --locked -p relay-accel-capi
 cargo fmt --check --manifest-path tunnel/Cargo.toml

@@ -106,8 +106,8 @@ class IngestorSettings(_Base):
     """Address of ``relay simulation``. If set, all exchanges are asked there, except at URLs on loopback."""
     socket_tickers_max: int = Field(default=200, ge=1, le=1_024)
     """Markets on one connection, when the exchange allows as many."""
-    socket_message_bytes_max: int = Field(default=4 * 1024 * 1024, ge=64 * 1024, le=256 * 1024 * 1024)
-    """A larger WebSocket message ends its connection."""
+    socket_message_bytes_max: int = Field(default=32 * 1024 * 1024, ge=64 * 1024, le=256 * 1024 * 1024)
+    """A larger WebSocket message ends its connection, or makes its order book unavailable."""
     socket_backlog_bytes_max: int = Field(default=512 * 1024 * 1024, ge=64 * 1024)
     """Memory for one exchange's messages that wait during a burst; above it, reading from its sockets pauses."""
     lagging_after_ms: int = Field(default=5_000, ge=1, le=3_600_000)

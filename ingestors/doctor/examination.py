@@ -12,10 +12,10 @@ from ingestors.doctor.findings import Findings, Verdict, ok, unknown, warning, w
 from ingestors.doctor.history import HistoryChecks, judge_clock
 from ingestors.doctor.listener import Listener
 from ingestors.doctor.route import Route, handshake, judge_route, trace
-from ingestors.doctor.stream import compare_native, judge_stream, refetch
+from ingestors.doctor.stream import compare_native, fetch_book, judge_stream, refetch
 from ingestors.engine.outcomes import CallOutcome, ExchangeError
 from ingestors.engine.values import Fidelity, Listing, ListingStatus
-from ingestors.exchanges.definition import AdapterContext, ConsecutiveIds, LiveSide
+from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LiveSide
 from ingestors.exchanges.exchange import open_exchange
 from ingestors.exchanges.registry import definition_of
 from ingestors.live.markets import open_live
@@ -155,6 +155,8 @@ class Examination:
             return compare_native(heard, ids, listing)
 
         await self._found.check(f"{kind} stream", listen())
+        if isinstance(side.ordering, BookSync) and side.ordering.fetch is not None:
+            await self._found.check(f"{kind} snapshot", fetch_book(side.ordering.fetch, listing))
         if isinstance(ids := side.ordering, ConsecutiveIds):
             await self._found.check(f"{kind} refetch", refetch(heard.trades(), ids.filler, listing, self._clock))
             if ids.dialect:

@@ -9,6 +9,7 @@ from ingestors.clock import Clock
 from ingestors.doctor.capture import SocketCapture
 from ingestors.engine.connections.commands import LiveProtocol
 from ingestors.engine.feeds.values import (
+    BookChange,
     Connected,
     Disconnected,
     FeedEvent,
@@ -87,7 +88,7 @@ class Listener:
             return True
         if self.confirmed_after_ns is None or elapsed_ns < self.confirmed_after_ns + duration_ns:
             return False
-        return len(self.trades()) + len(self.events(Messages)) > 1
+        return len(self.trades()) + len(self.events(Messages)) + len(self.events(BookChange)) > 1
 
 
 class _Tapped:

@@ -2,26 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from statistics import median_low
+
+import msgspec
 
 from ingestors.clock import Clock
 from ingestors.doctor.findings import REPORT, Verdict, ok, unknown, warning, wrong
 from ingestors.doctor.listener import Listener
+from ingestors.engine.feeds.books import BookEngine
 from ingestors.engine.feeds.ordering import OutOfSequence, Sequencer
 from ingestors.engine.feeds.records import FeedRecords
-from ingestors.engine.feeds.values import BadTrade, LiveTrade, Messages, Trades
+from ingestors.engine.feeds.values import BadTrade, BookChange, LiveTrade, Messages, Trades
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
-from ingestors.exchanges.definition import ConsecutiveIds
+from ingestors.exchanges.definition import BookSync, ConsecutiveIds
 from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.exchanges.trade_parsing import Scale
+from relay.protocol.books.journal import BookJournal
 from relay.protocol.envelope import decode_record
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import from_scaled, plain_text
 from relay.protocol.v1 import market_pb2
 
-__all__ = ["compare_native", "judge_stream", "refetch"]
+__all__ = ["compare_native", "fetch_book", "judge_stream", "refetch"]
 
 _LATE_NS = 5 * NANOSECONDS
 _OTHER_UNIT_NS = 86_400 * NANOSECONDS
@@ -31,7 +35,9 @@ _REFETCHED_MAX = 500
 _TRIES = 4
 
 
-def judge_stream(heard: Listener, ordering: ConsecutiveIds | Callable[[], Sequencer], *, offset_ns: int) -> Verdict:
+def judge_stream(
+    heard: Listener, ordering: ConsecutiveIds | BookSync | Callable[[], Sequencer], *, offset_ns: int
+) -> Verdict:
     """Judge a subscription; ``offset_ns`` is how far the exchange's clock is ahead of the local one."""
     if heard.fault or heard.confirmed_after_ns is None:
         return wrong(heard.fault or "the subscription was not acknowledged", f"if the socket's route is ok, {REPORT}")
@@ -42,6 +48,10 @@ def judge_stream(heard: Listener, ordering: ConsecutiveIds | Callable[[], Sequen
         times, what = [(one.time_ns, one.received_ns) for one in trades.values()], "trades with consecutive ids"
         missing = max(trades) - min(trades) + 1 - len(trades) if trades else 0
         disorder = f"{missing} ids are missing among {len(trades)} trades" if missing else ""
+    elif isinstance(ordering, BookSync):
+        changes = heard.events(BookChange)
+        times, what = [(one.time_ns, one.received_ns) for one in changes if not one.is_snapshot], "valid book updates"
+        disorder = _book_fault(changes, is_fetched=ordering.fetch is not None)
     else:
         messages = [one for event in heard.events(Messages) for one in event.messages]
         times, what = [(one.timestamp, one.received_at) for one in messages], "messages in order"
@@ -52,6 +62,27 @@ def judge_stream(heard: Listener, ordering: ConsecutiveIds | Callable[[], Sequen
     if not times:
         return unknown(f"{text}, but nothing came", "run again when the market is busier")
     return _judge_times(f"{text}; {len(times)} {what}", times, offset_ns)
+
+
+def _book_fault(changes: Sequence[BookChange], *, is_fetched: bool) -> str:
+    """Where the snapshot comes by REST, an empty one stands in for it."""
+    if not changes:
+        return ""
+    first, journal = changes[0], BookJournal(changes[0].ticker, store=lambda _: None)
+    engine = BookEngine(journal, (0, 0))
+    if is_fetched:
+        changes = [msgspec.structs.replace(first, is_snapshot=True), *changes[1:]]
+    for change in changes:
+        engine.on_change(change)
+        if journal.levels is None:
+            return f"the book cannot be kept: {journal.reason}"
+    return ""
+
+
+async def fetch_book(fetch: Callable[[Listing], Awaitable[BookChange]], listing: Listing) -> Verdict:
+    """Judge a snapshot from REST."""
+    snapshot = await fetch(listing)
+    return wrong(fault) if (fault := _book_fault([snapshot], is_fetched=False)) else ok(f"at {snapshot.sequence}")
 
 
 def _disorder(sequencer: Sequencer, messages: Sequence[object]) -> str:

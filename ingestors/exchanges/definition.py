@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Generic, NamedTuple
@@ -13,6 +13,7 @@ from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
 from ingestors.engine.connections.commands import LiveProtocol
 from ingestors.engine.feeds.ordering import Sequencer
+from ingestors.engine.feeds.values import BookChange
 from ingestors.engine.values import Listing
 from ingestors.exchanges.archives import FileArchive
 from ingestors.exchanges.host_gate import HostGate
@@ -23,7 +24,11 @@ from ingestors.exchanges.trade_paging import LiveFiller, PastTradeSource
 from relay.observability import Counters
 from relay.protocol.settling import SLOWEST_SETTLING, SettlingTimes
 
+<<<<<<< HEAD
 __all__ = ["AdapterContext", "ConsecutiveIds", "ExchangeDefinition", "LiveSide", "PastSide", "RestSide"]
+=======
+__all__ = ["AdapterContext", "BookSync", "ConsecutiveIds", "ExchangeDefinition", "LiveSide", "RestSide"]
+>>>>>>> e8736a2 (Add order books and quotes, live and stored)
 
 
 @dataclass(frozen=True)
@@ -81,19 +86,29 @@ class ConsecutiveIds(NamedTuple):
     symbol_of: Callable[[Listing], str] = attrgetter("native_symbol")
 
 
+class BookSync(NamedTuple):
+    """The ordering of a protocol that returns ``BookChange`` events. For the kind "quote", the book gives the quotes.
+
+    Attributes:
+        fetch: gets a snapshot by REST. Without it, one comes on the stream after each subscription.
+    """
+
+    fetch: Callable[[Listing], Awaitable[BookChange]] | None = None
+
+
 class LiveSide(NamedTuple):
     """How an exchange delivers one data kind live.
 
     Attributes:
         url_setting: the exchange's setting with the socket URL.
-        ordering: how the feed is ordered and repaired: :class:`ConsecutiveIds` for ticks, and for other kinds the
-            class of a sequencer, such as :class:`~ingestors.engine.feeds.ordering.Latest`.
+        ordering: how the feed is ordered and repaired: :class:`ConsecutiveIds` for ticks, :class:`BookSync` for
+            books, and for other kinds the class of a sequencer, such as ``Latest``.
         feed: names the exchange's channel on the status page.
     """
 
     url_setting: str
     make_protocol: Callable[[], LiveProtocol]
-    ordering: ConsecutiveIds | Callable[[], Sequencer]
+    ordering: ConsecutiveIds | BookSync | Callable[[], Sequencer]
     feed: str = "json trade"
     headers: Mapping[str, str] | None = None
 

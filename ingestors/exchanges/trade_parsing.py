@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from decimal import Decimal
-from typing import TypeVar
+from typing import Annotated, TypeVar
 
 import msgspec
 
@@ -21,8 +21,10 @@ __all__ = [
     "UNREADABLE",
     "IsoTimes",
     "Scale",
+    "SequenceNumber",
     "decoded_each",
     "excerpt",
+    "head_text",
     "is_rate_error",
     "make_trade",
     "rescaled",
@@ -42,6 +44,7 @@ _POWERS: tuple[int, ...] = tuple(10**n for n in range(64))
 _EXCERPT_LENGTH = 120
 
 T = TypeVar("T")
+SequenceNumber = Annotated[int, msgspec.Meta(ge=0, le=INT64_MAX)]
 
 
 class Scale(msgspec.Struct, frozen=True, gc=False):
@@ -201,6 +204,12 @@ def decoded_each(
 def excerpt(data: bytes | msgspec.Raw) -> str:
     """Return the beginning of a message for a log."""
     return bytes(memoryview(data)[:_EXCERPT_LENGTH]).decode("utf-8", "replace")
+
+
+def head_text(data: bytes, key: bytes) -> str:
+    """Return the first value of a key near the start of a message that is no JSON; empty if there is none."""
+    match = re.search(rb'"%b"\s*:\s*(?:"([^"]*)"|([0-9]{1,18}),)' % key, data[:1_024])
+    return (match[1] or match[2] or b"").decode(errors="replace") if match else ""
 
 
 def _with_exponent(text: str) -> tuple[str, int]:

@@ -22,7 +22,15 @@ from ingestors.engine.connections.commands import (
     SendText,
 )
 from ingestors.engine.connections.plan import ConnectionPlan
-from ingestors.engine.feeds.values import BadTrade, Disconnected, RequestRejected, SocketEvent, Stalled, Trades
+from ingestors.engine.feeds.values import (
+    BadTrade,
+    BookChange,
+    Disconnected,
+    RequestRejected,
+    SocketEvent,
+    Stalled,
+    Trades,
+)
 from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, CallOutcome, OutcomeKind, blocked
 from ingestors.engine.values import Listing
 from ingestors.exchanges.network import without_credentials
@@ -222,7 +230,7 @@ class LiveConnections:
     def _execute(self, commands: Iterable[PlanCommand]) -> None:
         for command in commands:
             if isinstance(command, SocketEvent):
-                if type(command) is not Trades:
+                if type(command) is not Trades and type(command) is not BookChange:
                     self._count(command)
                 if (consumer := self._consumers.get(command.ticker)) is not None:
                     consumer(command)

@@ -108,6 +108,9 @@ class Feed(ABC):
         """Append the published messages that wait for the log; return whether there were any."""
         return False
 
+    def on_subscription(self, topic: bytes, *, is_on: bool) -> None:  # noqa: B027
+        """One of the feed's depth or snapshot topics has gained its first subscriber, or lost its last."""
+
     def on_acknowledged(self, entry: LogEntry) -> None:  # noqa: B027
         """The log has a record of this feed."""
 

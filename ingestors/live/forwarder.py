@@ -42,6 +42,11 @@ class LogForwarder:
         """Whether the log takes records, and nothing waits on disk."""
         return self.is_prepared and not self._spill and not self._refused
 
+    @property
+    def is_crowded(self) -> bool:
+        """Whether half of the spill is used. The other half is kept for trades."""
+        return self._spill.is_half_full
+
     def append(self, entry: LogEntry, *, is_kept: bool = False) -> bool:
         """Append an entry; return False when it could be kept nowhere."""
         if self.is_straight and self._append(entry):

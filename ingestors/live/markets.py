@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.connections.commands import LiveProtocol, PlanRules
-from ingestors.exchanges.definition import AdapterContext, ConsecutiveIds
+from ingestors.engine.connections.isolation import IsolatedBooks
+from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
 from ingestors.live.connections import EventConsumer, LiveConnections
@@ -25,6 +28,11 @@ from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["open_live"]
+
+_BOOKS_MAX = 16
+"""On one connection: Coinbase refuses many more, and a snapshot delays every book behind it."""
+_BOOK_FRAME_FACTOR = 8
+"""A book's message over the limit is still received up to this multiple of it, so that only its own book fails."""
 
 
 def open_live(
@@ -75,9 +83,16 @@ def open_live(
             lanes = ExchangeLanes(
                 ids.dialect, ids.symbol_of, epoch=shared.stamper.epoch, sink=shared.sink, counters=counters
             )
+    is_book = isinstance(parts.ordering, BookSync)
+    bounds = SocketBounds(settings.socket_message_bytes_max, settings.socket_backlog_bytes_max)
+    make_protocol = parts.make_protocol
+    if is_book:
+        make_protocol = partial(IsolatedBooks.around, make_protocol, bytes_max=bounds.message_bytes_max)
+        bounds = replace(bounds, message_bytes_max=_BOOK_FRAME_FACTOR * bounds.message_bytes_max)
+    tickers_max = min(settings.socket_tickers_max, _BOOKS_MAX) if is_book else settings.socket_tickers_max
     connections = LiveConnections(
         name,
-        lambda: tap(parts.make_protocol()),
+        lambda: tap(make_protocol()),
         base_url=config.url(parts.url_setting),
         setting=config.setting(parts.url_setting),
         proxy_url=settings.proxy_url.get_secret_value(),
@@ -86,8 +101,8 @@ def open_live(
         jitter=jitter,
         deliver=deliver,
         fetch_latest=None if ids is None else ids.filler.newest,
-        rules=rules or PlanRules(tickers_max=settings.socket_tickers_max),
-        bounds=SocketBounds(settings.socket_message_bytes_max, settings.socket_backlog_bytes_max),
+        rules=rules or PlanRules(tickers_max=tickers_max),
+        bounds=bounds,
         headers=parts.headers,
         lanes=lanes,
     )

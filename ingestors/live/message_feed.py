@@ -13,8 +13,9 @@ from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import BadTrade, Connected, Disconnected, Messages, Refused, SocketEvent, Stalled
 from ingestors.engine.values import Listing
 from ingestors.live.feed import Feed, FeedDependencies
+from ingestors.live.log_batch import LogBatch
 from relay.protocol.kinds.registry import KINDS
-from relay.protocol.topics import market_topic
+from relay.protocol.topics import SNAPSHOT_MARK, market_topic
 
 __all__ = ["MessageFeed"]
 
@@ -35,6 +36,8 @@ class MessageFeed(Feed):
         super().__init__(listing, records, shared)
         self._engine, self._resubscribe, self._kind = engine, resubscribe, KINDS[records.kind]
         self._topic, self._type_id = market_topic(records.ticker, records.kind).encode(), bytes([self._kind.type_id])
+        self._batch = LogBatch(shared.forwarder, self._log_topic, self._key, self._kind.type_id)
+        self._current = b""
 
     def on_event(self, event: SocketEvent) -> None:
         match event:
@@ -43,11 +46,11 @@ class MessageFeed(Feed):
             case Connected():
                 self._engine.on_connected()
             case Disconnected() | Stalled():
-                self._engine.on_interrupted(FeedPhase.MUTE if isinstance(event, Stalled) else FeedPhase.CONNECTING)
+                self._interrupt(FeedPhase.MUTE if isinstance(event, Stalled) else FeedPhase.CONNECTING)
             case BadTrade():
                 # The message that could not be read is missing from the run.
                 self._on_fault(event)
-                self._engine.on_interrupted()
+                self._interrupt()
                 self._resubscribe()
             case Refused():
                 self._on_fault(event)
@@ -56,7 +59,19 @@ class MessageFeed(Feed):
         self._engine.on_alive(wall_ns)
         super().on_alive(wall_ns, lag_ns=lag_ns)
 
+    def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
+        if is_on and self._current and SNAPSHOT_MARK in topic:
+            self._shared.sink.publish(topic, self._current)
+
+    def flush(self) -> bool:
+        was_waiting = self._batch.flush()
+        if self._batch.dropped:
+            self._shared.counters.add(f"live.{self._kind.name}.dropped", self._batch.dropped)
+            self._batch.dropped = 0
+        return was_waiting
+
     def heartbeat(self) -> None:
+        self.flush()
         engine = self._engine
         stamped = self._heartbeat_of(
             engine.state,
@@ -68,21 +83,30 @@ class MessageFeed(Feed):
         self._log(stamped)
 
     def stop(self) -> None:
-        self._engine.on_interrupted(FeedPhase.DOWN)
+        self._interrupt(FeedPhase.DOWN)
         self.heartbeat()
 
     def status(self) -> dict[str, Any]:
         return self._status_of(self._engine.state)
 
+    def _interrupt(self, state: FeedPhase = FeedPhase.CONNECTING) -> None:
+        self._engine.on_interrupted(state)
+        self._current = b""
+
     def _on_messages(self, event: Messages) -> None:
         counters, name = self._shared.counters, f"live.{self._kind.name}"
         ready, fault = self._engine.on_messages(event.messages, self._shared.wall_ns())
         for message in ready:
-            if not self._log(self._publish(self._topic, self._type_id + message.SerializeToString())):
+            self._current = self._publish(self._topic, self._type_id + message.SerializeToString())
+            # The manager repairs a client's loss from single records only.
+            if not self._kind.is_repaired:
+                self._batch.add(self._current[1:])
+            elif not self._log(self._current):
                 counters.add(f"{name}.dropped")
         counters.add(f"{name}.messages", len(ready))
         self.emitted, self.newest_ns = self.emitted + len(ready), self._engine.newest_ns
         if fault:
+            self._current = b""
             counters.add(f"{name}.resynchronized")
             _LOG.warning("feed_out_of_sequence", ticker=event.ticker, kind=self._kind.name, reason=fault)
             self._resubscribe()

@@ -20,7 +20,9 @@ from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing
-from ingestors.exchanges.definition import ConsecutiveIds
+from ingestors.exchanges.definition import BookSync, ConsecutiveIds
+from ingestors.live.book_feed import BookFeed
+from ingestors.live.book_quote_feed import BookQuoteFeed
 from ingestors.live.connections import LiveConnections
 from ingestors.live.feed import LISTING_CHECK_NS, Feed, FeedDependencies
 from ingestors.live.feed_runtime import FeedRuntime
@@ -29,8 +31,8 @@ from ingestors.live.spill import LogEntry
 from relay.errors import RelayError
 from relay.eventlog import EventLog
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import LOG_TOPICS, TICK
-from relay.protocol.topics import feed_name
+from relay.protocol.kinds.registry import BOOK, LOG_TOPICS, TICK
+from relay.protocol.topics import feed_name, feed_type_id
 from relay.protocol.v1 import market_pb2, work_pb2
 
 __all__ = ["LiveMarket", "LiveProgress", "LiveService"]
@@ -65,7 +67,7 @@ class LiveMarket:
     """
 
     connections: LiveConnections
-    ordering: ConsecutiveIds | Callable[[], Sequencer]
+    ordering: ConsecutiveIds | BookSync | Callable[[], Sequencer]
     find: Callable[[str], Awaitable[Listing]]
     feed: str = "json trade"
     settling_ns: int = 0
@@ -95,6 +97,7 @@ class LiveService:
         self._failures: dict[str, tuple[str, int]] = {}
         self._attempts: dict[str, asyncio.Task[Any]] = {}
         self._heartbeats: dict[str, Callable[[], None]] = {}
+        self._subscribed: dict[str, set[bytes]] = {}
         self._flush_due_ns = 0
         self._pump: asyncio.Task[None] | None = None
 
@@ -133,7 +136,8 @@ class LiveService:
         feed = self._feeds.get(feed_name(request.ticker, request.realtime.kind or TICK.name))
         if feed is None or (status := feed.status())["state"] != FeedPhase.CONNECTING.value:
             return ""
-        return f"no connection to the exchange: {status['reason'] or 'connecting'}"
+        what = "no book" if isinstance(feed, BookFeed) else "no connection to the exchange"
+        return f"{what}: {status['reason'] or 'connecting'}"
 
     async def run(self, request: work_pb2.DataRequest, progress: LiveProgress) -> JobResult:
         """Run one live attempt until it is cancelled or the exchange refuses the ticker.
@@ -191,6 +195,8 @@ class LiveService:
 
         try:
             feed.start()
+            for topic in self._subscribed.get(name, ()):
+                feed.on_subscription(topic, is_on=True)
             connections.add(listing, feed.on_event)
             heartbeat()
             self._heartbeats[name] = heartbeat
@@ -219,11 +225,14 @@ class LiveService:
     def _new_feed(self, listing: Listing, market: LiveMarket, request: work_pb2.DataRequest) -> Feed:
         kind = request.realtime.kind or TICK.name
         records = FeedRecords(request.ticker, self._source_id, self._shared.stamper.epoch, request.attempt, kind)
+        resubscribe, quiet_ns = partial(market.connections.resubscribe, request.ticker), self._rules.quiet_ns
+        if isinstance(market.ordering, BookSync):
+            if kind == BOOK.name:
+                return BookFeed(listing, market.ordering, records, self._shared, resubscribe)
+            return BookQuoteFeed(listing, market.ordering, records, self._shared, resubscribe, quiet_ns=quiet_ns)
         if not isinstance(market.ordering, ConsecutiveIds):
-            engine = MessageEngine(market.ordering, quiet_ns=self._rules.quiet_ns)
-            return MessageFeed(
-                listing, engine, records, self._shared, partial(market.connections.resubscribe, request.ticker)
-            )
+            engine = MessageEngine(market.ordering, quiet_ns=quiet_ns)
+            return MessageFeed(listing, engine, records, self._shared, resubscribe)
         text = request.realtime.resume_after_trade_id
         resume_after = int(text) if text.isascii() and text.isdigit() else None
         resumed_ns = request.realtime.resume_after_time
@@ -295,6 +304,8 @@ class LiveService:
 
     def _turn(self, now_ns: int) -> None:
         self._shared.sink.turn(now_ns)
+        for topic, is_on in self._shared.sink.take_subscriptions():
+            self._on_subscription(topic, is_on=is_on)
         feeds = tuple(self._feeds.values())
         for feed in feeds:
             feed.on_timer(now_ns)
@@ -305,6 +316,20 @@ class LiveService:
         self._shared.counters.set("live.tickers", len(feeds))
         self._shared.counters.set("live.data_age_ms.max", max((feed.age_ms for feed in feeds), default=0))
         self._shared.forwarder.turn()
+
+    def _on_subscription(self, topic: bytes, *, is_on: bool) -> None:
+        """Tell a feed of its depth and snapshot topics. They are remembered, because they come before its job does."""
+        ticker, _, suffix = topic.partition(b"|")
+        if feed_type_id(suffix) is None:
+            return
+        kind = BOOK.name if suffix.startswith(b"depth") else suffix.split(b":")[1].decode()
+        name = feed_name(ticker.decode(errors="replace"), kind)
+        topics = self._subscribed.setdefault(name, set())
+        (topics.add if is_on else topics.discard)(topic)
+        if not topics:
+            del self._subscribed[name]
+        if (feed := self._feeds.get(name)) is not None:
+            feed.on_subscription(topic, is_on=is_on)
 
     async def _prepare(self) -> None:
         """Learn the log's topics on a thread; until then every record waits on disk, and the fast path continues."""

@@ -96,6 +96,11 @@ class Spill:
     def __bool__(self) -> bool:
         return bool(self._segments)
 
+    @property
+    def is_half_full(self) -> bool:
+        """Whether more than half of the bound is used."""
+        return 2 * self.waiting_bytes > self._bytes_max
+
     def append(self, entry: LogEntry, *, is_kept: bool = False) -> bool:
         """Keep an entry; return False when the bound is reached.
 

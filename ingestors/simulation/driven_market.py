@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from dataclasses import dataclass
+from functools import cached_property
 
 import numpy as np
 
+from ingestors.simulation.books.model import ModelBook
 from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.grids import FixedGrid, Grid
-from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, SimulatedTrade, Visible
+from ingestors.simulation.records import BookSource, Candle, MarketSource, SimulatedListing, SimulatedTrade, Visible
 from ingestors.simulation.week_pattern import MINUTE_NS, Integers, draw, purpose_key
 from relay.errors import SettingsError
 
@@ -55,6 +57,11 @@ class DrivenMarket:
         self._closed: dict[int, Candle | None] = {}
         self._blocks: dict[int, list[SimulatedTrade]] = {}
         self._anchor_units = 0
+
+    @cached_property
+    def book(self) -> BookSource:
+        """Its order book."""
+        return ModelBook(self)
 
     @property
     def listing(self) -> SimulatedListing:

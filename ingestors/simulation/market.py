@@ -10,11 +10,12 @@ from functools import cached_property
 
 import numpy as np
 
+from ingestors.simulation.books.model import ModelBook
 from ingestors.simulation.candle_builder import candles_of_trades
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.listings import MODEL_MARKETS, ModelMarket
 from ingestors.simulation.minute_columns import MinuteColumns, grouped
-from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade, Visible
+from ingestors.simulation.records import BookSource, Candle, SimulatedListing, SimulatedTrade, Visible
 from ingestors.simulation.stand_in import stand_ins
 from ingestors.simulation.week_pattern import (
     MINUTE_NS,
@@ -60,6 +61,11 @@ class ModelledMarket:
         self._seed = seed
         self._symbol = market.listing.alias_of or market.listing.symbol
         self._listed_minute = market.listing.listed_ns // MINUTE_NS
+
+    @cached_property
+    def book(self) -> BookSource:
+        """Its order book."""
+        return ModelBook(self)
 
     @property
     def listing(self) -> SimulatedListing:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from ingestors.simulation.books.stream import BookSession, BookStream
 from ingestors.simulation.records import MarketSource, SimulatedTrade
 from ingestors.simulation.socket_values import Moment, ToSend
 
@@ -52,6 +53,10 @@ class MarketFeed:
     position: int = 0
     sessions: dict[SocketSession, None] = field(default_factory=dict)
     counts: FeedCounts = field(default_factory=FeedCounts)
+    book: BookStream = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.book = BookStream(self.name, self.source)
 
     def join(self, session: SocketSession, *, now_ns: int) -> None:
         """Subscribe a session; the first one starts at the trades that exist now."""
@@ -86,7 +91,7 @@ class MarketFeed:
         return trades
 
 
-class SocketSession(Protocol):
+class SocketSession(BookSession, Protocol):
     """One connection's side of an exchange's protocol: messages and time in, messages out; no socket inside."""
 
     def opened(self, moment: Moment) -> Sequence[ToSend]:

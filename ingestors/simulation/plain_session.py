@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from ingestors.simulation.books.stream import BookStream
 from ingestors.simulation.market_feed import MarketFeed, SocketSession
+from ingestors.simulation.records import BookStep
 from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
 
 __all__ = ["PlainSession"]
@@ -34,7 +36,12 @@ class PlainSession(SocketSession):
         """Say nothing: there is no such message."""
         return ()
 
+    def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
+        """Say nothing, as an exchange without books."""
+        return ()
+
     def left(self) -> None:
         """Leave every market."""
         for feed in self._feeds.values():
             feed.leave(self)
+            feed.book.leave(self)

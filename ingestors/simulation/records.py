@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from ingestors.simulation.grids import Grid
 
-__all__ = ["Candle", "MarketSource", "SimulatedListing", "SimulatedTrade", "Visible"]
+__all__ = ["BookSource", "BookStep", "Candle", "MarketSource", "SimulatedListing", "SimulatedTrade", "Visible"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,12 +98,52 @@ class Visible:
     until_ns: int
 
 
+class BookStep(NamedTuple):
+    """A whole book, or its changes since the step before: amounts by price, in units of ``decimals``."""
+
+    time_ns: int
+    sequence: int
+    previous: int
+    decimals: tuple[int, int]
+    bids: dict[int, int]
+    asks: dict[int, int]
+    is_snapshot: bool = False
+
+    def best(self, depth: int | None = None) -> BookStep:
+        """Return it with the levels in order, best first, and at most ``depth`` on a side."""
+        bids, asks = sorted(self.bids.items(), reverse=True), sorted(self.asks.items())
+        return self._replace(bids=dict(bids[:depth]), asks=dict(asks[:depth]))
+
+
+class BookSource(Protocol):
+    """One market's order book, as numbered steps."""
+
+    def position_at(self, time_ns: int) -> int:
+        """Return the last step at or before a time."""
+
+    def state(self, position: int) -> BookStep:
+        """Return the whole book after a step."""
+
+    def step(self, position: int) -> BookStep:
+        """Return what a step changes."""
+
+    def fetched(self, time_ns: int, depth: int) -> BookStep:
+        """Return the book as REST serves it."""
+
+    def on_subscribed(self, position: int) -> None:
+        """Somebody gets the steps after this one."""
+
+
 class MarketSource(Protocol):
     """One market's trades, addressed by position from its first trade, and its candles."""
 
     @property
     def listing(self) -> SimulatedListing:
         """The market's facts."""
+
+    @property
+    def book(self) -> BookSource:
+        """Its order book."""
 
     @property
     def fills_empty(self) -> bool:

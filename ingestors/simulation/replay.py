@@ -7,12 +7,15 @@ from collections.abc import Sequence
 from copy import copy
 from dataclasses import dataclass, replace
 from decimal import Context, Decimal, Inexact, InvalidOperation
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from ingestors.simulation.books.model import ModelBook
+from ingestors.simulation.books.recorded import RecordedBook
 from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.grids import Grid
-from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade, Visible
+from ingestors.simulation.records import BookSource, Candle, SimulatedListing, SimulatedTrade, Visible
 from relay.errors import SettingsError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import decimals_needed
@@ -50,6 +53,7 @@ class Recording:
         candles: ascending by start; served at their period, rolled up at multiples of it.
         period_seconds: the candles' period, 0 without candles.
         live_ns: what lies up to there was known before the recording went live; by default nothing was.
+        book: without one, the model makes a book around the trades.
     """
 
     fills_empty = False
@@ -64,7 +68,9 @@ class Recording:
         candles: Sequence[Candle] = (),
         period_seconds: int = 0,
         live_ns: int | None = None,
+        book: RecordedBook | None = None,
     ) -> None:
+        self._book = book
         self.ticker = ticker
         self.listing = listing
         self.end_ns = end_ns
@@ -76,6 +82,11 @@ class Recording:
         self._ids = [trade.trade_id for trade in trades]
         self.live_ns = self.start_ns - 1 if live_ns is None else live_ns
 
+    @cached_property
+    def book(self) -> BookSource:
+        """Its order book."""
+        return self._book or ModelBook(self)
+
     @property
     def times_ns(self) -> Sequence[int]:
         """Times of the trades, ascending; none of a recording of candles."""
@@ -84,7 +95,8 @@ class Recording:
     @property
     def start_ns(self) -> int:
         """Time of the first row."""
-        return min([*self._times_ns[:1], *self._starts_ns[:1]], default=self.end_ns)
+        books_ns = self._book.times_ns[:1] if self._book else []
+        return min([*self._times_ns[:1], *self._starts_ns[:1], *books_ns], default=self.end_ns)
 
     def listed_by(self, time_ns: int) -> Recording:
         """Return this recording as a market that exists at a time already, also before its first row."""
@@ -94,7 +106,7 @@ class Recording:
 
     def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: Visible) -> list[Candle]:
         """Return the candles that start in [start_ns, end_ns); none when they can't be made from the rows."""
-        if self._trades:
+        if not self._candles:
             edges = grid.edges_ns(start_ns, end_ns)
             if not edges:
                 return []
@@ -152,16 +164,18 @@ def load_recording(path: Path, ticker: str, options: ReadOptions | None = None) 
     return recording_of_trades(parsed, trades)
 
 
-def recording_of_trades(ticker: Ticker, rows: Sequence[TradeRow], *, live_ns: int | None = None) -> Recording:
-    """Return the recording of at least one trade; repeats of an id count once.
+def recording_of_trades(
+    ticker: Ticker, rows: Sequence[TradeRow], *, live_ns: int | None = None, book: RecordedBook | None = None
+) -> Recording:
+    """Return the recording of a book or at least one trade; repeats of an id count once.
 
     Args:
-        ticker: what it is served as.
         rows: in any order.
         live_ns: what lies up to there was known before the recording went live.
     """
-    price_decimals = decimals_needed(row.price for row in rows)
-    size_decimals = decimals_needed(row.size for row in rows)
+    least = book.decimals if book else (0, 0)
+    price_decimals = max(least[0], decimals_needed(row.price for row in rows))
+    size_decimals = max(least[1], decimals_needed(row.size for row in rows))
     by_id = {
         row.trade_id: SimulatedTrade(
             row.trade_id,
@@ -173,9 +187,10 @@ def recording_of_trades(ticker: Ticker, rows: Sequence[TradeRow], *, live_ns: in
         for row in rows
     }
     trades = sorted(by_id.values(), key=lambda trade: (trade.time_ns, trade.trade_id))
-    end_ns = (trades[-1].time_ns // _MINUTE_NS + 1) * _MINUTE_NS  # the minute of the last trade counts as complete
-    listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, trades[0].time_ns)
-    return Recording(ticker=ticker, listing=listing, end_ns=end_ns, trades=trades, live_ns=live_ns)
+    times_ns = [*(trade.time_ns for trade in trades), *(book.times_ns if book else ())]
+    end_ns = (max(times_ns) // _MINUTE_NS + 1) * _MINUTE_NS  # the minute of the last row counts as complete
+    listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, min(times_ns))
+    return Recording(ticker=ticker, listing=listing, end_ns=end_ns, trades=trades, live_ns=live_ns, book=book)
 
 
 def _of_candles(ticker: Ticker, rows: Sequence[dict[str, Any]], period_seconds: int) -> Recording:

@@ -108,9 +108,13 @@ def _move(pump: SocketPump, order: Mapping[str, object]) -> None:
 
 def _hub_state(hub: SocketHub) -> Mapping[str, object]:
     markets = {
-        feed.source.listing.symbol: {"subscribers": len(feed.sessions), **asdict(feed.counts)}
+        feed.source.listing.symbol: {
+            "subscribers": len(feed.sessions),
+            "book_subscribers": len(feed.book.sessions),
+            **asdict(feed.counts),
+        }
         for feed in hub.feeds.values()
-        if feed.sessions or feed.counts.due
+        if feed.sessions or feed.book.sessions or feed.counts.due
     }
     return {"connections": hub.clients, "connects": hub.connects, "markets": markets}
 

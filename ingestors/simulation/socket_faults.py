@@ -31,7 +31,7 @@ class SocketFaultKind(StrEnum):
     """Open connections end with ``close_code`` (1006: no close frame), whatever the symbol; with ``every_trades`` or
     ids, those subscribed end just before such a trade."""
     MUTE = "mute"
-    """Nothing is sent on ``channel`` (``*``, ``trades`` or ``heartbeats``); connections stay open."""
+    """Nothing is sent on ``channel`` (``*``, ``trades``, ``books`` or ``heartbeats``); connections stay open."""
     DROP = "drop"
     """The message of a trade is lost; REST has the trade."""
     DOUBLE = "double"
@@ -58,6 +58,12 @@ class SocketFaultKind(StrEnum):
     """Kraken's status message says maintenance, to open and new connections; clearing it says online."""
     SHUTDOWN = "shutdown"
     """Binance's ``serverShutdown``, then close code 1001 after ``delay_ms``."""
+    ALTER = "alter"
+    """A book's update comes with another amount at its best bid; only a checksum can show that."""
+    RESET_SEQUENCE = "reset_sequence"
+    """A model book's sequence numbers start again."""
+    FINER_STEP = "finer_step"
+    """A model book's prices get one more decimal."""
 
 
 _KIND = SocketFaultKind
@@ -65,7 +71,8 @@ OF_TRADES = frozenset(
     {_KIND.DROP, _KIND.DOUBLE, _KIND.REORDER, _KIND.ZERO_PRICE, _KIND.BAD_JSON, _KIND.TRUNCATED, _KIND.DISCONNECT}
 )
 """Kinds that are drawn for every trade."""
-_ONCE = frozenset({_KIND.SNAPSHOT, _KIND.SHUTDOWN})
+_OF_BOOKS = frozenset({_KIND.ALTER, _KIND.RESET_SEQUENCE, _KIND.FINER_STEP})
+_ONCE = frozenset({_KIND.SNAPSHOT, _KIND.SHUTDOWN, _KIND.RESET_SEQUENCE, _KIND.FINER_STEP})
 """Kinds that happen once when no count is given."""
 
 
@@ -81,7 +88,7 @@ class SocketFault:
         percent: chance for each trade, ping or handshake, drawn from the schedule's seed.
         first_id, last_id: only trades of these ids, both included.
         every_trades: only each so-manieth trade of the matching ones; 0 for all.
-        channel: of a mute.
+        channel: of a mute. With ``books``, a drop, double, bad_json or truncated hits book updates, not trades.
         close_code: of a disconnect.
         window: trades that overtake a reordered one.
         delay_ms: of a late pong, a held trade, the end after a shutdown event.
@@ -105,10 +112,17 @@ class SocketFault:
     retry_after_seconds: int = 0
 
     @property
+    def waits_for_book(self) -> bool:
+        """Whether it happens at the updates of books."""
+        return self.kind in _OF_BOOKS or (self.channel == "books" and self.kind in OF_TRADES - {_KIND.DISCONNECT})
+
+    @property
     def waits_for_trade(self) -> bool:
         """Whether it happens at trades, not at once."""
         is_bound = self.first_id is not None or self.last_id is not None or self.every_trades > 0
-        return self.kind in OF_TRADES and (self.kind != SocketFaultKind.DISCONNECT or is_bound)
+        return (
+            not self.waits_for_book and self.kind in OF_TRADES and (self.kind != SocketFaultKind.DISCONNECT or is_bound)
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,8 +162,8 @@ def parse_socket_fault(value: object) -> SocketFault:
         raise _invalid(f"expected percent 1..100 and count from 1; got {fault}")
     if min(fault.delay_ms, fault.every_trades, fault.retry_after_seconds) < 0 or fault.window < 1:
         raise _invalid(f"expected delay_ms, every_trades, retry_after_seconds from 0 and window from 1; got {fault}")
-    if fault.channel not in ("*", "trades", "heartbeats") or not 400 <= fault.status <= 599:
-        raise _invalid(f"expected channel *, trades or heartbeats and status 400..599; got {fault}")
+    if fault.channel not in ("*", "trades", "books", "heartbeats") or not 400 <= fault.status <= 599:
+        raise _invalid(f"expected channel *, trades, books or heartbeats and status 400..599; got {fault}")
     return fault
 
 
@@ -220,6 +234,11 @@ class SocketFaultSchedule:
             if self._happens(entry, exchange, symbol):
                 taken.append(fault)
         return taken
+
+    def take_for_book(self, exchange: str, symbol: str) -> set[SocketFaultKind]:
+        """Return what happens to one update of a book, counting it."""
+        waiting = (entry for entry in self._entries if entry.fault.waits_for_book)
+        return {entry.fault.kind for entry in waiting if self._happens(entry, exchange, symbol)}
 
     def _happens(self, entry: _Entry, exchange: str, symbol: str) -> bool:
         fault = entry.fault

@@ -7,6 +7,8 @@ from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Protocol
 
+from ingestors.simulation.books.model import ModelBook
+from ingestors.simulation.books.stream import BookSession, BookStream
 from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.socket_faults import SocketFaultKind, SocketFaultSchedule
 from ingestors.simulation.socket_values import ABRUPT, Binary, CloseSession, Moment, SessionLimits, ToSend
@@ -53,7 +55,7 @@ class SocketHub:
         self.limits = limits
         self.faults = faults
         self.connects = 0
-        self._clients: dict[SocketSession, ClientConnection] = {}
+        self._clients: dict[BookSession, ClientConnection] = {}
         self._benders = {id(feed): TradeFaultInjector(name, feed, faults) for feed in feeds.values()}
         self._handshakes: dict[str, deque[int]] = {}
         self._heartbeat_ns = 0
@@ -72,8 +74,8 @@ class SocketHub:
 
     @property
     def is_subscribed(self) -> bool:
-        """Whether any trades are asked for."""
-        return any(feed.sessions for feed in self.feeds.values())
+        """Whether any trades or books are asked for."""
+        return any(feed.sessions or feed.book.sessions for feed in self.feeds.values())
 
     def admits(self, address: str, *, wall_ns: int) -> bool:
         """Count a handshake; False when the address makes too many."""
@@ -106,11 +108,13 @@ class SocketHub:
         self._send(client, items)
 
     def turn(self, moment: Moment) -> int:
-        """Send everything that is due and return how many trades came to exist."""
+        """Send everything that is due and return how many trades and book updates came to exist."""
         trades = 0
         for feed in self.feeds.values():
             if feed.sessions:
                 trades += self._publish(feed, moment)
+            if feed.book.sessions:
+                trades += self._publish_book(feed.book, moment)
         if moment.wall_ns - self._heartbeat_ns >= _HEARTBEAT_NS:
             self._heartbeat_ns = moment.wall_ns
             self._send_heartbeat(moment)
@@ -128,6 +132,27 @@ class SocketHub:
         for session in list(feed.sessions):
             self._deliver(self._clients[session], feed, batches, moment)
         return len(trades)
+
+    def _publish_book(self, stream: BookStream, moment: Moment) -> int:
+        symbol, book, count = stream.market.listing.symbol, stream.market.book, 0
+        for step in stream.advance(moment.now_ns):
+            count += 1
+            kinds, sent = self.faults.take_for_book(self.name, symbol), step
+            if isinstance(book, ModelBook) and _KIND.RESET_SEQUENCE in kinds:
+                book.reset_sequence(stream.position + 1)
+            if isinstance(book, ModelBook) and _KIND.FINER_STEP in kinds:
+                book.refine(stream.position + 1)
+            if _KIND.ALTER in kinds and (best := max(stream.state.bids, default=0)):
+                sent = step._replace(bids=step.bids | {best: stream.state.bids[best] + 1})
+            if self.faults.holds(_KIND.MUTE, self.name, symbol=symbol, channel="books"):
+                continue
+            spoiling = min(kinds & {_KIND.DROP, _KIND.TRUNCATED, _KIND.BAD_JSON}, default=None)
+            for session in list(stream.sessions):
+                client, texts = self._clients[session], _spoiled(session.booked(stream, sent, moment), spoiling)
+                is_slow = client.unsent_bytes > self.limits.unsent_bytes_max
+                repeats = 2 if _KIND.DOUBLE in kinds else 1
+                self._send(client, [CloseSession(ABRUPT, "slow consumer")] if is_slow else [*texts * repeats])
+        return count
 
     def _send(self, client: ClientConnection, items: list[ToSend]) -> None:
         if items:

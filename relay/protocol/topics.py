@@ -12,12 +12,14 @@ from typing import ClassVar
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.periods import check_period
 from relay.protocol.tickers import Ticker, parse_ticker
 
 __all__ = [
     "DEMAND_PREFIX",
+    "DEPTH_INTERVALS_MS",
+    "DEPTH_LEVELS",
     "HEARTBEAT",
     "MANAGER_HEARTBEAT",
     "METADATA_UPDATE",
@@ -25,11 +27,13 @@ __all__ = [
     "REFETCH_PREFIX",
     "RING_TOPIC",
     "SBE_DEMAND_PREFIX",
+    "SNAPSHOT_MARK",
     "TOPIC_BYTES_MAX",
     "MarketTopic",
     "StatisticsTopic",
     "TriggerTopic",
     "feed_name",
+    "feed_type_id",
     "has_sbe_form",
     "heartbeat_topic",
     "is_broadcast_topic",
@@ -43,6 +47,7 @@ __all__ = [
     "probe_topic",
     "request_topic",
     "response_topic",
+    "snapshot_topic",
     "split_feed",
     "statistics_topic",
     "trigger_topic",
@@ -59,6 +64,11 @@ DEMAND_PREFIX = b"@"
 SBE_DEMAND_PREFIX = b"@@"
 """Demand of a topic whose messages shall be written in SBE (0018)."""
 
+SNAPSHOT_MARK = b"|snapshot:"
+"""Part of the topics on which one late joiner gets a feed's current value (0032)."""
+DEPTH_LEVELS, DEPTH_INTERVALS_MS = (5, 10, 25, 100), (0, 100, 1000)
+
+_DEPTHS = {f"depth:{levels}:{ms}": (levels, ms) for levels in DEPTH_LEVELS for ms in DEPTH_INTERVALS_MS}
 _RESPONSE = b"RESPONSE:"
 _HISTORY_READY = b"HISTORY_READY:"
 _CEP = b"CEP:"
@@ -82,19 +92,25 @@ _SBE_KINDS = (b"tick", b"ohlc", b"gap", b"heartbeat")
 
 @dataclass(frozen=True, slots=True)
 class MarketTopic:
-    """``{ticker}|{kind}``, with the period for bars (``{ticker}|ohlc:60``)."""
+    """``{ticker}|{kind}``, with the period for bars (``{ticker}|ohlc:60``).
+
+    Attributes:
+        depth: the levels and the interval in milliseconds of the kind ``depth``.
+    """
 
     ticker: Ticker
     kind: str
     period_seconds: int | None = None
+    depth: tuple[int, int] | None = None
 
     @property
     def feed(self) -> str:
         """The name of the feed that publishes it, or whose ticks it is made from."""
-        return feed_name(self.ticker, KINDS.get(self.kind, TICK).feed)
+        return feed_name(self.ticker, KINDS.get(self.kind, BOOK if self.depth else TICK).feed)
 
     def __str__(self) -> str:
-        return f"{self.ticker}|{self.kind}" + (f":{self.period_seconds}" if self.period_seconds else "")
+        numbers = self.depth or ((self.period_seconds,) if self.period_seconds else ())
+        return ":".join((f"{self.ticker}|{self.kind}", *map(str, numbers)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +191,21 @@ def heartbeat_topic(feed: str) -> str:
     return market_topic(ticker, "heartbeat" if kind == TICK.name else f"state:{kind}")
 
 
+def snapshot_topic(feed: str, nonce: str) -> str:
+    """Topic whose subscription asks for a feed's current value; ``nonce`` is a new UUID."""
+    ticker, kind = split_feed(feed)
+    return market_topic(ticker, f"snapshot:{kind}:{nonce}")
+
+
+def feed_type_id(suffix: bytes) -> int | None:
+    """Return the type id of a depth or snapshot topic by what follows its bar; None for any other topic."""
+    text = suffix.decode(errors="replace")
+    name, _, nonce = text.removeprefix("snapshot:").partition(":")
+    if text.startswith("snapshot:") and name in KINDS and KINDS[name].has_state and is_uuid_text(nonce):
+        return KINDS[name].type_id
+    return BOOK.type_id if text in _DEPTHS else None
+
+
 def statistics_topic(exchange: str) -> str:
     """Topic of an exchange's 24 h statistics."""
     return f"{exchange}|ticker24h"
@@ -188,6 +219,14 @@ def parse_market_topic(text: str) -> MarketTopic:
     """
     ticker_text, bar, kind_text = text.partition("|")
     kind, colon, period_text = kind_text.partition(":")
+    if kind == "depth":
+        if kind_text not in _DEPTHS:
+            raise PeerError(
+                f"expected TICKER|depth:LEVELS:MS with LEVELS in {DEPTH_LEVELS} and MS in {DEPTH_INTERVALS_MS}, "
+                f"got {text[:200]!r}",
+                code=ErrorCode.INVALID_TOPIC,
+            )
+        return MarketTopic(parse_ticker(ticker_text), kind, depth=_DEPTHS[kind_text])
     if not bar or kind not in _KINDS or (kind == "ohlc") != bool(colon):
         first, *others = (f"TICKER|{name}" for name in KINDS)
         raise PeerError(
@@ -204,7 +243,7 @@ def parse_market_topic(text: str) -> MarketTopic:
 
 def is_broadcast_topic(topic: bytes) -> bool:
     """Return whether a topic's messages may go into shared memory: market data only, nothing private."""
-    return b"|" in topic and not topic.startswith(_NEVER_BROADCAST)
+    return b"|" in topic and SNAPSHOT_MARK not in topic and not topic.startswith(_NEVER_BROADCAST)
 
 
 def has_sbe_form(topic: bytes) -> bool:

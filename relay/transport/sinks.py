@@ -10,7 +10,7 @@ import structlog
 
 from relay.observability import Counters
 from relay.protocol.envelope import VERSION_FRAME
-from relay.protocol.topics import RING_TOPIC
+from relay.protocol.topics import RING_TOPIC, SNAPSHOT_MARK
 from relay.transport import (
     ConnectionWatch,
     Context,
@@ -51,6 +51,9 @@ class TickSink(Protocol):
 
     def turn(self, now_ns: int) -> None:
         """Look after the transport; called every few milliseconds with the monotonic time."""
+
+    def take_subscriptions(self) -> list[tuple[bytes, bool]]:
+        """Return the depth and snapshot topics whose subscriptions have changed, and whether each still has one."""
 
     def close(self) -> None:
         """Release the transport."""
@@ -127,6 +130,12 @@ class PublisherSink:
             link.turn(now_ns, is_due=is_due)
         self._counters.set("live.rings", sum(link.has_ring for link in self._links))
 
+    def take_subscriptions(self) -> list[tuple[bytes, bool]]:
+        changed = set[bytes]().union(*(link.changed for link in self._links))
+        for link in self._links:
+            link.changed.clear()
+        return [(topic, any(topic in link.subscribed for link in self._links)) for topic in changed]
+
     def close(self) -> None:
         for link in self._links:
             link.close()
@@ -150,6 +159,8 @@ class _Link:
         self._ring_topic = b""
         self._native = open_forwarder()
         self._offered: list[bytes] = []
+        self.subscribed: set[bytes] = set()
+        self.changed: set[bytes] = set()
         self._socket = open_socket(context, SocketKind.XPUB, limits=limits, server="gateway")
         try:
             self._watch = ConnectionWatch(self._socket, endpoint)
@@ -186,8 +197,12 @@ class _Link:
     def turn(self, now_ns: int, *, is_due: bool) -> None:
         """Take what the relay subscribes, and look after both ways."""
         while (frames := receive(self._socket)) is not None:
-            if len(frames) == 1 and frames[0][1:].startswith(RING_TOPIC):
-                self._announced(frames[0][1:], is_on=frames[0][:1] == b"\x01")
+            topic, is_on = frames[0][1:], frames[0][:1] == b"\x01"
+            if len(frames) == 1 and topic.startswith(RING_TOPIC):
+                self._announced(topic, is_on=is_on)
+            elif SNAPSHOT_MARK in topic or b"|depth:" in topic:
+                (self.subscribed.add if is_on else self.subscribed.discard)(topic)
+                self.changed.add(topic)
         if self._ring is not None and (is_due or not self._ring.is_read) and not self._ring.poll():
             self._forget(self._ring_topic)
         if is_due and self._watch.turn(now_ns):

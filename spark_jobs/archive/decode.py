@@ -25,6 +25,10 @@ from spark_jobs.ticks.decode import TickRows
 
 __all__ = ["Decoded", "decode_records"]
 
+_CONVERTED_AT_ONCE = 2_000
+_Unfit = dict[tuple[int, int], tuple[RawRecord, Exception]]
+"""Records with an invalid message, by log position."""
+
 
 class Decoded(NamedTuple):
     """The rows of one micro-batch; ``rows`` is by table."""
@@ -36,17 +40,25 @@ class Decoded(NamedTuple):
 
 def decode_records(records: pa.Table, kinds: Sequence[Kind], *, seen_at_us: int) -> Decoded:
     """Decode the records of a log topic that carries ``kinds``. Invalid ones go to quarantine, with the reason."""
-    batch, quarantine = _Batch(kinds), []
+    batch = _Batch(kinds)
     for part in slices(records):
         for record in records_of(part if batch.ticks is None else batch.ticks.take_batches(part)):
             if (error := batch.add(record)) is not None:
-                reason = error.reason if isinstance(error, EnvelopeError) else RejectReason.INVALID_FIELD
-                quarantine.append(quarantine_row(record, str(reason), error, seen_at_us=seen_at_us))
+                batch.unfit[record.partition, record.offset] = record, error
+    tables = {kind.storage.table: batch.rows[kind.message].table() for kind in kinds}
+    quarantine = [
+        quarantine_row(record, str(_reason(error)), error, seen_at_us=seen_at_us)
+        for _, (record, error) in sorted(batch.unfit.items())
+    ]
     return Decoded(
-        {kind.storage.table: batch.rows[kind.message].table() for kind in kinds},
+        tables,
         latest_spans(spans_table(batch.spans.values())),
         pa.Table.from_pylist(quarantine, schema=QUARANTINE_COLUMNS),
     )
+
+
+def _reason(error: Exception) -> RejectReason:
+    return error.reason if isinstance(error, EnvelopeError) else RejectReason.INVALID_FIELD
 
 
 class _KindRows:
@@ -57,12 +69,7 @@ class _KindRows:
     def add(self, message: Any, record: RawRecord) -> None:
         storage = self._storage
         check_ticker(message.ticker, record.key or b"")
-        if storage.number:
-            latest_ns = min(TIME_NS_MAX, (message.stamp.published_at or TIME_NS_MAX) + AHEAD_NS_MAX)
-            if not TICK_TIME_NS_MIN <= message.timestamp <= latest_ns:
-                raise ValueError(f"expected a time from 1985 until it was published, got {message.timestamp} ns")
-        row = storage.series_row(message) if storage.number else storage.to_row(message)
-        row |= {"log_partition": record.partition, "log_offset": record.offset}
+        row = storage.to_row(message) | {"log_partition": record.partition, "log_offset": record.offset}
         try:
             # Converted one by one, so that a value that fits no column fails its record and not the micro-batch.
             pa.scalar(row, self._type)
@@ -74,12 +81,55 @@ class _KindRows:
         return pa.Table.from_pylist(self._rows, schema=self._storage.columns)
 
 
+class _SeriesRows:
+    """Converts many messages at once. If that fails, it halves them until it has found the invalid ones."""
+
+    def __init__(self, kind: Kind, unfit: _Unfit) -> None:
+        self._storage, self._unfit = kind.storage, unfit
+        self._waiting: list[tuple[Any, RawRecord]] = []
+        self._tables = [kind.storage.columns.empty_table()]
+        self._checked: tuple[str, bytes | None] | None = None
+
+    def add(self, message: Any, record: RawRecord) -> None:
+        if (names := (message.ticker, record.key)) != self._checked:
+            check_ticker(message.ticker, record.key or b"")
+            self._checked = names
+        latest_ns = min(TIME_NS_MAX, (message.stamp.published_at or TIME_NS_MAX) + AHEAD_NS_MAX)
+        if not TICK_TIME_NS_MIN <= message.timestamp <= latest_ns:
+            raise ValueError(f"expected a time from 1985 until it was published, got {message.timestamp} ns")
+        self._waiting.append((message, record))
+        if len(self._waiting) == _CONVERTED_AT_ONCE:
+            self._flush()
+
+    def table(self) -> pa.Table:
+        self._flush()
+        return pa.concat_tables(self._tables)
+
+    def _flush(self) -> None:
+        waiting, self._waiting = self._waiting, []
+        self._convert(waiting)
+
+    def _convert(self, rows: Sequence[tuple[Any, RawRecord]]) -> None:
+        positions = [record.partition for _, record in rows], [record.offset for _, record in rows]
+        try:
+            self._tables.append(self._storage.series_table([message for message, _ in rows], *positions))
+        except (ValueError, PeerError) as error:
+            if len(rows) == 1:
+                self._unfit.setdefault((positions[0][0], positions[1][0]), (rows[0][1], error))
+            else:
+                self._convert(rows[: len(rows) // 2])
+                self._convert(rows[len(rows) // 2 :])
+
+
 class _Batch:
     def __init__(self, kinds: Sequence[Kind]) -> None:
         self.ticks = TickRows() if TICK in kinds else None
+        self.unfit: _Unfit = {}
         self.rows: dict[type[Message], Any] = {
-            kind.message: self.ticks if kind == TICK else _KindRows(kind) for kind in kinds
+            kind.message: _SeriesRows(kind, self.unfit) if kind.storage.number else _KindRows(kind) for kind in kinds
         }
+        if self.ticks is not None:
+            self.rows[TICK.message] = self.ticks
         self.spans: dict[tuple[str, str, str, int], dict[str, Any]] = {}
 
     def add(self, record: RawRecord) -> Exception | None:

@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 from relay.errors import PeerError
 from relay.protocol.envelope import decode_record
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.record_batch import RECORD_BATCH_PREFIX, batch_messages
 from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS
 from relay.protocol.tick_batch import BATCH_PREFIX, batch_epoch, batch_rows, tick_of_row
 from relay.protocol.tickers import parse_ticker
@@ -103,12 +104,15 @@ def trade_number(trade_id: str) -> int:
 
 
 def messages_of(record: RawRecord) -> Iterator[Message]:
-    """Yield a record's message, or the ticks of a batch.
+    """Yield a record's message, or those of a batch.
 
     Raises:
         EnvelopeError, ValueError: it cannot be decoded.
     """
     value = record.value or b""
+    if value.startswith(RECORD_BATCH_PREFIX):
+        yield from batch_messages(value)
+        return
     if not value.startswith(BATCH_PREFIX):
         yield decode_record(value)[1]
         return

@@ -9,6 +9,7 @@
 #![allow(missing_docs, reason = "the stubs are the documentation, and a test compares both")]
 
 mod batch;
+mod books;
 mod buffers;
 mod counters;
 mod errors;
@@ -37,6 +38,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     log::register(module)?;
     raft::register(module)?;
     ticks::register(module)?;
+    books::register(module)?;
     wire::register(module)?;
     module.add_class::<batch::Batch>()?;
     module.add_class::<counters::Counters>()?;

@@ -11,7 +11,9 @@
             print(tick.price, tick.amount)
 """
 
+from relay.protocol.kinds.book.value import BookUpdate, Level
 from relay.protocol.kinds.kind import Record
+from relay.protocol.kinds.quote.value import Quote
 from relay.tables.port import StoredSeries
 from relay_client.async_client import AsyncClient
 from relay_client.client import Client
@@ -26,6 +28,7 @@ from relay_client.history.outcome import Outcome, Progress, Request, RequestStat
 from relay_client.history.past_trades import TickFetch
 from relay_client.history.result import Bar, Histories, History
 from relay_client.history.stored_batches import StoredBatches
+from relay_client.history.stored_books import BookSamples, BookUpdates
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.live.async_subscription import AsyncSubscription
@@ -48,8 +51,10 @@ from relay_client.released import install_aliases
 from relay_client.ticker_lists import ByTicker
 from relay_client.triggers.api import AsyncTriggerEvents, AsyncTriggers, TriggerEvents, Triggers
 from relay_client.triggers.flows import Trigger
+from relay_client.values.book import Book, BookUnavailableError
 from relay_client.values.completeness import Completeness, KnownGap, MissingIds
 from relay_client.values.feed_events import (
+    BookUnavailable,
     CallbackFailed,
     CaughtUp,
     FeedEvent,
@@ -83,6 +88,12 @@ __all__ = [
     "AsyncTriggerEvents",
     "AsyncTriggers",
     "Bar",
+    "Book",
+    "BookSamples",
+    "BookUnavailable",
+    "BookUnavailableError",
+    "BookUpdate",
+    "BookUpdates",
     "ByTicker",
     "CallbackFailed",
     "CaughtUp",
@@ -103,6 +114,7 @@ __all__ = [
     "Inventory",
     "KnownGap",
     "Lagging",
+    "Level",
     "Loss",
     "MatchedEvent",
     "MissingIds",
@@ -113,6 +125,7 @@ __all__ = [
     "PatternError",
     "Priority",
     "Progress",
+    "Quote",
     "Record",
     "Recording",
     "RecordingProblem",

@@ -27,6 +27,8 @@ from ingestors.engine.connections.reconnect import ConnectGate, retry_wait_ns
 from ingestors.engine.connections.state import ConnectionPhase, ConnectionState, SendWindow
 from ingestors.engine.connections.ticker_watch import TickerWatch
 from ingestors.engine.feeds.values import (
+    BadTrade,
+    BookChange,
     Connected,
     Disconnected,
     FeedEvent,
@@ -171,7 +173,11 @@ class ConnectionPlan:
             if number not in self._connections:
                 # An earlier event of the message ended it.
                 break
-            if type(event) is not Trades:
+            if type(event) is BookChange:
+                if event.ticker in connection.listings:
+                    commands += self._confirm(connection, event.ticker) if event.is_snapshot else ()
+                    commands.append(connection.on_book(event, now_ns))
+            elif type(event) is not Trades:
                 commands += self._on_event(connection, event, now_ns)
             elif event.ticker in connection.listings:
                 if event.ticker not in connection.confirmed:
@@ -359,6 +365,8 @@ class ConnectionPlan:
             if watch.is_connected and not watch.serving:
                 watch.is_connected = False
                 commands.append(Disconnected(ticker, cause))
+            elif old is not None and ticker in connection.books:
+                commands.append(BadTrade(ticker, f"the new connection ended while it took over: {text}"))
         if successor is not None:
             return commands
         has_lived = connection.phase is ConnectionPhase.OPEN and now_ns - connection.opened_ns >= self._rules.settled_ns

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from ingestors.engine.connections.commands import LiveProtocol, PlanCommand, SendPing, SendText
+from ingestors.engine.feeds.values import BookChange
 from ingestors.engine.values import Listing
 
 __all__ = ["ConnectionPhase", "ConnectionState", "SendWindow"]
@@ -74,6 +75,7 @@ class ConnectionState:
         fresh: listings to subscribe at the next tick.
         awaiting: since when subscriptions wait for their confirmation.
         confirmed: tickers whose subscription is confirmed.
+        books: tickers whose books follow this connection, because it has sent their snapshots.
         opened_ns, active_ns: when it opened, and when the newest frame came.
         alive_wall_ns: wall clock of the newest frame.
         trade_ns, transit_ns: when the newest trade was processed, and how old it was on arrival.
@@ -93,6 +95,7 @@ class ConnectionState:
     fresh: list[Listing] = field(default_factory=list)
     awaiting: dict[str, int] = field(default_factory=dict)
     confirmed: set[str] = field(default_factory=set)
+    books: set[str] = field(default_factory=set)
     opened_ns: int = 0
     active_ns: int = 0
     alive_wall_ns: int = 0
@@ -124,6 +127,15 @@ class ConnectionState:
         """Return how late messages arrive on it, judged by the newest trade."""
         is_recent = now_ns - self.trade_ns < _DRAINED_NS
         return self.transit_ns if is_recent and 0 < self.transit_ns < _REPLAY_NS else 0
+
+    def on_book(self, change: BookChange, now_ns: int) -> BookChange:
+        """Return a book's message, marked as this connection's."""
+        change.connection = self.number
+        if change.is_snapshot:
+            self.books.add(change.ticker)
+        else:
+            self.trade_ns, self.transit_ns = now_ns, change.received_ns - change.time_ns
+        return change
 
     def on_rejected(self, now_ns: int) -> None:
         """A message was rejected: pause, then ask again for whatever is still unconfirmed."""

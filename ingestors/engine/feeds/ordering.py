@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Protocol
 
-__all__ = ["Latest", "OutOfSequence", "Sequencer"]
+__all__ = ["InOrder", "Latest", "OutOfSequence", "Rising", "Sequencer"]
+
+_OVERLAP_NS = 10 * 10**9
 
 
 class OutOfSequence(Exception):  # noqa: N818
@@ -17,6 +19,13 @@ class Sequencer(Protocol):
 
     def take(self, message: Any) -> Sequence[Any]:
         """Return what to publish now, or raise :class:`OutOfSequence`."""
+
+
+class InOrder:
+    """For messages that were ordered already."""
+
+    def take(self, message: Any) -> Sequence[Any]:
+        return (message,)
 
 
 class Latest:
@@ -36,3 +45,18 @@ class Latest:
             return ()
         self._seen.add(content)
         return (message,)
+
+
+class Rising:
+    """For such messages with a ``sequence`` that rises, though not by one."""
+
+    def __init__(self) -> None:
+        self._sequence = self._received_ns = -1
+
+    def take(self, message: Any) -> Sequence[Any]:
+        if message.sequence > self._sequence:
+            self._sequence, self._received_ns = message.sequence, message.received_at
+            return (message,)
+        if message.sequence < self._sequence and message.received_at - self._received_ns > _OVERLAP_NS:
+            raise OutOfSequence(f"the sequence fell from {self._sequence} to {message.sequence}")
+        return ()

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from typing import Any
 
 import msgspec
 
+from relay.protocol.books.levels import PriceLevels
+
 __all__ = [
     "BadTrade",
+    "BookChange",
     "Connected",
     "Disconnected",
     "FeedEvent",
@@ -83,6 +86,35 @@ class Messages:
     messages: Sequence[Any]
 
 
+class BookChange(msgspec.Struct, gc=False):
+    """One book message of an exchange, with its levels still as JSON.
+
+    Attributes:
+        bids, asks: see ``PriceLevels.apply_json``.
+        time_ns: the exchange's. Only a snapshot may have 0.
+        sequence: the exchange's number of the book after it, if there is one.
+        previous: the number of the book that a delta follows. It also applies to any book between the two numbers.
+        depth: levels beyond it are cut, for an exchange that does not remove them.
+        limit: of a snapshot that may lack levels which deltas cover: a side with this many is cut short.
+        verify: is given the levels after the change and ``checksum``, and returns whether they agree.
+        connection: set by the connection plan; a later connection has a higher number.
+    """
+
+    ticker: str
+    bids: bytes
+    asks: bytes | None
+    time_ns: int
+    received_ns: int
+    is_snapshot: bool = False
+    sequence: int | None = None
+    previous: int | None = None
+    depth: int = 0
+    limit: int = 0
+    verify: Callable[[PriceLevels, int], bool] | None = None
+    checksum: int = 0
+    connection: int = 0
+
+
 @dataclass(frozen=True, slots=True)
 class LatestTrade:
     """The exchange says that the newest trade up to ``time_ns`` is ``last_number``."""
@@ -110,7 +142,7 @@ class Refused:
 
 @dataclass(frozen=True, slots=True)
 class BadTrade:
-    """A trade that is invalid (text, price or amount not above zero, time out of range); never emitted."""
+    """A trade or another message that is invalid; never emitted. The ticker is empty if it cannot be told."""
 
     ticker: str
     text: str
@@ -140,7 +172,7 @@ class RequestRejected:
     text: str
 
 
-FeedEvent = RequestRejected | Trades | Messages | LatestTrade | Subscribed | Refused | BadTrade | Leave
+FeedEvent = RequestRejected | Trades | BookChange | Messages | LatestTrade | Subscribed | Refused | BadTrade | Leave
 """What a protocol reads out of one message."""
 
 
@@ -166,7 +198,7 @@ class Stalled:
     ticker: str
 
 
-SocketEvent = Trades | Messages | LatestTrade | Refused | BadTrade | Connected | Disconnected | Stalled
+SocketEvent = Trades | BookChange | Messages | LatestTrade | Refused | BadTrade | Connected | Disconnected | Stalled
 """Events for a ticker's feed."""
 
 

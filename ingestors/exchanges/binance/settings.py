@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import ClassVar, Literal
+from typing import Annotated, ClassVar, Literal
 
-from pydantic import SecretStr
+from pydantic import BeforeValidator, SecretStr
 
 from ingestors.exchanges.settings import ExchangeSettings
 
@@ -40,6 +40,8 @@ class BinanceSettings(ExchangeSettings):
 
     All ingestors of the exchange need the same, also later ones: a ticker's log continues by the ids that it has.
     """
+    book_depth: Annotated[Literal[100, 500, 1_000, 5_000], BeforeValidator(int)] = 1_000
+    """Levels of a book's snapshot on each side. A deeper one weighs more, and is fetched again less often."""
     transport: Literal["json", "sbe"] = "json"
     """How live trades come: JSON, or Simple Binary Encoding, which needs a key and the accelerator.
 

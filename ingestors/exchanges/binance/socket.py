@@ -77,10 +77,10 @@ class BinanceProtocol:
     """Implements :class:`~ingestors.engine.connections.commands.LiveProtocol`.
 
     Args:
-        stream: ``trade``, or ``aggTrade`` where single trades are unavailable.
+        stream: ``trade``, or ``aggTrade`` where single trades are unavailable. Subclasses read other streams.
     """
 
-    def __init__(self, *, stream: BinanceStream = "trade") -> None:
+    def __init__(self, *, stream: str = "trade") -> None:
         self._stream = stream
         self._is_single = stream == "trade"
         self._scales: dict[str, Scale] = {}

@@ -3,15 +3,24 @@
 from __future__ import annotations
 
 from ingestors.exchanges.coinbase.advanced import errors as advanced_errors
+from ingestors.exchanges.coinbase.advanced.books import CoinbaseAdvancedBookProtocol
 from ingestors.exchanges.coinbase.advanced.fills import CoinbaseAdvancedFiller
 from ingestors.exchanges.coinbase.advanced.rest import CoinbaseAdvancedAdapter
 from ingestors.exchanges.coinbase.advanced.socket import CoinbaseAdvancedProtocol
+from ingestors.exchanges.coinbase.books import CoinbaseBookProtocol
 from ingestors.exchanges.coinbase.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.coinbase.fills import CoinbaseFiller
 from ingestors.exchanges.coinbase.rest import CoinbaseAdapter
 from ingestors.exchanges.coinbase.settings import CoinbaseSettings
 from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
-from ingestors.exchanges.definition import AdapterContext, ConsecutiveIds, ExchangeDefinition, LiveSide, RestSide
+from ingestors.exchanges.definition import (
+    AdapterContext,
+    BookSync,
+    ConsecutiveIds,
+    ExchangeDefinition,
+    LiveSide,
+    RestSide,
+)
 from ingestors.exchanges.http import HostClient
 from relay.protocol.settling import SettlingTimes
 
@@ -35,10 +44,17 @@ def _open_ticks(context: AdapterContext[CoinbaseSettings], host: HostClient) -> 
     return LiveSide("socket_url", CoinbaseProtocol, ConsecutiveIds(CoinbaseFiller(host, clock=clock), "coinbase"))
 
 
+def _open_books(context: AdapterContext[CoinbaseSettings], _host: HostClient) -> LiveSide:
+    """Also for quotes: Coinbase's ticker comes only with trades."""
+    if context.config.own.api == "advanced":
+        return LiveSide("advanced_socket_url", CoinbaseAdvancedBookProtocol, BookSync(), "json level2")
+    return LiveSide("socket_url", CoinbaseBookProtocol, BookSync(), "json level2_batch")
+
+
 DEFINITION = ExchangeDefinition(
     CoinbaseSettings,
     _open_rest,
-    live={"tick": _open_ticks},
+    live={"tick": _open_ticks, "book": _open_books, "quote": _open_books},
     settling=SettlingTimes(600, 60),
     historical_slots=2,
     busy_symbol="BTC/USD",

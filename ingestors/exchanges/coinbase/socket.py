@@ -36,7 +36,6 @@ LIMITS = LiveLimits(
     silence_ns=10 * NANOSECONDS,
     subscribe_within_ns=5 * NANOSECONDS,
 )
-_CHANNELS = ("matches", "heartbeat")
 _PRODUCT = re.compile(r"\w+-\w+")
 
 
@@ -72,6 +71,10 @@ _HEADS = msgspec.json.Decoder(_Head)
 class CoinbaseProtocol:
     """Implements :class:`~ingestors.engine.connections.commands.LiveProtocol`."""
 
+    _channel = "matches"
+    _confirming: tuple[str, ...] = ("matches",)
+    """The channel's names in the answer to a subscription."""
+
     def __init__(self) -> None:
         self._scales: dict[str, Scale] = {}
         self._pending: dict[str, Listing] = {}
@@ -90,14 +93,14 @@ class CoinbaseProtocol:
         for listing in listings:
             self._scales[listing.native_symbol] = Scale.of(listing)
             self._pending[listing.native_symbol] = listing
-        return [_request("subscribe", listings)]
+        return [self._request("subscribe", listings)]
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
             self._scales.pop(listing.native_symbol, None)
             self._pending.pop(listing.native_symbol, None)
         self._again = [one for one in self._again if one not in listings]
-        return [_request("unsubscribe", listings)]
+        return [self._request("unsubscribe", listings)]
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         try:
@@ -116,7 +119,13 @@ class CoinbaseProtocol:
     def on_timer(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - the port's signature
         """Ask again for the products of a request that was refused because of others in it."""
         again, self._again = self._again, []
-        return self.subscribe(again) if again else [_request("subscribe", [one]) for one in self._unnamed.take_due()]
+        return (
+            self.subscribe(again) if again else [self._request("subscribe", [one]) for one in self._unnamed.take_due()]
+        )
+
+    def _request(self, kind: str, listings: Sequence[Listing]) -> bytes:
+        products = [listing.native_symbol for listing in listings]
+        return msgspec.json.encode({"type": kind, "product_ids": products, "channels": (self._channel, "heartbeat")})
 
     def _trade(self, message: _Message, received_ns: int) -> Sequence[FeedEvent]:
         scale = self._scales.get(message.product_id)
@@ -149,7 +158,10 @@ class CoinbaseProtocol:
 
     def _subscribed(self, message: _Message) -> Sequence[FeedEvent]:
         names = [
-            name for channel in message.channels or () if channel.name == "matches" for name in channel.product_ids
+            name
+            for channel in message.channels or ()
+            if channel.name in self._confirming
+            for name in channel.product_ids
         ]
         confirmed = [listing for name in names if (listing := self._pending.pop(name, None)) is not None]
         refused = self._unnamed.on_confirmed() if confirmed else []
@@ -195,8 +207,3 @@ def is_bought(maker_side: str) -> bool:
 def named_products(text: str, pending: dict[str, Listing]) -> list[Listing]:
     """Take those of the pending products that a refusal names."""
     return [listing for name in _PRODUCT.findall(text) if (listing := pending.pop(name, None)) is not None]
-
-
-def _request(kind: str, listings: Sequence[Listing]) -> bytes:
-    products = [listing.native_symbol for listing in listings]
-    return msgspec.json.encode({"type": kind, "product_ids": products, "channels": _CHANNELS})

@@ -2,8 +2,19 @@
 
 from __future__ import annotations
 
-from ingestors.exchanges.definition import AdapterContext, ConsecutiveIds, ExchangeDefinition, LiveSide, RestSide
+from functools import partial
+
+from ingestors.engine.feeds.ordering import Latest
+from ingestors.exchanges.definition import (
+    AdapterContext,
+    BookSync,
+    ConsecutiveIds,
+    ExchangeDefinition,
+    LiveSide,
+    RestSide,
+)
 from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.kraken.books import KrakenBookProtocol, KrakenQuoteProtocol
 from ingestors.exchanges.kraken.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.kraken.fills import KrakenFiller
 from ingestors.exchanges.kraken.rest import KrakenAdapter
@@ -24,10 +35,18 @@ def _open_ticks(context: AdapterContext[KrakenSettings], host: HostClient) -> Li
     return LiveSide("socket_url", KrakenProtocol, ConsecutiveIds(filler, "kraken", socket_symbol))
 
 
+def _open_books(context: AdapterContext[KrakenSettings], _host: HostClient) -> LiveSide:
+    return LiveSide("socket_url", partial(KrakenBookProtocol, context.config.own.book_depth), BookSync(), "json book")
+
+
+def _open_quotes(_context: AdapterContext[KrakenSettings], _host: HostClient) -> LiveSide:
+    return LiveSide("socket_url", KrakenQuoteProtocol, Latest, "json ticker")
+
+
 DEFINITION = ExchangeDefinition(
     KrakenSettings,
     _open_rest,
-    live={"tick": _open_ticks},
+    live={"tick": _open_ticks, "book": _open_books, "quote": _open_quotes},
     settling=SettlingTimes(300, 60),
     historical_slots=2,
     busy_symbol="BTC/USD",

@@ -106,6 +106,7 @@ class KrakenProtocol:
     def __init__(self, *, maintenance_wait_ns: int = 30 * NANOSECONDS) -> None:
         self._maintenance_wait_ns = maintenance_wait_ns
         self._scales: dict[str, Scale] = {}
+        self._channel: dict[str, object] = {"channel": "trade"}
         self._times = IsoTimes()
         self._number = 0
         self._pinged_ns: int | None = None
@@ -157,7 +158,7 @@ class KrakenProtocol:
         for begin in range(0, len(listings), _SYMBOLS_PER_MESSAGE):
             symbols = [socket_symbol(listing) for listing in listings[begin : begin + _SYMBOLS_PER_MESSAGE]]
             self._number += 1
-            params = {"channel": "trade", "symbol": symbols, **more}
+            params = {**self._channel, "symbol": symbols, **more}
             texts.append(msgspec.json.encode({"method": method, "params": params, "req_id": self._number}))
         return texts
 

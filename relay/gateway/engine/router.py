@@ -25,8 +25,10 @@ from relay.protocol.topics import (
     HEARTBEAT,
     MANAGER_HEARTBEAT,
     NOTIFICATION_PREFIXES,
+    SNAPSHOT_MARK,
     TOPIC_BYTES_MAX,
     feed_name,
+    feed_type_id,
     heartbeat_topic,
     is_refused_subscription,
     probe_topic,
@@ -227,14 +229,15 @@ class GatewayEngine:
         reason = _published_fault(version, type_id, _FAST_PATH_IDS)
         if reason is None:
             ticker, bar, kind = topic.rpartition(b"|")
-            is_of_ticker = bar and b"." in ticker and _FAST_ID_OF.get(kind) == type_id
+            is_of_ticker = bar and b"." in ticker and (_FAST_ID_OF.get(kind) or feed_type_id(kind)) == type_id
             # What begins like a private topic would reach its subscribers, for a subscription is a prefix.
             if not is_of_ticker or topic.startswith(_NEVER_OF_INGESTORS) or len(topic) > TOPIC_BYTES_MAX:
                 reason = RejectReason.WRONG_TOPIC
         if reason is not None:
             self._count(f"rejected.{reason}")
             return False
-        _remember(self._fast_passed, topic, type_id)
+        if SNAPSHOT_MARK not in topic:
+            _remember(self._fast_passed, topic, type_id)
         return True
 
     def published_types(self, topic: bytes) -> bytes:

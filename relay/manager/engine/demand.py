@@ -12,7 +12,7 @@ from relay.protocol.topics import MarketTopic, parse_market_topic
 
 __all__ = ["DemandTracker", "PeriodGrace"]
 
-_WANTED_KINDS = frozenset({*KINDS, "ohlc"})
+_WANTED_KINDS = frozenset({*KINDS, "ohlc", "depth"})
 
 
 class DemandTracker:

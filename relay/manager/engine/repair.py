@@ -35,7 +35,7 @@ REPLAY_BYTES_MAX = 800_000
 """Of the records in one answer: a frame of the request path holds a megabyte."""
 _LIMIT_DEFAULT, _LIMIT_MAX = 1_000, 5_000
 _ID_OF = {
-    **{name: kind.type_id for name, kind in KINDS.items()},
+    **{name: kind.type_id for name, kind in KINDS.items() if kind.is_repaired},
     "ohlc": MessageType.OHLC,
     "trigger": MessageType.CEP_TRIGGER_EVENT,
 }
@@ -112,9 +112,9 @@ def _topic(text: str) -> MarketTopic | TriggerTopic:
         return TriggerTopic(trigger_id)
     topic = parse_market_topic(text)
     if topic.kind not in _ID_OF:
+        kinds = ", ".join(f"TICKER|{name}" for name in _ID_OF if name in KINDS)
         raise PeerError(
-            f"expected a topic {', '.join(f'TICKER|{name}' for name in KINDS)}, TICKER|ohlc:SECONDS or CEP:TRIGGER_ID "
-            f"to replay, got {text[:200]!r}",
+            f"expected a topic {kinds}, TICKER|ohlc:SECONDS or CEP:TRIGGER_ID to replay, got {text[:200]!r}",
             code=ErrorCode.INVALID_TOPIC,
         )
     return topic

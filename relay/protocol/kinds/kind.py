@@ -66,6 +66,7 @@ class Kind:
         package: the package's ``__name__``.
         published_by: only of gaps, which the feed of ticks publishes.
         is_repaired: whether a client that missed messages asks for them from the log, or only reports the loss.
+        has_state: whether a late joiner can ask for the current value, on ``TICKER|snapshot:name:UUID``.
         value: the class of what the SDK yields.
     """
 
@@ -76,6 +77,7 @@ class Kind:
     package: str
     published_by: str = ""
     is_repaired: bool = True
+    has_state: bool = False
     value: type[Record] = field(default=Record, repr=False)
 
     @property

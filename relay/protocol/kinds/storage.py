@@ -8,7 +8,7 @@ from typing import Any
 
 import pyarrow as pa
 
-__all__ = ["LOG_POSITION", "STORED_NUMBER", "STORED_TIME", "Storage", "required", "series"]
+__all__ = ["LOG_POSITION", "STORED_NUMBER", "STORED_TIME", "Storage", "required", "series", "stored_numbers"]
 
 STORED_NUMBER = pa.decimal128(38, 18)
 STORED_TIME = pa.timestamp("us", tz="UTC")
@@ -20,6 +20,21 @@ def required(name: str, kind: pa.DataType) -> pa.Field:
 
 
 LOG_POSITION = (required("log_partition", pa.int32()), required("log_offset", pa.int64()))
+
+
+def stored_numbers(units: Any, decimals: Any, is_null: Any) -> pa.Array:
+    """Return NumPy arrays of units and their decimals as a column of exact numbers.
+
+    Raises:
+        ValueError: there are more than 18 decimals.
+    """
+    import pyarrow.compute as pc
+
+    if len(units) and decimals.max() > STORED_NUMBER.scale:
+        raise ValueError(f"expected at most {STORED_NUMBER.scale} decimals, got {decimals.max()}")
+    whole, factors = pa.array(units, pa.int64(), mask=is_null), pa.array(10 ** (STORED_NUMBER.scale - decimals))
+    product = pc.multiply(whole.cast(pa.decimal256(19, 0)), factors.cast(pa.decimal256(19, 0)))
+    return product.cast(pa.decimal128(38, 0)).view(STORED_NUMBER)
 
 
 def _by_columns(_: Any) -> Any:
@@ -36,6 +51,7 @@ class Storage:
             it, the table is small and rows are appended in log order.
         to_row: returns the kind's own columns of a message; raises ``ValueError`` for an invalid one.
         to_fields: returns the message's own fields of a row.
+        to_columns: does what ``to_row`` does for many messages at once, for a kind that has very many.
     """
 
     table: str
@@ -43,6 +59,7 @@ class Storage:
     number: str = ""
     to_row: Callable[[Any], dict[str, Any]] = _by_columns
     to_fields: Callable[[Mapping[str, Any]], dict[str, Any]] = _by_columns
+    to_columns: Callable[[Sequence[Any]], dict[str, Any]] | None = None
 
     @property
     def number_columns(self) -> pa.Schema:
@@ -53,6 +70,34 @@ class Storage:
         """Return a message as a row of :func:`series`, without its log position."""
         times = {"time": message.timestamp // 1000, "time_ns": message.timestamp, "received_ns": message.received_at}
         return {"ticker": message.ticker, "number": message.number, **times, **self.to_row(message)}
+
+    def series_table(self, messages: Sequence[Any], partitions: Sequence[int], offsets: Sequence[int]) -> pa.Table:
+        """Return messages and their log positions as rows of :func:`series`.
+
+        Raises:
+            ValueError: one of them is invalid, or fits no column.
+        """
+        if not messages:
+            return self.columns.empty_table()
+        times = [one.timestamp for one in messages]
+        columns = {
+            "ticker": [one.ticker for one in messages],
+            "number": [one.number for one in messages],
+            "time": [time_ns // 1000 for time_ns in times],
+            "time_ns": times,
+            "received_ns": [one.received_at for one in messages],
+            "log_partition": partitions,
+            "log_offset": offsets,
+        }
+        try:
+            if self.to_columns is not None:
+                columns |= self.to_columns(messages)
+            else:
+                rows = list(map(self.to_row, messages))
+                columns |= {name: [row.get(name) for row in rows] for name in self.columns.names if name not in columns}
+            return pa.Table.from_pydict(columns, self.columns)
+        except (pa.ArrowException, OverflowError) as error:
+            raise ValueError(f"expected values that fit the columns of market.{self.table}: {error}") from error
 
     def series_fields(self, row: Mapping[str, Any]) -> dict[str, Any]:
         """Return the fields of the message that a row of :func:`series` was made from."""
@@ -66,6 +111,7 @@ def series(
     *,
     to_row: Callable[[Any], dict[str, Any]],
     to_fields: Callable[[Mapping[str, Any]], dict[str, Any]],
+    to_columns: Callable[[Sequence[Any]], dict[str, Any]] | None = None,
 ) -> Storage:
     """Return the storage of a kind with the common fields: their columns come first, then its own."""
     common = [
@@ -75,4 +121,4 @@ def series(
         required("time_ns", pa.int64()),
         required("received_ns", pa.int64()),
     ]
-    return Storage(table, pa.schema([*common, *own, *LOG_POSITION]), "number", to_row, to_fields)
+    return Storage(table, pa.schema([*common, *own, *LOG_POSITION]), "number", to_row, to_fields, to_columns)

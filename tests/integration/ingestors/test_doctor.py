@@ -173,7 +173,12 @@ async def test_an_untrusted_certificate_fails_both_routes_and_leaves_the_rest_un
     monkeypatch.delenv("SSL_CERT_FILE")
     async with exchanges(pem) as url:
         found = not_ok(await examine(url, "KRAKEN"))
-    assert {name for (_, name), text in found.items() if "is not trusted" in text} == {"REST route", "tick route"}
+    assert {name for (_, name), text in found.items() if "is not trusted" in text} == {
+        "REST route",
+        "tick route",
+        "book route",
+        "quote route",
+    }
     assert found["KRAKEN", "markets"].startswith("unknown")
 
 

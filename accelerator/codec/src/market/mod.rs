@@ -29,7 +29,7 @@
 mod fault;
 mod forms;
 mod message;
-// For the crate `relay-accel-ticks`.
+// For the crates `relay-accel-ticks` and `relay-accel-books`.
 #[doc(hidden)]
 pub mod protobuf;
 mod record;

@@ -1,5 +1,6 @@
 """The SDK's subcommands of ``relay``."""
 
+from relay_client.cli.book import command as book
 from relay_client.cli.data import command as data
 from relay_client.cli.events import command as events
 from relay_client.cli.export import command as export
@@ -16,6 +17,7 @@ from relay_client.cli.triggers import command as triggers
 from relay_client.cli.watch import command as watch
 
 __all__ = [
+    "book",
     "data",
     "events",
     "export",

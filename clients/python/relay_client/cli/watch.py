@@ -22,6 +22,7 @@ from relay_client.cli.event_text import event_text
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
 from relay_client.cli.silence_text import SilenceNotice
 from relay_client.values.bar import Bar
+from relay_client.values.book import Book
 from relay_client.values.tick import Tick
 
 if TYPE_CHECKING:
@@ -175,11 +176,17 @@ def _as_json(item: Any) -> dict[str, object]:
         head = {"ticker": item.ticker, "period_seconds": item.period_seconds, "start": item.start.isoformat()}
         return {**head, **numbers, "trades": item.trades, "is_final": item.is_final, "revision": item.revision}
     if isinstance(item, Record):
-        values: dict[str, Any] = {
-            name: plain_text(v) if isinstance(v, Decimal) else v for name, v in item.as_dict().items()
-        }
+        values: dict[str, Any] = {name: _plain(v) for name, v in item.as_dict().items()}
         return {"kind": item.kind.name, "time": format_ns(values.pop("time_ns")), **values}
+    if isinstance(item, Book):
+        return {"kind": "depth", **item.as_dict()}
     return {name: str(getattr(item, name)) for name in item.__slots__}
+
+
+def _plain(value: object) -> object:
+    if isinstance(value, list | tuple):
+        return list(map(_plain, value))
+    return plain_text(value) if isinstance(value, Decimal) else value
 
 
 def _as_text(item: Any) -> str:

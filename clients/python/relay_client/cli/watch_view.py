@@ -19,6 +19,7 @@ from relay.protocol.kinds.kind import Record
 from relay_client.cli.event_text import event_text, is_before_all
 from relay_client.live.subscription import Subscription
 from relay_client.values.bar import Bar
+from relay_client.values.book import Book
 from relay_client.values.feed_events import Gap, Loss
 from relay_client.values.tick import Origin, Tick
 
@@ -77,7 +78,7 @@ class WatchView:
         self._subscription = subscription
         self._stats: dict[str, TickerStats] = {}
         self._bars: dict[tuple[str, int], Bar] = {}
-        self._records: dict[tuple[str, str], Record] = {}
+        self._records: dict[tuple[str, str], Record | Book] = {}
         self._events: deque[str] = deque(maxlen=_EVENTS_SHOWN)
         self._live = Live(get_renderable=self.render, refresh_per_second=4)
 
@@ -89,6 +90,8 @@ class WatchView:
             self._bars[item.ticker, item.period_seconds] = item
         elif isinstance(item, Record):
             self._records[item.ticker, item.kind.name] = item
+        elif isinstance(item, Book):
+            self._records[item.ticker, "depth"] = item
         for event in events:
             self._events.extend(filter(None, [event_text(event)]))
             if isinstance(event, Gap):
@@ -111,7 +114,9 @@ class WatchView:
         for ticker in sorted(states):
             table.add_row(ticker, *self._of(ticker).row(now_ns), states[ticker])
         bars = [Text(f"{bar.ticker} {bar.period_seconds} s: {bar.close} ({bar.start})") for bar in self._bars.values()]
-        return Group(table, *bars, *(Text(repr(record)) for record in self._records.values()), *map(Text, self._events))
+        return Group(
+            table, *bars, *(Text(repr(record)[:400]) for record in self._records.values()), *map(Text, self._events)
+        )
 
     def __enter__(self) -> WatchView:
         self._live.start()

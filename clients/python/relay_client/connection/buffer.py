@@ -11,9 +11,11 @@ from typing import Any
 
 from relay.errors import RelayError, RetryableError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.book.value import BookUpdate
 from relay.protocol.kinds.kind import Record
 from relay_client.values.bar import Bar
-from relay_client.values.feed_events import CallbackFailed, Overrun
+from relay_client.values.book import Book
+from relay_client.values.feed_events import BookUnavailable, CallbackFailed, Overrun
 from relay_client.values.tick import Tick, TickRun
 
 __all__ = ["BufferPolicy", "ItemBuffer"]
@@ -39,13 +41,13 @@ class ItemBuffer:
     Args:
         items_max: bound.
         policy: what happens beyond it.
-        is_conflating: keep only the newest tick or bar of each topic.
+        is_conflating: keep only the newest tick, bar, quote or book of each topic.
     """
 
     def __init__(self, items_max: int, policy: BufferPolicy, *, is_conflating: bool = False) -> None:
         self._items_max, self._policy, self._is_conflating = items_max, policy, is_conflating
         self._items: deque[Any] = deque()
-        self._newest: dict[object, Any] = {}
+        self._newest: dict[tuple[object, ...], Any] = {}
         self._dropped = self._size = 0
         self._wanted = 1
         self._error: RelayError | None = None
@@ -65,14 +67,14 @@ class ItemBuffer:
         """Whether it is closed and empty."""
         return self._is_closed and not self._items and not self._newest
 
-    def push(self, items: Sequence[Any]) -> None:
-        """Append items; never waits for a reader."""
+    def push(self, items: Sequence[Any]) -> bool:
+        """Append items; never waits for a reader. Return whether updates of books were dropped."""
         with self._changed:
             if self._is_closed:
-                return
+                return False
             if self._direct is not None:
                 self._direct(_expanded(items))
-                return
+                return False
             if self._is_conflating:
                 self._conflate(_expanded(items))
                 self._size = len(self._items)
@@ -80,9 +82,9 @@ class ItemBuffer:
                 self._items.extend(items)
                 self._size += sum(map(_size, items))
             over = self._size - self._items_max
-            if over > 0:
-                self._drop(over)
+            has_dropped_updates = over > 0 and self._drop(over)
             self._emit()
+            return has_dropped_updates
 
     def take(
         self, *, timeout_s: float | None = None, items_max: int = _CHUNK, keeps_runs: bool = False, items_min: int = 1
@@ -181,7 +183,7 @@ class ItemBuffer:
         count, self._dropped = self._dropped, 0
         return Overrun(count)
 
-    def _drop(self, count: int) -> None:
+    def _drop(self, count: int) -> bool:
         if self._policy is BufferPolicy.RAISE:
             self._is_closed = True
             self._error = RetryableError(
@@ -189,13 +191,26 @@ class ItemBuffer:
                 "read faster, raise buffer_max, or choose another policy",
                 code=ErrorCode.OVERLOADED,
             )
-        self._pop(count, is_newest=self._policy is not BufferPolicy.DROP_OLDEST)
+        dropped = self._pop(count, is_newest=self._policy is not BufferPolicy.DROP_OLDEST)
+        has_updates = any(type(item) is BookUpdate for item in dropped)
+        if has_updates and self._policy is BufferPolicy.DROP_OLDEST:
+            # The later ones would be applied to a book that has missed something.
+            kept = [item for item in self._items if type(item) is not BookUpdate]
+            count, self._size = count + len(self._items) - len(kept), self._size - len(self._items) + len(kept)
+            self._items = deque(kept)
         self._dropped += count
         self.dropped_total += count
+        return has_updates
 
     def _conflate(self, items: Iterable[Any]) -> None:
         for item in items:
-            if isinstance(item, Tick):
+            if type(item) is Book:
+                self.conflated_total += (item.ticker, Book, item.depth) in self._newest
+                self._newest[item.ticker, Book, item.depth] = item
+            elif type(item) is BookUnavailable:
+                self._newest = {key: one for key, one in self._newest.items() if key[:2] != (item.ticker, Book)}
+                self._items.append(item)
+            elif isinstance(item, Tick):
                 key, time_ns = (item.ticker, 0), item.time_ns
                 known = self._newest.get(key)
                 self.conflated_total += known is not None

@@ -13,6 +13,7 @@ from relay.protocol.topics import MarketTopic, StatisticsTopic, TriggerTopic, is
 from relay_client.connection.lanes import open_lanes
 from relay_client.connection.repair_requests import Ask, Feed, RepairRequests
 from relay_client.connection.topic_types import NONSENSE, PARSERS, type_of
+from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.rules import RepairQuestion
 
 if TYPE_CHECKING:
@@ -79,9 +80,14 @@ class LiveFeed:
 
     def flush(self) -> None:
         """Hand over what has come."""
-        if self.group.out:
-            self.buffer.push(self.group.out)
-            self.group.out.clear()
+        group = self.group
+        if type(group) is FeedGroup:
+            group.deliver_books()
+        if group.out:
+            has_dropped_updates = self.buffer.push(group.out)
+            group.out.clear()
+            if has_dropped_updates and type(group) is FeedGroup:
+                group.on_overrun()
 
     def end(self, error: RelayError | None) -> None:
         """The client has ended, well or with an error."""
@@ -255,6 +261,17 @@ class LiveFeeds:
         self._pause_ns = max(_TICK_NS, _TICK_SHARE * (time.monotonic_ns() - now_ns))
         idle_ns = 0 if any(feed.group.is_busy for feed in self._feeds) else _IDLE_TICK_NS
         self._tick_due_ns = now_ns + max(self._pause_ns, idle_ns) if self._feeds else _NEVER_NS
+
+    def join_requests(self, now_ns: int) -> tuple[list[bytes], list[bytes]]:
+        """Return the snapshot topics that the client must subscribe now, and those that it needs no more."""
+        begun: list[bytes] = []
+        ended: list[bytes] = []
+        for feed in self._feeds if now_ns >= self._tick_due_ns else ():
+            if type(feed.group) is FeedGroup:
+                new, old = feed.group.join_requests(now_ns)
+                begun += [name for name in new if self._route(name, feed)]
+                ended += [name for name in old if self._unroute(name, feed)]
+        return begun, ended
 
     def _on_answered(self, now_ns: int) -> None:
         self._tick_due_ns = now_ns

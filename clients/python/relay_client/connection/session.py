@@ -273,7 +273,11 @@ class Session:
                     break
                 self._execute(self._engine.on_reply(frames, time.monotonic_ns()))
             self._execute(self._engine.on_timer(time.monotonic_ns()))
-            self._live.on_timer(time.monotonic_ns())
+            now_ns = time.monotonic_ns()
+            begun, ended = self._live.join_requests(now_ns)
+            self._live.on_timer(now_ns)
+            if begun or ended:
+                self._execute([*self._engine.release(ended), *(self._engine.hold(begun, now_ns) if begun else ())])
 
     def _receive_until(self, due_ns: int) -> None:
         """Serve market data alone, until something else needs the thread."""

@@ -9,6 +9,7 @@ from google.protobuf.message import DecodeError
 
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.registry import Channel, MessageType, channel_types
+from relay.protocol.topics import feed_type_id
 
 __all__ = ["NONSENSE", "PARSERS", "type_of"]
 
@@ -30,4 +31,5 @@ NONSENSE = (DecodeError, ValueError, ArithmeticError, LookupError)
 
 def type_of(topic: bytes) -> int:
     """Return the type id of a topic's messages."""
-    return _TYPE_OF[topic.rpartition(b"|")[2].partition(b":")[0]]
+    suffix = topic.rpartition(b"|")[2]
+    return feed_type_id(suffix) or _TYPE_OF[suffix.partition(b":")[0]]

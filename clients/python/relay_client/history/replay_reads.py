@@ -9,7 +9,7 @@ from functools import cached_property
 from itertools import takewhile
 from typing import Generic, TypeVar, get_args
 
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.registry import BOOK, TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.topics import MarketTopic, split_feed
@@ -17,6 +17,7 @@ from relay_client.common.arguments import check_choice, checked_kind, flag
 from relay_client.common.flow import Flow
 from relay_client.common.times import TimeLike, parse_range
 from relay_client.connection.context import ClientContext
+from relay_client.history.book_flows import UpdatePages
 from relay_client.history.flows import history_query, known_history
 from relay_client.history.past_trades import fetch_trades
 from relay_client.history.record_pages import RecordPages
@@ -90,7 +91,9 @@ class ReplayReads:
             for one in tickers if self._fetch and kind is TICK else ():
                 yield from fetch_trades(context, one, self._span, timeout_s=timeout_s)
             reports = yield from read_reports(context, kind, tickers, self._span, timeout_s=timeout_s)
-            self._opened[name] = RecordPages(context, (yield from context.located(timeout_s=timeout_s)), kind), reports
+            reply = yield from context.located(timeout_s=timeout_s)
+            pages = UpdatePages(context, reply) if kind is BOOK else RecordPages(context, reply, kind)
+            self._opened[name] = pages, reports
         pages, reports = self._opened[name]
         yield from check_reported(context, reports[ticker], timeout_s=timeout_s)
         decimals = None

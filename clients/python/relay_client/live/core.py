@@ -20,6 +20,7 @@ from relay_client.live.options import LiveTopic, Plan, TopicsLike, topics_of
 from relay_client.live.whole_bars import WholeBars
 from relay_client.market_flows import warn_unknown
 from relay_client.values.bar import Bar
+from relay_client.values.book import Book
 from relay_client.values.feed_events import FeedEvent, FeedState, Gap, StateChanged
 from relay_client.values.statistics import ExchangeStatistics
 from relay_client.values.symbols import Symbol
@@ -31,10 +32,10 @@ if TYPE_CHECKING:
 
 __all__ = ["FeedItem", "SubscriptionCore"]
 
-FeedItem = Tick | Bar | Record | Gap | Symbol | ExchangeStatistics
+FeedItem = Tick | Bar | Book | Record | Gap | Symbol | ExchangeStatistics
 """Data of a subscription: what its topics carry. A :class:`Gap` is data on a topic ``|gap`` and an event elsewhere."""
 
-_DATA = (Tick, TickRun, Bar, Record, Symbol, ExchangeStatistics)
+_DATA = (Tick, TickRun, Bar, Book, Record, Symbol, ExchangeStatistics)
 
 
 class SubscriptionCore:
@@ -50,9 +51,14 @@ class SubscriptionCore:
         self._session, self.plan = session, plan
         self._topics = {str(topic): topic for topic in plan.topics}
         self.buffer = ItemBuffer(plan.buffer_max, plan.policy, is_conflating=plan.is_conflating)
+<<<<<<< HEAD
         self._group = FeedGroup(plan.rules, is_scaled=plan.is_scaled, is_strict=plan.is_strict)
         self._bars = WholeBars(context, self.buffer, items_max=plan.buffer_max) if context else None
         self._feed = LiveFeed(self._group, self._bars or self.buffer)
+=======
+        self._group = FeedGroup(plan.rules, is_scaled=plan.is_scaled, is_strict=plan.is_strict, shape=plan.shape)
+        self._feed = LiveFeed(self._group, self.buffer)
+>>>>>>> e8736a2 (Add order books and quotes, live and stored)
         self.event_queue = EventQueue()
         self._is_open = False
         self.unknown: dict[str, PeerError] = {}
@@ -96,7 +102,9 @@ class SubscriptionCore:
 
     def remove(self, topics: TopicsLike) -> None:
         """End topics."""
-        gone = [topic for topic in topics_of(topics) if self._topics.pop(str(topic), None) is not None]
+        gone = [
+            topic for topic in topics_of(topics, self.plan.bare_kind) if self._topics.pop(str(topic), None) is not None
+        ]
         self._session.unfollow(self._feed, gone)
         for topic in _of_bars(gone) if self._bars else ():
             self._bars.remove(topic)  # type: ignore[union-attr]
@@ -107,7 +115,7 @@ class SubscriptionCore:
         Raises:
             SettingsError: names the topic.
         """
-        running = [str(topic) for topic in topics_of(topics) if str(topic) in self._topics]
+        running = [str(topic) for topic in topics_of(topics, self.plan.bare_kind) if str(topic) in self._topics]
         if start is not None and running:
             raise SettingsError(
                 f"expected start with a topic that has not begun, got {running[0]}, which is live already; "

@@ -6,7 +6,7 @@ import logging
 from collections import deque
 from contextlib import suppress
 
-from relay_client.values.feed_events import FeedEvent, Gap, Loss, Overrun, Skipped
+from relay_client.values.feed_events import BookUnavailable, FeedEvent, Gap, Loss, Overrun, Skipped
 
 __all__ = ["EventQueue"]
 
@@ -40,6 +40,8 @@ class EventQueue:
 
 
 def _is_loss(event: FeedEvent) -> bool:
+    if isinstance(event, BookUnavailable):
+        return event.time_ns > 0
     if isinstance(event, Gap):
         # A gap without a start marks the beginning of a recording.
         return event.state == "UNFILLABLE" and bool(event.from_trade_id)

@@ -18,6 +18,7 @@ from relay_client.common.arguments import text as checked_text
 from relay_client.common.settings import ClientSettings
 from relay_client.common.times import TimeLike, parse_time_ns
 from relay_client.connection.buffer import BufferPolicy
+from relay_client.engine.feeds.book_feed import BookShape
 from relay_client.engine.feeds.rules import FeedRules
 
 __all__ = [
@@ -28,6 +29,7 @@ __all__ = [
     "Plan",
     "Policy",
     "TopicsLike",
+    "books_plan",
     "new_plan",
     "plan_of",
     "topics_of",
@@ -57,6 +59,7 @@ class Plan:
     policy: BufferPolicy
     is_conflating: bool
     rules: FeedRules
+<<<<<<< HEAD
     warmup: int = 0
 
     def first_bar_ns(self, period_seconds: int, now_ns: int) -> int | None:
@@ -64,6 +67,14 @@ class Plan:
         if not self.warmup:
             return self.start_ns
         return max(TIME_NS_MIN, align_down_ns(now_ns, period_seconds) - self.warmup * period_seconds * NANOSECONDS)
+=======
+    shape: BookShape | None = None
+
+    @property
+    def bare_kind(self) -> str:
+        """What a ticker without a kind stands for."""
+        return "tick" if self.shape is None else "book"
+>>>>>>> e8736a2 (Add order books and quotes, live and stored)
 
     @property
     def tickers(self) -> list[str]:
@@ -121,14 +132,44 @@ def new_plan(
     return plan_of(topics, start=start, like=plan, warmup=warmup)
 
 
+<<<<<<< HEAD
 def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan, warmup: int | None = None) -> Plan:
+=======
+def books_plan(tickers: TopicsLike, *, depth: int, conflate: bool, settings: ClientSettings) -> Plan:
+    """Return the checked call of ``books``."""
+    plan = new_plan(
+        tickers,
+        start=None,
+        order="arrival",
+        numbers="decimal",
+        buffer_max=BUFFER_MAX,
+        policy="drop_oldest",
+        conflate=False,
+        repair=False,
+        settings=settings,
+    )
+    shape = BookShape(depth, flag("conflate", conflate))
+    return plan_of(tickers, start=None, like=replace(plan, is_conflating=conflate, shape=shape))
+
+
+def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan) -> Plan:
+>>>>>>> e8736a2 (Add order books and quotes, live and stored)
     """Return a plan of other topics and another start.
 
     Raises:
         SettingsError: a topic cannot be subscribed, or not from ``start``.
     """
+<<<<<<< HEAD
     parsed = topics_of(topics)
     like = replace(like, warmup=0 if warmup is None else _checked_warmup(warmup, parsed, start, like))
+=======
+    parsed = topics_of(topics, like.bare_kind)
+    if like.is_conflating and like.shape is None and any(topic.kind == "book" for topic in parsed):
+        raise SettingsError(
+            "expected conflate without TICKER|book, whose updates are all needed; client.books() gives the newest book",
+            code=ErrorCode.INVALID_TOPIC,
+        )
+>>>>>>> e8736a2 (Add order books and quotes, live and stored)
     if start is None:
         return replace(like, topics=parsed, start_ns=None)
     start_ns = parse_time_ns(start, what="start")
@@ -150,6 +191,7 @@ def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan, warmup: i
     return replace(like, topics=parsed, start_ns=start_ns)
 
 
+<<<<<<< HEAD
 def _checked_warmup(warmup: int, topics: tuple[LiveTopic, ...], start: TimeLike | None, like: Plan) -> int:
     if start is not None or like.is_conflating:
         raise SettingsError("expected warmup without start and conflate; leave one out", code=ErrorCode.INVALID_RANGE)
@@ -160,6 +202,9 @@ def _checked_warmup(warmup: int, topics: tuple[LiveTopic, ...], start: TimeLike 
 
 
 def topics_of(topics: TopicsLike) -> tuple[LiveTopic, ...]:
+=======
+def topics_of(topics: TopicsLike, bare_kind: str = "tick") -> tuple[LiveTopic, ...]:
+>>>>>>> e8736a2 (Add order books and quotes, live and stored)
     """Return topics, each once; a bare ticker means its ticks.
 
     Raises:
@@ -172,7 +217,7 @@ def topics_of(topics: TopicsLike) -> tuple[LiveTopic, ...]:
     parsed: dict[str, LiveTopic] = {}
     for text in texts:
         try:
-            topic = _parsed(text)
+            topic = _parsed(text, bare_kind)
         except PeerError as error:
             raise SettingsError(str(error), code=error.code) from error
         if topic.kind == "heartbeat":
@@ -184,10 +229,10 @@ def topics_of(topics: TopicsLike) -> tuple[LiveTopic, ...]:
     return tuple(parsed.values())
 
 
-def _parsed(text: str) -> LiveTopic:
+def _parsed(text: str, bare_kind: str) -> LiveTopic:
     name, bar, kind = text.partition("|")
     if kind == "ticker24h":
         return StatisticsTopic(check_exchange(upper_case(name)))
     if kind.startswith("ohlc:") and not kind[-1].isdigit():
         kind = f"ohlc:{parse_period(kind.removeprefix('ohlc:'))}"
-    return parse_market_topic(f"{upper_case(name)}|{kind if bar else 'tick'}")
+    return parse_market_topic(f"{upper_case(name)}|{kind if bar else bare_kind}")

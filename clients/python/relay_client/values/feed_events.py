@@ -8,6 +8,7 @@ from enum import StrEnum
 from relay.protocol.v1 import market_pb2
 
 __all__ = [
+    "BookUnavailable",
     "CallbackFailed",
     "CaughtUp",
     "FeedEvent",
@@ -120,6 +121,19 @@ class StateChanged:
 
 
 @dataclass(frozen=True, slots=True)
+class BookUnavailable:
+    """A ticker's book is not known to equal the exchange's, until its next ``Book`` or snapshot.
+
+    Attributes:
+        time_ns: exchange time of the last update that was; 0 if there has been none.
+    """
+
+    ticker: str
+    reason: str
+    time_ns: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class Lagging:
     """A ticker's data arrive ``age_ms`` late, above the ingestor's ``lagging_after_ms``. They are late, not lost.
 
@@ -179,6 +193,16 @@ class CallbackFailed:
 
 
 FeedEvent = (
-    Loss | Repaired | Gap | StateChanged | Skipped | Overrun | HistoryJoined | CallbackFailed | Lagging | CaughtUp
+    Loss
+    | Repaired
+    | Gap
+    | StateChanged
+    | Skipped
+    | Overrun
+    | HistoryJoined
+    | CallbackFailed
+    | Lagging
+    | CaughtUp
+    | BookUnavailable
 )
 """The events of a subscription."""

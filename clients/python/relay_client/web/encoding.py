@@ -20,6 +20,7 @@ from relay.protocol.kinds.kind import Record
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import format_ns
+from relay_client.values.book import Book
 from relay_client.values.tick import Tick
 
 __all__ = ["MEDIA_TYPES", "Format", "plain", "simulated_header", "table_response"]
@@ -50,7 +51,7 @@ def plain(value: Any) -> Any:
         value = {"start_ns": value.start_ns, "end_ns": value.end_ns}
     elif isinstance(value, Tick):
         value = {name: getattr(value, name) for name in _TICK_FIELDS}
-    elif isinstance(value, Record):
+    elif isinstance(value, Record | Book):
         value = value.as_dict()
     elif is_dataclass(value):
         value = {field.name: getattr(value, field.name) for field in fields(value)}

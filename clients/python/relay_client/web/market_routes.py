@@ -13,6 +13,7 @@ from relay.errors import RelayError
 from relay_client.async_client import AsyncClient
 from relay_client.history.outcome import Progress
 from relay_client.history.result import History
+from relay_client.web.book_routes import book_routes
 from relay_client.web.encoding import Format, plain, simulated_header, table_response
 from relay_client.web.problems import api_error, parameter
 from relay_client.web.queries import BarSpan, BarsQuery
@@ -49,6 +50,7 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
         return StreamingResponse(_fetch(client, query.bars(settings.rows_max)), media_type="application/x-ndjson")
 
     router.include_router(record_routes(client, rows_max))
+    router.include_router(book_routes(client, rows_max))
 
     @router.get("/symbols", responses=SYMBOLS)
     async def symbols(

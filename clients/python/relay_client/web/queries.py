@@ -14,10 +14,11 @@ from relay_client.common.times import parse_range, parse_time_ns
 from relay_client.web.encoding import Format
 from relay_client.web.problems import ApiError, parameter
 
-__all__ = ["BarSpan", "BarsQuery", "RecordsQuery", "SpanQuery", "TicksQuery"]
+__all__ = ["BarSpan", "BarsQuery", "RecordsQuery", "SpanQuery", "TicksQuery", "iso_text"]
 
 
-def _iso_text(field: str, text: str | None) -> str | None:
+def iso_text(field: str, text: str | None) -> str | None:
+    """Return a time parameter as the SDK takes it."""
     if text is None:
         return None
     # The SDK would ask for a unit, which the API does not take.
@@ -41,7 +42,7 @@ class SpanQuery(BaseModel):
         """Return the checked ticker and range as arguments for the SDK."""
         with parameter("ticker"):
             ticker = checked_ticker(self.ticker)
-        start_text, end_text = _iso_text("start", self.start), _iso_text("end", self.end)
+        start_text, end_text = iso_text("start", self.start), iso_text("end", self.end)
         if end_text is not None:
             with parameter("end"):
                 parse_time_ns(end_text, what="end")

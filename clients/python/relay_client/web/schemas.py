@@ -16,7 +16,7 @@ from relay_client.values.statistics import ExchangeStatistics
 from relay_client.values.symbols import Symbol
 from relay_client.web.encoding import MEDIA_TYPES
 
-__all__ = ["BARS", "FIRINGS", "RANGES", "RECORDS", "STATISTICS", "SYMBOLS", "TICKS"]
+__all__ = ["BARS", "BOOK", "FIRINGS", "RANGES", "RECORDS", "STATISTICS", "SYMBOLS", "TICKS"]
 
 _SCALARS: dict[object, dict[str, str]] = {
     str: {"type": "string"},
@@ -76,6 +76,16 @@ TICKS = _responses(
 )
 RECORDS = _responses(
     {"status": str, "missing": [Range], "is_simulated": bool, "rows": [{"ticker": str, "time": str}]}, is_table=True
+)
+BOOK = _responses(
+    {
+        "ticker": str,
+        "time": datetime,
+        "sequence": int | None,
+        "is_complete": bool,
+        "bids": [[Decimal]],
+        "asks": [[Decimal]],
+    }
 )
 RANGES = _responses([Range])
 SYMBOLS = _responses({"rows": [Symbol], "notices": [str]})

@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Protocol
 
+from ingestors.exchanges.binance.stand_in.books import depth_answer
 from ingestors.exchanges.binance.stand_in.parameters import (
     bounds_of,
     check_known,
@@ -66,6 +67,7 @@ class BinanceRest:
             "/api/v3/ping": lambda _: json_answer({}),
             "/api/v3/time": self._time,
             "/api/v3/exchangeInfo": self._exchange_info,
+            "/api/v3/depth": self._depth,
             "/api/v3/klines": self._klines,
             "/api/v3/aggTrades": self._agg_trades,
             "/api/v3/trades": self._trades,
@@ -76,7 +78,7 @@ class BinanceRest:
     def admit(self, call: RestRequest) -> RestResponse | None:
         """Count the path's weight: 429 above the limit, and 418 if requests continue."""
         if self._window.banned_seconds(wall_ns=call.wall_ns) == 0:
-            self._window.spend(_WEIGHTS.get(call.path, 1), wall_ns=call.wall_ns)
+            self._window.spend(_weight(call), wall_ns=call.wall_ns)
         banned = self._window.banned_seconds(wall_ns=call.wall_ns)
         if banned:
             until_ms = call.wall_ns // _MILLISECOND_NS + banned * 1_000
@@ -101,6 +103,11 @@ class BinanceRest:
     def _time(self, call: RestRequest) -> RestResponse:
         check_known(call)
         return json_answer({"serverTime": call.now_ns // unit_ns_of(call)})
+
+    def _depth(self, call: RestRequest) -> RestResponse:
+        check_known(call, "symbol", "limit")
+        book, limit = self._market(symbol_of(call), call).book, min(integer_of(call, "limit") or 100, 5_000)
+        return RestResponse(200, depth_answer(book.fetched(call.visible.until_ns - 1, limit)))
 
     def _exchange_info(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "symbols", "permissions", "symbolStatus", "showPermissionSets")
@@ -172,6 +179,14 @@ class BinanceRest:
         if source is None or source.listing.listed_ns > call.now_ns:
             raise refused(-1121, "Invalid symbol.")
         return source
+
+
+def _weight(call: RestRequest) -> int:
+    limit = call.parameters.get("limit", "")
+    if call.path != "/api/v3/depth":
+        return _WEIGHTS.get(call.path, 1)
+    levels = int(limit) if limit.isdecimal() and len(limit) < 9 else 100
+    return 5 if levels <= 100 else 25 if levels <= 500 else 50 if levels <= 1_000 else 250
 
 
 def _limited(status: int, seconds: int, message: str) -> RestResponse:

@@ -1,4 +1,4 @@
-"""Binance spot WebSocket streams: ``@trade`` and ``@aggTrade``, raw or wrapped, with their control messages."""
+"""Binance spot WebSocket streams: trades, books and quotes, raw or wrapped, with their control messages."""
 
 from __future__ import annotations
 
@@ -7,9 +7,11 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from ingestors.exchanges.binance.stand_in.books import BOOK_STREAMS, book_event
 from ingestors.exchanges.binance.stand_in.payloads import PLACES
+from ingestors.simulation.books.stream import BookStream
 from ingestors.simulation.market_feed import MarketFeed, SocketSession
-from ingestors.simulation.records import SimulatedTrade
+from ingestors.simulation.records import BookStep, SimulatedTrade
 from ingestors.simulation.socket_values import CloseSession, Moment, Ping, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import number_writer
 
@@ -107,6 +109,15 @@ class BinanceSession(SocketSession):
         """Return the trades again as events: there is no snapshot here."""
         return self.traded(feed, trades, moment)
 
+    def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
+        """Return an event for each subscribed stream."""
+        texts = []
+        for kind in BOOK_STREAMS:
+            name = f"{stream.name.lower()}@{kind}"
+            if name in self._streams and (event := book_event(kind, stream, step, unit_ns=self._unit_ns)):
+                texts.append((f'{{"stream":"{name}","data":{event}}}' if self._is_wrapped else event).encode())
+        return texts
+
     def notice(self, kind: str, moment: Moment) -> Sequence[bytes]:
         """Return ``serverShutdown``."""
         if kind != "shutdown":
@@ -122,6 +133,7 @@ class BinanceSession(SocketSession):
         """Leave every market."""
         for feed in self._feeds.values():
             feed.leave(self)
+            feed.book.leave(self)
 
     def _events(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], stream: str, moment: Moment) -> list[bytes]:
         listing, unit_ns = feed.source.listing, self._unit_ns
@@ -179,6 +191,8 @@ class BinanceSession(SocketSession):
             feed = self._feeds.get(name.partition("@")[0])
             if feed is not None and name.partition("@")[2] in _KINDS:
                 feed.join(self, now_ns=moment.now_ns)
+            elif feed is not None and name.partition("@")[2] in BOOK_STREAMS:
+                feed.book.join(self, now_ns=moment.now_ns)
 
     def _unsubscribe(self, streams: Sequence[str]) -> None:
         for name in streams:
@@ -187,6 +201,8 @@ class BinanceSession(SocketSession):
             feed = self._feeds.get(symbol)
             if feed is not None and not any(f"{symbol}@{kind}" in self._streams for kind in _KINDS):
                 feed.leave(self)
+            if feed is not None and not any(f"{symbol}@{kind}" in self._streams for kind in BOOK_STREAMS):
+                feed.book.leave(self)
 
 
 def _wrong_part(asked: object) -> tuple[int, str, int | None] | None:

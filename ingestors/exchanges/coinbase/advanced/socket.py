@@ -94,6 +94,8 @@ class CoinbaseAdvancedProtocol:
     Products that share one book (``BTC-USDC`` and ``BTC-USD``) may be answered under the other's name.
     """
 
+    _channel = _TRADES
+
     def __init__(self) -> None:
         self._scales: dict[str, dict[str, Scale]] = {}
         self._pending: dict[str, Listing] = {}
@@ -117,7 +119,7 @@ class CoinbaseAdvancedProtocol:
             self._pending[listing.native_symbol] = listing
             for name in _names(listing):
                 self._scales.setdefault(name, {})[listing.native_symbol] = Scale.of(listing)
-        return [_request("subscribe", _TRADES, listings), *self._heartbeats()]
+        return [_request("subscribe", self._channel, listings), *self._heartbeats()]
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
@@ -128,7 +130,7 @@ class CoinbaseAdvancedProtocol:
         unused = [one for one in self._leaving.values() if not any(self._scales.get(name) for name in _names(one))]
         for listing in unused:
             del self._leaving[listing.native_symbol]
-        return [_request("unsubscribe", _TRADES, unused)] if unused else []
+        return [_request("unsubscribe", self._channel, unused)] if unused else []
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         """What comes out of turn backwards is ignored, a jump forwards ends the connection."""
@@ -149,7 +151,7 @@ class CoinbaseAdvancedProtocol:
                 return ()
             lost, self._sequence = message.sequence_num - expected, message.sequence_num
         events: list[FeedEvent] = []
-        if message.channel == _TRADES:
+        if message.channel == _TRADES == self._channel:
             for event in message.events:
                 self._trades(event, received_ns, events)
         elif message.channel == "subscriptions":
@@ -165,7 +167,7 @@ class CoinbaseAdvancedProtocol:
         again, self._again = self._again, []
         if again:
             return self.subscribe(again)
-        alone = [_request("subscribe", _TRADES, [listing]) for listing in self._unnamed.take_due()]
+        alone = [_request("subscribe", self._channel, [listing]) for listing in self._unnamed.take_due()]
         return alone + self._heartbeats() if self._scales else []
 
     def _heartbeats(self) -> list[bytes]:
@@ -204,7 +206,7 @@ class CoinbaseAdvancedProtocol:
         )
 
     def _subscribed(self, message: _Message) -> Sequence[FeedEvent]:
-        named = {name for event in message.events for name in (event.subscriptions or {}).get(_TRADES, ())}
+        named = {name for event in message.events for name in (event.subscriptions or {}).get(self._channel, ())}
         confirmed = [listing for listing in self._pending.values() if named.intersection(_names(listing))]
         for listing in confirmed:
             del self._pending[listing.native_symbol]

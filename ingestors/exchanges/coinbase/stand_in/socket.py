@@ -1,4 +1,4 @@
-"""Coinbase Exchange WebSocket feed: channels ``matches`` and ``heartbeat``; the side is the maker's."""
+"""Coinbase Exchange WebSocket feed: ``matches``, ``level2_batch`` and ``heartbeat``; the side is the maker's."""
 
 from __future__ import annotations
 
@@ -6,15 +6,16 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from ingestors.simulation.books.stream import BookStream, level_texts
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.plain_session import PlainSession
-from ingestors.simulation.records import SimulatedTrade
+from ingestors.simulation.records import BookStep, SimulatedTrade
 from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import iso_microseconds, iso_texts, number_writer, order_id, sequence_of
 
 __all__ = ["CoinbaseSession"]
 
-_CHANNELS = ("matches", "heartbeat")
+_CHANNELS = ("matches", "level2_batch", "heartbeat")
 _MILLISECOND_NS = 10**6
 _PRICE_PLACES, _SIZE_PLACES = 2, 8
 
@@ -80,6 +81,15 @@ class CoinbaseSession(PlainSession):
         """Return the newest trade as ``last_match``."""
         return _match_messages(feed, trades[-1:], "last_match")
 
+    def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
+        """Return a ``snapshot`` or an ``l2update``."""
+        head, tail = f'"product_id":"{stream.name}"', f'"time":"{iso_microseconds(step.time_ns)}"'
+        if step.is_snapshot:
+            bids, asks = level_texts(step.best(), '%s["%s","%s"]')
+            return [f'{{"type":"snapshot",{head},"asks":[{asks}],"bids":[{bids}],{tail}}}'.encode()]
+        changes = ",".join(filter(None, level_texts(step, '["%s","%s","%s"]', sides=("buy", "sell"))))
+        return [f'{{"type":"l2update",{head},"changes":[{changes}],{tail}}}'.encode()]
+
     def _subscribe(self, wanted: Mapping[str, Sequence[str]], moment: Moment) -> Sequence[ToSend]:
         self._has_subscribed = True
         repeats: list[ToSend] = []
@@ -87,6 +97,10 @@ class CoinbaseSession(PlainSession):
             feed = self._feeds[product]
             feed.join(self, now_ns=moment.now_ns)
             repeats += self.snapshot(feed, feed.newest(1), moment)
+        for product in wanted.get("level2_batch", ()):
+            stream = self._feeds[product].book
+            stream.join(self, now_ns=moment.now_ns)
+            repeats += self.booked(stream, stream.state, moment)
         for channel, products in wanted.items():
             self._products[channel].update(dict.fromkeys(products))
         return [self._subscriptions(), *repeats]
@@ -97,6 +111,8 @@ class CoinbaseSession(PlainSession):
                 self._products[channel].pop(product, None)
                 if channel == "matches":
                     self._feeds[product].leave(self)
+                elif channel == "level2_batch":
+                    self._feeds[product].book.leave(self)
 
     def _subscriptions(self) -> bytes:
         channels = [

@@ -1,4 +1,4 @@
-"""Kraken WebSocket v2: channel ``trade`` with snapshots, acknowledgements, heartbeats and the system's status.
+"""Kraken WebSocket v2: trades, books and tickers with snapshots, acknowledgements, heartbeats and the system's status.
 
 Prices and sizes are bare JSON numbers with all their digits.
 """
@@ -7,12 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from itertools import count
+from typing import Any
 
 import msgspec
 
+from ingestors.exchanges.kraken.books import DEPTHS
+from ingestors.exchanges.kraken.stand_in.books import BookView, ticker_message
+from ingestors.simulation.books.stream import BookStream
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.plain_session import PlainSession
-from ingestors.simulation.records import SimulatedTrade
+from ingestors.simulation.records import BookStep, SimulatedTrade
 from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import iso_microseconds, iso_texts, number_writer
 
@@ -38,6 +42,8 @@ class KrakenSession(PlainSession):
         self._sent_ns = 0
         self._has_subscribed = False
         self._system = "online"
+        self._books: dict[str, BookView] = {}
+        self._tickers: set[str] = set()
 
     def opened(self, moment: Moment) -> Sequence[ToSend]:
         """Return the status message."""
@@ -55,17 +61,18 @@ class KrakenSession(PlainSession):
         error = None
         if method not in ("subscribe", "unsubscribe"):
             error = "Unsupported method" if asked else "Malformed request"
-        elif not isinstance(parameters, dict) or parameters.get("channel") != "trade":
+        elif not isinstance(parameters, dict) or parameters.get("channel") not in ("trade", "book", "ticker"):
             error = "Unsupported channel"
+        elif parameters.get("depth", 10) not in DEPTHS:
+            error = "Subscription depth not supported"
         elif not isinstance(symbols, list) or not symbols or not all(isinstance(name, str) for name in symbols):
             error = "Symbol(s) not found"
         if error is not None or not isinstance(parameters, dict) or not isinstance(symbols, list):
             return [_refusal(moment, error=error or "Malformed request", method=method, number=number)]
         self._sent_ns = moment.wall_ns
-        wants_snapshot = parameters.get("snapshot", False) is True
         answers: list[ToSend] = []
         for name in symbols:
-            answers += self._one(str(method), name, number, wants_snapshot, moment)
+            answers += self._one(str(method), name, number, parameters, moment)
         return answers
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
@@ -87,6 +94,13 @@ class KrakenSession(PlainSession):
         self._sent_ns = moment.wall_ns
         return [_trade_message(feed, trades, "snapshot")]
 
+    def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:
+        """Return the book's update and the ticker, as far as they are subscribed."""
+        texts = self._books[stream.name].messages(stream, step) if stream.name in self._books else []
+        texts += [ticker_message(stream, "update")] if stream.name in self._tickers else []
+        self._sent_ns = moment.wall_ns if texts else self._sent_ns
+        return texts
+
     def notice(self, kind: str, moment: Moment) -> Sequence[bytes]:
         """Return a status message for ``maintenance`` and ``online``."""
         self._sent_ns = moment.wall_ns
@@ -95,16 +109,37 @@ class KrakenSession(PlainSession):
         self._system = kind
         return [self._status()]
 
+    def _of_book(self, stream: BookStream, method: str, parameters: Mapping[str, Any], moment: Moment) -> list[bytes]:
+        name, is_book = stream.name, parameters["channel"] == "book"
+        if method == "unsubscribe":
+            self._books.pop(name, None) if is_book else self._tickers.discard(name)
+            if name not in self._books and name not in self._tickers:
+                stream.leave(self)
+            return []
+        self._has_subscribed = True
+        stream.join(self, now_ns=moment.now_ns)
+        if is_book:
+            self._books[name] = BookView(parameters.get("depth", 10))
+            return self._books[name].messages(stream)
+        self._tickers.add(name)
+        return [ticker_message(stream, "snapshot")]
+
     def _status(self) -> bytes:
         data = {"version": "2.0.10", "system": self._system, "api_version": "v2", "connection_id": self._number}
         return msgspec.json.encode({"channel": "status", "type": "update", "data": [data]})
 
-    def _one(self, method: str, name: str, number: object, wants_snapshot: bool, moment: Moment) -> list[ToSend]:
+    def _one(
+        self, method: str, name: str, number: object, parameters: Mapping[str, Any], moment: Moment
+    ) -> list[ToSend]:
         feed = self._feeds.get(name)
         if feed is None or not feed.is_listed(moment.now_ns):
             text = f"Currency pair not supported {name}"
             return [_refusal(moment, error=text, method=method, number=number, symbol=name)]
-        result: dict[str, object] = {"channel": "trade", "symbol": name}
+        result: dict[str, object] = {"channel": parameters["channel"], "symbol": name}
+        if parameters["channel"] != "trade":
+            answer = _acknowledged({"method": method, "result": result, "success": True}, moment, number)
+            return [answer, *self._of_book(feed.book, method, parameters, moment)]
+        wants_snapshot = parameters.get("snapshot", False) is True
         if method == "unsubscribe":
             feed.leave(self)
             return [_acknowledged({"method": method, "result": result, "success": True}, moment, number)]

@@ -7,16 +7,18 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from relay.protocol.kinds.registry import GAP, KINDS
+from relay.protocol.kinds.registry import BOOK, GAP, KINDS
 from relay.protocol.topics import MarketTopic, StatisticsTopic, heartbeat_topic, market_topic, split_feed
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.feeds.bar_feed import BarFeed
+from relay_client.engine.feeds.book_feed import BookFeed, BookShape
+from relay_client.engine.feeds.joiner import Joiner
 from relay_client.engine.feeds.liveness import Liveness
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.engine.feeds.plain_feed import PlainFeed
 from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 from relay_client.engine.feeds.tick_feed import TickFeed, TopicLane
-from relay_client.values.feed_events import FeedEvent, Gap, StateChanged
+from relay_client.values.feed_events import FeedState, Gap, StateChanged
 from relay_client.values.statistics import ExchangeStatistics, statistics_of
 from relay_client.values.symbols import Symbol
 from relay_client.values.tick import TickRun, bar_of
@@ -28,6 +30,7 @@ __all__ = ["Feed", "FeedGroup"]
 
 Feed = TickFeed | BarFeed | PlainFeed
 Handler = Callable[[Any, int], None]
+_WITHOUT_BOOK = (FeedState.DOWN, FeedState.NO_BEATS, FeedState.RELAY_AWAY)
 
 
 @dataclass(slots=True)
@@ -39,6 +42,7 @@ class _Line:
     feeds: dict[str, Feed] = field(default_factory=dict)
     received: int = 0
     ticks: TickFeed | None = None
+    books: dict[str, BookFeed] = field(default_factory=dict)
 
     def all_feeds(self) -> list[Feed]:
         return [*([self.gaps] if self.gaps else []), *self.feeds.values()]
@@ -51,6 +55,7 @@ class FeedGroup:
         rules: bounds.
         is_scaled: numbers of ticks.
         is_strict: ticks in the order of their ids.
+        shape: of books, if they are delivered instead of their updates.
 
     Attributes:
         out: data and events, in order; the caller clears the list.
@@ -59,7 +64,12 @@ class FeedGroup:
         is_busy: whether a feed waited for something at the last :meth:`on_timer`.
     """
 
-    def __init__(self, rules: FeedRules, *, is_scaled: bool = False, is_strict: bool = False) -> None:
+    def __init__(
+        self, rules: FeedRules, *, is_scaled: bool = False, is_strict: bool = False, shape: BookShape | None = None
+    ) -> None:
+        self._shape, self._is_in_force = shape, False
+        self._joiners: dict[str, Joiner] = {}
+        self._changed: dict[BookFeed, None] = {}
         self._rules, self._is_scaled, self._is_strict = rules, is_scaled, is_strict
         self._lines: dict[str, _Line] = {}
         self._counters: dict[str, FeedCounters] = {}
@@ -73,7 +83,7 @@ class FeedGroup:
     @property
     def topics(self) -> list[str]:
         """The topics that were asked for."""
-        of_lines = [topic for line in self._lines.values() for topic in line.feeds]
+        of_lines = [topic for line in self._lines.values() for topic in (*line.feeds, *line.books)]
         return [*of_lines, *sorted(self._gap_topics), *self._statistics]
 
     def counters(self) -> dict[str, FeedCounters]:
@@ -105,6 +115,10 @@ class FeedGroup:
             )
             line.feeds[text] = line.ticks = feed
             self.handlers[text.encode()] = feed.take
+        elif topic.kind == BOOK.name or topic.depth:
+            book = BookFeed(topic, self._shape, out=self.out, counters=counters, changed=self._changed)
+            line.books[text], self.handlers[text.encode()] = book, book.take
+            self._joiners |= {text: book.joiner} if book.joiner else {}
         elif topic.kind == "ohlc":
             line.feeds[text] = bars = BarFeed(
                 text,
@@ -124,6 +138,8 @@ class FeedGroup:
                 deliver=self._deliverer(counters, partial(kind.value, kind) if kind else Symbol.of),
             )
             self.handlers[text.encode()] = plain.take
+            if kind and kind.has_state:
+                self._joiners[text] = Joiner(topic.feed, lambda: plain.is_stale, plain.take_current)
         # Data before heartbeats: what a first heartbeat names was published before anything that is missed.
         return sorted(set(self.handlers) - before, key=heartbeat_topic(topic.feed).encode().__eq__)
 
@@ -140,9 +156,11 @@ class FeedGroup:
         self._gap_topics.discard(text)
         if topic.kind == "tick":
             line.ticks = None
-        if line.feeds.pop(text, None) is not None:
+        if (line.feeds.pop(text, None) or line.books.pop(text, None)) is not None:
             self.handlers.pop(text.encode(), None)
-        if not line.feeds and not (line.gaps and line.gaps.topic in self._gap_topics):
+        if (joiner := self._joiners.pop(text, None)) is not None:
+            self.handlers.pop(joiner.topic, None)
+        if not line.feeds and not line.books and not (line.gaps and line.gaps.topic in self._gap_topics):
             del self._lines[name]
             for companion in (heartbeat_topic(name), *([line.gaps.topic] if line.gaps else [])):
                 del self.handlers[companion.encode()]
@@ -158,10 +176,36 @@ class FeedGroup:
         self.lane_ticks += len(bodies)
         self.out.append(TickRun(bodies, self._is_scaled))
 
+    def deliver_books(self) -> None:
+        """Put the newest state of each book that has changed into :attr:`out`."""
+        while self._changed:
+            self._changed.popitem()[0].deliver()
+
+    def on_overrun(self) -> None:
+        """Updates of books were dropped on their way to the user, so each book starts again with a snapshot."""
+        for line in self._lines.values():
+            for book in line.books.values():
+                book.needs_snapshot = True
+
+    def join_requests(self, now_ns: int) -> tuple[list[bytes], list[bytes]]:
+        """Return the snapshot topics to subscribe now, and those to unsubscribe."""
+        begun, ended = [], []
+        for joiner in self._joiners.values() if self._is_in_force else ():
+            before = joiner.topic
+            joiner.on_timer(now_ns)
+            if before and joiner.topic != before:
+                ended.append(before)
+                del self.handlers[before]
+            if joiner.topic and joiner.topic != before:
+                begun.append(joiner.topic)
+                self.handlers[joiner.topic] = joiner.take
+        return begun, ended
+
     def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
         """The subscriptions are in force; after a cut, what was published meanwhile is looked for."""
+        self._is_in_force = True
         for line in self._lines.values():
-            self._emit(line.liveness.on_relay_back(now_ns))
+            self._emit(line, line.liveness.on_relay_back(now_ns))
             for feed in line.all_feeds():
                 feed.on_in_force(now_ns, was_cut=was_cut)
         for feed in self._statistics.values():
@@ -169,8 +213,9 @@ class FeedGroup:
 
     def on_relay_away(self) -> None:
         """The relay is silent."""
+        self._is_in_force = False
         for line in self._lines.values():
-            self._emit(line.liveness.on_relay_away())
+            self._emit(line, line.liveness.on_relay_away())
             for feed in line.all_feeds():
                 feed.on_relay_away()
         for feed in self._statistics.values():
@@ -180,12 +225,15 @@ class FeedGroup:
         """Do what is due."""
         self.is_busy = False
         for line in self._lines.values():
-            received = sum(self._counters[topic].received for topic in line.feeds)
+            received = sum(self._counters[topic].received for topic in (*line.feeds, *line.books))
             received += line.ticks.lane_ticks() if line.ticks else 0
             if received != line.received:
                 line.received = received
                 line.liveness.on_data(now_ns)
-            self._emit(line.liveness.on_timer(now_ns))
+            self._emit(line, line.liveness.on_timer(now_ns))
+            for book in line.books.values():
+                if book.needs_snapshot:
+                    book.deliver()
             for feed in line.all_feeds():
                 if feed.is_busy:
                     self.is_busy = True
@@ -239,7 +287,7 @@ class FeedGroup:
     def _on_heartbeat(self, line: _Line, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
         if not line.liveness.accepts(heartbeat, now_ns):
             return
-        self._emit(line.liveness.on_heartbeat(heartbeat, now_ns))
+        self._emit(line, line.liveness.on_heartbeat(heartbeat, now_ns))
         if line.ticks is not None:
             line.ticks.on_published(heartbeat.stamp.published_at)
         if (lag := line.liveness.on_lag(heartbeat)) is not None:
@@ -250,6 +298,8 @@ class FeedGroup:
                     feed.on_heartbeat(heartbeat.stamp.published_at)
             if line.ticks is not None:
                 line.ticks.on_heartbeat(heartbeat, now_ns)
+            for book in line.books.values():
+                book.on_heartbeat(heartbeat, now_ns)
 
     def _deliver_bar(self, counters: FeedCounters, message: market_pb2.OHLC) -> None:
         counters.received += 1
@@ -263,10 +313,11 @@ class FeedGroup:
 
         return deliver
 
-    def _emit(self, change: StateChanged | None) -> None:
-        event: FeedEvent | None = change
-        if event is not None:
-            self.out.append(event)
+    def _emit(self, line: _Line, change: StateChanged | None) -> None:
+        if change is not None:
+            self.out.append(change)
+            for book in line.books.values() if change.state in _WITHOUT_BOOK else ():
+                book.lose(change.text)
 
 
 class _PartsJoiner:

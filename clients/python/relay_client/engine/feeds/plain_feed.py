@@ -34,6 +34,8 @@ class PlainFeed:
     ) -> None:
         self.topic, self._deliver, self._counters = topic, deliver, counters
         self._ledger = SequenceLedger()
+        self.is_stale = True
+        """Whether a newer message than the last delivered one may have been published."""
         self._losses = LossTracker(topic, rules=rules, ledger=self._ledger, ids=None, counters=counters, out=out)
 
     @property
@@ -57,11 +59,19 @@ class PlainFeed:
                 self._losses.open_sequences(epoch, (first, sequence - 1), between=(None, None), now_ns=now_ns)
             elif arrival is Arrival.NEW_EPOCH and before is not None:
                 self._probe(before, now_ns)
+        self.is_stale = False
         self._deliver(message, now_ns)
+
+    def take_current(self, message: Any, now_ns: int) -> None:
+        """Take the publisher's last message, unless a published one has come meanwhile."""
+        if self.is_stale:
+            self.is_stale = False
+            self.take(message, now_ns)
 
     def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
         """The subscription is in force (again)."""
         if was_cut:
+            self.is_stale = True
             self._losses.on_resync(now_ns)
         if was_cut and self._ledger.current is not None:
             self._probe(self._ledger.current, now_ns)

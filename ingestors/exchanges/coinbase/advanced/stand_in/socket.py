@@ -1,4 +1,4 @@
-"""Coinbase Advanced Trade WebSocket: ``market_trades`` newest first with the maker's side, ``heartbeats``.
+"""Coinbase Advanced Trade WebSocket: ``market_trades`` newest first with the maker's side, ``level2``, ``heartbeats``.
 
 ``sequence_num`` counts the messages of the connection, whatever they carry.
 """
@@ -9,17 +9,19 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from ingestors.simulation.books.stream import BookStream, level_texts
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.plain_session import PlainSession
-from ingestors.simulation.records import SimulatedTrade
+from ingestors.simulation.records import BookStep, SimulatedTrade
 from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits, ToSend
-from ingestors.simulation.trade_texts import iso_texts, number_writer
+from ingestors.simulation.trade_texts import iso_microseconds, iso_texts, number_writer
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import format_ns
 
 __all__ = ["CoinbaseAdvancedSession"]
 
-_TRADES, _HEARTBEATS = "market_trades", "heartbeats"
+_TRADES, _BOOKS, _HEARTBEATS = "market_trades", "level2", "heartbeats"
+_BOOKS_MAX = 30
 _MILLISECOND_NS = 10**6
 _MESSAGE_TRADES_MAX = 100
 
@@ -35,6 +37,7 @@ class CoinbaseAdvancedSession(PlainSession):
     def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits) -> None:
         super().__init__(feeds, limits=limits)
         self._products: dict[str, None] = {}
+        self._books: dict[str, None] = {}
         self._heartbeats = 0
         self._wants_heartbeats = False
         self._has_subscribed = False
@@ -55,10 +58,10 @@ class CoinbaseAdvancedSession(PlainSession):
         if not isinstance(asked, dict) or asked.get("type") not in ("subscribe", "unsubscribe"):
             return [_failure("type is required and must be subscribe or unsubscribe")]
         channel, products = asked.get("channel"), asked.get("product_ids") or []
-        if channel not in (_TRADES, _HEARTBEATS) or not isinstance(products, list):
+        if channel not in (_TRADES, _BOOKS, _HEARTBEATS) or not isinstance(products, list):
             return [_failure(f"channel {channel} is not supported")]
         unknown = [name for name in products if not self._is_known(name, moment)]
-        if unknown or (channel == _TRADES and not products):
+        if unknown or (channel != _HEARTBEATS and not products):
             return [
                 _failure(f"{', '.join(map(str, unknown))} is not a valid product_id" if unknown else "no product_ids")
             ]
@@ -93,6 +96,18 @@ class CoinbaseAdvancedSession(PlainSession):
         """Return one snapshot message."""
         return [self._message(_TRADES, [_event(feed, trades, "snapshot")], moment)]
 
+    def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:
+        """Return one ``l2_data`` message."""
+        listing, time = stream.market.listing, iso_microseconds(step.time_ns)
+        product = (listing.alias_of or listing.symbol).replace("/", "-")
+        if product != stream.name and product in self._books and not step.is_snapshot:
+            return ()
+        form = f'{{"side":"%s","event_time":"{time}","price_level":"%s","new_quantity":"%s"}}'
+        updates = ",".join(filter(None, level_texts(step.best(), form, (-1, -1), sides=("bid", "offer"))))
+        kind = "snapshot" if step.is_snapshot else "update"
+        event = msgspec.Raw(f'{{"type":"{kind}","product_id":"{product}","updates":[{updates}]}}'.encode())
+        return [self._message("l2_data", [event], moment)]
+
     def _is_known(self, name: object, moment: Moment) -> bool:
         return isinstance(name, str) and name in self._feeds and self._feeds[name].is_listed(moment.now_ns)
 
@@ -100,9 +115,16 @@ class CoinbaseAdvancedSession(PlainSession):
         if channel == _HEARTBEATS:
             self._wants_heartbeats = True
             return [self._subscriptions(moment)]
+        if channel == _BOOKS and len({*self._books, *products}) > _BOOKS_MAX:
+            return [_failure("too many L2 streams requested in a single session")]
         answers: list[ToSend] = []
         for name in products:
             feed = self._feeds[name]
+            if channel == _BOOKS:
+                feed.book.join(self, now_ns=moment.now_ns)
+                self._books[name] = None
+                answers += self.booked(feed.book, feed.book.state, moment)
+                continue
             feed.join(self, now_ns=moment.now_ns)
             self._products[name] = None
             answers += self.snapshot(feed, feed.newest(self._limits.snapshot_trades), moment)
@@ -114,10 +136,15 @@ class CoinbaseAdvancedSession(PlainSession):
         for name in products if channel == _TRADES else ():
             self._products.pop(name, None)
             self._feeds[name].leave(self)
+        for name in products if channel == _BOOKS else ():
+            self._books.pop(name, None)
+            self._feeds[name].book.leave(self)
         return [self._subscriptions(moment)]
 
     def _subscriptions(self, moment: Moment) -> bytes:
         channels: dict[str, object] = {_TRADES: list(self._products)} if self._products else {}
+        if self._books:
+            channels[_BOOKS] = list(self._books)
         if self._wants_heartbeats:
             channels[_HEARTBEATS] = [_HEARTBEATS]
         return self._message("subscriptions", [{"subscriptions": channels}], moment)

@@ -1,0 +1,238 @@
+"""The clients' calls for order books and quotes."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import suppress
+from functools import partial
+from typing import cast
+
+from relay.errors import PeerError
+from relay.protocol.kinds.quote.value import Quote
+from relay.protocol.kinds.registry import QUOTE
+from relay.protocol.ranges import Range
+from relay.protocol.times import TimeUnit
+from relay_client.common.arguments import checked_ticker, seconds
+from relay_client.common.flow import run, run_async
+from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
+from relay_client.connection.context import ClientContext
+from relay_client.history.book_flows import checked_depth, read_book, read_book_samples, read_book_updates
+from relay_client.history.stored_books import BookSamples, BookUpdates
+from relay_client.history.stored_records import StoredRecords
+from relay_client.history.tick_flows import read_records
+from relay_client.live.async_subscription import AsyncSubscription
+from relay_client.live.options import Plan, TopicsLike, books_plan
+from relay_client.live.subscription import Subscription
+from relay_client.values.book import Book, BookUnavailableError
+from relay_client.values.feed_events import BookUnavailable
+
+__all__ = ["AsyncBookCalls", "BookCalls"]
+
+_SILENT = "no ingestor has answered"
+
+
+class BookCalls:
+    """The part of :class:`~relay_client.Client` for order books and quotes."""
+
+    _context: ClientContext
+
+    def _check_tickers(self, plan: Plan, timeout: float | None) -> dict[str, PeerError]:
+        raise NotImplementedError
+
+    def books(
+        self, tickers: TopicsLike, *, depth: int | None = None, conflate: bool = True, timeout: float | None = None
+    ) -> Subscription:
+        """Subscribe to live order books.
+
+        Iterating yields each :class:`Book` after it has changed. A book equals the exchange's; while that is in doubt
+        none comes, and a :class:`BookUnavailable` event says why.
+
+        Args:
+            depth: levels of each side; all by default, which costs more.
+            conflate: a slow reader gets only the newest book of each ticker. Otherwise it gets every one.
+            timeout: seconds for the check that the tickers are known.
+        """
+        plan = books_plan(tickers, depth=checked_depth(depth), conflate=conflate, settings=self._context.settings)
+        return Subscription(self._context.session, plan, self._check_tickers, self._check_tickers(plan, timeout))
+
+    def book(
+        self,
+        ticker: str,
+        *,
+        at: TimeLike | None = None,
+        depth: int | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> Book:
+        """Return the live book, or the stored one at an exchange time.
+
+        Args:
+            at, unit: a time as in :meth:`history`. The book includes the updates of that very time.
+            depth: levels of each side; all by default.
+            timeout: seconds to wait for a live book, or for the tables.
+
+        Raises:
+            BookUnavailableError: no book is known for that time. It names the gap, or why none is live.
+        """
+        if at is not None:
+            at_ns = parse_time_ns(at, unit=unit, what="at")
+            return run(read_book(self._context, ticker, at_ns, checked_depth(depth), timeout_s=timeout))
+        timeout_s = _seconds(self._context, timeout)
+        with self.books(checked_ticker(ticker), depth=depth, timeout=timeout) as books:
+            if (book := books.next(timeout=timeout_s)) is not None:
+                return cast("Book", book)
+            reasons = [event.reason for event in books.events() if isinstance(event, BookUnavailable)]
+        raise _none_live(ticker, timeout_s, reasons[-1] if reasons else _SILENT)
+
+    def book_samples(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        depth: int = 10,
+        timeout: float | None = None,
+    ) -> BookSamples:
+        """Return the stored book's best levels at regular times.
+
+        Args:
+            start, end, last, unit: as in :meth:`history`.
+            every: such as ``100ms``, ``1s`` or ``1m``. The times are its multiples.
+        """
+        span = _span(start, end, last, unit)
+        return run(read_book_samples(self._context, ticker, span, every, depth, timeout_s=timeout))
+
+    def book_updates(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> BookUpdates:
+        """Return a range's first book and its updates.
+
+        The result is held in memory; :meth:`replay` streams the same updates.
+        """
+        return run(read_book_updates(self._context, ticker, _span(start, end, last, unit), timeout_s=timeout))
+
+    def quotes(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        limit: int | None = None,
+        timeout: float | None = None,
+    ) -> StoredRecords[Quote]:
+        """Return stored best bids and asks.
+
+        The arguments are those of :meth:`ticks`.
+        """
+        read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
+        return run(read(self._context, ticker, QUOTE.name))
+
+
+class AsyncBookCalls:
+    """The part of :class:`~relay_client.AsyncClient` for order books and quotes."""
+
+    _context: ClientContext
+
+    async def _check_tickers(self, plan: Plan, timeout: float | None) -> dict[str, PeerError]:
+        raise NotImplementedError
+
+    def books(
+        self, tickers: TopicsLike, *, depth: int | None = None, conflate: bool = True, timeout: float | None = None
+    ) -> AsyncSubscription:
+        """Subscribe to live order books; see :meth:`relay_client.Client.books`."""
+        plan = books_plan(tickers, depth=checked_depth(depth), conflate=conflate, settings=self._context.settings)
+        return AsyncSubscription(self._context.session, plan, self._check_tickers, timeout=timeout)
+
+    async def book(
+        self,
+        ticker: str,
+        *,
+        at: TimeLike | None = None,
+        depth: int | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> Book:
+        """Return the live book, or the stored one at an exchange time; see :meth:`relay_client.Client.book`."""
+        if at is not None:
+            at_ns = parse_time_ns(at, unit=unit, what="at")
+            return await run_async(read_book(self._context, ticker, at_ns, checked_depth(depth), timeout_s=timeout))
+        timeout_s, reason = _seconds(self._context, timeout), _SILENT
+        async with self.books(checked_ticker(ticker), depth=depth, timeout=timeout) as books:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(timeout_s):
+                    async for item in books.items():
+                        if isinstance(item, Book):
+                            return item
+                        reason = item.reason if isinstance(item, BookUnavailable) else reason
+        raise _none_live(ticker, timeout_s, reason)
+
+    async def book_samples(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        depth: int = 10,
+        timeout: float | None = None,
+    ) -> BookSamples:
+        """Return the stored book's best levels at regular times; see :meth:`relay_client.Client.book_samples`."""
+        span = _span(start, end, last, unit)
+        return await run_async(read_book_samples(self._context, ticker, span, every, depth, timeout_s=timeout))
+
+    async def book_updates(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> BookUpdates:
+        """Return a range's first book and its updates; see :meth:`relay_client.Client.book_updates`."""
+        return await run_async(
+            read_book_updates(self._context, ticker, _span(start, end, last, unit), timeout_s=timeout)
+        )
+
+    async def quotes(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        limit: int | None = None,
+        timeout: float | None = None,
+    ) -> StoredRecords[Quote]:
+        """Return stored best bids and asks; see :meth:`relay_client.Client.quotes`."""
+        read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
+        return await run_async(read(self._context, ticker, QUOTE.name))
+
+
+def _span(start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None) -> Range:
+    return Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
+
+
+def _seconds(context: ClientContext, timeout: float | None) -> float:
+    return seconds("timeout", timeout, context.settings.request_timeout_seconds)
+
+
+def _none_live(ticker: str, timeout_s: float, reason: str) -> BookUnavailableError:
+    return BookUnavailableError(f"the book of {ticker} is unavailable after {timeout_s:g} s: {reason}")

@@ -1,0 +1,226 @@
+"""A client's copy of one book. Any doubt makes it unavailable, until a snapshot comes (proto/spec/0032)."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from itertools import accumulate, pairwise
+from typing import NamedTuple
+
+from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.topics import MarketTopic
+from relay.protocol.v1 import market_pb2
+from relay.protocol.v1.book_pb2 import BookUpdate
+from relay_client.engine.feeds.joiner import Joiner
+from relay_client.engine.feeds.loss_tracker import FeedCounters
+from relay_client.values.book import Book
+from relay_client.values.feed_events import BookUnavailable
+
+__all__ = ["BookFeed", "BookShape", "joined_update"]
+
+_BUFFERED_MAX = 2_000
+"""Messages that wait for a snapshot. It is newer than the request, so the oldest are not needed."""
+_PARTS_MAX = 400
+_LATE_NS = 500_000_000
+_FOREIGN_NS = 3_000_000_000
+
+
+class BookShape(NamedTuple):
+    """Deliver books of this depth (0 for all levels) instead of updates; only the newest, if conflating."""
+
+    depth: int
+    is_conflating: bool
+
+
+class BookFeed:
+    """State of ``TICKER|book`` or of a depth topic in one subscription.
+
+    Args:
+        changed: a conflating feed enters itself here, and delivers at :meth:`deliver`.
+    """
+
+    def __init__(
+        self,
+        topic: MarketTopic,
+        shape: BookShape | None,
+        *,
+        out: list[object],
+        counters: FeedCounters,
+        changed: dict[BookFeed, None],
+    ) -> None:
+        self.topic, self._ticker, self._out, self._counters = str(topic), str(topic.ticker), out, counters
+        self._shape = BookShape(topic.depth[0], is_conflating=False) if topic.depth else shape
+        self._is_whole_each_time, self._changed = topic.depth is not None, changed
+        self._levels: PriceLevels | None = None
+        self._bounds: Bounds = UNBOUNDED
+        self._last = BookUpdate()
+        self._epoch = self._sequence = self._attempt = self._heard_ns = 0
+        self._promised = 0, 0
+        self._parts: list[BookUpdate] = []
+        self._answer: list[BookUpdate] = []
+        self._buffered: deque[BookUpdate] = deque(maxlen=_BUFFERED_MAX)
+        self._reason, self._is_awaiting, self.needs_snapshot = "", False, False
+        self.joiner = None if topic.depth else Joiner(topic.feed, self._is_lost, self._on_answer)
+
+    def take(self, message: BookUpdate, now_ns: int) -> None:
+        """Take a published message."""
+        stamp = message.stamp
+        epoch, sequence = stamp.publisher_epoch, stamp.topic_sequence
+        if epoch != self._epoch:
+            if self._levels is not None and (message.kind == BookUpdate.DELTA or self._is_outdated(message, now_ns)):
+                return
+        elif sequence <= self._sequence:
+            self._counters.repeated += 1
+            return
+        elif sequence > self._sequence + 1:
+            self._parts = []
+            if self._levels is not None and not self._is_whole_each_time:
+                self._counters.lost += sequence - self._sequence - 1
+                self.lose(f"{sequence - self._sequence - 1} updates did not reach this client")
+        self._epoch, self._sequence, self._heard_ns = epoch, sequence, now_ns
+        if self._levels is None and message.kind == BookUpdate.DELTA:
+            self._buffered.append(message)
+            if self._is_awaiting and self.joiner:
+                self._is_awaiting = False
+                self.joiner.hurry()
+        elif parts := _assembled(self._parts, message):
+            self._apply(parts)
+        elif not self._parts:
+            self.lose("a part of an update did not reach this client")
+
+    def lose(self, reason: str) -> None:
+        """Make the book unavailable, and ask for a snapshot."""
+        self._is_awaiting = False
+        if self._levels is not None or reason != self._reason:
+            self._changed.pop(self, None)
+            self._levels, self._reason = None, reason
+            self._out.append(BookUnavailable(self._ticker, reason, self._last.timestamp))
+
+    def on_heartbeat(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
+        """Take an accepted heartbeat of an ingestor. It shows a change of publisher, and the loss of last updates."""
+        if self._levels is None:
+            if heartbeat.state == market_pb2.Heartbeat.UP and self.joiner:
+                self._is_awaiting = False
+                self.joiner.hurry()
+            elif heartbeat.reason:
+                was_awaiting = self._is_awaiting
+                self.lose(heartbeat.reason)
+                self._is_awaiting = was_awaiting
+        elif heartbeat.epoch != self._epoch:
+            self.lose("another ingestor has taken the book over")
+        elif not self._is_whole_each_time and heartbeat.last_trade_id.isdecimal():
+            number, since_ns = self._promised
+            if number <= self._last.number:
+                self._promised = int(heartbeat.last_trade_id), now_ns
+            elif now_ns - since_ns >= _LATE_NS:
+                self.lose("the last updates did not reach this client")
+
+    def deliver(self) -> None:
+        """Put the book into the output, or a snapshot of it if the subscription takes updates."""
+        last, levels, self.needs_snapshot = self._last, self._levels, False
+        if levels is None:
+            return
+        if self._shape is not None:
+            sequence = last.sequence if last.HasField("sequence") else None
+            book = Book(
+                self._ticker, levels, self._shape.depth, last.timestamp, last.received_at, sequence, self._bounds
+            )
+            self._out.append(book)
+            return
+        head = BookUpdate(
+            ticker=self._ticker,
+            kind=BookUpdate.SNAPSHOT,
+            timestamp=last.timestamp,
+            received_at=last.received_at,
+            sequence=last.sequence if last.HasField("sequence") else None,
+            number=last.number,
+            complete_from=self._bounds[0],
+            complete_to=self._bounds[1],
+        )
+        self._out.append(BOOK.value(BOOK, joined_update(head, list(map(BookUpdate.FromString, levels.encode(0))))))
+
+    def _is_lost(self) -> bool:
+        return self._levels is None and not self._is_awaiting
+
+    def _is_outdated(self, message: BookUpdate, now_ns: int) -> bool:
+        return message.attempt < self._attempt and now_ns - self._heard_ns < _FOREIGN_NS
+
+    def _on_answer(self, message: BookUpdate, now_ns: int) -> None:
+        if self._levels is not None or not (parts := _assembled(self._answer, message)):
+            return
+        stamp, buffered = message.stamp, list(self._buffered)
+        if stamp.publisher_epoch == self._epoch and self._sequence > stamp.topic_sequence:
+            later = [one for one in buffered if one.stamp.topic_sequence > stamp.topic_sequence]
+            # The stream is ahead, so the answer helps only if every message since then is a buffered delta.
+            if message.kind == BookUpdate.INVALID or len(later) != self._sequence - stamp.topic_sequence:
+                return
+        self._epoch, self._sequence, self._heard_ns = stamp.publisher_epoch, stamp.topic_sequence, now_ns
+        self._parts = []
+        self._apply(parts)
+        for one in buffered:
+            if one.stamp.publisher_epoch == self._epoch and one.stamp.topic_sequence > self._sequence:
+                self.take(one, now_ns)
+
+    def _apply(self, parts: Sequence[BookUpdate]) -> None:
+        last, levels = parts[-1], self._levels
+        if kind := last.kind:
+            self._attempt, self._promised = last.attempt, (0, 0)
+            self._buffered.clear()
+            if kind == BookUpdate.INVALID:
+                self.lose(last.reason)
+                self._is_awaiting = True
+                return
+        try:
+            if kind or levels is None:
+                levels = PriceLevels(last.price_decimals, last.amount_decimals)
+                self._bounds = _bounds_of(last)
+            for part in parts:
+                levels.apply_message(part.SerializeToString())
+        except ValueError as error:
+            self.lose(f"unreadable update: {error}")
+            return
+        self._levels, self._last = levels, last
+        self._counters.received += 1
+        if self._shape is None and not kind and not self.needs_snapshot:
+            self._out.append(BOOK.value(BOOK, last if len(parts) == 1 else joined_update(last, parts)))
+        elif self._shape is not None and self._shape.is_conflating:
+            self._changed[self] = None
+        else:
+            self.deliver()
+
+
+def _bounds_of(update: BookUpdate) -> Bounds:
+    """Return a snapshot's bounds."""
+    low, high = (getattr(update, name) if update.HasField(name) else None for name in ("complete_from", "complete_to"))
+    return low, high
+
+
+def joined_update(head: BookUpdate, parts: Sequence[BookUpdate]) -> BookUpdate:
+    """Return one message with the levels of all parts."""
+    whole = BookUpdate()
+    whole.CopyFrom(head)
+    whole.more, whole.part = False, 0
+    whole.price_decimals, whole.amount_decimals = parts[0].price_decimals, parts[0].amount_decimals
+    for side in ("bid", "ask"):
+        prices = [price for part in parts for price in accumulate(getattr(part, f"{side}_prices"))]
+        getattr(whole, f"{side}_prices")[:] = [price - before for before, price in pairwise([0, *prices])]
+        getattr(whole, f"{side}_amounts")[:] = [one for part in parts for one in getattr(part, f"{side}_amounts")]
+    return whole
+
+
+def _assembled(parts: list[BookUpdate], message: BookUpdate) -> Sequence[BookUpdate]:
+    """Collect an update's parts, and return them with the last. A part out of turn empties the list."""
+    if not message.part:
+        parts.clear()
+        if not message.more:
+            return (message,)
+    if message.part != len(parts) or len(parts) == _PARTS_MAX:
+        parts.clear()
+        return ()
+    parts.append(message)
+    if message.more:
+        return ()
+    whole = parts.copy()
+    parts.clear()
+    return whole

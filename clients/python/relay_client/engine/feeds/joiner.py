@@ -1,0 +1,43 @@
+"""Asks for a feed's current value by subscribing to a topic of its own (proto/spec/0032)."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Callable
+from typing import Any
+
+from relay.protocol.topics import snapshot_topic
+
+__all__ = ["Joiner"]
+
+_RETRY_NS, _RETRY_MAX_NS = 1_000_000_000, 16_000_000_000
+_PAUSE_NS = 100_000_000
+
+
+class Joiner:
+    """The requests of one feed.
+
+    Args:
+        is_needed: whether the feed lacks a current value.
+        take: is given each message of an answer, and the time.
+
+    Attributes:
+        topic: to be subscribed now; empty for none.
+    """
+
+    def __init__(self, feed: str, is_needed: Callable[[], bool], take: Callable[[Any, int], None]) -> None:
+        self._feed, self._is_needed, self.take = feed, is_needed, take
+        self._asked_ns, self._wait_ns = -_RETRY_MAX_NS, _PAUSE_NS
+        self.topic = b""
+
+    def on_timer(self, now_ns: int) -> None:
+        """Begin, repeat or end the request."""
+        if not self._is_needed():
+            self.topic, self._wait_ns = b"", _PAUSE_NS
+        elif now_ns - self._asked_ns >= self._wait_ns:
+            self.topic = snapshot_topic(self._feed, str(uuid.uuid4())).encode()
+            self._asked_ns, self._wait_ns = now_ns, min(max(_RETRY_NS, 2 * self._wait_ns), _RETRY_MAX_NS)
+
+    def hurry(self) -> None:
+        """Ask again soon, because an answer has become likely."""
+        self._wait_ns = min(self._wait_ns, _RETRY_NS)

@@ -1,0 +1,175 @@
+"""Flows that read stored order books."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from relay.errors import SettingsError
+from relay.protocol.books.journal import CHECKPOINT_NS
+from relay.protocol.books.levels import LEVELS_MAX
+from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.ranges import Range, subtract, union
+from relay.protocol.times import TIME_NS_MAX, format_ns
+from relay.protocol.v1 import request_pb2
+from relay_client.common.arguments import checked_ticker, whole
+from relay_client.common.flow import Flow, call
+from relay_client.common.times import SpanLike, parse_span_ns
+from relay_client.connection.context import ClientContext
+from relay_client.history.record_pages import RecordPages
+from relay_client.history.stored_books import BookSamples, BookUpdates
+from relay_client.market_flows import check_readable
+from relay_client.values.book import Book, BookUnavailableError
+from relay_client.values.relay_info import RelayInfo
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from relay.protocol.books.stored import ReadPage
+    from relay_client.common.lake import Tables
+
+__all__ = [
+    "SAMPLE_DEPTH_MAX",
+    "UpdatePages",
+    "checked_depth",
+    "checked_every",
+    "read_book",
+    "read_book_samples",
+    "read_book_updates",
+]
+
+SAMPLE_DEPTH_MAX = 1_000
+_SAMPLED_LEVELS_MAX = 10_000_000
+_PAGE_ROWS = 16_384
+
+
+def checked_depth(depth: int | None) -> int:
+    """Return a number of levels, or 0 for all."""
+    return 0 if depth is None else whole("depth", depth, low=1, high=LEVELS_MAX, code=ErrorCode.INVALID_LIMIT)
+
+
+def checked_every(every: SpanLike) -> int:
+    """Return the nanoseconds of a span, which may also be whole milliseconds."""
+    if isinstance(every, str) and (found := re.fullmatch(r"([1-9][0-9]{0,8})ms", every.strip())):
+        return int(found[1]) * 10**6
+    if isinstance(every, timedelta) and timedelta(milliseconds=1) <= every < timedelta(seconds=1):
+        return every // timedelta(microseconds=1) * 1_000
+    return parse_span_ns(every, what="every")
+
+
+class UpdatePages(RecordPages):
+    """The pages of books for a replay: each ticker's updates after a snapshot, instead of its rows."""
+
+    def __init__(self, context: ClientContext, reply: request_pb2.ProbeReply) -> None:
+        super().__init__(context, reply, BOOK)
+        self._open: dict[str, Iterator[tuple[pa.Table, list[Range], int]]] = {}
+
+    def rows_of(self, ticker: str) -> ReadPage:
+        """Return the reader of a ticker's stored rows."""
+        return lambda span, columns: RecordPages.read(self, ticker, span, _PAGE_ROWS * (16 if columns else 1), columns)
+
+    def read(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:  # noqa: ARG002
+        from relay.protocol.books.updates import update_pages
+
+        # After an error, the next call starts again with a snapshot.
+        pages = self._open.pop(ticker, None) or update_pages(self.rows_of(ticker), span)
+        for updates, _, end_ns in pages:
+            if len(updates):
+                self._open[ticker] = pages
+                return updates, min(end_ns, span.end_ns)
+        return BOOK.storage.columns.empty_table(), span.end_ns
+
+
+def read_book(context: ClientContext, ticker: str, at_ns: int, depth: int, *, timeout_s: float | None) -> Flow[Book]:
+    """Read the book at a time."""
+    from relay.protocol.books.stored import sampled, stretches_of
+
+    ticker, read = yield from _opened(context, ticker, timeout_s)
+    [cursor] = yield from call(lambda: list(sampled(stretches_of(read, Range(at_ns, at_ns + 1)), [at_ns])))
+    if cursor is None:
+        error = yield from context.read(lambda tables: _unavailable(tables, ticker, at_ns), timeout_s=timeout_s)
+        if error.gap == Range(0, TIME_NS_MAX):
+            yield from check_readable(context, ticker, timeout_s=timeout_s)
+        raise error
+    time_ns, received_ns, sequence = map(cursor.value, ("time_ns", "received_ns", "sequence"))
+    return Book(ticker, cursor.levels, depth, time_ns, received_ns, sequence, cursor.bounds)
+
+
+def read_book_updates(
+    context: ClientContext, ticker: str, span: Range, *, timeout_s: float | None
+) -> Flow[BookUpdates]:
+    """Read the updates of a range."""
+    import pyarrow as pa
+
+    from relay.protocol.books.updates import update_pages
+
+    ticker, read = yield from _opened(context, ticker, timeout_s)
+    is_simulated = yield from _is_simulated(context, ticker, timeout_s)
+    pages = yield from call(lambda: list(update_pages(read, span)))
+    rows = pa.concat_tables([BOOK.storage.columns.empty_table(), *(updates for updates, _, _ in pages)])
+    if not len(rows):
+        yield from check_readable(context, ticker, timeout_s=timeout_s)
+    missing = subtract(span, union(one for _, proved, _ in pages for one in proved))
+    return BookUpdates(ticker, span, tuple(missing), is_simulated, rows)
+
+
+def read_book_samples(
+    context: ClientContext, ticker: str, span: Range, every: SpanLike, depth: int, *, timeout_s: float | None
+) -> Flow[BookSamples]:
+    """Read the book at each multiple of an interval."""
+    from relay.protocol.books.samples import grid_of, sample_table
+
+    grid = grid_of(span, checked_every(every))
+    depth = whole("depth", depth, low=1, high=SAMPLE_DEPTH_MAX, code=ErrorCode.INVALID_LIMIT)
+    if len(grid) * depth > _SAMPLED_LEVELS_MAX:
+        raise SettingsError(
+            f"expected at most {_SAMPLED_LEVELS_MAX:,} samples times depth, got {len(grid):,} times {depth}; "
+            "read the range in parts, or run `relay job sample-books`",
+            code=ErrorCode.TOO_MANY_ROWS,
+        )
+    ticker, read = yield from _opened(context, ticker, timeout_s)
+    is_simulated = yield from _is_simulated(context, ticker, timeout_s)
+    rows = yield from call(lambda: sample_table(read, ticker, grid, depth))
+    unknown = [time_ns for time_ns, is_valid in zip(grid, rows["is_valid"].to_pylist(), strict=True) if not is_valid]
+    missing = union(Range(time_ns, min(time_ns + grid.step, span.end_ns)) for time_ns in unknown)
+    if len(unknown) == len(grid):
+        yield from check_readable(context, ticker, timeout_s=timeout_s)
+        missing = [span] if grid else []
+    return BookSamples(ticker, span, tuple(missing), is_simulated, rows)
+
+
+def _opened(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[tuple[str, ReadPage]]:
+    context.session.check_usable()
+    ticker = checked_ticker(ticker)
+    reply = yield from context.located(timeout_s=timeout_s)
+    return ticker, UpdatePages(context, reply).rows_of(ticker)
+
+
+def _is_simulated(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[bool]:
+    if not RelayInfo.of((yield from context.located(timeout_s=timeout_s))).simulates(ticker):
+        return False
+    return not (yield from context.read(lambda tables: tables.is_imported(ticker), timeout_s=timeout_s))
+
+
+def _unavailable(tables: Tables, ticker: str, at_ns: int) -> BookUnavailableError:
+    times = tables.read_neighbors(BOOK, ticker, within=Range(at_ns, at_ns))["time_ns"].to_pylist()
+    gap = Range(
+        max((one + 1 for one in times if one < at_ns), default=0),
+        min((one for one in times if one > at_ns), default=TIME_NS_MAX),
+    )
+    last = tables.read_records(BOOK, [ticker], within=Range(gap.start_ns - 1, gap.start_ns)) if gap.start_ns else None
+    reasons = [] if last is None else last["reason"].drop_null().to_pylist()
+    if not times:
+        text = f"no book is stored near that time; record one with `relay record add {ticker} --kind book`"
+    elif gap.end_ns == TIME_NS_MAX:
+        text = f"the stored book ends at {format_ns(gap.start_ns - 1)}"
+        text += "" if reasons or at_ns - gap.start_ns > CHECKPOINT_NS else "; a live one is stored some seconds later"
+    elif not gap.start_ns:
+        text = f"the stored book begins at {format_ns(gap.end_ns)}"
+    else:
+        text = f"it has a gap from {format_ns(gap.start_ns - 1)} to {format_ns(gap.end_ns)}"
+    why = f" ({reasons[-1]})" if reasons else ""
+    return BookUnavailableError(f"the book of {ticker} is unavailable at {format_ns(at_ns)}: {text}{why}", gap=gap)

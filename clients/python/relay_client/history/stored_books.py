@@ -1,0 +1,112 @@
+"""Stored order books of a range: their updates, and samples on a grid."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
+
+from relay.protocol.books.levels import PriceLevels
+from relay.protocol.kinds.book.value import BookUpdate
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.ranges import Range, describe
+from relay.protocol.scaled import plain_text
+from relay_client.common.frames import Tabular, row_at
+from relay_client.common.times import parse_time_ns
+from relay_client.history.outcome import RequestStatus
+from relay_client.values.book import Book
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = ["BookSamples", "BookUpdates"]
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, repr=False, eq=False)
+class _StoredBooks(Tabular, Generic[T]):
+    """Values of one ticker, ascending by time.
+
+    Attributes:
+        missing: the parts of ``span`` in which the book is not known.
+    """
+
+    ticker: str
+    span: Range
+    missing: tuple[Range, ...]
+    is_simulated: bool
+    _rows: pa.Table
+
+    def __len__(self) -> int:
+        return int(self._rows.num_rows)
+
+    def __iter__(self) -> Iterator[T]:
+        for batch in self._rows.to_batches(max_chunksize=1_024):
+            yield from map(self._value, batch.to_pylist())
+
+    @overload
+    def __getitem__(self, index: int) -> T: ...
+    @overload
+    def __getitem__(self, index: slice) -> list[T]: ...
+    def __getitem__(self, index: int | slice) -> T | list[T]:
+        if isinstance(index, slice):
+            return [self[one] for one in range(len(self))[index]]
+        return self._value(row_at(self._rows, index))
+
+    def __repr__(self) -> str:
+        state = f"missing {describe(self.missing)}" if self.missing else self.status
+        return f"{type(self).__name__}({self.ticker}: {len(self)}{' simulated' * self.is_simulated}, {state})"
+
+    @property
+    def status(self) -> RequestStatus:
+        """OK without a gap, NOT_FOUND if no book is known at all, otherwise PARTIAL."""
+        if not self.missing:
+            return RequestStatus.OK
+        return RequestStatus.NOT_FOUND if self.missing == (self.span,) else RequestStatus.PARTIAL
+
+    def _value(self, row: Mapping[str, Any]) -> T:
+        raise NotImplementedError
+
+    def _index(self) -> list[str]:
+        return ["time"]
+
+
+class BookUpdates(_StoredBooks[BookUpdate]):
+    """A snapshot at the start and after each gap, and the deltas between. As a table, each level is a row."""
+
+    __slots__ = ()
+
+    def to_arrow(self) -> pa.Table:
+        """Return ``side``, ``price`` and ``amount`` of each level. Those of one update share its ``number``."""
+        from relay.protocol.books.updates import level_table
+
+        return level_table(self._rows)
+
+    def _value(self, row: Mapping[str, Any]) -> BookUpdate:
+        return cast("BookUpdate", BOOK.value(BOOK, BOOK.message(**BOOK.storage.series_fields(row))))
+
+
+class BookSamples(_StoredBooks[Book | None]):
+    """The book at each time of a grid; None, or a row of nulls, where it is not known or not complete."""
+
+    __slots__ = ()
+
+    def to_arrow(self) -> pa.Table:
+        """Return ``time``, ``is_valid``, ``sequence``, and ``asks[0].price`` to ``bids[N].amount``."""
+        return self._rows
+
+    def _value(self, row: Mapping[str, Any]) -> Book | None:
+        if not row["is_valid"]:
+            return None
+        depth, levels = sum(name.startswith("bids") for name in row) // 2, PriceLevels(0, 0)
+
+        def side(name: str) -> bytes:
+            pairs = ((row[f"{name}[{at}].price"], row[f"{name}[{at}].amount"]) for at in range(depth))
+            return (
+                f"[{','.join(f'[{plain_text(price)},{plain_text(size)}]' for price, size in pairs if size)}]".encode()
+            )
+
+        levels.apply_json(side("bids"), side("asks"), 0)
+        time_ns = parse_time_ns(row["time"])
+        return Book(self.ticker, levels, depth, time_ns, 0, row["sequence"])

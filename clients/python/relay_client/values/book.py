@@ -1,0 +1,191 @@
+"""An order book at one moment."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any, overload
+
+from relay.errors import PeerError
+from relay.protocol.books.levels import LEVELS_MAX, UNBOUNDED, Bounds, PriceLevels, is_within
+from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.book.value import Level
+from relay.protocol.kinds.quote.value import mid_price
+from relay.protocol.ranges import Range
+from relay.protocol.scaled import from_scaled, plain_text
+from relay.protocol.times import format_ns
+from relay_client.common.frames import Tabular
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = ["Book", "BookUnavailableError", "Side"]
+
+
+class BookUnavailableError(PeerError):
+    """There is no book that is known to equal the exchange's.
+
+    Attributes:
+        gap: the time without a stored book, as far as it was read; None for a live book.
+    """
+
+    default_code = ErrorCode.NO_DATA
+
+    def __init__(self, message: str, *, gap: Range | None = None) -> None:
+        super().__init__(message)
+        self.gap = gap
+
+
+class Side(Sequence[Level]):
+    """The bids or the asks, best first. A level becomes decimals when it is read."""
+
+    __slots__ = ("_is_ask", "_levels")
+
+    def __init__(self, levels: PriceLevels, *, is_ask: bool) -> None:
+        self._levels, self._is_ask = levels, is_ask
+
+    def __len__(self) -> int:
+        return self._levels.counts[self._is_ask]
+
+    def __iter__(self) -> Iterator[Level]:
+        return map(self._level, self._levels.side(self._is_ask, 0, LEVELS_MAX))
+
+    @overload
+    def __getitem__(self, index: int) -> Level: ...
+    @overload
+    def __getitem__(self, index: slice) -> list[Level]: ...
+    def __getitem__(self, index: int | slice) -> Level | list[Level]:
+        if isinstance(index, slice):
+            return [self[one] for one in range(len(self))[index]]
+        at = index if index >= 0 else index + len(self)
+        if at < 0 or not (found := self._levels.side(self._is_ask, at, at + 1)):
+            raise IndexError(f"expected one of the side's {len(self)} levels, got {index}")
+        return self._level(found[0])
+
+    def __eq__(self, other: object) -> bool:
+        return list(self) == list(other) if isinstance(other, Sequence) else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash(tuple(self))
+
+    def __repr__(self) -> str:
+        shown = [f"{plain_text(price)} x {plain_text(amount)}" for price, amount in self[:5]]
+        return f"[{', '.join(shown + [f'{len(self) - 5} more'] * (len(self) > 5))}]"
+
+    def _level(self, units: tuple[int, int]) -> Level:
+        prices, amounts = self._levels.decimals
+        return Level(from_scaled(units[0], prices), from_scaled(units[1], amounts))
+
+
+class Book(Tabular):
+    """The exchange's book after one update. It never changes. As a table, it has one row for each level.
+
+    Attributes:
+        time_ns: the exchange's time of that update, or the time of receipt if it has none.
+        sequence: the exchange's number of it, if it has one.
+        depth: how many levels of each side were asked for; 0 for all.
+    """
+
+    __slots__ = ("_bounds", "_levels", "depth", "received_ns", "sequence", "ticker", "time_ns")
+
+    def __init__(
+        self,
+        ticker: str,
+        levels: PriceLevels,
+        depth: int,
+        time_ns: int,
+        received_ns: int,
+        sequence: int | None,
+        bounds: Bounds = UNBOUNDED,
+    ) -> None:
+        self.ticker, self._levels, self.depth, self._bounds = ticker, levels.copy(depth), depth, bounds
+        self.time_ns, self.received_ns, self.sequence = time_ns, received_ns, sequence
+
+    @property
+    def bids(self) -> Side:
+        """Levels with ``price`` and ``amount``, the highest price first."""
+        return Side(self._levels, is_ask=False)
+
+    @property
+    def asks(self) -> Side:
+        """The lowest price first."""
+        return Side(self._levels, is_ask=True)
+
+    @property
+    def time(self) -> datetime:
+        """:attr:`time_ns` in UTC, cut to microseconds."""
+        return datetime.fromtimestamp(0, UTC) + timedelta(microseconds=self.time_ns // 1000)
+
+    @property
+    def mid(self) -> Decimal | None:
+        """The middle of the best prices; None if a side is empty."""
+        bid, bid_amount, ask, ask_amount = self._levels.best()
+        return mid_price(bid, ask, self._levels.decimals[0]) if bid_amount and ask_amount else None
+
+    @property
+    def spread(self) -> Decimal | None:
+        """The best ask minus the best bid; None if a side is empty."""
+        bid, bid_amount, ask, ask_amount = self._levels.best()
+        return from_scaled(ask - bid, self._levels.decimals[0]) if bid_amount and ask_amount else None
+
+    @property
+    def is_complete(self) -> bool:
+        """False while a best price lies outside :attr:`complete_range`, where a better level may be missing."""
+        return is_within(self._levels.best(), self._bounds)
+
+    @property
+    def complete_range(self) -> tuple[Decimal | None, Decimal | None]:
+        """The prices between which no level is missing: those of a snapshot that was cut short. None is no bound."""
+        low, high = (None if one is None else from_scaled(one, self._levels.decimals[0]) for one in self._bounds)
+        return low, high
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return it for JSON, with numbers as text."""
+        sides = {"bids": self.bids, "asks": self.asks}
+        return {
+            "ticker": self.ticker,
+            "time": format_ns(self.time_ns),
+            "sequence": self.sequence,
+            "is_complete": self.is_complete,
+            **{name: [list(map(plain_text, level)) for level in side] for name, side in sides.items()},
+        }
+
+    def to_arrow(self) -> pa.Table:
+        """Return the columns ``side`` (bid or ask), ``level`` (from 0), ``price`` and ``amount``."""
+        import pyarrow as pa
+
+        from relay.protocol.kinds.storage import STORED_NUMBER
+
+        (bids, asks), levels = self._levels.counts, [*self.bids, *self.asks]
+        columns = {
+            "side": pa.array(["bid"] * bids + ["ask"] * asks, pa.string()),
+            "level": pa.array([*range(bids), *range(asks)], pa.int32()),
+            "price": pa.array([level.price for level in levels], STORED_NUMBER),
+            "amount": pa.array([level.amount for level in levels], STORED_NUMBER),
+        }
+        return pa.table(columns)
+
+    def __eq__(self, other: object) -> bool:
+        return self.as_dict() == other.as_dict() if isinstance(other, Book) else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash((self.ticker, self.time_ns, self.sequence))
+
+    def __repr__(self) -> str:
+        state = "" if self.is_complete else ", incomplete"
+        return f"Book({self.ticker} at {format_ns(self.time_ns)}{state}: bids {self.bids!r}, asks {self.asks!r})"
+
+    def __reduce__(self) -> tuple[object, ...]:
+        rest = self.depth, self.time_ns, self.received_ns, self.sequence, self._bounds
+        return _unpickled, (self.ticker, self._levels.decimals, self._levels.encode(0), rest)
+
+    def _index(self) -> list[str]:
+        return ["side", "level"]
+
+
+def _unpickled(ticker: str, decimals: tuple[int, int], parts: list[bytes], rest: tuple[Any, ...]) -> Book:
+    levels = PriceLevels(*decimals)
+    for part in parts:
+        levels.apply_message(part)
+    return Book(ticker, levels, *rest)

@@ -1,0 +1,109 @@
+"""Endpoints for order books and quotes."""
+
+from collections.abc import Callable
+from typing import Annotated, Any
+
+import pyarrow as pa
+from fastapi import APIRouter, Query
+from fastapi.responses import JSONResponse, Response
+from pydantic import BaseModel, ConfigDict, Field
+
+from relay.access.table import Role
+from relay.protocol.books.levels import LEVELS_MAX
+from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
+from relay.protocol.periods import NANOSECONDS
+from relay_client.async_client import AsyncClient
+from relay_client.common.arguments import checked_ticker
+from relay_client.common.times import parse_time_ns
+from relay_client.history.book_flows import SAMPLE_DEPTH_MAX, checked_every
+from relay_client.values.book import BookUnavailableError
+from relay_client.web.encoding import Format, table_response
+from relay_client.web.problems import ApiError, parameter
+from relay_client.web.queries import TicksQuery, iso_text
+from relay_client.web.rights import require
+from relay_client.web.schemas import BOOK, RECORDS
+
+__all__ = ["book_routes"]
+
+_SECONDS_MAX = 86_400
+_LEVELS_PER_UPDATE = 20
+"""The updates are counted before they are read, and each becomes about so many rows."""
+
+
+class BookQuery(BaseModel):
+    """A book at one moment."""
+
+    model_config = ConfigDict(extra="forbid", coerce_numbers_to_str=True)
+
+    ticker: str = Field(max_length=200, examples=["BTC/USDT.BINANCE"])
+    at: str | None = Field(None, max_length=64, description="ISO 8601 with a zone; the live book by default")
+    depth: int = Field(100, ge=1, le=LEVELS_MAX, description="Levels of each side")
+
+
+class SamplesQuery(TicksQuery):
+    """A book at regular times."""
+
+    every: str = Field("1s", max_length=16, description="100ms, 1s or 1m")
+    depth: int = Field(10, ge=1, le=SAMPLE_DEPTH_MAX)
+
+
+def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRouter:
+    router = APIRouter()
+
+    @router.get("/book", responses=BOOK)
+    async def book(query: Annotated[BookQuery, Query()]) -> Response:
+        """The live order book, or the stored one at a time. If it is unavailable, 404 says why."""
+        require(Role.SUBSCRIBE if query.at is None else Role.READ, ticker=query.ticker)
+        with parameter("at"):
+            at_ns = None if (text := iso_text("at", query.at)) is None else parse_time_ns(text, what="at")
+        with parameter("ticker"):
+            try:
+                found = await client.book(checked_ticker(query.ticker), at=at_ns, unit="ns", depth=query.depth)
+            except BookUnavailableError as error:
+                raise ApiError(404, error.code, str(error), "ticker" if at_ns is None else "at") from error
+        return JSONResponse(found.as_dict())
+
+    @router.get("/book-samples", responses=RECORDS)
+    async def samples(query: Annotated[SamplesQuery, Query()]) -> Response:
+        """The best levels of the stored book at regular times of up to one day; null where it is not known."""
+        span = _span(query)
+        with parameter("every"):
+            count = (span["end"] - span["start"]) // checked_every(query.every)
+        query.check_size(count * query.depth, rows_max(query.format), "samples times depth")
+        with parameter("ticker"):
+            found = await client.book_samples(**span, every=query.every, depth=query.depth)
+        return _response(query, "book samples", found, found.to_arrow())
+
+    @router.get("/book-updates", responses=RECORDS)
+    async def updates(query: Annotated[TicksQuery, Query()]) -> Response:
+        """The stored book at the start and its updates, with one row for each level."""
+        span = _span(query)
+        with parameter("ticker"):
+            stored = (await client.completeness(**span, kind="book")).stored
+            query.check_size(stored, rows_max(query.format) // _LEVELS_PER_UPDATE, "updates")
+            found = await client.book_updates(**span)
+        return _response(query, "book updates", found, found.to_arrow().drop_columns(["time"]))
+
+    @router.get("/quotes", responses=RECORDS)
+    async def quotes(query: Annotated[TicksQuery, Query()]) -> Response:
+        """Stored best bids and asks of up to one day."""
+        span = _span(query)
+        with parameter("ticker"):
+            query.check_size((await client.completeness(**span, kind="quote")).stored, rows_max(query.format), "quotes")
+            found = await client.quotes(**span)
+        rows = found.to_arrow().select(["ticker", "time_ns", *QUOTE_NUMBERS, "sequence"])
+        return _response(query, "quotes", found, rows)
+
+    return router
+
+
+def _span(query: TicksQuery) -> dict[str, Any]:
+    require(Role.READ, ticker=query.ticker)
+    span = query.span()
+    query.check_size((span["end"] - span["start"]) // NANOSECONDS, _SECONDS_MAX, "seconds")
+    return span
+
+
+def _response(query: TicksQuery, what: str, found: Any, rows: pa.Table) -> Response:
+    summary = {"status": found.status, "missing": found.missing, "is_simulated": found.is_simulated}
+    return table_response(rows, query.format, name=f"{query.ticker} {what}", summary=summary)

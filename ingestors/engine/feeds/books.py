@@ -1,0 +1,290 @@
+"""Keeps one book equal to the exchange's, or unavailable: sequence rules, checksums and resynchronization.
+
+::
+
+    syncing ──(a snapshot that the deltas join)──► valid ──(hole, checksum, unreadable, disconnect)──► syncing
+
+The snapshot comes on the stream after each subscription, or is fetched while the deltas are buffered.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from enum import Enum
+
+from ingestors.engine.feeds.values import BookChange
+from relay.protocol.books.journal import BookJournal
+from relay.protocol.books.levels import Bounds, PriceLevels
+from relay.protocol.scaled import INT64_MAX
+
+__all__ = ["BookAction", "BookEngine"]
+
+_SECOND_NS = 10**9
+BUFFERED_MAX, BUFFERED_BYTES_MAX = 10_000, 16 * 2**20
+"""Deltas that wait for a snapshot. Beyond that the oldest go, which only a newer snapshot can make up for."""
+_RETRY_MAX_NS = 60 * _SECOND_NS
+_SETTLED_NS = 5 * _SECOND_NS
+"""A book that was valid for this long is resynchronized at once."""
+_SNAPSHOT_NS = 10 * _SECOND_NS
+_JOIN_NS = _SECOND_NS
+_CROSSED_NS = 5 * _SECOND_NS
+_OVERLAP_NS = 3 * _SECOND_NS
+_REFRESH_NS = 5 * _SECOND_NS
+
+
+class BookAction(Enum):
+    """What the engine asks of its driver."""
+
+    RESUBSCRIBE = "resubscribe"
+    FETCH = "fetch"
+    """Get a snapshot, for :meth:`BookEngine.on_fetched` or :meth:`BookEngine.on_fetch_failed`."""
+
+
+class BookEngine:
+    """State of one book. Its results go to the journal; times named ``now_ns`` are the wall clock.
+
+    Args:
+        decimals: of prices and amounts, at least.
+        is_fetched: snapshots come by REST.
+        count: called with the name of a counter.
+    """
+
+    def __init__(
+        self,
+        journal: BookJournal,
+        decimals: tuple[int, int],
+        *,
+        is_fetched: bool = False,
+        count: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        self.journal, self._decimals, self._is_fetched, self._count = journal, decimals, is_fetched, count
+        self._buffered: deque[BookChange] = deque()
+        self._fetched: BookChange | None = None
+        self._is_connected = self._is_fetching = self._wants_refresh = False
+        self._buffered_bytes = self._connection = self._failures = 0
+        self._due_ns = self._valid_ns = self._crossed_ns = 0
+        self._first_sequence: int | None = None
+        self._safe = 0, INT64_MAX
+
+    @property
+    def has_deadline(self) -> bool:
+        """Whether :meth:`on_timer` may have something to do."""
+        return self.journal.levels is None or self._wants_refresh or self._crossed_ns > 0
+
+    def on_connected(self, now_ns: int) -> None:
+        """The ticker is subscribed."""
+        self._is_connected = True
+        self._due_ns = now_ns if self._is_fetched else now_ns + max(_SNAPSHOT_NS, self._pause_ns())
+
+    def on_disconnected(self, reason: str, now_ns: int) -> None:
+        """Messages are missed until :meth:`on_connected`."""
+        self._is_connected = False
+        self._forget_deltas()
+        if self.journal.levels is not None:
+            self.fail(reason, now_ns)
+
+    def fail(self, reason: str, now_ns: int) -> None:
+        """Make the book unavailable, and resynchronize it."""
+        was_valid = self.journal.levels is not None
+        if was_valid:
+            self._count("invalidated")
+            self._failures = 0 if now_ns - self._valid_ns >= _SETTLED_NS else self._failures
+        self.journal.invalidate(reason, now_ns)
+        self._fetched, self._wants_refresh, self._crossed_ns = None, False, 0
+        due_ns = now_ns + self._pause_ns()
+        self._due_ns = due_ns if was_valid or self._is_fetched else min(due_ns, self._due_ns)
+        self._failures += was_valid
+
+    def on_change(self, change: BookChange) -> None:
+        """Take a message of the stream."""
+        if change.is_snapshot:
+            # While a connection is replaced, the book follows the newer one from its snapshot on.
+            if change.connection >= self._connection or self.journal.levels is None:
+                self._start(change)
+        elif self._is_fetched:
+            self._on_buffered_delta(change)
+        elif self.journal.levels is not None and change.connection == self._connection:
+            self._on_delta(self.journal.levels, change)
+
+    def on_fetched(self, snapshot: BookChange) -> None:
+        """Take a snapshot from REST. It is used once the stream has reached it."""
+        self._is_fetching, self._fetched = False, snapshot
+        self._join(snapshot)
+
+    def on_fetch_failed(self, reason: str, now_ns: int) -> None:
+        """The snapshot could not be had. A valid book stays."""
+        self._is_fetching = False
+        self._reject(reason, now_ns)
+
+    def on_timer(self, now_ns: int, *, is_trading: bool = True) -> BookAction | None:
+        """Do what is due. The book of a market that is not trading may be crossed."""
+        if self._crossed_ns and is_trading and now_ns - self._crossed_ns >= _CROSSED_NS:
+            self.fail("the book stayed crossed for 5 s", now_ns)
+        is_valid, fetched = self.journal.levels is not None, self._fetched
+        if not self._is_connected or self._is_fetching or (is_valid and not self._wants_refresh):
+            return None
+        if fetched is not None:
+            # A quiet stream proves the join by having nothing newer.
+            if not is_valid and now_ns - fetched.received_ns >= _JOIN_NS:
+                self._fetched = None
+                self._start(fetched)
+            return None
+        if now_ns < self._due_ns:
+            return None
+        if self._is_fetched and (is_valid or self._failures % 4 != 3):
+            self._is_fetching = True
+            return BookAction.FETCH
+        self._failures += 1
+        self._due_ns = now_ns + max(_SNAPSHOT_NS, self._pause_ns())
+        return BookAction.RESUBSCRIBE
+
+    def _pause_ns(self) -> int:
+        return min((_SECOND_NS // 8) << min(self._failures, 16), _RETRY_MAX_NS) if self._failures else 0
+
+    def _on_buffered_delta(self, change: BookChange) -> None:
+        if self.journal.levels is not None:
+            self._on_delta(self.journal.levels, change)
+            if self.journal.levels is not None and not self._wants_refresh:
+                return
+        self._buffered.append(change)
+        self._buffered_bytes += _size(change)
+        while len(self._buffered) > BUFFERED_MAX or self._buffered_bytes > BUFFERED_BYTES_MAX:
+            self._buffered_bytes -= _size(self._buffered.popleft())
+        if self._fetched is not None and (change.sequence or 0) >= (self._fetched.sequence or 0):
+            self._join(self._fetched)
+
+    def _on_delta(self, levels: PriceLevels, change: BookChange) -> None:
+        journal = self.journal
+        if change.previous is not None and change.previous != journal.sequence and not self._overlaps(change):
+            return
+        journal.advance(change.time_ns)
+        if fault := _applied(levels, change):
+            self.fail(fault, change.received_ns)
+            return
+        self._connection = change.connection
+        if self._first_sequence is None:
+            self._first_sequence = change.sequence
+        bounds = journal.bounds
+        journal.delta(levels, change.time_ns, change.received_ns, change.sequence)
+        if journal.bounds is not bounds:
+            self._set_safe(levels)
+        self._watch(levels, change.received_ns)
+
+    def _overlaps(self, change: BookChange) -> bool:
+        """Return whether a delta that does not follow the book applies anyway. A hole makes the book unavailable."""
+        journal = self.journal
+        current, previous, sequence = journal.sequence or 0, change.previous or 0, change.sequence or 0
+        if previous < current < sequence:
+            return True
+        if sequence <= current:
+            is_new = change.time_ns > journal.time_ns + _SECOND_NS or sequence < (self._first_sequence or 0)
+            if is_new and self._first_sequence is not None and change.connection >= self._connection:
+                self._forget_deltas()
+                self.fail(f"the exchange's sequence fell from {current} to {sequence}", change.received_ns)
+            elif is_new and change.received_ns - journal.received_ns > _SNAPSHOT_NS:
+                self.fail(f"the stream stays behind the snapshot at {current}", change.received_ns)
+        elif change.connection == self._connection or change.received_ns - journal.received_ns > _OVERLAP_NS:
+            self.fail(f"updates are missing between sequence {current} and {sequence}", change.received_ns)
+        return False
+
+    def _join(self, snapshot: BookChange) -> None:
+        journal, number = self.journal, snapshot.sequence or 0
+        later = [change for change in self._buffered if (change.sequence or 0) > number]
+        if journal.levels is not None:
+            if number <= (journal.sequence or 0):
+                self._refresh(snapshot, later)
+        elif later and min(change.previous or 0 for change in later) > number:
+            self._reject("the exchange's snapshot is older than its stream", snapshot.received_ns)
+        elif later:
+            self._forget_deltas()
+            later.sort(key=lambda change: change.sequence or 0)
+            snapshot.connection = later[0].connection
+            self._start(snapshot)
+            for change in later:
+                self._on_buffered_delta(change)
+
+    def _refresh(self, snapshot: BookChange, later: list[BookChange]) -> None:
+        """Bring a snapshot up to the book's sequence and replace the book with it, without a gap."""
+        journal, levels, number = self.journal, PriceLevels(*self._decimals), snapshot.sequence or 0
+        fault = _applied(levels, snapshot)
+        bounds, decimals = _bounds(levels, snapshot.limit), levels.decimals
+        for change in sorted(later, key=lambda change: change.sequence or 0):
+            if (change.previous or 0) <= number < (change.sequence or 0) <= (journal.sequence or 0):
+                fault, number = fault or _applied(levels, change), change.sequence or 0
+        if fault or number != journal.sequence or levels.decimals[0] != decimals[0]:
+            self._reject(fault, snapshot.received_ns)
+            return
+        self._count("refreshed")
+        self._forget_deltas()
+        journal.snapshot(levels, journal.time_ns if journal.is_dated else 0, journal.received_ns, number, bounds)
+        self._wants_refresh, self._due_ns, self._failures = False, snapshot.received_ns + _REFRESH_NS, 0
+        self._set_safe(levels)
+
+    def _reject(self, reason: str, now_ns: int) -> None:
+        self._count("snapshots.failed")
+        self._fetched, self._failures = None, self._failures + 1
+        if self.journal.levels is None:
+            self.fail(reason, now_ns)
+        else:
+            self._due_ns = now_ns + max(_REFRESH_NS, self._pause_ns())
+
+    def _start(self, snapshot: BookChange) -> None:
+        levels, journal = PriceLevels(*self._decimals), self.journal
+        if fault := _applied(levels, snapshot):
+            self._failures += journal.levels is None
+            self.fail(fault, snapshot.received_ns)
+            return
+        levels.take_changes()
+        if journal.levels is None:
+            self._valid_ns = self._due_ns = snapshot.received_ns
+        self._connection, self._first_sequence = snapshot.connection or self._connection, None
+        self._count("snapshots")
+        bounds = _bounds(levels, snapshot.limit)
+        journal.snapshot(levels, snapshot.time_ns, snapshot.received_ns, snapshot.sequence, bounds)
+        self._set_safe(levels)
+        self._watch(levels, snapshot.received_ns)
+
+    def _set_safe(self, levels: PriceLevels) -> None:
+        """A new snapshot is due when a best price has used up half of its distance to the snapshot's edge."""
+        (bid, _, ask, _), (low, high) = levels.best(), self.journal.bounds
+        self._safe = 0 if low is None else (bid + low) // 2, INT64_MAX if high is None else (ask + high + 1) // 2
+
+    def _watch(self, levels: PriceLevels, now_ns: int) -> None:
+        bid, _, ask, ask_amount = levels.best()
+        if not ask_amount:
+            ask = INT64_MAX
+        if bid < ask:
+            self._crossed_ns = 0
+        elif not self._crossed_ns:
+            self._crossed_ns = now_ns
+            self._count("crossed")
+        if bid < self._safe[0] or ask > self._safe[1]:
+            self._wants_refresh = self._is_fetched
+
+    def _forget_deltas(self) -> None:
+        self._buffered.clear()
+        self._buffered_bytes, self._fetched = 0, None
+
+
+def _size(change: BookChange) -> int:
+    return len(change.bids) + len(change.asks or b"")
+
+
+def _applied(levels: PriceLevels, change: BookChange) -> str:
+    """Apply a change; return what is wrong with it, or an empty text."""
+    try:
+        levels.apply_json(change.bids, change.asks, change.depth)
+    except ValueError as error:
+        return f"unreadable book message: {error}"
+    if change.verify is not None and not change.verify(levels, change.checksum):
+        return f"the book differs from the exchange's checksum {change.checksum}"
+    return ""
+
+
+def _bounds(levels: PriceLevels, limit: int) -> Bounds:
+    low, high = (
+        levels.side(is_ask, count - 1, count)[0][0] if 0 < limit <= count else None
+        for is_ask, count in zip((False, True), levels.counts, strict=True)
+    )
+    return low, high

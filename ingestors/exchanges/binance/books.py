@@ -1,0 +1,113 @@
+"""Binance spot books (``@depth@100ms`` and a REST snapshot) and quotes (``@bookTicker``)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+
+from ingestors.clock import Clock
+from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Messages
+from ingestors.engine.values import Listing
+from ingestors.exchanges.binance.socket import BinanceProtocol
+from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.numbers import as_list, as_object, whole
+from ingestors.exchanges.quotes import make_quote
+from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, SequenceNumber, excerpt, head_text, ticks_ns
+
+__all__ = ["BinanceBookProtocol", "BinanceQuoteProtocol", "fetch_snapshot", "read_snapshot"]
+
+_WEIGHTS = {100: 5, 500: 25, 1_000: 50, 5_000: 250}
+
+
+class _Depth(msgspec.Struct, gc=False):
+    s: str
+    E: int
+    U: SequenceNumber
+    u: SequenceNumber
+    b: msgspec.Raw
+    a: msgspec.Raw
+
+
+class _DepthMessage(msgspec.Struct, gc=False):
+    data: _Depth
+
+
+class _Ticker(msgspec.Struct, gc=False):
+    s: str
+    u: SequenceNumber
+    b: msgspec.Raw
+    B: msgspec.Raw
+    a: msgspec.Raw
+    A: msgspec.Raw
+
+
+class _TickerMessage(msgspec.Struct, gc=False):
+    data: _Ticker
+
+
+_DEPTHS = msgspec.json.Decoder(_DepthMessage)
+_TICKERS = msgspec.json.Decoder(_TickerMessage)
+
+
+class _OtherStream(BinanceProtocol):
+    def _declined(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
+        """Read a message that is not one of the stream's, or is a broken one."""
+        symbol, _, kind = head_text(data, b"stream").partition("@")
+        if not kind:
+            return super().on_message(data, received_ns)
+        scale = self._scales.get(symbol.upper())
+        if scale is None or kind != self._stream:
+            return ()
+        return (BadTrade(scale.ticker, f"unreadable message: {error}; {excerpt(data)}"),)
+
+
+class BinanceBookProtocol(_OtherStream):
+    """Deltas cover all prices and have no snapshot."""
+
+    def __init__(self) -> None:
+        super().__init__(stream="depth@100ms")
+
+    def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
+        try:
+            event = _DEPTHS.decode(data).data
+            time_ns = ticks_ns(event.E)
+        except (*UNREADABLE, *BAD) as error:
+            return self._declined(data, received_ns, error)
+        if (scale := self._scales.get(event.s)) is None:
+            return ()
+        bids, asks = bytes(event.b), bytes(event.a)
+        return (BookChange(scale.ticker, bids, asks, time_ns, received_ns, sequence=event.u, previous=event.U - 1),)
+
+
+class BinanceQuoteProtocol(_OtherStream):
+    """These messages have no time, so a quote has the time at which it was received."""
+
+    def __init__(self) -> None:
+        super().__init__(stream="bookTicker")
+
+    def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
+        try:
+            event = _TICKERS.decode(data).data
+            if (scale := self._scales.get(event.s)) is None:
+                return ()
+            bid, ask = (bytes(event.b), bytes(event.B)), (bytes(event.a), bytes(event.A))
+            quote = make_quote(scale, bid, ask, time_ns=0, received_ns=received_ns, sequence=event.u)
+        except (*UNREADABLE, *BAD) as error:
+            return self._declined(data, received_ns, error)
+        return (Messages(scale.ticker, (quote,)),)
+
+
+async def fetch_snapshot(host: HostClient, clock: Clock, limit: int, listing: Listing) -> BookChange:
+    """Return a snapshot. It is a background request, so that many books leave most of the budget to history."""
+    params: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": limit}
+    answer = await host.get("/api/v3/depth", params, weight=_WEIGHTS[limit], is_background=True)
+    return read_snapshot(str(listing.ticker), answer.json, clock.wall_ns(), limit)
+
+
+def read_snapshot(ticker: str, answer: object, received_ns: int, limit: int) -> BookChange:
+    """Return the snapshot in a decoded answer, which has no time."""
+    book = as_object(answer, "a book")
+    bids, asks = (msgspec.json.encode(as_list(book.get(side), side)) for side in ("bids", "asks"))
+    sequence = whole(book.get("lastUpdateId"))
+    return BookChange(ticker, bids, asks, 0, received_ns, is_snapshot=True, sequence=sequence, limit=limit)

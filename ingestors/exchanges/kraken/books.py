@@ -1,0 +1,134 @@
+"""Kraken's channels ``book``, which has checksums and no sequence, and ``ticker`` for quotes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import product
+
+import msgspec
+
+from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Messages
+from ingestors.exchanges.kraken.socket import KrakenProtocol
+from ingestors.exchanges.quotes import make_quote
+from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, Scale, excerpt, head_text
+from relay.protocol.books.levels import PriceLevels
+
+__all__ = ["DEPTHS", "KrakenBookProtocol", "KrakenQuoteProtocol"]
+
+DEPTHS = (10, 25, 100, 500, 1_000)
+_CHECKED_LEVELS = 10
+_PRECISIONS = tuple(product(range(16), range(13)))
+
+
+class _Book(msgspec.Struct, gc=False):
+    symbol: str
+    bids: msgspec.Raw
+    asks: msgspec.Raw
+    checksum: int | None
+    timestamp: str = ""
+
+
+class _BookMessage(msgspec.Struct):
+    channel: str
+    type: str
+    data: list[_Book]
+
+
+class _Ticker(msgspec.Struct, gc=False):
+    symbol: str
+    bid: msgspec.Raw
+    bid_qty: msgspec.Raw
+    ask: msgspec.Raw
+    ask_qty: msgspec.Raw
+    timestamp: str = ""
+
+
+class _TickerMessage(msgspec.Struct):
+    channel: str
+    data: list[_Ticker]
+
+
+_BOOKS = msgspec.json.Decoder(_BookMessage)
+_TICKERS = msgspec.json.Decoder(_TickerMessage)
+
+
+class _Checksum:
+    """The checksum of one subscription, which writes numbers at the pair's precisions.
+
+    The market list may be an hour old, and a price step may have fewer decimals than the precision. So the first
+    checksum decides: if the listed precisions do not give it, the ones that do are used from then on.
+    """
+
+    def __init__(self, scale: Scale) -> None:
+        self._precisions, self._is_proved = (scale.price_decimals, scale.amount_decimals), False
+
+    def __call__(self, levels: PriceLevels, expected: int) -> bool:
+        if levels.crc32(_CHECKED_LEVELS, *self._precisions) != expected:
+            candidates = () if self._is_proved else _PRECISIONS
+            found = next((one for one in candidates if levels.crc32(_CHECKED_LEVELS, *one) == expected), None)
+            if found is None:
+                return False
+            self._precisions = found
+        self._is_proved = self._is_proved or any(levels.counts)
+        return True
+
+
+class _OtherChannel(KrakenProtocol):
+    def _declined(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
+        """Read a message that is not one of the channel's, or is a broken one."""
+        channel = head_text(data, b"channel")
+        if channel != self._channel["channel"] or head_text(data, b"method"):
+            return () if channel == "trade" else super().on_message(data, received_ns)
+        symbol = head_text(data, b"symbol")
+        if symbol and symbol not in self._scales:
+            return ()
+        return (BadTrade(symbol and self._scales[symbol].ticker, f"unreadable message: {error}; {excerpt(data)}"),)
+
+
+class KrakenBookProtocol(_OtherChannel):
+    """Kraken does not remove the levels that leave the subscribed ``depth``, so they are cut."""
+
+    def __init__(self, depth: int = 100) -> None:
+        super().__init__()
+        self._channel, self._depth = {"channel": "book", "depth": depth}, depth
+        self._checksums: dict[str, _Checksum] = {}
+
+    def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
+        try:
+            message = _BOOKS.decode(data)
+            is_snapshot, changes = message.type == "snapshot", []
+            for row in message.data:
+                if (scale := self._scales.get(row.symbol)) is None:
+                    continue
+                if is_snapshot:
+                    self._checksums[row.symbol] = _Checksum(scale)
+                time_ns = self._times.ns(row.timestamp) if row.timestamp or not is_snapshot else 0
+                change = BookChange(scale.ticker, bytes(row.bids), bytes(row.asks), time_ns, received_ns, is_snapshot)
+                change.depth = self._depth
+                if row.checksum is not None:
+                    change.verify, change.checksum = self._checksums.get(row.symbol), row.checksum
+                changes.append(change)
+        except (*UNREADABLE, *BAD) as error:
+            return self._declined(data, received_ns, error)
+        return changes
+
+
+class KrakenQuoteProtocol(_OtherChannel):
+    """The ticker is sent whenever the best prices change."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._channel = {"channel": "ticker", "event_trigger": "bbo"}
+
+    def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
+        events = []
+        try:
+            for row in _TICKERS.decode(data).data:
+                if (scale := self._scales.get(row.symbol)) is not None:
+                    bid, ask = (bytes(row.bid), bytes(row.bid_qty)), (bytes(row.ask), bytes(row.ask_qty))
+                    time_ns = self._times.ns(row.timestamp) if row.timestamp else 0
+                    quote = make_quote(scale, bid, ask, time_ns=time_ns, received_ns=received_ns)
+                    events.append(Messages(scale.ticker, (quote,)))
+        except (*UNREADABLE, *BAD) as error:
+            return self._declined(data, received_ns, error)
+        return events

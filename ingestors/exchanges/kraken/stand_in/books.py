@@ -1,0 +1,60 @@
+"""Kraken's books and quotes as it writes them."""
+
+from __future__ import annotations
+
+import zlib
+
+from ingestors.simulation.books.stream import BookStream, level_texts
+from ingestors.simulation.records import BookStep
+from ingestors.simulation.trade_texts import iso_microseconds, number_writer
+
+__all__ = ["BookView", "ticker_message"]
+
+_LOT_PLACES = 8
+_LEVEL = '%s{"price":%s,"qty":%s}'
+
+
+class BookView:
+    """One subscription. A level that moves into its depth is sent; one that moves out is not removed."""
+
+    def __init__(self, depth: int) -> None:
+        self._depth = depth
+        self._shown: BookStep | None = None
+
+    def messages(self, stream: BookStream, step: BookStep | None = None) -> list[bytes]:
+        """Return the snapshot, or the update for a step if it concerns this depth."""
+        whole, before = stream.state, self._shown
+        view = self._shown = whole.best(self._depth)
+        if step is None or step.is_snapshot or before is None or before.decimals != view.decimals:
+            return [_message(stream.name, "snapshot", view, view)]
+        bids, asks = (
+            {price: 0 for price in old if price not in exists}
+            | {price: sent.get(price, amount) for price, amount in new.items() if price not in old or price in sent}
+            for old, new, exists, sent in (
+                (before.bids, view.bids, whole.bids, step.bids),
+                (before.asks, view.asks, whole.asks, step.asks),
+            )
+        )
+        return [_message(stream.name, "update", view._replace(bids=bids, asks=asks), view)] if bids or asks else []
+
+
+def ticker_message(stream: BookStream, kind: str) -> bytes:
+    """Return the ticker with the book's best levels."""
+    book = stream.state
+    price, amount = number_writer(book.decimals[0]), number_writer(book.decimals[1], _LOT_PLACES)
+    bid, ask = max(book.bids, default=0), min(book.asks, default=0)
+    row = (
+        f'"symbol":"{stream.name}","bid":{price(bid)},"bid_qty":{amount(book.bids.get(bid, 0))},'
+        f'"ask":{price(ask)},"ask_qty":{amount(book.asks.get(ask, 0))},"timestamp":"{iso_microseconds(book.time_ns)}"'
+    )
+    return f'{{"channel":"ticker","type":"{kind}","data":[{{{row}}}]}}'.encode()
+
+
+def _message(name: str, kind: str, sent: BookStep, view: BookStep) -> bytes:
+    bids, asks = level_texts(sent, _LEVEL, (0, _LOT_PLACES))
+    lots = 10 ** max(0, _LOT_PLACES - view.decimals[1])
+    checked = [*list(view.asks.items())[:10], *list(view.bids.items())[:10]]
+    checksum = zlib.crc32("".join(f"{price}{amount * lots}" for price, amount in checked).encode())
+    tail = f'"checksum":{checksum},"timestamp":"{iso_microseconds(view.time_ns)}"'
+    row = f'"symbol":"{name}","bids":[{bids}],"asks":[{asks}],{tail}'
+    return f'{{"channel":"book","type":"{kind}","data":[{{{row}}}]}}'.encode()

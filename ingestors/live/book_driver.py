@@ -1,0 +1,96 @@
+"""Drives a book's engine: gives it the socket's events, fetches its snapshots and subscribes again."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+import structlog
+
+from ingestors.engine.feeds.books import BookAction, BookEngine
+from ingestors.engine.feeds.values import BadTrade, BookChange, Connected, Disconnected, SocketEvent, Stalled
+from ingestors.engine.values import Listing, ListingStatus
+from ingestors.exchanges.definition import BookSync
+from ingestors.exchanges.trade_parsing import Scale
+from ingestors.live.feed import FeedDependencies
+from relay.errors import RelayError
+from relay.protocol.books.journal import BookJournal
+
+__all__ = ["BookDriver"]
+
+_LOG = structlog.get_logger(__name__)
+_AHEAD_NS_MAX = 600 * 10**9
+
+
+class BookDriver:
+    """One book. ``resubscribe`` makes the exchange start the ticker again."""
+
+    def __init__(
+        self,
+        listing: Listing,
+        journal: BookJournal,
+        sync: BookSync,
+        shared: FeedDependencies,
+        resubscribe: Callable[[], None],
+    ) -> None:
+        scale = Scale.of(listing)
+        self._listing, self._sync, self._shared, self._resubscribe = listing, sync, shared, resubscribe
+        self._engine = BookEngine(
+            journal,
+            (scale.price_decimals, scale.amount_decimals),
+            is_fetched=sync.fetch is not None,
+            count=lambda name: shared.counters.add(f"live.book.{name}"),
+        )
+        self._fetching: asyncio.Task[None] | None = None
+
+    def on_event(self, event: SocketEvent) -> None:
+        """Take what the ticker's socket delivered."""
+        engine = self._engine
+        if type(event) is BookChange:
+            if event.time_ns - event.received_ns > _AHEAD_NS_MAX:
+                engine.fail("the exchange's time is more than 10 minutes ahead of this clock", event.received_ns)
+            else:
+                engine.on_change(event)
+            return
+        now_ns = self._shared.wall_ns()
+        match event:
+            case Connected():
+                engine.on_connected(now_ns)
+            case Disconnected(_, cause):
+                engine.on_disconnected(f"the connection to the exchange ended ({cause.value.lower()})", now_ns)
+            case Stalled():
+                engine.on_disconnected("the exchange's channel is silent", now_ns)
+            case BadTrade(_, text):
+                engine.fail(text, now_ns)
+
+    def on_timer(self, status: ListingStatus) -> None:
+        """Do what is due."""
+        if not self._engine.has_deadline:
+            return
+        action = self._engine.on_timer(self._shared.wall_ns(), is_trading=status is ListingStatus.ACTIVE)
+        if action is BookAction.RESUBSCRIBE:
+            self._resubscribe()
+        elif action is BookAction.FETCH:
+            self._fetching = asyncio.get_running_loop().create_task(self._fetch())
+
+    def stop(self) -> None:
+        """End the book."""
+        if self._fetching is not None:
+            self._fetching.cancel()
+        self._engine.on_disconnected("the feed has ended", self._shared.wall_ns())
+
+    async def _fetch(self) -> None:
+        if self._sync.fetch is None:
+            return
+        try:
+            snapshot = await self._sync.fetch(self._listing)
+        except Exception as error:  # noqa: BLE001 - the engine must hear of every failure, or it would wait for ever
+            _LOG.warning(
+                "book_snapshot_failed",
+                ticker=str(self._listing.ticker),
+                reason=str(error),
+                exc_info=not isinstance(error, RelayError),
+            )
+            self._engine.on_fetch_failed(f"no snapshot from the exchange: {error}", self._shared.wall_ns())
+        else:
+            self._engine.on_fetched(snapshot)

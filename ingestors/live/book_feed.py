@@ -1,0 +1,168 @@
+"""The feed of an order book: every change, its depth topics, and snapshots for late joiners (proto/spec/0032)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+import structlog
+
+from ingestors.engine.feeds.commands import FeedPhase
+from ingestors.engine.feeds.quiet import QuietTime
+from ingestors.engine.feeds.records import FeedRecords
+from ingestors.engine.feeds.values import Refused, SocketEvent
+from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import BookSync
+from ingestors.live.book_driver import BookDriver
+from ingestors.live.feed import Feed, FeedDependencies
+from ingestors.live.log_batch import LogBatch
+from relay.protocol.books.journal import BookJournal
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.topics import SNAPSHOT_MARK, market_topic
+from relay.protocol.v1.book_pb2 import BookUpdate
+
+__all__ = ["BookFeed"]
+
+_LOG = structlog.get_logger(__name__)
+_TYPE_ID = bytes([BOOK.type_id])
+_JOINERS_NS = 100_000_000
+_JOINERS_AT_ONCE = 16
+_REPEAT_NS = 1_000_000_000
+_QUIET_MARGIN_NS = 5_000_000_000
+
+
+@dataclass(slots=True)
+class _Depth:
+    """A subscribed depth topic, and what was last sent on it."""
+
+    levels: int
+    interval_ns: int
+    shown: object = None
+    sent_ns: int = 0
+    seen: int = -1
+
+
+class BookFeed(Feed):
+    """Publishes and logs one book. Its heartbeats are not logged, because its rows prove quiet time themselves."""
+
+    def __init__(
+        self,
+        listing: Listing,
+        sync: BookSync,
+        records: FeedRecords,
+        shared: FeedDependencies,
+        resubscribe: Callable[[], None],
+    ) -> None:
+        super().__init__(listing, records, shared)
+        self._topic = market_topic(records.ticker, BOOK.name).encode()
+        self._batch = LogBatch(shared.forwarder, self._log_topic, self._key, BOOK.type_id)
+        self._journal = BookJournal(
+            records.ticker,
+            store=self._batch.add,
+            publish=self._on_update,
+            first_number=lambda _: shared.wall_ns() // 1000,
+            attempt=records.attempt,
+        )
+        self._driver = BookDriver(listing, self._journal, sync, shared, resubscribe)
+        self._depths: dict[bytes, _Depth] = {}
+        self._joiners: dict[bytes, None] = {}
+        self._joiners_due_ns = self._counted = 0
+        self._is_stopped = False
+
+    def on_event(self, event: SocketEvent) -> None:
+        if type(event) is Refused:
+            self._on_fault(event)
+        self._driver.on_event(event)
+        if self._depths:
+            self._send_depths(self._shared.monotonic_ns())
+
+    def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
+        if not is_on:
+            self._joiners.pop(topic, None)
+            self._depths.pop(topic, None)
+        elif SNAPSHOT_MARK in topic:
+            self._joiners[topic] = None
+        else:
+            levels, interval_ms = map(int, topic.rsplit(b":", 2)[1:])
+            self._depths[topic] = _Depth(levels, interval_ms * 1_000_000)
+
+    def on_timer(self, now_ns: int) -> None:
+        self._driver.on_timer(self._status)
+        if self._depths:
+            self._send_depths(now_ns)
+        if self._joiners and now_ns >= self._joiners_due_ns:
+            self._joiners_due_ns = now_ns + _JOINERS_NS
+            self._answer_joiners()
+
+    def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
+        journal, quiet = self._journal, QuietTime()
+        if wall_ns and journal.levels is not None:
+            quiet.on_live(journal.time_ns, journal.received_ns)
+            quiet.on_alive(wall_ns, margin_ns=_QUIET_MARGIN_NS, newest_ns=journal.time_ns)
+            journal.quiet(quiet.until_ns)
+        super().on_alive(wall_ns, lag_ns=lag_ns)
+
+    def heartbeat(self) -> None:
+        journal, counters = self._journal, self._shared.counters
+        self._batch.flush()
+        if self._batch.dropped and not self._shared.forwarder.is_crowded:
+            counters.add("live.book.dropped", self._batch.dropped)
+            self._batch.dropped = 0
+            journal.checkpoint()
+        counters.add("live.book.messages", self.emitted - self._counted)
+        self._counted, self.newest_ns = self.emitted, journal.time_ns
+        self._heartbeat_of(
+            self._phase(),
+            last_number=journal.published or None,
+            reached_ns=journal.time_ns,
+            quiet_until_ns=0,
+            gap_count=max(0, journal.runs - 1),
+        )
+
+    def stop(self) -> None:
+        self._driver.stop()
+        self._is_stopped = True
+        self._send_depths(self._shared.monotonic_ns())
+        self.heartbeat()
+
+    def status(self) -> dict[str, Any]:
+        return self._status_of(self._phase())
+
+    def _phase(self) -> FeedPhase:
+        if self._is_stopped:
+            return FeedPhase.DOWN
+        return FeedPhase.CONNECTING if self._journal.levels is None else FeedPhase.UP
+
+    def _reason(self, state: FeedPhase) -> str:
+        return "" if state is FeedPhase.UP else self.fault or self._journal.reason
+
+    def _on_update(self, body: bytes) -> None:
+        self.emitted += 1
+        self._publish(self._topic, _TYPE_ID + body)
+        if self._journal.levels is None:
+            _LOG.warning("book_invalidated", ticker=self._records.ticker, reason=self._journal.reason)
+
+    def _answer_joiners(self) -> None:
+        stamper, stamped = self._shared.stamper, BookUpdate()
+        stamped.stamp.publisher_epoch, stamped.stamp.topic_sequence = stamper.epoch, stamper.sequence(self._topic)
+        stamped.stamp.published_at = self._shared.wall_ns()
+        bodies = [_TYPE_ID + body + stamped.SerializeToString() for body in self._journal.state()]
+        for topic in list(self._joiners)[:_JOINERS_AT_ONCE]:
+            del self._joiners[topic]
+            self._shared.counters.add("live.book.joiners")
+            for body in bodies:
+                self._shared.sink.publish(topic, body)
+
+    def _send_depths(self, now_ns: int) -> None:
+        journal, levels = self._journal, self._journal.levels
+        for topic, depth in self._depths.items():
+            waited_ns = now_ns - depth.sent_ns
+            is_changed = depth.seen != journal.published and (waited_ns >= depth.interval_ns or levels is None)
+            if not is_changed and waited_ns < _REPEAT_NS:
+                continue
+            depth.seen = journal.published
+            shown = levels and (levels.encode(depth.levels), journal.bounds)
+            if shown != depth.shown or waited_ns >= _REPEAT_NS:
+                depth.shown, depth.sent_ns = shown, now_ns
+                self._publish(topic, _TYPE_ID + journal.state(depth.levels)[0])

@@ -1,0 +1,64 @@
+"""The feed of quotes that are read off a book."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from ingestors.engine.feeds.book_quotes import BookQuotes
+from ingestors.engine.feeds.commands import FeedPhase
+from ingestors.engine.feeds.messages import MessageEngine
+from ingestors.engine.feeds.ordering import InOrder
+from ingestors.engine.feeds.records import FeedRecords
+from ingestors.engine.feeds.values import Messages, Refused, SocketEvent
+from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import BookSync
+from ingestors.live.book_driver import BookDriver
+from ingestors.live.feed import FeedDependencies
+from ingestors.live.message_feed import MessageFeed
+from relay.protocol.books.journal import BookJournal
+
+__all__ = ["BookQuoteFeed"]
+
+
+class BookQuoteFeed(MessageFeed):
+    """Keeps a book of its own, so that quotes do not depend on where the book's feed runs."""
+
+    def __init__(
+        self,
+        listing: Listing,
+        sync: BookSync,
+        records: FeedRecords,
+        shared: FeedDependencies,
+        resubscribe: Callable[[], None],
+        *,
+        quiet_ns: int,
+    ) -> None:
+        super().__init__(listing, MessageEngine(InOrder, quiet_ns=quiet_ns), records, shared, resubscribe)
+        self._journal = BookJournal(records.ticker, store=lambda _: None)
+        self._driver = BookDriver(listing, self._journal, sync, shared, resubscribe)
+        self._quotes = BookQuotes(records.ticker, self._journal)
+
+    def on_event(self, event: SocketEvent) -> None:
+        if type(event) is Refused:
+            self._on_fault(event)
+        self._driver.on_event(event)
+        self._follow()
+
+    def on_timer(self, now_ns: int) -> None:  # noqa: ARG002 - the port's signature
+        self._driver.on_timer(self._status)
+        if self._engine.state is not FeedPhase.DOWN:
+            self._follow()
+
+    def stop(self) -> None:
+        self._driver.stop()
+        super().stop()
+
+    def _reason(self, state: FeedPhase) -> str:
+        return "" if state is FeedPhase.UP else self.fault or self._journal.reason
+
+    def _follow(self) -> None:
+        if (quote := self._quotes.take()) is not None:
+            self._engine.on_connected()
+            self._on_messages(Messages(quote.ticker, (quote,)))
+        elif self._engine.state is FeedPhase.UP and not self._quotes.is_known:
+            self._interrupt()

@@ -1,0 +1,69 @@
+"""A recorded order book, served with its own times and sequence numbers."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable
+from itertools import accumulate
+
+from ingestors.simulation.books.stream import applied
+from ingestors.simulation.records import BookStep
+from relay.protocol.v1.book_pb2 import BookUpdate
+
+__all__ = ["RecordedBook"]
+
+
+class RecordedBook:
+    """Made from the rows of a book's journal, with at least one snapshot. That one holds before its time, too."""
+
+    def __init__(self, rows: Iterable[BookUpdate]) -> None:
+        kept = [row for row in rows if row.kind in (BookUpdate.SNAPSHOT, BookUpdate.DELTA)]
+        self.decimals = max(row.price_decimals for row in kept), max(row.amount_decimals for row in kept)
+        self._steps: list[BookStep] = []
+        for row in kept:
+            price, amount = (
+                10 ** (self.decimals[0] - row.price_decimals),
+                10 ** (self.decimals[1] - row.amount_decimals),
+            )
+            bids, asks = (
+                {price * units: amount * size for units, size in zip(accumulate(steps), amounts, strict=True)}
+                for steps, amounts in ((row.bid_prices, row.bid_amounts), (row.ask_prices, row.ask_amounts))
+            )
+            if row.part:
+                self._steps[-1].bids.update(bids)
+                self._steps[-1].asks.update(asks)
+                continue
+            previous = self._steps[-1].sequence if self._steps else 0
+            sequence = row.sequence if row.HasField("sequence") else previous + 1
+            is_snapshot = row.kind == BookUpdate.SNAPSHOT
+            self._steps.append(BookStep(row.timestamp, sequence, previous, self.decimals, bids, asks, is_snapshot))
+        self.times_ns = list(accumulate((step.time_ns for step in self._steps), max))
+        self._snapshots = [position for position, step in enumerate(self._steps) if step.is_snapshot]
+        self._subscribed: int | None = None
+
+    def position_at(self, time_ns: int) -> int:
+        return max(0, bisect_right(self.times_ns, time_ns) - 1)
+
+    def state(self, position: int) -> BookStep:
+        start = self._snapshot_before(position)
+        book = self._steps[start].best()
+        for step in self._steps[start + 1 : position + 1]:
+            book = applied(book, step)
+        return book
+
+    def step(self, position: int) -> BookStep:
+        return self._steps[position]
+
+    def fetched(self, time_ns: int, depth: int) -> BookStep:  # noqa: ARG002 - the port's signature
+        """Return the book at which a new subscriber starts, and afterwards only recorded snapshots.
+
+        The recording does not know the levels outside its snapshot's range, so it has no newer one to offer.
+        """
+        position, self._subscribed = self._subscribed, None
+        return self.state(self._snapshot_before(self.position_at(time_ns)) if position is None else position).best()
+
+    def on_subscribed(self, position: int) -> None:
+        self._subscribed = position
+
+    def _snapshot_before(self, position: int) -> int:
+        return self._snapshots[bisect_right(self._snapshots, position) - 1]

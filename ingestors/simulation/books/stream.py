@@ -1,0 +1,82 @@
+"""One market's book as an exchange's sockets send it: how far it has gone out, and to whom."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Protocol
+
+from ingestors.simulation.records import BookStep, MarketSource
+from ingestors.simulation.socket_values import Moment
+from ingestors.simulation.trade_texts import number_writer
+
+__all__ = ["BookSession", "BookStream", "applied", "level_texts"]
+
+_TURN_STEPS_MAX = 500
+
+
+class BookSession(Protocol):
+    """A connection that has subscribed to books or quotes."""
+
+    def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:
+        """Return the messages that carry a step, which ``stream.state`` includes."""
+
+
+class BookStream:
+    """The position moves only while somebody is subscribed.
+
+    Attributes:
+        name: as the exchange writes it.
+        state: the whole book at ``position``.
+    """
+
+    def __init__(self, name: str, market: MarketSource) -> None:
+        self.name, self.market = name, market
+        self.sessions: dict[BookSession, None] = {}
+        self.position, self.state = 0, BookStep(0, 0, 0, (0, 0), {}, {})
+
+    def join(self, session: BookSession, *, now_ns: int) -> None:
+        """Subscribe a session; the first one starts at the book of now."""
+        book = self.market.book
+        if not self.sessions:
+            self.position = book.position_at(now_ns)
+            self.state = book.state(self.position)
+        self.sessions[session] = None
+        book.on_subscribed(self.position)
+
+    def leave(self, session: BookSession) -> None:
+        """Unsubscribe a session."""
+        self.sessions.pop(session, None)
+
+    def advance(self, now_ns: int) -> Iterator[BookStep]:
+        """Yield the steps that came to exist, moving past each."""
+        book = self.market.book
+        for position in range(self.position + 1, min(book.position_at(now_ns), self.position + _TURN_STEPS_MAX) + 1):
+            step, self.position = book.step(position), position
+            is_replaced = step.is_snapshot or step.decimals != self.state.decimals
+            self.state = book.state(position) if is_replaced else applied(self.state, step)
+            yield step
+
+
+def applied(book: BookStep, step: BookStep) -> BookStep:
+    """Change a whole book's levels in place, and return it with the step's time and sequence."""
+    for side, changes in ((book.bids, step.bids), (book.asks, step.asks)):
+        side.update(changes)
+        for price in [price for price, amount in changes.items() if not amount]:
+            del side[price]
+    return book._replace(time_ns=step.time_ns, sequence=step.sequence, previous=step.previous)
+
+
+def level_texts(
+    step: BookStep, form: str, places: tuple[int, int] = (0, 0), *, sides: Sequence[str] = ("", "")
+) -> tuple[str, str]:
+    """Return the bids and the asks, each joined by commas. ``form`` takes the side's name, the price and the amount."""
+    price, amount = (_writer(*pair) for pair in zip(step.decimals, places, strict=True))
+    bids, asks = (
+        ",".join(form % (name, price(units), amount(size)) for units, size in levels.items())
+        for name, levels in zip(sides, (step.bids, step.asks), strict=True)
+    )
+    return bids, asks
+
+
+def _writer(decimals: int, places: int) -> Callable[[int], str]:
+    return number_writer(decimals, places, is_shortest=places < 0)

@@ -1,0 +1,1 @@
+"""Order books: their levels, and how updates are numbered and encoded (decision 0076)."""

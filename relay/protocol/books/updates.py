@@ -1,0 +1,99 @@
+"""Stored rows as a subscription would have given them: a snapshot first and after each gap, then deltas."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.books.levels import LEVELS_MAX
+from relay.protocol.books.stored import BookCursor, ReadPage, Stretch, pages_of
+from relay.protocol.kinds.book.storage import LEVEL_COLUMNS
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.kinds.storage import stored_numbers
+from relay.protocol.ranges import Range
+
+__all__ = ["level_table", "update_pages"]
+
+_COLUMNS = BOOK.storage.columns
+
+
+def update_pages(read: ReadPage, span: Range) -> Iterator[tuple[pa.Table, list[Range], int]]:
+    """Yield each page's updates in a range, the time that it proves, and the time that it reaches.
+
+    Each update is one row. Checkpoints and empty deltas are left out.
+    """
+    cursor, has_begun, proved_ns = BookCursor(), False, 0
+    for stretches, end_ns in pages_of(read, span):
+        tables, proved = [_COLUMNS.empty_table()], []
+        for stretch in stretches:
+            proved.append(Range(proved_ns if stretch.is_continued else stretch.first_ns, stretch.until_ns + 1))
+            proved_ns, start = stretch.until_ns + 1, stretch.index_at(span.start_ns)
+            if not has_begun:
+                cursor.play(stretch.page, stretch.start, start)
+                has_begun = stretch.until_ns >= span.start_ns
+                if has_begun and (start > stretch.start or stretch.is_continued):
+                    tables.append(_snapshot(cursor, span.start_ns))
+            tables += _updates(stretch, start, stretch.index_at(span.end_ns))
+        # The first snapshot may follow pages that reach beyond its time.
+        yield pa.concat_tables(tables), proved, end_ns if has_begun else min(end_ns, span.start_ns)
+
+
+def level_table(updates: pa.Table) -> pa.Table:
+    """Return one row for each level of the updates, with exact numbers. An empty snapshot has one row of nulls."""
+    updates, parts = updates.combine_chunks(), []
+    decimals = [updates[name].to_numpy().astype(np.int64) for name in ("price_decimals", "amount_decimals")]
+    for side in ("bid", "ask"):
+        rows = pc.list_parent_indices(updates[f"{side}_prices"]).to_numpy()
+        prices, amounts = (
+            stored_numbers(pc.list_flatten(updates[f"{side}_{what}"]).to_numpy(), scale[rows], None)
+            for what, scale in zip(("prices", "amounts"), decimals, strict=True)
+        )
+        parts.append(pa.table({"row": rows, "side": pa.repeat(side, len(rows)), "price": prices, "amount": amounts}))
+    parts.append(pa.table({"row": np.flatnonzero(_sizes(updates) == 0)}))
+    levels = pa.concat_tables(parts, promote_options="default").sort_by("row")
+    heads = updates.select(["ticker", "time", "time_ns", "received_ns", "number", "sequence"])
+    heads = heads.append_column("is_snapshot", pc.equal(updates["kind"], "SNAPSHOT")).take(levels["row"])
+    return pa.table([*heads.columns, *levels.columns[1:]], names=heads.column_names + levels.column_names[1:])
+
+
+def _sizes(rows: pa.Table) -> Any:
+    return pc.add(pc.list_value_length(rows["bid_prices"]), pc.list_value_length(rows["ask_prices"])).to_numpy()
+
+
+def _snapshot(cursor: BookCursor, time_ns: int) -> pa.Table:
+    row = {name: cursor.value(name) for name in _COLUMNS.names if name not in LEVEL_COLUMNS}
+    row |= {"kind": "SNAPSHOT", "time": time_ns // 1000, "time_ns": time_ns, "part": 0}
+    row["complete_from"], row["complete_to"] = cursor.bounds
+    for side in ("bid", "ask"):
+        levels = cursor.levels.side(side == "ask", 0, LEVELS_MAX)
+        row[f"{side}_prices"], row[f"{side}_amounts"] = [one[0] for one in levels], [one[1] for one in levels]
+    return pa.Table.from_pylist([row], _COLUMNS)
+
+
+def _updates(stretch: Stretch, start: int, end: int) -> list[pa.Table]:
+    if start >= end:
+        return []
+    rows = _joined(stretch.page.rows.slice(start, end - start))
+    kinds = rows["kind"]
+    is_kept = pc.equal(kinds, "SNAPSHOT").to_numpy() | (pc.equal(kinds, "DELTA").to_numpy() & (_sizes(rows) > 0))
+    if start > stretch.start or stretch.is_continued:
+        return [rows.filter(is_kept)]
+    first = rows.slice(0, 1).set_column(_COLUMNS.get_field_index("kind"), _COLUMNS.field("kind"), [["SNAPSHOT"]])
+    return [first, rows.slice(1).filter(is_kept[1:])]
+
+
+def _joined(rows: pa.Table) -> pa.Table:
+    """Return one row for the parts of each update."""
+    is_first = rows["part"].to_numpy() == 0
+    if is_first.all():
+        return rows
+    heads, bounds = rows.filter(is_first), np.append(np.flatnonzero(is_first), len(rows))
+    columns = {name: heads[name] for name in _COLUMNS.names} | {"more": pa.repeat(pa.scalar(value=False), len(heads))}
+    for name in LEVEL_COLUMNS:
+        lists = rows[name].chunk(0)
+        columns[name] = pa.ListArray.from_arrays(lists.offsets.take(bounds), lists.values, lists.type)
+    return pa.table(columns, schema=_COLUMNS)

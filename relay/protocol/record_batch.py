@@ -1,0 +1,42 @@
+"""Record batches: log records that hold consecutive messages of one ticker and type (proto/spec/0032).
+
+::
+
+    0x04 | type id | (length: u32, little-endian | protobuf) …
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from google.protobuf.message import Message
+
+from relay.protocol.codes import RejectReason
+from relay.protocol.envelope import EnvelopeError, decode_body
+from relay.protocol.registry import Channel
+
+__all__ = ["RECORD_BATCH_PREFIX", "batch_messages", "record_batch"]
+
+RECORD_BATCH_PREFIX = b"\x04"
+
+
+def record_batch(type_id: int, bodies: Sequence[bytes]) -> bytes:
+    """Return the log record of serialized messages."""
+    return b"".join([RECORD_BATCH_PREFIX, bytes([type_id]), *(len(one).to_bytes(4, "little") + one for one in bodies)])
+
+
+def batch_messages(value: bytes) -> Iterator[Message]:
+    """Yield the messages of a record batch.
+
+    Raises:
+        EnvelopeError: at the first one that is cut short or cannot be decoded.
+    """
+    type_id, end = value[1:2], 2
+    while True:
+        start = end + 4
+        end = start + int.from_bytes(value[end:start], "little")
+        if end > len(value):
+            raise EnvelopeError(RejectReason.UNDECODABLE, f"expected a batch of {end} bytes, got {len(value)}")
+        yield decode_body(type_id + value[start:end], Channel.EVENT_LOG)[1]
+        if end == len(value):
+            return

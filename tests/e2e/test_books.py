@@ -1,0 +1,220 @@
+"""Order books and quotes through the whole platform: each book that is shown equals the simulated exchange's."""
+
+import asyncio
+import json
+import time
+import uuid
+from contextlib import closing
+
+import httpx
+import pytest
+import zmq
+
+from relay.protocol.v1.book_pb2 import BookUpdate as Message
+from relay_client import AsyncClient, Book, BookUnavailable, BookUnavailableError, BookUpdate, Tick
+from tests.support.books import levels_of, model_levels, played
+from tests.support.platform import Platform
+from tests.support.processes import wait_until
+
+BINANCE, KRAKEN, COINBASE = TICKERS = ("BTC/USDT.BINANCE", "ETH/USD.KRAKEN", "BTC/USD.COINBASE")
+SECOND_NS = 10**9
+
+
+@pytest.fixture(scope="module")
+def platform(tmp_path_factory):
+    with closing(Platform(tmp_path_factory.mktemp("data"), "--event-log", "embedded")) as running:
+        with running.client() as client:
+            for ticker in TICKERS:
+                client.recordings.add(ticker, kinds=["book", "quote", "tick"])
+        yield running
+
+
+def is_true(book, depth=10):
+    """Binance's snapshot has no time, so that book is found by its sequence."""
+    at_ns = book.sequence // 4 * 100_000_000 if book.sequence else book.time_ns
+    return levels_of(book) == model_levels(book.ticker, at_ns, depth)
+
+
+def take_books(subscription, tickers, count):
+    """Check books until each ticker has had so many; return the events among them."""
+    left, events, deadline = dict.fromkeys(tickers, count), [], time.monotonic() + 180
+    while any(one > 0 for one in left.values()):
+        book = subscription.next(timeout=max(0, deadline - time.monotonic()))
+        assert isinstance(book, Book), (left, events, subscription.events())
+        assert is_true(book), book
+        events += subscription.events()
+        left[book.ticker] = left.get(book.ticker, 0) - 1
+    return events
+
+
+def stored_span(client, ticker, seconds=3):
+    """Return the start and end of a few seconds in which the book is stored."""
+
+    def found():
+        updates = client.book_updates(ticker, last="10m")
+        starts = [one.end_ns for one in updates.missing]
+        ends = [one.start_ns for one in updates.missing[1:]]
+        spans = [(-(-start // SECOND_NS) * SECOND_NS, end) for start, end in zip(starts, ends, strict=False)]
+        return next(
+            ((start, start + seconds * SECOND_NS) for start, end in spans if end - start > seconds * SECOND_NS), None
+        )
+
+    wait_until(found, what=f"a stored book of {ticker}", deadline_s=180)
+    return found()
+
+
+@pytest.mark.parametrize("transport", ["shm", "tcp"])
+def test_a_late_joiner_gets_the_exchanges_books(platform, monkeypatch, transport):
+    monkeypatch.setenv("RELAY_CLIENT_TRANSPORT", transport)
+    with platform.client() as client, client.books(TICKERS, depth=10, conflate=False) as books:
+        take_books(books, TICKERS, 15)
+        assert books.transport == transport
+        assert levels_of(book := client.book(KRAKEN, timeout=60)) == model_levels(KRAKEN, book.time_ns, 100)
+
+
+def test_updates_start_with_a_snapshot_and_depth_topics_and_quotes_agree_with_them(platform):
+    with platform.client() as client:
+        with client.subscribe(f"{COINBASE}|book") as subscription:
+            updates = [subscription.next(timeout=120) for _ in range(10)]
+        assert [update.is_snapshot for update in updates] == [True] + [False] * 9
+        assert played(updates) == model_levels(COINBASE, updates[-1].time_ns)
+
+        with client.subscribe(f"{KRAKEN}|depth:5:100") as depths:
+            assert all(is_true(depths.next(timeout=120), 5) for _ in range(3))
+
+        with client.subscribe([f"{ticker}|quote" for ticker in TICKERS]) as quotes:
+            waiting = set(TICKERS)
+            while waiting:
+                quote = quotes.next(timeout=120)
+                at_ns = quote.sequence // 4 * 100_000_000 if quote.sequence else quote.time_ns
+                best = [(quote.bid_price, quote.bid_amount)], [(quote.ask_price, quote.ask_amount)]
+                assert best == model_levels(quote.ticker, at_ns, 1)
+                waiting.discard(quote.ticker)
+
+
+def test_a_plain_socket_gets_a_snapshot_by_subscribing(platform):
+    with platform.client() as client:
+        client.book(KRAKEN, timeout=120)
+    topic = f"{KRAKEN}|snapshot:book:{uuid.uuid4()}".encode()
+    with platform.context.socket(zmq.SUB) as socket:
+        socket.linger, socket.rcvtimeo = 0, 60_000
+        socket.connect(f"tcp://127.0.0.1:{platform.ports['subscribe']}")
+        socket.subscribe(topic)
+        name, version, body = socket.recv_multipart()
+    snapshot = Message.FromString(body[1:])
+    assert (name, version, body[0], snapshot.kind) == (topic, b"\x01", 0x31, Message.SNAPSHOT)
+    assert len(snapshot.bid_prices) == 100
+    assert snapshot.stamp.topic_sequence > 0
+
+
+def test_stored_books_are_read_at_a_time_as_samples_as_updates_and_in_a_replay(platform):
+    with platform.client() as client:
+        for ticker, depth in ((BINANCE, None), (KRAKEN, 100), (COINBASE, None)):
+            start, end = stored_span(client, ticker)
+            span = {"start": start, "end": end, "unit": "ns"}
+            assert levels_of(client.book(ticker, at=start + 123, unit="ns")) == model_levels(ticker, start, depth)
+            samples = client.book_samples(ticker, **span, every="500ms", depth=3)
+            assert (len(samples), samples.status, samples.is_simulated) == (6, "OK", True)
+            assert all(levels_of(book) == model_levels(ticker, book.time_ns, 3) for book in samples)
+            assert samples.to_pandas()["bids[0].price"].iloc[0] == samples[0].bids[0].price
+            updates = client.book_updates(ticker, **span)
+            assert (updates.status, played(updates)) == ("OK", model_levels(ticker, end - 1, depth))
+            assert len(updates.to_pandas()) == sum(len(one.bids) + len(one.asks) for one in updates)
+            wait_until(lambda t=ticker: len(client.quotes(t, last="10m")), what="stored quotes", deadline_s=120)
+
+        times = {"start": samples[0].time, "end": samples[-1].time}
+        items = list(client.replay([COINBASE, f"{COINBASE}|book"], **times))
+        assert [item.time_ns for item in items] == sorted(item.time_ns for item in items)
+        assert [one.trade_id for one in items if isinstance(one, Tick)] == [
+            tick.trade_id for tick in client.ticks(COINBASE, **times)
+        ]
+        updates = [item for item in items if isinstance(item, BookUpdate)]
+        assert played(updates) == model_levels(COINBASE, updates[-1].time_ns)
+
+        with pytest.raises(BookUnavailableError, match="the stored book begins at"):
+            client.book(BINANCE, at=start - 3_600 * SECOND_NS, unit="ns")
+
+
+def test_the_command_the_api_and_the_async_client_show_books(platform):
+    with platform.client() as client:
+        start, end = stored_span(client, KRAKEN)
+        book = client.book(KRAKEN, at=start, unit="ns", depth=4)
+        last = client.book(KRAKEN, at=end, unit="ns").as_dict()["time"]
+    shown, api = book.as_dict(), f"http://127.0.0.1:{platform.ports['web']}/api"
+    assert json.loads(platform.command("book", KRAKEN, "--at", shown["time"], "--depth", "4", "--json").stdout) == shown
+    assert "spread" in platform.command("book", KRAKEN).stdout
+    assert platform.command("book", KRAKEN, "--at", "2020-01-01").returncode == 3
+    watched = platform.command("watch", f"{KRAKEN}|book", f"{KRAKEN}|depth:5:0", "--count", "6", "--json")
+    assert {json.loads(line)["kind"] for line in watched.stdout.splitlines()} >= {"book", "depth"}, watched.stderr
+
+    def get(path, **query):
+        return httpx.get(f"{api}/{path}", params={"ticker": KRAKEN, **query}, timeout=60)
+
+    span = {"start": shown["time"], "end": last}
+    assert get("book", at=shown["time"], depth=4).json() == shown
+    assert get("book", at="2020-01-01").status_code == 404
+    assert get("book-samples", **span, depth=1).json()["rows"][0]["bids[0].price"] == shown["bids"][0][0]
+    assert get("book-updates", **span).json()["rows"][0]["price"] == shown["bids"][0][0]
+    assert get("quotes", last="10m", format="csv").text.startswith("ticker,time,bid_price")
+
+    async def read():
+        async with AsyncClient(
+            request_port=platform.ports["request"], subscribe_port=platform.ports["subscribe"]
+        ) as one:
+            return await one.book(KRAKEN, depth=10, timeout=60), await one.book(KRAKEN, at=start, unit="ns", depth=4)
+
+    live, stored = asyncio.run(read())
+    assert is_true(live)
+    assert stored == book
+
+
+def check_stored(client, since_ns):
+    """Each stored book since a time is the model's. Return how many samples are in gaps."""
+    gaps = 0
+    for ticker in (BINANCE, COINBASE):
+        now_ns = time.time_ns()
+        wait_until(
+            lambda t=ticker, n=now_ns: len(client.book_updates(t, start=n, end=n + 600 * SECOND_NS, unit="ns")),
+            what="the newest rows",
+            deadline_s=180,
+        )
+        samples = client.book_samples(ticker, start=since_ns, end=now_ns, unit="ns", every="100ms")
+        assert all(levels_of(book) == model_levels(ticker, book.time_ns, 10) for book in samples if book)
+        gaps += sum(book is None for book in samples)
+    return gaps
+
+
+def test_faults_and_a_killed_ingestor_or_gateway_leave_gaps_and_never_a_wrong_book(platform):
+    since_ns = time.time_ns()
+    with platform.client() as client, client.books(TICKERS, depth=10, conflate=False) as books:
+        take_books(books, TICKERS, 2)
+        faults = [
+            {"kind": "drop", "exchange": "binance", "channel": "books", "count": 2},
+            {"kind": "alter", "exchange": "kraken", "count": 2},
+            {"kind": "truncated", "exchange": "coinbase", "channel": "books", "count": 1},
+            {"kind": "double", "channel": "books", "percent": 30},
+        ]
+        platform.simulation("/control/socket-faults", faults)
+        events = take_books(books, TICKERS, 15)
+        reasons = {event.ticker: event.reason for event in reversed(events) if isinstance(event, BookUnavailable)}
+        assert "missing between sequence" in reasons[BINANCE]
+        assert "checksum" in reasons[KRAKEN]
+        assert "unreadable" in reasons[COINBASE]
+        for part in ("gateway", "ingestor"):
+            platform.kill(part)
+            while not any(isinstance(event, BookUnavailable) for event in take_books(books, TICKERS, 1)):
+                pass
+            take_books(books, TICKERS, 3)
+        assert check_stored(client, since_ns)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("part", ["manager", "eventlog", "history", "simulation"])
+def test_no_book_is_wrong_after_another_process_is_killed(platform, part):
+    since_ns = time.time_ns()
+    with platform.client() as client, client.books(TICKERS, depth=10, conflate=False) as books:
+        take_books(books, TICKERS, 2)
+        platform.kill(part)
+        take_books(books, TICKERS, 100)
+        platform.wait_ready()
+        check_stored(client, since_ns)
