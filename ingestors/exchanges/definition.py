@@ -24,11 +24,7 @@ from ingestors.exchanges.trade_paging import LiveFiller, PastTradeSource
 from relay.observability import Counters
 from relay.protocol.settling import SLOWEST_SETTLING, SettlingTimes
 
-<<<<<<< HEAD
-__all__ = ["AdapterContext", "ConsecutiveIds", "ExchangeDefinition", "LiveSide", "PastSide", "RestSide"]
-=======
-__all__ = ["AdapterContext", "BookSync", "ConsecutiveIds", "ExchangeDefinition", "LiveSide", "RestSide"]
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
+__all__ = ["AdapterContext", "BookSync", "ConsecutiveIds", "ExchangeDefinition", "LiveSide", "PastSide", "RestSide"]
 
 
 @dataclass(frozen=True)

@@ -12,11 +12,8 @@ from typing import TYPE_CHECKING
 
 from relay.errors import PeerError
 from relay_client.calls.bars import AsyncBarCalls
-<<<<<<< HEAD
-from relay_client.calls.past_trades import AsyncFetchCalls
-=======
 from relay_client.calls.books import AsyncBookCalls
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
+from relay_client.calls.past_trades import AsyncFetchCalls
 from relay_client.calls.stored import AsyncStoredCalls
 from relay_client.client import SYMBOLS_MAX
 from relay_client.common.flow import call, run, run_async
@@ -43,11 +40,7 @@ if TYPE_CHECKING:
 __all__ = ["AsyncClient"]
 
 
-<<<<<<< HEAD
-class AsyncClient(AsyncBarCalls, AsyncFetchCalls, AsyncStoredCalls, AsyncEventCalls):
-=======
-class AsyncClient(AsyncBarCalls, AsyncBookCalls, AsyncStoredCalls, AsyncEventCalls):
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
+class AsyncClient(AsyncBarCalls, AsyncBookCalls, AsyncFetchCalls, AsyncStoredCalls, AsyncEventCalls):
     """A client of one relay whose calls are awaited; see :class:`relay_client.Client` for arguments and errors.
 
     Cancelling a call stops the waiting only: a submitted request continues, and asking again fetches nothing twice.

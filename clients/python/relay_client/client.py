@@ -11,11 +11,8 @@ from typing import TYPE_CHECKING
 
 from relay.errors import PeerError
 from relay_client.calls.bars import BarCalls
-<<<<<<< HEAD
-from relay_client.calls.past_trades import FetchCalls
-=======
 from relay_client.calls.books import BookCalls
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
+from relay_client.calls.past_trades import FetchCalls
 from relay_client.calls.stored import StoredCalls
 from relay_client.common.flow import run
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
@@ -43,11 +40,7 @@ __all__ = ["SYMBOLS_MAX", "Client"]
 SYMBOLS_MAX = 1_000
 
 
-<<<<<<< HEAD
-class Client(BarCalls, FetchCalls, StoredCalls, EventCalls):
-=======
-class Client(BarCalls, BookCalls, StoredCalls, EventCalls):
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
+class Client(BarCalls, BookCalls, FetchCalls, StoredCalls, EventCalls):
     """A client of one relay.
 
     Use it as a context manager, or call :meth:`close`; a client that is dropped closes itself. One background thread
@@ -231,15 +224,10 @@ class Client(BarCalls, BookCalls, StoredCalls, EventCalls):
 
         Args:
             topics: one or many of ``TICKER`` (its ticks), ``TICKER|tick``, ``TICKER|ohlc:1m``, ``TICKER|gap``,
-<<<<<<< HEAD
-                ``EXCHANGE|ticker24h``. A pattern such as ``*/USDT.BINANCE`` stands for the markets that trade now.
-            start: ticks and bars since this time come first, given as for :meth:`history`.
-            warmup: instead of ``start``: the bars of this many closed periods come first.
-=======
                 ``TICKER|quote``, ``TICKER|book``, ``TICKER|depth:10:100``, ``EXCHANGE|ticker24h``. A pattern such as
                 ``*/USDT.BINANCE`` stands for the markets that trade now.
-            start: ticks since this time first: as :meth:`history` takes it, of topics of ticks only.
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
+            start: ticks and bars since this time come first, given as for :meth:`history`.
+            warmup: instead of ``start``: the bars of this many closed periods come first.
             order: ``arrival``: at once, repaired and backfilled ticks behind later ones; ``strict``: by trade id, which
                 waits for what is missing (at most ``order_wait_ms``, then a ``Skipped`` event).
             numbers: ``decimal``, or ``scaled`` integers with their decimals.

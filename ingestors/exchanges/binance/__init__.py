@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-<<<<<<< HEAD
-from ingestors.exchanges.binance.archive import ARCHIVE_URL, BinanceArchive
-=======
 from functools import partial
 
 from ingestors.engine.feeds.ordering import Rising
+from ingestors.exchanges.binance.archive import ARCHIVE_URL, BinanceArchive
 from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol, fetch_snapshot
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.binance.fills import MARKET_DATA_HOST, BinanceFiller
 from ingestors.exchanges.binance.rest import BinanceAdapter
@@ -18,7 +15,7 @@ from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.binance.transport import api_key_headers, sbe_protocol
 from ingestors.exchanges.definition import (
     AdapterContext,
-<<<<<<< HEAD
+    BookSync,
     ConsecutiveIds,
     ExchangeDefinition,
     LiveSide,
@@ -26,15 +23,6 @@ from ingestors.exchanges.definition import (
     RestSide,
 )
 from ingestors.exchanges.http import HostClient, transport_for
-=======
-    BookSync,
-    ConsecutiveIds,
-    ExchangeDefinition,
-    LiveSide,
-    RestSide,
-)
-from ingestors.exchanges.http import HostClient
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
 from ingestors.exchanges.settings import ExchangeConfig
 from relay.protocol.settling import SettlingTimes
 
@@ -93,14 +81,8 @@ def _open_quotes(_context: AdapterContext[BinanceSettings], _host: HostClient) -
 DEFINITION = ExchangeDefinition(
     BinanceSettings,
     _open_rest,
-<<<<<<< HEAD
-    live={"tick": _open_ticks},
-    settling=SettlingTimes(300, 60),
-    historical_slots=3,
-    open_past=_open_past,
-=======
     live={"tick": _open_ticks, "book": _open_books, "quote": _open_quotes},
     settling=SettlingTimes(300, 60),
     historical_slots=3,
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
+    open_past=_open_past,
 )

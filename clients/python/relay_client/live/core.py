@@ -51,14 +51,9 @@ class SubscriptionCore:
         self._session, self.plan = session, plan
         self._topics = {str(topic): topic for topic in plan.topics}
         self.buffer = ItemBuffer(plan.buffer_max, plan.policy, is_conflating=plan.is_conflating)
-<<<<<<< HEAD
-        self._group = FeedGroup(plan.rules, is_scaled=plan.is_scaled, is_strict=plan.is_strict)
+        self._group = FeedGroup(plan.rules, is_scaled=plan.is_scaled, is_strict=plan.is_strict, shape=plan.shape)
         self._bars = WholeBars(context, self.buffer, items_max=plan.buffer_max) if context else None
         self._feed = LiveFeed(self._group, self._bars or self.buffer)
-=======
-        self._group = FeedGroup(plan.rules, is_scaled=plan.is_scaled, is_strict=plan.is_strict, shape=plan.shape)
-        self._feed = LiveFeed(self._group, self.buffer)
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
         self.event_queue = EventQueue()
         self._is_open = False
         self.unknown: dict[str, PeerError] = {}

@@ -59,22 +59,19 @@ class Plan:
     policy: BufferPolicy
     is_conflating: bool
     rules: FeedRules
-<<<<<<< HEAD
     warmup: int = 0
-
-    def first_bar_ns(self, period_seconds: int, now_ns: int) -> int | None:
-        """Return from when past bars come first; None for none."""
-        if not self.warmup:
-            return self.start_ns
-        return max(TIME_NS_MIN, align_down_ns(now_ns, period_seconds) - self.warmup * period_seconds * NANOSECONDS)
-=======
     shape: BookShape | None = None
 
     @property
     def bare_kind(self) -> str:
         """What a ticker without a kind stands for."""
         return "tick" if self.shape is None else "book"
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
+
+    def first_bar_ns(self, period_seconds: int, now_ns: int) -> int | None:
+        """Return from when past bars come first; None for none."""
+        if not self.warmup:
+            return self.start_ns
+        return max(TIME_NS_MIN, align_down_ns(now_ns, period_seconds) - self.warmup * period_seconds * NANOSECONDS)
 
     @property
     def tickers(self) -> list[str]:
@@ -132,9 +129,6 @@ def new_plan(
     return plan_of(topics, start=start, like=plan, warmup=warmup)
 
 
-<<<<<<< HEAD
-def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan, warmup: int | None = None) -> Plan:
-=======
 def books_plan(tickers: TopicsLike, *, depth: int, conflate: bool, settings: ClientSettings) -> Plan:
     """Return the checked call of ``books``."""
     plan = new_plan(
@@ -152,24 +146,19 @@ def books_plan(tickers: TopicsLike, *, depth: int, conflate: bool, settings: Cli
     return plan_of(tickers, start=None, like=replace(plan, is_conflating=conflate, shape=shape))
 
 
-def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan) -> Plan:
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
+def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan, warmup: int | None = None) -> Plan:
     """Return a plan of other topics and another start.
 
     Raises:
         SettingsError: a topic cannot be subscribed, or not from ``start``.
     """
-<<<<<<< HEAD
-    parsed = topics_of(topics)
-    like = replace(like, warmup=0 if warmup is None else _checked_warmup(warmup, parsed, start, like))
-=======
     parsed = topics_of(topics, like.bare_kind)
     if like.is_conflating and like.shape is None and any(topic.kind == "book" for topic in parsed):
         raise SettingsError(
             "expected conflate without TICKER|book, whose updates are all needed; client.books() gives the newest book",
             code=ErrorCode.INVALID_TOPIC,
         )
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
+    like = replace(like, warmup=0 if warmup is None else _checked_warmup(warmup, parsed, start, like))
     if start is None:
         return replace(like, topics=parsed, start_ns=None)
     start_ns = parse_time_ns(start, what="start")
@@ -191,7 +180,6 @@ def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan) -> Plan:
     return replace(like, topics=parsed, start_ns=start_ns)
 
 
-<<<<<<< HEAD
 def _checked_warmup(warmup: int, topics: tuple[LiveTopic, ...], start: TimeLike | None, like: Plan) -> int:
     if start is not None or like.is_conflating:
         raise SettingsError("expected warmup without start and conflate; leave one out", code=ErrorCode.INVALID_RANGE)
@@ -201,10 +189,7 @@ def _checked_warmup(warmup: int, topics: tuple[LiveTopic, ...], start: TimeLike 
     return whole("warmup", warmup, low=0, high=BARS_MAX, code=ErrorCode.INVALID_LIMIT)
 
 
-def topics_of(topics: TopicsLike) -> tuple[LiveTopic, ...]:
-=======
 def topics_of(topics: TopicsLike, bare_kind: str = "tick") -> tuple[LiveTopic, ...]:
->>>>>>> e8736a2 (Add order books and quotes, live and stored)
     """Return topics, each once; a bare ticker means its ticks.
 
     Raises:
