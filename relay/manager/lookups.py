@@ -195,7 +195,10 @@ def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Seque
     for row in tables.job_coverage(started) if started else ():
         rows[row.job_id].append(row)
     stored = _stored_coverage(tables, [job for job in jobs if job.state is JobState.CHECKING or job.closing])
-    jobs = [replace(job, stored=(*job.stored, *stored.get(job.job_id, ()))) for job in jobs]
+    deleted = _deleted(tables, [job for job in jobs if job.is_refetch])
+    jobs = [
+        replace(job, stored=(*job.stored, *stored.get(job.job_id, ()), *deleted.get(job.job_id, ()))) for job in jobs
+    ]
     ending = [
         j
         for j in jobs
@@ -218,6 +221,12 @@ def _stored_coverage(tables: TableReader, jobs: Iterable[Job]) -> dict[str, Sequ
     """Return what the table holds of the jobs' ranges, whoever fetched it."""
     wanted = {j.job_id: SeriesRange(j.ticker, j.period_seconds, j.fetch) for j in jobs if j.fetch and not j.refresh}
     return dict(zip(wanted, tables.coverage_of(list(wanted.values())), strict=True)) if wanted else {}
+
+
+def _deleted(tables: TableReader, jobs: Sequence[Job]) -> dict[str, Sequence[Range]]:
+    """Return what the manager's own jobs must not bring back."""
+    found = tables.deleted_of([SeriesRange(job.ticker, job.period_seconds, job.fetch) for job in jobs]) if jobs else []
+    return {job.job_id: ranges for job, ranges in zip(jobs, found, strict=True)}
 
 
 def _evaluate(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> Evidence:

@@ -47,7 +47,9 @@ class RecorderReads:
         return [one.market_id for one in markets if one.status == Market.ACTIVE and not one.alias_of]
 
     def coverage(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
-        return self._opened().coverage_of(wanted)
+        """What was deleted counts as stored, so that it is not fetched again."""
+        found = zip(self._opened().coverage_of(wanted), self._opened().deleted_of(wanted), strict=True)
+        return [[*covered, *deleted] for covered, deleted in found]
 
     def _opened(self) -> TableReader:
         self._tables = self._tables or self._open_tables()

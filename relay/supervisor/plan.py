@@ -197,6 +197,8 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "status_address": host,
             "status_port": ports.eventlog_status,
         }
+    if settings.keep_days:
+        tables["job"]["keep_days"] = settings.keep_days
     if settings.recordings:
         tables["manager"]["recordings"] = [one.model_dump(mode="json") for one in settings.recordings]
     if settings.spark_workers > 2:

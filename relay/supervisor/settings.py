@@ -13,6 +13,7 @@ from relay.config import ApplicationSettings
 from relay.config.exchanges import registered_exchanges
 from relay.config.known import nearest
 from relay.config.recordings import RecordingSetting
+from relay.config.retention import RetentionDays
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
 from relay.recordings.options import ReadOptions
 from relay.tables.settings import TableSettings
@@ -82,6 +83,7 @@ class UpSettings(ApplicationSettings):
         description="stream jobs to run; start the others with `relay job`",
     )
     recordings: tuple[RecordingSetting, ...] = Field((), description="standing recordings, as for the manager")
+    keep_days: RetentionDays = Field({}, description="by data kind, such as tick or ohlc: delete rows older than this")
     managers: int = Field(
         1, ge=1, le=7, description="run a cluster of managers, on ports from ports.manager_cluster up"
     )

@@ -24,10 +24,12 @@ from relay.tables.filters import bars_filter, stated_spans_filter, ticks_filter,
 from relay.tables.schema import NAMESPACE, SPANS_TABLE, TABLE_COLUMNS, TICKS_TABLE, fitted
 from relay.tables.transaction import LeanTransaction
 
-__all__ = ["BULK_WRITE_PROPERTY", "BulkWriter", "DataFile", "SeriesView", "warehouse_properties"]
+__all__ = ["BULK_WRITE_PROPERTY", "REPLACED_PREFIX", "BulkWriter", "DataFile", "SeriesView", "warehouse_properties"]
 
 BULK_WRITE_PROPERTY = "market-relay.bulk-write"
 """A table property that changes with every bulk write, so that streaming writers drop what they have cached."""
+REPLACED_PREFIX = "market-relay.replaced."
+"""With ``TICKER.FILE`` appended, a table property that says that this import has overwritten stored rows."""
 _COMMIT_TRIES = 20
 _CATALOG_SECRETS = ("uri", "token", "credential", "auth", "header.")
 
@@ -92,9 +94,18 @@ class BulkWriter:
         return SeriesView(name, ticker, period_seconds, table.metadata, warehouse_properties(table))
 
     def commit(
-        self, view: SeriesView, files: Sequence[DataFile], *, read: Sequence[Range] = (), replaced: Sequence[Range] = ()
+        self,
+        view: SeriesView,
+        files: Sequence[DataFile],
+        *,
+        read: Sequence[Range] = (),
+        replaced: Sequence[Range] = (),
+        replacing: Sequence[str] = (),
     ) -> bool:
         """Delete the series' rows in ``replaced`` and add the files, atomically.
+
+        Args:
+            replacing: the names of the imported files, if they overwrite rows.
 
         Returns:
             False, with nothing committed, if another writer has changed the rows in ``read`` since the view was taken.
@@ -110,7 +121,8 @@ class BulkWriter:
                     with change.update_snapshot().fast_append() as append:
                         for file in files:
                             append.append_data_file(file)
-                    change.set_properties({BULK_WRITE_PROPERTY: uuid.uuid4().hex})
+                    names = {f"{REPLACED_PREFIX}{view.ticker}.{name}": "" for name in replacing}
+                    change.set_properties({**names, BULK_WRITE_PROPERTY: uuid.uuid4().hex})
                 return True
         raise RetryableError(f"other writers kept changing market.{view.name}; try again, or stop the platform first")
 

@@ -26,8 +26,10 @@ __all__ = [
     "bars_coverage_filter",
     "bars_filter",
     "bars_of_filter",
+    "before_filter",
     "coverage_filter",
     "coverage_of_filter",
+    "equal_filter",
     "exchanges_filter",
     "jobs_filter",
     "markets_filter",
@@ -122,6 +124,16 @@ def ticks_filter(tickers: Iterable[str], within: Range) -> BooleanExpression:
 def since_filter(column: str, since_ns: int) -> BooleanExpression:
     """Rows whose timestamp is not before a time; all rows for a time that is not positive."""
     return GreaterThanOrEqual(column, _text(since_ns)) if since_ns > 0 else AlwaysTrue()
+
+
+def before_filter(column: str, before_ns: int) -> BooleanExpression:
+    """Rows whose timestamp column lies before a time, in whole microseconds."""
+    return LessThan(column, _text(before_ns))
+
+
+def equal_filter(column: str, value: str | int) -> BooleanExpression:
+    """Rows with a value in a column."""
+    return EqualTo(column, value)
 
 
 def spans_filter(ticker: str, kind: str, within: Range) -> BooleanExpression:

@@ -130,6 +130,9 @@ class TableReader(Protocol):
         A partition that is left out has not been read as far as is known; a log of another identity reaches nothing.
         """
 
+    def deleted_of(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
+        """Return what of each range was deleted or has expired. The period 0 stands for trades."""
+
     def imported_markets(self) -> frozenset[str]:
         """Return the tickers that have imported rows."""
 

@@ -10,8 +10,10 @@ import pyarrow.compute as pc
 from pyiceberg.expressions import AlwaysTrue, BooleanExpression
 from pyiceberg.table import Table
 
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.market_names import matches_search
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, intersect
+from relay.protocol.recordings import BARS
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import TableSettings, open_table, storage_errors
 from relay.tables.catalog_file import FollowedCatalog
@@ -25,6 +27,7 @@ from relay.tables.coverage import (
     series_coverage,
     unproven_ranges,
 )
+from relay.tables.deleted import deletions
 from relay.tables.feed_reads import FeedReads
 from relay.tables.filters import (
     bars_coverage_filter,
@@ -298,6 +301,18 @@ class LakeTables(FeedReads):
             names = zip(found["ticker"].to_pylist(), found["native_symbol"].to_pylist(), strict=True)
             found = found.filter(pa.array([matches_search(text, *pair) for pair in names], pa.bool_()))
         return [market_of_row(row) for row in found.slice(0, limit).to_pylist()], snapshot.snapshot_id
+
+    def deleted_of(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
+        with storage_errors("reading market.coverage"):
+            table = open_table(self._catalog.current(), COVERAGE_TABLE)
+        found = [one for one in deletions(table.properties if table else {}).values() if not one.imported_from]
+        return [
+            intersect(
+                within,
+                (one.range_of(period) for one in found if one.concerns(ticker, BARS if period else TICK.name, period)),
+            )
+            for ticker, period, within in wanted
+        ]
 
     def imported_markets(self) -> frozenset[str]:
         return self._imported_markets.tickers(self._catalog.current())

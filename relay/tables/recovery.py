@@ -28,6 +28,7 @@ __all__ = [
     "DAMAGE",
     "check_avro",
     "earlier_versions",
+    "files_of",
     "is_intact",
     "is_whole_avro",
     "local_tables",
@@ -102,7 +103,7 @@ def is_intact(path: Path, *, newest_only: bool = False) -> bool:
         metadata = _metadata(path)
         if not (newest_only or path.is_relative_to(plain_path(metadata.location))):
             return False
-        return all(size in (None, file.stat().st_size) for file, size in _files(metadata, newest_only=newest_only))
+        return all(size in (None, file.stat().st_size) for file, size in files_of(metadata, newest_only=newest_only))
     except DAMAGE:
         return False
 
@@ -124,13 +125,13 @@ def sync_newest_commit(table: Table) -> None:
     """Flush a commit that Spark made to disk; its writer syncs nothing."""
     if not is_local(table.metadata_location):
         return
-    files = [_path(table.metadata_location), *(file for file, _ in _files(table.metadata, newest_only=True))]
+    files = [_path(table.metadata_location), *(file for file, _ in files_of(table.metadata, newest_only=True))]
     root = _path(table.location())
     for path in (*files, *{folder for file in files for folder in file.parents if folder.is_relative_to(root)}):
         sync_path(path)
 
 
-def _files(metadata: TableMetadata, *, newest_only: bool) -> Iterator[tuple[Path, int | None]]:
+def files_of(metadata: TableMetadata, *, newest_only: bool) -> Iterator[tuple[Path, int | None]]:
     """Yield the files of the current snapshot with their recorded sizes, each before it is read."""
     snapshot, io = metadata.current_snapshot(), SyncedFileIO()
     if snapshot is None:

@@ -22,8 +22,9 @@ from relay.protocol.scaled import INT64_MAX
 from relay.protocol.times import TIME_NS_MAX
 from relay.tables.catalog import storage_errors
 from relay.tables.data_files import write_file
+from relay.tables.deleted import admitted
 from relay.tables.filters import ticks_filter
-from relay.tables.imported import without_simulated
+from relay.tables.schema import TICKS_TABLE
 
 __all__ = ["SeriesFileWriter", "SeriesFiles"]
 
@@ -46,12 +47,15 @@ class SeriesFileWriter:
         number: the column that numbers a ticker's rows.
         properties: give access to the warehouse.
         highest: the highest stored number of the tickers for which it is known.
+        fetched_ns: when the rows were fetched on request, which undoes earlier deletions; 0 for those of a feed.
     """
 
     metadata: TableMetadata
     properties: dict[str, str]
     highest: Mapping[str, int]
     number: str
+    name: str = TICKS_TABLE
+    fetched_ns: int = 0
 
     @property
     def _key(self) -> tuple[str, str]:
@@ -63,7 +67,7 @@ class SeriesFileWriter:
         Raises:
             RetryableError: the warehouse is unavailable.
         """
-        rows = without_simulated(rows, self.metadata.properties)
+        rows = admitted(self.name, rows, self.metadata.properties, fetched_ns=self.fetched_ns)
         if len(rows) == 0:
             return SeriesFiles([], {})
         with storage_errors(f"writing files into {self.metadata.location}"):

@@ -22,6 +22,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.evidence import SpanSource
 from relay.tables.bulk import BULK_WRITE_PROPERTY, warehouse_properties
 from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, open_table, storage_errors
+from relay.tables.deleted import DELETED_PREFIX, admitted
 from relay.tables.filters import bars_of_filter, exchanges_filter, spans_of_days_filter, union
 from relay.tables.imported import MARK_PREFIX, without_simulated
 from relay.tables.listings import merge_listings
@@ -106,7 +107,7 @@ class IcebergTables:
 
         def merge(existing: pa.Table, properties: Mapping[str, str]) -> pa.Table:
             contradicted[:] = [contradictions(existing, rows)] if on_contradicted is not None else []
-            return latest_bars(pa.concat_tables([existing, without_simulated(latest, properties)]))
+            return latest_bars(pa.concat_tables([existing, admitted(OHLC_TABLE, latest, properties)]))
 
         snapshot_id = self._replace(
             OHLC_TABLE,
@@ -121,8 +122,9 @@ class IcebergTables:
         return snapshot_id
 
     def import_marks(self) -> dict[str, str]:
-        """Return the properties of ``market.ohlc`` that mark tickers as imported."""
-        return {name: text for name, text in self._table(OHLC_TABLE).properties.items() if name.startswith(MARK_PREFIX)}
+        """Return the properties of ``market.ohlc`` that mark tickers as imported, or rows as deleted."""
+        properties = self._table(OHLC_TABLE).properties
+        return {name: text for name, text in properties.items() if name.startswith((MARK_PREFIX, DELETED_PREFIX))}
 
     def market_rows(self, exchanges: Iterable[str]) -> pa.Table:
         """Return the present rows of ``market.symbol_metadata`` of some exchanges."""
@@ -173,7 +175,7 @@ class IcebergTables:
             if fence.is_passed(table):
                 return
             with LeanTransaction(table) as change:
-                change.append(without_simulated(rows.cast(columns), table.properties), snapshot_properties=kept)
+                change.append(admitted(name, rows.cast(columns), table.properties), snapshot_properties=kept)
 
         return self._commit(name, commit)
 
@@ -193,7 +195,7 @@ class IcebergTables:
         if (bulk_write := table.properties.get(BULK_WRITE_PROPERTY)) != self._bulk_write.get(name, ""):
             self._bulk_write[name], self._highest[name] = bulk_write, {}
         return SeriesFileWriter(
-            table.metadata, warehouse_properties(table), self._highest[name], SERIES_TABLES[name].number
+            table.metadata, warehouse_properties(table), self._highest[name], SERIES_TABLES[name].number, name
         )
 
     def newest_ticks(self, *, since_ns: int) -> dict[str, tuple[int, int]]:

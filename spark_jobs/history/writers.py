@@ -20,7 +20,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as f
 from pyspark.sql.pandas.types import from_arrow_schema
 
-from relay.tables.imported import without_simulated
+from relay.tables.deleted import admitted
 from relay.tables.merge import BAR_NUMBERS
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import NAMESPACE, OHLC_COLUMNS, OHLC_KEY, OHLC_TABLE
@@ -199,7 +199,7 @@ def _ranks(bar: str) -> tuple[str, str, str]:
 def _decode_bars(import_marks: Mapping[str, str], batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     for batch in batches:
         decoded = decode_records(pa.Table.from_batches([batch]), seen_at_us=time.time_ns() // 1000)
-        yield from without_simulated(decoded.bars, import_marks).to_batches()
+        yield from admitted(OHLC_TABLE, decoded.bars, import_marks).to_batches()
 
 
 def _by_key(bars: DataFrame) -> DataFrame:

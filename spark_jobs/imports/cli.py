@@ -22,11 +22,13 @@ _SPARK_FROM_ROWS = 1_000_000
 
 @click.command("import")
 @click.argument("files", metavar="FILE...", nargs=-1, required=True, type=click.Path(path_type=Path))
-@click.option("--ticker", required=True, help="The market that the files hold, such as BTC/USDT.BINANCE.")
+@click.option("--ticker", help="The market that the files hold, such as BTC/USDT.BINANCE.")
 @click.option("--dry-run", is_flag=True, help="Check the files and show layout, range and first rows; store nothing.")
 @click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
 @click.option("--replace", is_flag=True, help="Overwrite stored rows that differ from the files.")
 @click.option("--complete", is_flag=True, help="State that no bar or trade is missing inside a file.")
+@click.option("--undo", is_flag=True, help="Delete the rows that were imported from files of these names.")
+@click.option("--yes", is_flag=True, help="With --undo, do not ask.")
 @click.option("--skip-off-grid", is_flag=True, help="Skip bars that do not start on their period's UTC grid.")
 @click.option("--skip-bad-rows", is_flag=True, help="Skip rows that cannot be stored; their time stays uncovered.")
 @read_options
@@ -37,13 +39,15 @@ _SPARK_FROM_ROWS = 1_000_000
 @click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [job]).")
 def command(
     files: tuple[Path, ...],
-    ticker: str,
+    ticker: str | None,
     data: Path | None,
     config: Path | None,
     *,
     dry_run: bool,
     as_json: bool,
     spark: bool | None,
+    undo: bool,
+    yes: bool,
     **options: Any,
 ) -> None:
     """Store files of bars or trades in the tables, all or nothing. The platform may be running or stopped.
@@ -53,6 +57,14 @@ def command(
 
     Exit codes: 0 done, 2 a file or an option is invalid, 4 try again.
     """
+    if undo:
+        from spark_jobs.deletion.cli import undo_import
+
+        for file in files:
+            undo_import(file, ticker, data, config, dry_run=dry_run, yes=yes)
+        return
+    if ticker is None:
+        raise click.UsageError("Missing option '--ticker'.")
     from relay.config import load_settings
     from spark_jobs.imports.job import ImportRequest, run_import
     from spark_jobs.imports.runners import ChunkRunner, run_here, run_on_executors, spark_output_hidden

@@ -34,7 +34,7 @@ from relay.tables.folder_source import FolderSource
 from relay.tables.reader import open_tables
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_TABLE, TICKS_TABLE
 from spark_jobs.imports.report import FileReport, ImportReport
-from spark_jobs.imports.resolve import OTHER_GRID, is_mostly_on_grid
+from spark_jobs.imports.resolve import OTHER_GRID, REPLACED, is_mostly_on_grid
 from spark_jobs.imports.runners import ChunkRunner, run_here
 from spark_jobs.imports.simulation import SimulatedTicker
 from spark_jobs.imports.spans import has_ids, store_spans, withdraw_spans
@@ -109,8 +109,11 @@ def run_import(
                 replaced = union(result.span for result in results if result.is_rewrite)
                 if replaced and not period_seconds:
                     withdraw_spans(writer, ticker, files)
+                replacing = [_name(path) for path in request.paths if report.counts[REPLACED]]
                 with _uninterrupted():
-                    if not written or writer.commit(view, written, read=union(staging.spans), replaced=replaced):
+                    if not written or writer.commit(
+                        view, written, read=union(staging.spans), replaced=replaced, replacing=replacing
+                    ):
                         _cover(writer, tables, report, now_ns)
                         if not period_seconds:
                             store_spans(writer, ticker, files, results, is_complete=request.complete)

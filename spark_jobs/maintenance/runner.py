@@ -9,6 +9,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -18,7 +19,9 @@ import structlog
 from relay.errors import RelayError
 from relay.observability import Counters
 from relay.protocol.periods import NANOSECONDS
+from relay.tables.deletion import TableDeleter
 from relay.tables.maintenance import CompactionRules, MaintenancePlan, TableMaintenance, checked_names
+from spark_jobs.deletion.retention import expire_rows
 from spark_jobs.runtime.settings import JobSettings
 
 __all__ = ["MaintenanceRunner", "MaintenanceWork"]
@@ -71,7 +74,7 @@ class MaintenanceRunner:
         A failure is counted and logged, and does not stop the other steps and tables.
         """
         started = time.monotonic_ns()
-        is_whole = True
+        is_whole = self._delete()
         steps: dict[str, Callable[[str, MaintenanceWork], None]] = {
             "compaction": partial(self._compact, stopping=stopping),
             "expiry": self._expire,
@@ -119,6 +122,16 @@ class MaintenanceRunner:
         lake, self._lake = self._lake, None
         if lake is not None:
             lake.close()
+
+    def _delete(self) -> bool:
+        try:
+            with closing(TableDeleter(self._settings.tables())) as tables:
+                expire_rows(tables, self._settings.keep_days, now_ns=int(self._now().timestamp()) * NANOSECONDS)
+        except RelayError as error:
+            self._counters.add("maintenance.failures")
+            _LOG.warning("maintenance_failed", step="retention", error_code=error.code, error=str(error)[:500])
+            return False
+        return True
 
     def _compact(self, name: str, work: MaintenanceWork, *, stopping: threading.Event) -> None:
         if not work.is_compacting:

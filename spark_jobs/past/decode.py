@@ -133,7 +133,7 @@ def coverage_of(records: Sequence[Fetched], *, refusal: tuple[str, str] | None =
         "rows": 0 if refusal else sum(len(message.taker_buys) for _, message in records),
         "total_rows": last.total_rows,
         "source": last.ticker.rpartition(".")[2],
-        "fetched_at_ns": last.fetched_at,
+        "fetched_at_ns": records[0].message.fetched_at,
         "error_code": code or None,
         "error_message": text or None,
         "log_partition": record.partition,

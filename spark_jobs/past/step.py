@@ -58,7 +58,8 @@ def past_step(state: bytes, parameters: PastParameters, records: pa.Table) -> tu
     # One attempt at a time: they may be years apart, and the table is searched between the first row and the last.
     for (ticker, _, _), own in attempts.items():
         if tables := [rows_of(one) for one in own if one.message.taker_buys]:
-            rows, writer = pa.concat_tables(tables), replace(parameters.writer, highest={ticker: INT64_MAX})
+            rows = pa.concat_tables(tables)
+            writer = replace(parameters.writer, highest={ticker: INT64_MAX}, fetched_ns=own[0].message.fetched_at)
             if has_other_ids(writer, rows):
                 result.coverage.append(coverage_of(own, refusal=_OTHER_IDS))
                 continue

@@ -12,6 +12,7 @@ from pydantic_settings import SettingsConfigDict
 
 from relay.config.forms import BootstrapServers, Endpoints, TopicPrefix
 from relay.config.log_client import LogClientSettings
+from relay.config.retention import RetentionDays
 from relay.errors import PeerError
 from relay.eventlog import TopicSpec, platform_topics
 from relay.protocol.periods import check_period
@@ -135,6 +136,7 @@ class JobSettings(LogClientSettings):
     snapshots_max: int = Field(
         200, ge=1, le=100_000, description="snapshots kept for each table; each one slows commits and reads"
     )
+    keep_days: RetentionDays = Field({}, description="by data kind, such as tick or ohlc: delete rows older than this")
     maintenance_tables: tuple[str, ...] = Field((), description="tables to maintain; empty for all")
     maintenance_expiry_seconds: int = Field(300, ge=1, le=86_400, description="how often old snapshots are expired")
     maintenance_compaction_seconds: int = Field(

@@ -2,6 +2,7 @@
 
 import json
 import time
+from contextlib import closing
 from decimal import Decimal
 
 import pytest
@@ -10,7 +11,7 @@ from relay.errors import PeerError
 from relay.protocol.times import parse_iso_ns
 from relay_client import Bar, HistoryJoined
 from relay_client.common.times import from_ns
-from tests.support.platform import MINUTE_NS
+from tests.support.platform import MINUTE_NS, Platform
 from tests.support.processes import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
@@ -112,3 +113,22 @@ def test_a_recording_fetches_trades_back_to_its_start(platform):
             wait_until(lambda: client.completeness(ticker, **span).is_complete, what="the past trades", deadline_s=180)
         finally:
             client.recordings.remove(ticker)
+
+
+def test_a_backup_of_the_running_platform_opens_with_its_rows_recordings_and_deletions(platform, tmp_path):
+    platform.wait_ready()
+    ticker, hour = "MATIC/USDT.BINANCE", {"start": "2023-05-01T00:00Z", "end": "2023-05-01T01:00Z"}
+    with platform.client() as client:
+        bars = list(client.history(ticker, **hour))
+        client.recordings.add(TICKER, bars="1d")
+        deleted = platform.command(
+            "data", "delete", ticker, "--start=2023-05-01T00:50Z", "--data", str(platform.folder), "--yes"
+        )
+        assert "deleted" in deleted.stdout, deleted.stderr
+        done = platform.command("backup", str(tmp_path / "copy"))
+        client.recordings.remove(TICKER)
+    assert done.returncode == 0, done.stderr
+    with closing(Platform(tmp_path / "copy", "--event-log", "embedded")) as restored, restored.client() as client:
+        assert [entry.name for entry in client.recordings.list()] == [TICKER]
+        assert list(client.history(ticker, fetch=False, **hour)) == bars[:50]
+        assert list(client.history(ticker, **hour)) == bars

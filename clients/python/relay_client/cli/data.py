@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+from importlib.metadata import entry_points
 from typing import Any
 
 import click
@@ -17,10 +18,23 @@ from relay_client.common.times import from_ns
 
 __all__ = ["command", "percent"]
 
+_GROUP = "relay.data_commands"
 
-@click.group("data")
+
+class _DataGroup(click.Group):
+    """Also has the commands of the server's packages, where those are installed."""
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        return sorted([*super().list_commands(ctx), *entry_points(group=_GROUP).names])
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        added = (point.load() for point in entry_points(group=_GROUP, name=cmd_name))
+        return super().get_command(ctx, cmd_name) or next(added, None)
+
+
+@click.group("data", cls=_DataGroup)
 def command() -> None:
-    """Look at the stored data."""
+    """List or delete stored data."""
 
 
 @command.command("list")

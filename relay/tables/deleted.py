@@ -1,0 +1,127 @@
+"""The record of each deletion, and how it keeps deleted rows from coming back (decision 0079).
+
+It is a property of each table. A writer that has read the table before the record was set loses its commit and reads
+again, so no row that was on its way can land after a deletion.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.kinds.registry import GAP, KINDS, TICK
+from relay.protocol.periods import align_up_ns
+from relay.protocol.ranges import Range, subtract
+from relay.protocol.recordings import BARS
+from relay.tables.imported import MARKED_TABLES, without_simulated
+from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
+
+__all__ = ["DELETED_PREFIX", "KIND_OF_TABLE", "Deletion", "admitted", "deletions", "uncovered"]
+
+DELETED_PREFIX = "market-relay.deleted."
+_SERIES = {kind.storage.table: (TICK if kind is GAP else kind).name for kind in KINDS.values()}
+KIND_OF_TABLE = {
+    name: _SERIES.get(name, BARS if name in ("ohlc", "tick_bars") else name)
+    for name in MARKED_TABLES
+    if name not in (COVERAGE_TABLE, SPANS_TABLE)
+}
+"""The tables that hold a ticker's data, and the kind that users know each by."""
+
+
+@dataclass(frozen=True, slots=True)
+class Deletion:
+    """What was deleted. An empty ticker or kind, and the period 0, stand for all.
+
+    Attributes:
+        start_ns, end_ns: exchange time; of bars, their start.
+        at_ns: what a client fetches after this time is stored again.
+        imported_from: only the rows of this file. Such a record is dropped once its rows are.
+        is_done: False while some of its rows may be left.
+    """
+
+    ticker: str
+    kind: str
+    period_seconds: int
+    start_ns: int
+    end_ns: int
+    at_ns: int
+    imported_from: str = ""
+    is_done: bool = False
+
+    def text(self) -> str:
+        """Return the value of the table property."""
+        return json.dumps(asdict(self), separators=(",", ":"))
+
+    def concerns(self, ticker: str, kind: str, period_seconds: int = 0) -> bool:
+        """Return whether a series is among those deleted."""
+        return self.ticker in ("", ticker) and self.kind in ("", kind) and self.period_seconds in (0, period_seconds)
+
+    def range_of(self, period_seconds: int) -> Range:
+        """Return the deleted time; of bars, the buckets that start in it."""
+        bounds = (align_up_ns(one, period_seconds) if period_seconds else one for one in (self.start_ns, self.end_ns))
+        return Range(*(max(0, one) for one in bounds))
+
+    def rows(self, name: str) -> pc.Expression | None:
+        """Return which rows of a table in :data:`KIND_OF_TABLE` are deleted; None if none can be."""
+        columns = TABLE_COLUMNS[name].names
+        needed = ["period_seconds"] * bool(self.period_seconds) + ["imported_from"] * bool(self.imported_from)
+        if self.kind not in ("", KIND_OF_TABLE[name]) or any(column not in columns for column in needed):
+            return None
+        if "start" in columns:
+            start_us = pc.field("start").cast(pa.int64())
+            found = (start_us >= -(-self.start_ns // 1_000)) & (start_us < -(-self.end_ns // 1_000))
+        elif "time_ns" in columns:
+            found = (pc.field("time_ns") >= self.start_ns) & (pc.field("time_ns") < self.end_ns)
+        else:
+            # A gap without an end has to_ns = 0.
+            found = (pc.field("from_ns") >= self.start_ns) & (pc.field("to_ns") < self.end_ns)
+            found &= pc.field("from_ns") < self.end_ns
+        for column in (*needed, *["ticker"] * bool(self.ticker)):
+            found &= pc.field(column).is_valid() & (pc.field(column) == getattr(self, column))
+        return found
+
+
+def deletions(properties: Mapping[str, str]) -> dict[str, Deletion]:
+    """Return the records among a table's properties, by their ids."""
+    found = (item for item in properties.items() if item[0].startswith(DELETED_PREFIX))
+    return {name.removeprefix(DELETED_PREFIX): Deletion(**json.loads(text)) for name, text in found}
+
+
+def admitted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetched_ns: int = 0) -> pa.Table:
+    """Return the rows from the event log that a table takes: neither simulated ones of an import, nor deleted ones.
+
+    Args:
+        fetched_ns: of trades that a client asked for, when they were fetched.
+    """
+    rows = without_simulated(rows, properties)
+    for one in deletions(properties).values() if len(rows) else ():
+        if one.imported_from or fetched_ns > one.at_ns:
+            continue
+        if name == COVERAGE_TABLE:
+            rows = uncovered(rows, lambda row, one=one: _cut_of(one, row))  # type: ignore[misc]
+        elif name in KIND_OF_TABLE and (deleted := one.rows(name)) is not None:
+            if "is_fetched" in rows.column_names:
+                deleted &= ~(pc.field("is_fetched") & (pc.field("fetched_at_ns") > one.at_ns))
+            rows = rows.filter(~deleted)
+    return rows
+
+
+def _cut_of(deletion: Deletion, row: Mapping[str, Any]) -> Sequence[Range]:
+    period = row["period_seconds"]
+    is_hit = deletion.concerns(row["ticker"], BARS if period else TICK.name, period)
+    return [deletion.range_of(period)] if is_hit and row["fetched_at_ns"] <= deletion.at_ns else []
+
+
+def uncovered(coverage: pa.Table, cut_of: Callable[[Mapping[str, Any]], Iterable[Range]]) -> pa.Table:
+    """Return rows of ``market.coverage`` without the ranges that ``cut_of`` names for each."""
+    rows = coverage.to_pylist()
+    for row in rows:
+        for name in ("covered", "provisional") if (cut := list(cut_of(row))) else ():
+            left = (part for span in row[name] or () for part in subtract(Range(**span), cut))
+            row[name] = row[name] and [{"start_ns": part.start_ns, "end_ns": part.end_ns} for part in left]
+    return pa.Table.from_pylist(rows, coverage.schema)

@@ -1,0 +1,1 @@
+"""Deleting stored data: by command, and by retention."""
