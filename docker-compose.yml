@@ -227,6 +227,8 @@ services:
     environment:
       RELAY_JOB_MASTER: ${SPARK_MASTER:-local[2]}
       RELAY_JOB_LOG_BOOTSTRAP_SERVERS: kafka:9092
+      # Without a value, it is passed on only if .env sets it.
+      RELAY_JOB_KEEP_DAYS:
       RELAY_JOB_CATALOG_URI: postgresql+psycopg2://relay:${CATALOG_PASSWORD:-local-only-catalog}@catalog:5432/lake
       RELAY_JOB_CATALOG_PROPERTIES: *catalog-properties
       RELAY_JOB_WAREHOUSE: s3://lake/warehouse

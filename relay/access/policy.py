@@ -129,7 +129,7 @@ def _authorize_recording(caller: Caller, message: recording_pb2.RecordingRequest
     entry.notify_user = caller.name
     if entry.kinds or not entry.periods:
         caller.require(Role.SUBSCRIBE)
-    if entry.periods:
+    if entry.periods or entry.since:
         caller.require(Role.SUBMIT)
     # The manager narrows a pattern to the ticker list.
     if "*" not in entry.name:
