@@ -77,6 +77,11 @@ pub(crate) fn fresh_number(at_least: i64, now_ms: i64) -> i64 {
     (now_ms.max(at_least / 1000) + 1) * 1000
 }
 
+/// Whether the journal of the groups' offsets is there.
+pub(crate) fn has_offsets(disk: &dyn Disk) -> Result<bool> {
+    Ok(disk.list()?.iter().any(|name| name == OFFSETS) && !is_blank(&*disk.folder(OFFSETS)?)?)
+}
+
 /// Opens the catalog, or starts one. Unlike a topic it is not used when damaged, since topics would silently vanish.
 fn open_catalog(disk: &dyn Disk, context: &Arc<Context>) -> Result<Journal> {
     let (folder, mut found, names) = (disk.path("").display().to_string(), Verification::default(), disk.list()?);
@@ -111,6 +116,10 @@ impl Log {
         let has_rebooted = boot_id.is_empty() || disk.read("boot")?.is_none_or(|last| last != boot_id);
         let context = Context::new(options.index_cache, has_rebooted);
         let catalog = open_catalog(&*disk, &context)?;
+        // Groups would silently start over. The folder exists before any topic does.
+        if catalog.under(b"topic/").next().is_some() && !has_offsets(&*disk)? {
+            return Err(Error::damaged(format!("{} is missing or empty; {REPAIR}", disk.path(OFFSETS).display())));
+        }
         let value = |name| catalog.entries.get(&key("log", name)).map_or(&[][..], Vec::as_slice);
         let log = Self {
             cluster_id: String::from_utf8_lossy(value("cluster")).into(),
@@ -209,7 +218,8 @@ impl Log {
     /// The topic with this name.
     pub fn topic(&self, name: &str) -> Result<Arc<Topic>> {
         self.topics.load().by_name.get(name).cloned().ok_or_else(|| {
-            Code::UnknownTopicOrPartition.because(format!("topic {name:?} does not exist; create it first"))
+            Code::UnknownTopicOrPartition
+                .because(format!("topic {name:?} does not exist; check its name, or create it"))
         })
     }
 

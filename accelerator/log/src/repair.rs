@@ -6,7 +6,7 @@ use std::sync::Arc;
 use relay_accel_disk::Disk;
 
 use crate::error::ensure;
-use crate::log::{CATALOG, FORMAT, OFFSETS, check_format, fresh_number, key, new_cluster_id};
+use crate::log::{CATALOG, FORMAT, OFFSETS, check_format, fresh_number, has_offsets, key, new_cluster_id};
 use crate::storage::{Context, Journal, is_blank, mend};
 use crate::topic::{Topics, check_name, partition_folder};
 use crate::wire::Reader;
@@ -113,9 +113,16 @@ pub fn repair(disk: Arc<dyn Disk>, options: LogOptions, is_dry_run: bool, now_ms
             mend(&*disk.folder(CATALOG)?, false)?;
         }
     }
-    if has(OFFSETS) {
+    if has_offsets(&*disk)? {
         let damage = mend(&*disk.folder(OFFSETS)?, is_dry_run)?;
         notes.extend(damage.iter().map(|damage| format!("{damage}; a group may continue from an earlier commit")));
+    } else if !topics_in(&entries, b"topic/").is_empty() {
+        let path = disk.path(OFFSETS);
+        notes.push(format!("{} is missing or empty: every group starts at its auto.offset.reset", path.display()));
+        if !is_dry_run {
+            Journal::open(&Context::new(options.index_cache, true), disk.folder(OFFSETS)?)?.partition.close()?;
+            disk.sync()?;
+        }
     }
     for (name, (_, count)) in topics_in(&entries, b"topic/") {
         for folder in (0..count).map(|index| partition_folder(&name, index)) {

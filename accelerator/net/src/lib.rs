@@ -6,6 +6,7 @@
 
 pub mod driver;
 mod engine;
+pub mod mutants;
 pub mod nbmq;
 mod outbox;
 pub mod publication;

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use relay_accel_codec::wire::Flyweight;
 use relay_accel_codec::wire::nbmq::{ControlFrame, DataFrame};
+use relay_accel_net::mutants::Mutant;
 use relay_accel_net::nbmq::{Kind, Options, Socket};
 use relay_accel_net::{Engine, Event, MILLISECOND, Outbox, Refusal, SECOND};
 use relay_accel_sim::{Link, Network, Packet, Random, for_each_seed};
@@ -268,4 +269,14 @@ fn overlapping_and_oversized_chunks_complete_nothing_and_expire() {
     star.run(12 * SECOND);
     let counts = star.nodes[0].report().counts;
     assert_eq!((star.nodes[0].recv(), counts.duplicates, counts.invalid, counts.losses), (None, 1, 2, 1));
+}
+
+#[test]
+fn each_known_bug_is_caught() {
+    assert!(Mutant::ForgetDeliveredByClock.fails(a_safe_dealer_that_pauses_after_lost_acknowledgements_delivers_once));
+    assert!(
+        Mutant::ExpireAcknowledgedFrames
+            .fails(acknowledged_frames_are_kept_while_a_slow_sender_can_complete_their_message)
+    );
+    assert!(Mutant::KeepIncomplete.fails(incomplete_messages_make_room_for_new_ones_where_nothing_is_resent));
 }

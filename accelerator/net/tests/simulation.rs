@@ -2,6 +2,7 @@
 
 mod world;
 
+use relay_accel_net::mutants::Mutant;
 use relay_accel_net::publication::FlowControl;
 use relay_accel_net::{Cause, Engine, Event, MILLISECOND, Refusal, SECOND};
 use relay_accel_sim::{Link, Random, for_each_seed};
@@ -395,4 +396,14 @@ fn forged_requests_are_refused_or_rationed() {
     world.to_send = 10;
     world.run_for(SECOND);
     assert_eq!(world.readers[0].delivered, 5010);
+}
+
+#[test]
+fn each_known_bug_is_caught() {
+    assert!(Mutant::GiveUpQueuedGap.fails(a_retransmission_that_waits_in_a_queue_is_no_loss));
+    assert!(Mutant::OutrunJoiner.fails(a_late_joiner_on_a_longer_path_is_waited_for_from_its_start));
+    assert!(Mutant::IgnoreLaggingJoiner.fails(a_joiner_whose_answer_comes_too_late_for_the_wait_is_still_counted));
+    assert!(Mutant::CountUntagged.fails(only_tagged_receivers_connect_a_tagged_publication));
+    assert!(Mutant::EndSilently.fails(a_sender_that_dies_within_a_message_is_a_loss));
+    assert!(Mutant::EndSilently.fails(a_revoked_stream_ends_with_one_loss));
 }

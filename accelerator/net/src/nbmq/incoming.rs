@@ -6,6 +6,7 @@ use relay_accel_codec::wire::nbmq::DataFrame;
 
 use super::Options;
 use super::delivered::{Delivered, Key};
+use crate::mutants::Mutant;
 
 const PENDING_BYTES_MIN: usize = 64 << 20;
 /// Charged for each chunk, so that tiny ones cannot multiply the memory.
@@ -114,6 +115,7 @@ impl Incoming {
         let can_remember = self.delivered.make_room();
         // Without resends, what an old message lacks will never come.
         while !is_safe
+            && !Mutant::KeepIncomplete.is_on()
             && (self.partial.len() >= options.recv_hwm || self.pending_bytes > budget / 2)
             && self.complete.len() < options.recv_hwm
             && frame.chunk.len() < frame.message_size as usize
@@ -132,14 +134,16 @@ impl Incoming {
         (partial.seen_at, partial.turn) = (now, self.frames);
         let arrival = partial.add(frame);
         if partial.received < partial.size as usize {
-            partial.round = is_safe.then(|| self.delivered.round(peer));
+            partial.round = (is_safe && !Mutant::ExpireAcknowledgedFrames.is_on()).then(|| self.delivered.round(peer));
             self.pending_bytes += partial.cost();
             return arrival;
         }
         self.complete.push_back(partial.parts());
         self.partial.remove(&key);
         // Empty parts are not waited for, as nbmq 0.2.0 sends none. Their frames must not start the message again.
-        if is_safe {
+        if is_safe && Mutant::ForgetDeliveredByClock.is_on() {
+            self.delivered.keep_until(key, now.saturating_add(options.dedup_ttl()));
+        } else if is_safe {
             self.delivered.keep_while_resent(key);
         } else if can_remember && frame.part_count > 1 {
             self.delivered.keep_until(key, now.saturating_add(options.dedup_ttl()));

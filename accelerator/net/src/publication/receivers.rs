@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use super::{FlowControl, Options};
+use crate::mutants::Mutant;
 use crate::{Event, MILLISECOND, Report};
 
 /// How far `Max` runs ahead when every receiver is behind.
@@ -118,7 +119,7 @@ impl Receivers {
 
     /// A SETUP leaves. Running on during its round trip could overrun those who start from it.
     pub(super) fn on_setup(&mut self, now: u64, position: u64) {
-        for joiner in self.joiners.iter_mut().filter(|one| one.hold.is_none()) {
+        for joiner in self.joiners.iter_mut().filter(|one| one.hold.is_none() && !Mutant::OutrunJoiner.is_on()) {
             // Before the first message, `receivers_min` says whom to wait for.
             (joiner.seen_at, joiner.hold) =
                 (now, Some((if position == 0 { u64::MAX } else { position }, now + JOIN_WAIT)));
@@ -151,7 +152,8 @@ impl Receivers {
                 Receiver { position: known.position.max(status.position), edge: known.edge.max(status.edge), ..status };
         } else {
             // Waiting cannot help a newcomer whose data is gone. It is counted once it has skipped ahead.
-            if self.pacing().next().is_some() && status.position < retained {
+            let is_behind = Mutant::IgnoreLaggingJoiner.is_on() && self.pacing().all(|one| status.edge < one.position);
+            if self.pacing().next().is_some() && (status.position < retained || is_behind) {
                 return;
             }
             self.joiners.retain(|one| !one.is(Some(status.id), status.peer));
@@ -178,7 +180,7 @@ impl Receivers {
     }
 
     fn recompute(&mut self) {
-        let is_tagged = matches!(self.flow_control, FlowControl::Tagged(_));
+        let is_tagged = matches!(self.flow_control, FlowControl::Tagged(_)) && !Mutant::CountUntagged.is_on();
         self.counted = if is_tagged { self.pacing().count() } else { self.all.len() };
         let held = self.joiners.iter().filter_map(|one| one.hold).map(|(position, _)| position);
         let nearest = self.pacing().map(|one| one.edge).min().map(|edge| held.fold(edge, u64::min));

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use crate::SECOND;
+use crate::mutants::Mutant;
 
 const TRACKED_MAX: usize = 4096;
 const REQUESTED_MAX: usize = 64;
@@ -115,7 +116,8 @@ impl Gaps {
     ) -> u64 {
         while let Some(gap) = self.open.front_mut().filter(|gap| gap.due <= now) {
             gap.unanswered += u32::from(seen_at > gap.requested_at);
-            let is_outrun = gap.range.start < outrun_before && gap.unanswered >= naks_max;
+            let is_outrun =
+                (gap.range.start < outrun_before || Mutant::GiveUpQueuedGap.is_on()) && gap.unanswered >= naks_max;
             let is_overdue = now.saturating_sub(gap.first_requested_at) >= timeout && gap.ignored >= naks_max;
             if !(is_outrun || is_overdue || naks_max == 0) {
                 break;

@@ -9,6 +9,7 @@ use super::Options;
 use super::assembly::{Assembled, Assembly};
 use super::feedback::Feedback;
 use super::gaps::{Gaps, Patience};
+use crate::mutants::Mutant;
 use crate::stream::{HEADER, Stored, Stream, aligned};
 use crate::{Cause, Counts, Event, Outbox, Report};
 
@@ -233,7 +234,7 @@ impl Image {
 
     /// Once everything is read, a stream that stopped short leaves a last loss to report.
     pub(super) fn note_short_end(&mut self) {
-        if self.is_finished() && (self.is_revoked || self.assembly.is_open) {
+        if self.is_finished() && (self.is_revoked || self.assembly.is_open) && !Mutant::EndSilently.is_on() {
             let start = if self.assembly.is_open { self.message_start } else { self.consumed };
             let cause = if std::mem::take(&mut self.is_revoked) { Cause::Revoked } else { Cause::Truncated };
             self.skipped_from = Some((start, cause));

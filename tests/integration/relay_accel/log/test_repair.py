@@ -176,3 +176,16 @@ def test_a_start_with_too_few_open_files_names_the_limit(tmp_path):
     code = "import resource as r, sys, relay_accel.log as l; r.setrlimit(r.RLIMIT_NOFILE, (24, 24)); l.Log(sys.argv[1])"
     done = subprocess.run([sys.executable, "-c", code, tmp_path], capture_output=True, text=True, check=False)
     assert "ulimit -n" in done.stderr
+
+
+@pytest.mark.parametrize("is_emptied", [False, True])
+def test_lost_commits_of_groups_stop_the_start_until_a_repair_has_said_so(folder, is_emptied):
+    shutil.rmtree(folder / "offsets")
+    if is_emptied:
+        (folder / "offsets").mkdir()
+    for is_dry_run in (True, False):
+        with pytest.raises(StorageError, match="offsets is missing or empty"):
+            Log(folder)
+        assert "every group starts at" in "".join(repair(folder, dry_run=is_dry_run))
+    with Log(folder) as log:
+        assert list(read(log).values()) == VALUES
