@@ -170,10 +170,14 @@ def _imported(tables: TableReader, question: SymbolsQuestion, listed: Sequence[M
     for name in sorted(tables.imported_markets() - {market.market_id for market in listed}):
         ticker = parse_ticker(name)
         if question.exchange in ("", ticker.exchange) and matches_search(question.query.text, name, ""):
-            assets = {"base_asset": ticker.base, "quote_asset": ticker.quote}
             yield Market(
-                market_id=name, exchange_id=ticker.exchange, status=Market.DELISTED, is_imported=True, **assets
-            )  # type: ignore[arg-type]
+                market_id=name,
+                exchange_id=ticker.exchange,
+                base_asset=ticker.base,
+                quote_asset=ticker.quote,
+                status=Market.DELISTED,
+                is_imported=True,
+            )
 
 
 def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Sequence[LogEnds] = ()) -> list[Evidence]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import partial, reduce
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -152,7 +152,7 @@ def _filter(name: str, deletion: Deletion) -> BooleanExpression:
         # The table is partitioned by the coarser column.
         parts += [since_filter("time", deletion.start_ns), before_filter("time", deletion.end_ns + 999)]
         parts += [parse(f"time_ns >= {deletion.start_ns} AND time_ns < {deletion.end_ns}")]
-    return reduce(And, parts, AlwaysTrue())
+    return And(AlwaysTrue(), AlwaysTrue(), *parts)
 
 
 def _without(deleted: pc.Expression, rows: pa.Table) -> pa.Table:

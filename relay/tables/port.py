@@ -132,9 +132,11 @@ class TableReader(Protocol):
 
     def deleted_of(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
         """Return what of each range was deleted or has expired. The period 0 stands for trades."""
+        return [() for _ in wanted]
 
     def imported_markets(self) -> frozenset[str]:
         """Return the tickers that have imported rows."""
+        return frozenset()
 
     def imported_tickers(self) -> frozenset[str]:
         """Return the tickers that an import has taken away from the simulation."""

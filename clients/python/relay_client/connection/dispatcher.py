@@ -61,7 +61,8 @@ class Group(Protocol):
 class Sink(Protocol):
     """Takes a subscription's items: its buffer, or something before it."""
 
-    def push(self, items: Sequence[Any]) -> None: ...
+    def push(self, items: Sequence[Any]) -> bool:
+        """Return whether updates of books were dropped."""
 
     def close(self, error: RelayError | None = None) -> None: ...
 

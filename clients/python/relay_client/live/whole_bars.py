@@ -62,6 +62,7 @@ class WholeBars:
         self._topics: dict[tuple[str, int], _Topic] = {}
         self._lock, self._closed = threading.RLock(), threading.Event()
         self._seeding, self._is_reading, self._is_ticking = 0, False, False
+        self._has_dropped = False
 
     def add(self, topic: MarketTopic, start_ns: int | None) -> None:
         """Begin a topic of bars, with history from a time on."""
@@ -84,8 +85,8 @@ class WholeBars:
         with self._lock:
             self._topics.pop((str(topic.ticker), topic.period_seconds or 0), None)
 
-    def push(self, items: Sequence[Any]) -> None:
-        """Pass items on, except the bars that have to wait."""
+    def push(self, items: Sequence[Any]) -> bool:
+        """Pass items on, except the bars that have to wait. Return whether the buffer has dropped updates of books."""
         if not self._topics:
             return self._buffer.push(items)
         with self._lock:
@@ -93,7 +94,13 @@ class WholeBars:
             for item in items:
                 topic = self._topics.get((item.ticker, item.period_seconds)) if type(item) is Bar else None
                 out += [item] if topic is None else self._ready(topic, [item])
-            return self._buffer.push(out) if out else None
+            self._put(out)
+            has_dropped, self._has_dropped = self._has_dropped, False
+            return has_dropped
+
+    def _put(self, items: Sequence[Any]) -> None:
+        if items and self._buffer.push(items):
+            self._has_dropped = True
 
     def close(self, error: RelayError | None = None) -> None:
         """End the threads and the buffer."""
@@ -130,7 +137,7 @@ class WholeBars:
         now_ns, reads = time.time_ns(), list[tuple[_Topic, BarJoin, Range]]()
         for topic in busy:
             if ready := self._ready(topic, []):
-                self._buffer.push(ready)
+                self._put(ready)
             if topic.seed and self._seeding < _SEEDS_AT_ONCE and (bar := topic.seed.question(now_ns)):
                 self._seeding += 1
                 _start(partial(self._seed, topic.seed, bar))
@@ -154,7 +161,7 @@ class WholeBars:
                 self._seeding -= 1
                 seed.on_answer(bar, whole, time.time_ns(), is_final=is_final)
                 if (topic := self._topics.get((bar.ticker, bar.period_seconds))) and (ready := self._ready(topic, [])):
-                    self._buffer.push(ready)
+                    self._put(ready)
 
     def _read(self, reads: Sequence[tuple[_Topic, BarJoin, Range]]) -> None:
         """Deliver the history of some topics in the order of the bars' ends. A failure ends the subscription."""
@@ -166,7 +173,7 @@ class WholeBars:
                     pass
                 if self._closed.is_set():
                     return
-                self._buffer.push(chunk)
+                self._put(chunk)
         except Exception as error:  # noqa: BLE001 - the reader must not wait for bars that will never come
             self.close(error if isinstance(error, RelayError) else RelayError(f"reading past bars failed: {error!r}"))
             return
