@@ -313,6 +313,30 @@ def test_the_async_client_iterates_and_closes(world, live):
     assert asyncio.run(use()) == [1, 2, 3]
 
 
+def test_an_async_subscription_has_batches_and_callbacks(world, live):
+    async def use():
+        async with AsyncClient(settings=world.settings()) as client, client.subscribe(BTC) as subscription:
+            await asyncio.to_thread(live.until_subscribed, *WITH_TICKS)
+            batches, found = subscription.batches(max_rows=10, max_seconds=0.2), []
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(anext(batches), 0.01)
+            live.trade(range(1, 26))
+            while len(found) < 25:
+                batch = await anext(batches)
+                assert len(batch) <= 10
+                found += batch["trade_id"].to_pylist()
+
+            async def last(tick):
+                found.append(tick.trade_id)
+                await subscription.close()
+
+            live.trade([26])
+            await subscription.on(last)
+            return found
+
+    assert asyncio.run(use()) == [str(number) for number in range(1, 27)]
+
+
 def test_an_async_iteration_ends_when_its_client_is_closed(world, live):
     async def use() -> list[int]:
         client = AsyncClient(settings=world.settings())

@@ -189,6 +189,13 @@ def test_a_replay_calls_back_and_can_be_closed_while_it_is_iterated(world):
         assert all(batch["time"][-1].value - batch["time"][0].value <= 10 * SECOND for batch in paced)
 
 
+def test_a_replay_outlives_its_client(world):
+    rows = store_mixed(world)
+    with world.client() as client:
+        player = client.replay(TICKERS, **RANGE)
+    assert len(list(player)) == len(rows)
+
+
 def test_the_async_client_streams_too(world):
     rows = store_mixed(world)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -71,6 +72,7 @@ class Lake:
         self._settings = settings
         self._lock = threading.Lock()
         self._idle: list[tuple[_Location, Tables]] = []
+        self._pid, self._is_closed = os.getpid(), False
 
     @contextmanager
     def reader(self, reply: request_pb2.ProbeReply) -> Iterator[Tables]:
@@ -90,15 +92,16 @@ class Lake:
         self._give_back(where, tables)
 
     def close(self) -> None:
-        """Close what is idle."""
+        """Close what is idle. A replay can outlive its client, and then opens a reader for each page."""
         with self._lock:
+            self._is_closed = True
             idle, self._idle = self._idle, []
         for _, tables in idle:
             tables.close()
 
     def _take(self, where: _Location) -> Tables:
         with self._lock:
-            for index, (known, tables) in enumerate(self._idle):
+            for index, (known, tables) in enumerate(self._idle if self._pid == os.getpid() else ()):
                 if known == where:
                     del self._idle[index]
                     return tables
@@ -112,7 +115,7 @@ class Lake:
 
     def _give_back(self, where: _Location, tables: Tables) -> None:
         with self._lock:
-            if len(self._idle) < _IDLE_MAX:
+            if len(self._idle) < _IDLE_MAX and not self._is_closed and self._pid == os.getpid():
                 self._idle.append((where, tables))
                 return
         tables.close()

@@ -30,7 +30,6 @@ class RecordPages:
 
     def read(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:
         """Return about so many of a range's first rows, perhaps none, and the time up to which they reach."""
-        self._context.session.check_usable()
         # A slow reader outlives the files of a version, and then continues in the newest.
         with suppress(RetryableError):
             if self._snapshot is not None:

@@ -113,7 +113,6 @@ def read_batches(
 
 
 def _bars(context: ClientContext, reply: request_pb2.ProbeReply, ticker: str, period: int, span: Range) -> _Page:
-    context.session.check_usable()
     end_ns = min(span.end_ns, span.start_ns + PAGE_ROWS // 2 * period * NANOSECONDS)
     with context.lake.reader(reply) as tables:
         bars = read_history(tables, HistoryQuery(ticker, period, span.start_ns, end_ns, fetch=False), ()).to_arrow()
