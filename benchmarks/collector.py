@@ -83,17 +83,18 @@ class _Market:
             view = writer.view(TICKS_TABLE, _TICKER)
             writer.commit(view, view.write(_trades(start_ns, DAY_NS // 20)))
 
-    def read_ms(self, client: Client) -> float:
-        """Return the median time to read the last minute, each time after a new commit."""
+    def read_ms(self, client: Client) -> tuple[float, float]:
+        """Return the median wall and CPU time to read the last minute, each time after a new commit."""
         taken = []
         for _ in range(_READS):
             self.commit()
-            began = time.perf_counter()
+            began, cpu = time.perf_counter(), time.process_time()
             found = client.ticks(_TICKER, start=self.now_ns - _MINUTE_NS, end=self.now_ns, unit="ns")
-            taken.append(time.perf_counter() - began)
+            taken.append((time.perf_counter() - began, time.process_time() - cpu))
             if len(found) != 60 * _RATE:
                 raise RuntimeError(f"expected {60 * _RATE} trades in the last minute, got {len(found)}")
-        return statistics.median(taken) * 1_000
+        wall_s, cpu_s = map(statistics.median, zip(*taken, strict=True))
+        return wall_s * 1_000, cpu_s * 1_000
 
     def bytes_on_disk(self) -> Counter[str]:
         with closing(open_catalog(self.settings.tables())) as catalog:
@@ -116,17 +117,22 @@ def _months_of_commits(report: Report, *, quick: bool) -> None:
         with announced(market.settings.tables(), Path(name)) as settings, Client(settings=settings) as client:
             while market.now_ns < START_NS + _MINUTE_NS:
                 market.commit()
-            start_ms = market.read_ms(client)
+            start_ms, samples = market.read_ms(client), list[Counter[str]]()
             real_from_ns = START_NS + DAY_NS - (10 if quick else 80) * _MINUTE_NS
             while market.now_ns < real_from_ns:
                 market.commit(min(_HOUR_NS - market.now_ns % _HOUR_NS, real_from_ns - market.now_ns))
             while market.now_ns < START_NS + DAY_NS - (2 * _READS + 1) * _COMMIT_NS:
                 market.commit()
-            day_ms, sizes = market.read_ms(client), market.bytes_on_disk()
+                if not market.now_ns % (5 * _MINUTE_NS):
+                    samples.append(market.bytes_on_disk())
+            day_ms = market.read_ms(client)
             market.add_earlier_days(3 if quick else 29)
             month_ms = market.read_ms(client)
-    report.add("the last minute, ms", at_the_start=start_ms, after_a_day=day_ms, after_30_days=month_ms)
+    for case, (wall_ms, cpu_ms) in (("at the start", start_ms), ("after a day", day_ms), ("after 30 days", month_ms)):
+        report.add(f"the last minute, {case}", ms=wall_ms, cpu_ms=cpu_ms)
+    # Dead files come and go with each hour's compaction, so the last hour is averaged.
+    sizes = {k: statistics.mean(one[k] for one in samples[-12:]) for k in ("live", "dead", "metadata")}
     report.add("market.ticks after a day, MB", **{kind: size / 1e6 for kind, size in sizes.items()})
-    report.ratio("last_minute_after_a_day", day_ms / start_ms, goal_max=1.5)
-    report.ratio("last_minute_after_30_days", month_ms / start_ms, goal_max=2)
+    report.ratio("last_minute_after_a_day", day_ms[0] / start_ms[0], goal_max=1.5)
+    report.ratio("last_minute_after_30_days", month_ms[0] / start_ms[0], goal_max=2)
     report.ratio("metadata_and_dead_to_live", (sizes["metadata"] + sizes["dead"]) / sizes["live"], goal_max=0.5)

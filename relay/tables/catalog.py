@@ -49,14 +49,10 @@ __all__ = [
     "ticker_bucket",
 ]
 
-_SMALL_METADATA = {
-    # A merge rewrites only the newest manifest, because the others are full.
-    "commit.manifest.target-size-bytes": str(128 * 1024),
-    # Each version lists every snapshot.
-    "write.metadata.previous-versions-max": "5",
-}
+_VERSIONS_KEPT = "write.metadata.previous-versions-max"
 _TABLE_PROPERTIES = {
-    **_SMALL_METADATA,
+    # Each version lists every snapshot.
+    _VERSIONS_KEPT: "5",
     # Thousands of small commits: without merging every reader would open a manifest for each of them.
     "commit.manifest-merge.enabled": "true",
     "commit.manifest.min-count-to-merge": "20",
@@ -119,8 +115,8 @@ def ensure_tables(catalog: Catalog) -> None:
                 _create(catalog, name, columns)
             else:
                 _add_missing_columns(table, columns)
-                if not _SMALL_METADATA.keys() <= table.properties.keys():
-                    table.transaction().set_properties(_SMALL_METADATA).commit_transaction()
+                if table.properties.get(_VERSIONS_KEPT) == "20":  # of formats 1 to 3
+                    table.transaction().set_properties({_VERSIONS_KEPT: "5"}).commit_transaction()
 
 
 def _check_name(catalog: Catalog) -> None:

@@ -20,8 +20,10 @@ from pyiceberg.table import Table
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.evidence import SpanSource
+from relay.tables.appends import append_files
 from relay.tables.bulk import BULK_WRITE_PROPERTY, warehouse_properties
 from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, open_table, storage_errors
+from relay.tables.data_files import write_files
 from relay.tables.deleted import DELETED_PREFIX, admitted
 from relay.tables.filters import bars_of_filter, exchanges_filter, spans_of_days_filter, union
 from relay.tables.imported import MARK_PREFIX, without_simulated
@@ -175,7 +177,7 @@ class IcebergTables:
             if fence.is_passed(table):
                 return
             with LeanTransaction(table) as change:
-                change.append(admitted(name, rows.cast(columns), table.properties), snapshot_properties=kept)
+                _append(change, table, admitted(name, rows.cast(columns), table.properties), kept)
 
         return self._commit(name, commit)
 
@@ -220,12 +222,8 @@ class IcebergTables:
                 return
             if table.properties.get(BULK_WRITE_PROPERTY) != self._bulk_write.get(name):
                 raise RetryableError("an import has added rows since this batch was deduplicated; it is read again")
-            with (
-                LeanTransaction(table) as change,
-                change.update_snapshot(kept).merge_append() as append,
-            ):
-                for file in files:
-                    append.append_data_file(file)
+            with LeanTransaction(table) as change:
+                append_files(change, table.io, files, kept)
 
         self._commit(name, commit)
         for part in written:
@@ -269,10 +267,9 @@ class IcebergTables:
             if not changed:
                 return
             with LeanTransaction(table) as change:
-                if len(existing) == 0:
-                    change.append(merged, snapshot_properties=dict(kept))
-                else:
-                    change.overwrite(merged, overwrite_filter=matching, snapshot_properties=dict(kept))
+                if len(existing):
+                    change.delete(matching, snapshot_properties=dict(kept))
+                _append(change, table, merged, kept)
 
         snapshot_id = self._commit(name, commit)
         return snapshot_id if changed else None
@@ -328,6 +325,11 @@ class _Fence:
             f"{dict(stored.end_offsets)}: another {known.job} job writes the same tables; stop one of them",
             code=ErrorCode.STORAGE,
         )
+
+
+def _append(change: LeanTransaction, table: Table, rows: pa.Table, kept: Mapping[str, str]) -> None:
+    """PyIceberg's own append converts and compares the schemas first, which is slow for a small commit."""
+    append_files(change, table.io, write_files(table.metadata, rows, table.io), kept)
 
 
 def _same_rows(existing: pa.Table, merged: pa.Table, key: tuple[str, ...]) -> bool:
