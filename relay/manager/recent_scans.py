@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Iterable
 
 from relay.eventlog.port import LogRecord
@@ -22,30 +23,44 @@ class RecentScans:
         self._lock = threading.Lock()
         self._batches: dict[bytes, dict[int, bytes]] = {}
         self._bytes = 0
+        self._used_s = 0.0
+        self._timer: threading.Timer | None = None
 
     def add(self, records: Iterable[LogRecord]) -> None:
+        """Keep the tick batches among records. The keys that came first make room."""
         with self._lock:
-            was_empty = not self._bytes
             for record in records:
-                if self._bytes < _BYTES_MAX and record.value.startswith(BATCH_PREFIX):
+                if record.value.startswith(BATCH_PREFIX):
                     of_key = self._batches.setdefault(record.key, {})
-                    self._bytes += 0 if record.position.offset in of_key else len(record.value)
+                    self._bytes += len(record.value) - len(of_key.get(record.position.offset, b""))
                     of_key[record.position.offset] = record.value
-            if was_empty and self._bytes:
-                timer = threading.Timer(_KEEP_S, self._forget)
-                timer.daemon = True
-                timer.start()
+            while self._bytes > _BYTES_MAX:
+                self._bytes -= sum(map(len, self._batches.pop(next(iter(self._batches))).values()))
+            self._used_s = time.monotonic()
+            if self._bytes and self._timer is None:
+                self._wait()
 
     def answer(self, wanted: RepairWanted) -> request_pb2.ReplayResponse | None:
-        """Return the answer if every wanted tick is here. What is absent here may still be in the log."""
+        """Return the answer if every tick of its page is here. What is absent here may still be in the log."""
         with self._lock:
             batches = sorted(self._batches.get(wanted.key, {}).items())
         if not batches or wanted.by != "sequence" or wanted.topic.kind != "tick":
             return None
         collector = RepairCollector(wanted)
         collector.take(batches)
-        return collector.answer() if collector.is_complete else None
+        if not collector.has_whole_page:
+            return None
+        self._used_s = time.monotonic()
+        return collector.answer()
+
+    def _wait(self) -> None:
+        self._timer = threading.Timer(_KEEP_S, self._forget)
+        self._timer.daemon = True
+        self._timer.start()
 
     def _forget(self) -> None:
         with self._lock:
-            self._batches, self._bytes = {}, 0
+            if time.monotonic() - self._used_s < _KEEP_S:
+                self._wait()
+            else:
+                self._batches, self._bytes, self._timer = {}, 0, None

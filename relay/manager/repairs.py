@@ -95,7 +95,8 @@ class _RepairQueue:
         self._step(self._serve(similar), similar)
 
     def _serve(self, similar: Sequence[RepairWanted]) -> Iterator[_Answers]:
-        if (recent := self._recent) and (known := {one: found for one in similar if (found := recent.answer(one))}):
+        recent = self._recent if similar[0].takes_batches else None
+        if recent and (known := {one: found for one in similar if (found := recent.answer(one))}):
             yield dict(known)
             return
         log, topic = self._pool.log(), self._topic_prefix + _TOPIC_OF[similar[0].topic.kind]
@@ -197,7 +198,7 @@ def _scan(
     pending = {collector: wanted.key for wanted, collector in collectors.items()}
     scanned, step = Counter[bytes](), min(_STEP_RECORDS, _BATCH_STEP_RECORDS)
     while keys := set(pending.values()):
-        only = next(iter(keys)) if len(keys) == 1 else None
+        only = next(iter(keys)) if len(keys) == 1 and (recent is None or partition is None) else None
         records = log.read(
             topic, key=only, partition=partition, from_offset=from_offset, from_time_ns=from_time_ns, limit=step
         )
@@ -215,6 +216,11 @@ def _scan(
         step = _BATCH_STEP_RECORDS if any(one.value.startswith(BATCH_PREFIX) for one in records) else _STEP_RECORDS
         from_offset, from_time_ns = records[-1].position.offset + 1, None
         for collector, key in list(pending.items()):
-            if collector.is_full or collector.is_complete or scanned[key] >= _SCAN_RECORDS_MAX:
+            if (
+                collector.is_full
+                or collector.is_complete
+                or collector.has_whole_page
+                or scanned[key] >= _SCAN_RECORDS_MAX
+            ):
                 collector.pause(from_offset)
                 del pending[collector]

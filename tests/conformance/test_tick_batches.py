@@ -201,4 +201,7 @@ def test_a_recent_scan_answers_only_what_it_holds_in_full():
     wanted = RepairWanted(parse_market_topic(f"{TICKERS[0]}|tick"), "sequence", 50, 700, EPOCH, takes_batches=True)
     assert recent.answer(wanted) == replay(log, TICK_TOPIC, wanted)
     assert recent.answer(replace(wanted, last=1_010)) is None
+    paged = replace(wanted, last=1_010, limit=300)
+    assert recent.answer(paged) == replay(log, TICK_TOPIC, paged)
+    assert 250 < recent.answer(paged).next_from <= 350
     assert recent.answer(replace(wanted, epoch=EPOCH + 1)) is None

@@ -163,9 +163,16 @@ class RepairCollector:
         return is_numbered and len(self._found) == wanted.last - wanted.first + 1
 
     @property
+    def has_whole_page(self) -> bool:
+        """Whether nothing is missing of the first page of a replay by sequences, nor the start of the next."""
+        wanted = self._wanted
+        page = range(wanted.first, min(wanted.last, wanted.first + wanted.limit) + 1)
+        return wanted.by == "sequence" and all(map(self._found.__contains__, page))
+
+    @property
     def has_reached_start(self) -> bool:
         """Whether looking further back for numbers is needless."""
-        return self.is_complete or (self.lowest is not None and self.lowest < self._wanted.first)
+        return self.is_complete or self.has_whole_page or (self.lowest is not None and self.lowest < self._wanted.first)
 
     def take(self, records: Iterable[tuple[int, bytes]]) -> None:
         """Take (offset, value) of the ticker's records in log order; stop when :attr:`is_full`."""
