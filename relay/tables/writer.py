@@ -15,7 +15,7 @@ import pyarrow as pa
 from pyiceberg.catalog import Catalog
 from pyiceberg.exceptions import CommitFailedException, ValidationException
 from pyiceberg.expressions import BooleanExpression
-from pyiceberg.table import Table
+from pyiceberg.table import Table, Transaction
 
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
@@ -327,7 +327,7 @@ class _Fence:
         )
 
 
-def _append(change: LeanTransaction, table: Table, rows: pa.Table, kept: Mapping[str, str]) -> None:
+def _append(change: Transaction, table: Table, rows: pa.Table, kept: Mapping[str, str]) -> None:
     """PyIceberg's own append converts and compares the schemas first, which is slow for a small commit."""
     append_files(change, table.io, write_files(table.metadata, rows, table.io), kept)
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from relay.errors import SettingsError
 from relay.protocol.times import TimeUnit
+from relay.protocol.topics import MarketTopic
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
@@ -98,7 +100,11 @@ class StoredCalls:
             topic: ``TICKER`` for its ticks, ``TICKER|KIND`` or ``TICKER|ohlc:1m``.
             start, end, last, unit, timeout: as in :meth:`ticks`.
         """
-        return run(read_batches(self._context, topic, start=start, end=end, last=last, unit=unit, timeout_s=timeout))
+        return run(
+            read_batches(
+                self._context, _one_topic(topic), start=start, end=end, last=last, unit=unit, timeout_s=timeout
+            )
+        )
 
     def completeness(
         self,
@@ -231,7 +237,9 @@ class AsyncStoredCalls:
     ) -> StoredBatches:
         """Return a stored range for ``async for``; see :meth:`relay_client.Client.batches`."""
         return await run_async(
-            read_batches(self._context, topic, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
+            read_batches(
+                self._context, _one_topic(topic), start=start, end=end, last=last, unit=unit, timeout_s=timeout
+            )
         )
 
     async def completeness(
@@ -288,3 +296,9 @@ class AsyncStoredCalls:
             speed=speed,
             is_scaled=numbers == "scaled",
         )
+
+
+def _one_topic(topic: str) -> MarketTopic:
+    if not isinstance(topic, str):
+        raise SettingsError(f"expected one topic as text, got {type(topic).__name__}; replay() merges several")
+    return stored_topics(topic)[0]

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import takewhile
-from typing import Generic, TypeVar, get_args
+from typing import Generic, TypeVar
 
 from relay.protocol.kinds.registry import BOOK, TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
@@ -22,7 +22,6 @@ from relay_client.history.flows import history_query, known_history
 from relay_client.history.past_trades import fetch_trades
 from relay_client.history.record_pages import RecordPages
 from relay_client.history.tick_flows import check_reported, read_reports
-from relay_client.live.options import NumberKind
 from relay_client.values.bar import Bar
 from relay_client.values.completeness import Completeness
 from relay_client.values.feed_events import Gap
@@ -68,12 +67,12 @@ class ReplayReads:
         *,
         start: TimeLike,
         end: TimeLike | None,
-        numbers: NumberKind,
+        numbers: str,
         timeout_s: float | None,
         fetch: bool = False,
     ) -> None:
         self._fetch = flag("fetch", fetch)
-        check_choice("numbers", numbers, get_args(NumberKind))
+        check_choice("numbers", numbers, ("decimal", "scaled"))
         self._context, self._start, self._end, self._timeout_s = context, start, end, timeout_s
         self._topics, self._is_scaled = topics, numbers == "scaled"
         self._opened: dict[str, tuple[RecordPages, dict[str, Completeness]]] = {}

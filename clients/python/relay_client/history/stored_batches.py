@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from relay.errors import SettingsError
 from relay.protocol.periods import NANOSECONDS, align_up_ns
 from relay.protocol.ranges import Range, subtract
 from relay.protocol.times import TimeUnit
+from relay.protocol.topics import MarketTopic
 from relay.protocol.v1 import request_pb2
 from relay_client.common.arguments import checked_kind
 from relay_client.common.flow import Flow, call, run_async
@@ -22,7 +22,6 @@ from relay_client.history.record_pages import PAGE_ROWS, RecordPages
 from relay_client.history.result import BAR_COLUMNS
 from relay_client.history.table_reads import read_history
 from relay_client.history.tick_flows import check_reported, read_reports
-from relay_client.live.tick_player import stored_topics
 from relay_client.market_flows import check_readable
 from relay_client.values.completeness import Completeness
 
@@ -77,7 +76,7 @@ class StoredBatches:
 
 def read_batches(
     context: ClientContext,
-    topic: str,
+    wanted: MarketTopic,
     *,
     start: TimeLike | None,
     end: TimeLike | None,
@@ -86,9 +85,6 @@ def read_batches(
     timeout_s: float | None,
 ) -> Flow[StoredBatches]:
     """Read what is missing of a range. Its rows are read while they are iterated."""
-    if not isinstance(topic, str):
-        raise SettingsError(f"expected one topic as text, got {type(topic).__name__}; replay() merges several")
-    [wanted] = stored_topics(topic)
     span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
     ticker, period = str(wanted.ticker), wanted.period_seconds
     context.session.check_usable()

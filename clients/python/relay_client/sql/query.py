@@ -20,6 +20,7 @@ from relay_client.common.times import TimeLike, parse_time_ns
 from relay_client.history.inventory import read_inventory
 from relay_client.history.result import BAR_COLUMNS
 from relay_client.history.stored_batches import read_batches
+from relay_client.live.tick_player import stored_topics
 from relay_client.sql.bounds import Bounds, needed_rows
 
 if TYPE_CHECKING:
@@ -97,7 +98,13 @@ def _batches(
         for part in intersect(whole, wanted):
             yield from run(
                 read_batches(
-                    context, topic, start=part.start_ns, end=part.end_ns, last=None, unit="ns", timeout_s=timeout_s
+                    context,
+                    stored_topics(topic)[0],
+                    start=part.start_ns,
+                    end=part.end_ns,
+                    last=None,
+                    unit="ns",
+                    timeout_s=timeout_s,
                 )
             )
 
