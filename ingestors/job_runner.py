@@ -50,6 +50,7 @@ __all__ = ["BannedError", "JobRunner"]
 _LOG = structlog.get_logger(__name__)
 T = TypeVar("T")
 _Type = work_pb2.DataRequest
+_RUNNING_SHARED_NS = 1_000_000_000
 _TOPICS = {_Type.SYMBOLS: SYMBOL_TOPIC, _Type.STATISTICS: TICKER_STATS_TOPIC, _Type.TRADES: PAST_TOPIC}
 
 
@@ -94,6 +95,7 @@ class JobRunner:
         self._jitter = jitter
         self._limits = limits
         self._counters = counters
+        self._running: dict[tuple[str, int, int], tuple[int, JobResult]] = {}
 
     async def run(
         self, request: work_pb2.DataRequest, progress: Progress, notify: Callable[[str], None] | None = None
@@ -124,7 +126,7 @@ class JobRunner:
                 result: JobResult = await fetch(exchange, request, attempt, ask=self._call, clock=self._clock).run()
                 return result
             if request.type == _Type.RUNNING_BAR:
-                return await self._running_bar(exchange, request)
+                return await self._shared_running_bar(exchange, request)
             return await self._history(exchange, request, attempt)
         finally:
             await attempt.abandon()
@@ -155,6 +157,20 @@ class JobRunner:
         await attempt.settle()
         _LOG.info("statistics_fetched", exchange=exchange.name, rows=len(rows), bad=bad_count, records=len(parts))
         return JobResult(True, len(rows))
+
+    async def _shared_running_bar(self, exchange: Exchange, request: work_pb2.DataRequest) -> JobResult:
+        """Bots poll at the same moments, and one answer serves them all for a second."""
+        params, now_ns = request.historical, self._clock.wall_ns()
+        if params.HasField("trade"):
+            return await self._running_bar(exchange, request)
+        key = request.ticker, params.period_seconds, params.start_time
+        self._running = {k: one for k, one in self._running.items() if 0 <= now_ns - one[0] < _RUNNING_SHARED_NS}
+        if key in self._running:
+            return self._running[key][1]
+        result = await self._running_bar(exchange, request)
+        if result.bar is not None:
+            self._running[key] = self._clock.wall_ns(), result
+        return result
 
     async def _running_bar(self, exchange: Exchange, request: work_pb2.DataRequest) -> JobResult:
         params = request.historical

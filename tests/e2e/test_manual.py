@@ -17,6 +17,7 @@ PAGES = (
     "clients/python/README.md",
     "docs/history.md",
     "docs/files.md",
+    "docs/export.md",
     "docs/live.md",
     "docs/triggers.md",
     "docs/recordings.md",

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.ranges import Range
 from relay_client.common.arguments import checked_pattern, items
 from relay_client.common.flow import Flow
 from relay_client.common.frames import Tabular
@@ -107,25 +108,25 @@ def expand_topics(
 
 
 def takes_lists(read: F) -> F:
-    """Let a flow ``read(context, ticker, [kind], …)`` take several tickers, which all get the same range."""
+    """Let a flow ``read(context, ticker, [kind or range], …)`` take several tickers, which all get the same range."""
 
     @wraps(read)
-    def flow(context: ClientContext, tickers: Any, *kind: str, **options: Any) -> Flow[Any]:
+    def flow(context: ClientContext, tickers: Any, *rest: Any, **options: Any) -> Flow[Any]:
         if not is_several(tickers):
-            return (yield from read(context, tickers, *kind, **options))
-        start_ns = 0
+            return (yield from read(context, tickers, *rest, **options))
+        start_ns = next((one.start_ns for one in rest if isinstance(one, Range)), 0)
         if "start" in options:
             span = {name: options[name] for name in ("start", "end", "last", "unit")}
             start_ns, end_ns = parse_range(**span, now_ns=time.time_ns())
             options |= {"start": start_ns, "end": end_ns, "last": None, "unit": "ns"}
-        stored = None if options.get("fetch") else kind[0] if kind else "tick"
+        stored = None if options.get("fetch") else next((one for one in rest if isinstance(one, str)), "tick")
         names = yield from expand_tickers(
             context, tickers, kind=stored, since_ns=start_ns, timeout_s=options["timeout_s"]
         )
         found, unknown = ByTicker[Any](), dict[str, PeerError]()
         for name in names:
             with noting_unknown(name, unknown):
-                found[name] = yield from read(context, name, *kind, **options)
+                found[name] = yield from read(context, name, *rest, **options)
         if not found:
             raise unknown[names[0]]
         warn_unknown(unknown)

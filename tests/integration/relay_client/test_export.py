@@ -85,7 +85,8 @@ def test_commands_take_lists_and_patterns(world, tmp_path):
         SOL,
     ]
     relay(world, "history", BTC, ETH, *RANGE, "--output", str(tmp_path / "a.csv"))
-    assert len(pd.read_csv(tmp_path / "a.csv")) == 6
+    relay(world, "ticks", "*/USDT", *RANGE, "--no-fetch", "--output", str(tmp_path / "b.csv"))
+    assert len(pd.read_csv(tmp_path / "a.csv")) == len(pd.read_csv(tmp_path / "b.csv")) == 6
     assert len(json.loads(relay(world, "report", "*.BINANCE", "--day", "2023-11-14", "--json").stdout)) == 2
 
 
@@ -148,7 +149,7 @@ print(get_datahandler(folder).trades_load("BTC/USDT", TradingMode.SPOT).price.to
 NAUTILUS = """
 import sys
 from nautilus_trader.adapters.tardis.loaders import TardisCSVDataLoader
-for one in TardisCSVDataLoader().load_trades(sys.argv[1]):
+for one in TardisCSVDataLoader(size_precision=8).load_trades(sys.argv[1]):
     print(one.instrument_id, one.ts_event, one.price, one.size, one.aggressor_side.name)
 """
 

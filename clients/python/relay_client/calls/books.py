@@ -24,6 +24,7 @@ from relay_client.history.tick_flows import read_records
 from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.options import Plan, TopicsLike, books_plan
 from relay_client.live.subscription import Subscription
+from relay_client.ticker_lists import expand_topics
 from relay_client.values.book import Book, BookUnavailableError
 from relay_client.values.feed_events import BookUnavailable
 
@@ -53,7 +54,12 @@ class BookCalls:
             conflate: a slow reader gets only the newest book of each ticker. Otherwise it gets every one.
             timeout: seconds for the check that the tickers are known.
         """
-        plan = books_plan(tickers, depth=checked_depth(depth), conflate=conflate, settings=self._context.settings)
+        plan = books_plan(
+            run(expand_topics(self._context, tickers, timeout_s=timeout)),
+            depth=checked_depth(depth),
+            conflate=conflate,
+            settings=self._context.settings,
+        )
         return Subscription(self._context.session, plan, self._check_tickers, self._check_tickers(plan, timeout))
 
     def book(
@@ -153,7 +159,12 @@ class AsyncBookCalls:
         self, tickers: TopicsLike, *, depth: int | None = None, conflate: bool = True, timeout: float | None = None
     ) -> AsyncSubscription:
         """Subscribe to live order books; see :meth:`relay_client.Client.books`."""
-        plan = books_plan(tickers, depth=checked_depth(depth), conflate=conflate, settings=self._context.settings)
+        plan = books_plan(
+            run(expand_topics(self._context, tickers, timeout_s=timeout)),
+            depth=checked_depth(depth),
+            conflate=conflate,
+            settings=self._context.settings,
+        )
         return AsyncSubscription(self._context.session, plan, self._check_tickers, timeout=timeout)
 
     async def book(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, cast, overload
 
 from relay.errors import SettingsError
 from relay.protocol.times import TimeUnit
@@ -20,7 +20,7 @@ from relay_client.history.tick_flows import read_completeness, read_filled_gaps,
 from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.options import NumberKind, TopicsLike
 from relay_client.live.tick_player import TickPlayer, open_player, stored_topics
-from relay_client.ticker_lists import expand_topics
+from relay_client.ticker_lists import ByTicker, expand_topics
 from relay_client.values.completeness import Completeness, KnownGap
 
 __all__ = ["AsyncStoredCalls", "StoredCalls"]
@@ -31,6 +31,7 @@ class StoredCalls:
 
     _context: ClientContext
 
+    @overload
     def ticks(
         self,
         ticker: str,
@@ -43,7 +44,34 @@ class StoredCalls:
         timeout: float | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
-    ) -> StoredTicks:
+    ) -> StoredTicks: ...
+    @overload
+    def ticks(
+        self,
+        ticker: list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        limit: int | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
+    ) -> ByTicker[StoredTicks]: ...
+    def ticks(
+        self,
+        ticker: str | list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        limit: int | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
+    ) -> StoredTicks | ByTicker[StoredTicks]:
         """Return stored ticks of a span by exchange time, and how complete they are.
 
         Ticks are stored a few seconds after they happened, while the ticker is subscribed or in a recording.
@@ -56,7 +84,7 @@ class StoredCalls:
         return run(
             fetched_ticks(
                 self._context,
-                ticker,
+                cast("str", ticker),
                 span_of(start, end, last, unit),
                 limit=limit,
                 fetch=fetch,
@@ -161,7 +189,7 @@ class StoredCalls:
             timeout: seconds for each read.
             fetch: first ask the exchanges for the ticks that are missing.
         """
-        wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=True, timeout_s=timeout)))
+        wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=not fetch, timeout_s=timeout)))
         topics = [str(topic) for topic in wanted]
         reads = ReplayReads(
             self._context, wanted, start=start, end=end, numbers=numbers, timeout_s=timeout, fetch=fetch
@@ -180,6 +208,7 @@ class AsyncStoredCalls:
 
     _context: ClientContext
 
+    @overload
     async def ticks(
         self,
         ticker: str,
@@ -192,12 +221,39 @@ class AsyncStoredCalls:
         timeout: float | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
-    ) -> StoredTicks:
+    ) -> StoredTicks: ...
+    @overload
+    async def ticks(
+        self,
+        ticker: list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        limit: int | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
+    ) -> ByTicker[StoredTicks]: ...
+    async def ticks(
+        self,
+        ticker: str | list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        limit: int | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
+    ) -> StoredTicks | ByTicker[StoredTicks]:
         """Return stored ticks; see :meth:`relay_client.Client.ticks`."""
         return await run_async(
             fetched_ticks(
                 self._context,
-                ticker,
+                cast("str", ticker),
                 span_of(start, end, last, unit),
                 limit=limit,
                 fetch=fetch,
@@ -284,7 +340,7 @@ class AsyncStoredCalls:
 
         It reads when it is iterated, awaited, or entered (``async with``), which is when errors of reading are raised.
         """
-        wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=True, timeout_s=timeout)))
+        wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=not fetch, timeout_s=timeout)))
         topics = [str(topic) for topic in wanted]
         reads = ReplayReads(
             self._context, wanted, start=start, end=end, numbers=numbers, timeout_s=timeout, fetch=fetch

@@ -9,6 +9,7 @@ from relay_client.cli.record import command as record
 from relay_client.cli.repair import command as repair
 from relay_client.cli.report import command as report
 from relay_client.cli.requests import request_status, submit
+from relay_client.cli.run import command as run
 from relay_client.cli.sql import command as sql
 from relay_client.cli.statistics import command as statistics
 from relay_client.cli.symbols import command as symbols
@@ -26,6 +27,7 @@ __all__ = [
     "repair",
     "report",
     "request_status",
+    "run",
     "sql",
     "statistics",
     "submit",

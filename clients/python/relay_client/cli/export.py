@@ -17,6 +17,7 @@ from relay_client.cli.options import connection_options, note_simulation, open_c
 from relay_client.client import Client
 from relay_client.common.times import parse_time_ns
 from relay_client.live.tick_player import stored_topics
+from relay_client.values.book import Book, BookUnavailableError
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -139,14 +140,20 @@ def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: i
 
 def _write(client: Client, sources: _Sources, form: str, output: Path, counts: dict[MarketTopic, int]) -> None:
     from relay_client.export.files import write_batches
-    from relay_client.export.layouts import freqtrade_path, freqtrade_rows, tardis_rows
+    from relay_client.export.layouts import freqtrade_path, freqtrade_rows
+    from relay_client.export.tardis import tardis_batches
 
     def batches() -> Iterator[pa.RecordBatch]:
         for topic, source in sources.items():
-            symbol = _native_symbol(client, topic) if form == "tardis" else ""
-            for rows in source:
+            parts = iter(source)
+            if form == "tardis":
+                names = {"exchange": topic.ticker.exchange, "symbol": _native_symbol(client, topic)}
+                parts = tardis_batches(
+                    topic.kind, parts, **names, book=_book_before(client, topic, source.span.start_ns)
+                )
+            for rows in parts:
                 counts[topic] += len(rows)
-                yield tardis_rows(rows, exchange=topic.ticker.exchange, symbol=symbol) if symbol else rows
+                yield rows
 
     if form != "freqtrade":
         write_batches(batches(), output, "parquet" if form == "parquet" else "csv")
@@ -162,3 +169,9 @@ def _native_symbol(client: Client, topic: MarketTopic) -> str:
             if market.native_symbol:
                 return market.native_symbol
     return topic.ticker.base + topic.ticker.quote
+
+
+def _book_before(client: Client, topic: MarketTopic, start_ns: int) -> Book | None:
+    with suppress(BookUnavailableError):
+        return client.book(str(topic.ticker), at=start_ns - 1, unit="ns") if topic.kind == "book" else None
+    return None

@@ -16,8 +16,9 @@ from relay_client.cli.options import connection_options, json_option, note_simul
 from relay_client.common.times import parse_range
 
 if TYPE_CHECKING:
+    from relay_client.client import Client
+    from relay_client.common.frames import Tabular
     from relay_client.history.outcome import Progress
-    from relay_client.history.stored_ticks import StoredTicks
     from relay_client.values.completeness import Completeness
 
 __all__ = ["command"]
@@ -26,7 +27,7 @@ _EXIT_PARTIAL = 5
 
 
 @click.command("ticks")
-@click.argument("ticker")
+@click.argument("tickers", metavar="TICKER...", nargs=-1, required=True)
 @click.option("--start", help="ISO 8601 with Z or an offset; a date alone is midnight UTC.")
 @click.option("--end", help="[default: now]")
 @click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")
@@ -37,7 +38,7 @@ _EXIT_PARTIAL = 5
 @click.option("--strict", is_flag=True, help=f"Exit with {_EXIT_PARTIAL} if the range is not complete.")
 @connection_options
 def command(
-    ticker: str,
+    tickers: tuple[str, ...],
     output: Path | None,
     timeout: int | None,
     *,
@@ -47,7 +48,7 @@ def command(
     strict: bool,
     **options: Any,
 ) -> None:
-    """Fetch the trades of TICKER that are not stored yet, and report how complete the range is.
+    """Fetch the trades of each TICKER or pattern that are not stored yet, and report how complete the range is.
 
     \b
     relay ticks BTC/USDT.BINANCE --start 2026-01-05 --end 2026-01-06
@@ -62,29 +63,37 @@ def command(
     span: dict[str, Any] = {"start": start_ns, "end": end_ns, "unit": "ns", "timeout": timeout}
     with open_client(**options) as client:
         note_simulation(client)
+        names = client.tickers(tickers, kind=None if fetch else "tick", timeout=timeout)
         if dry_run:
-            cost = client.fetch_ticks(ticker, dry_run=True, **span)
-            return click.echo(json.dumps({"trades": cost.trades, "cost": cost.cost}) if as_json else cost.cost)
-        with progress_bar(ticker) as show:
-            said = set[str]()
-
-            def on_progress(progress: Progress) -> None:
-                if progress.cost not in said:
-                    said.add(progress.cost)
-                    click.echo(f"fetching {progress.cost}", err=True)
-                show(progress.covered_ns / max(progress.wanted_ns, 1))
-
-            warning = client.fetch_ticks(ticker, on_progress=on_progress, **span).warning if fetch else ""
-        report = client.completeness(ticker, **span)
+            for name in names:
+                cost = client.fetch_ticks(name, dry_run=True, **span)
+                text = f"{name}: " * (len(names) > 1) + cost.cost
+                click.echo(json.dumps({"trades": cost.trades, "cost": cost.cost}) if as_json else text)
+            return
+        warnings = [_fetch(client, name, span) if fetch else "" for name in names]
+        reports = [client.completeness(name, **span) for name in names]
         if output is not None:
-            _write(client.ticks(ticker, **span), output)
-    _print(report, warning, output, as_json=as_json)
-    if strict and not report.is_complete:
+            _write(client.ticks(names, **span), output)
+    for report, warning in zip(reports, warnings, strict=True):
+        _print(report, warning, output, as_json=as_json)
+    if strict and not all(report.is_complete for report in reports):
         raise SystemExit(_EXIT_PARTIAL)
-    return None
 
 
-def _write(ticks: StoredTicks, path: Path) -> None:
+def _fetch(client: Client, ticker: str, span: dict[str, Any]) -> str:
+    with progress_bar(ticker) as show:
+        said = set[str]()
+
+        def on_progress(progress: Progress) -> None:
+            if progress.cost not in said:
+                said.add(progress.cost)
+                click.echo(f"fetching {progress.cost}", err=True)
+            show(progress.covered_ns / max(progress.wanted_ns, 1))
+
+        return client.fetch_ticks(ticker, on_progress=on_progress, **span).warning
+
+
+def _write(ticks: Tabular, path: Path) -> None:
     import pyarrow.csv
 
     try:

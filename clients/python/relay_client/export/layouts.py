@@ -1,4 +1,4 @@
-"""The columns and file names that freqtrade and Tardis's readers expect."""
+"""The columns and file names that freqtrade expects, and the data kinds of each format."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from relay.errors import SettingsError
 from relay.protocol.topics import MarketTopic
 from relay_client.common.decimals import as_floats
 
-__all__ = ["check_kind", "freqtrade_path", "freqtrade_rows", "tardis_rows"]
+__all__ = ["check_kind", "freqtrade_path", "freqtrade_rows"]
 
-_KINDS = {"freqtrade": ("ohlc", "tick"), "tardis": ("tick",)}
+_KINDS = {"freqtrade": ("ohlc", "tick"), "tardis": ("tick", "quote", "book")}
 _TIMEFRAMES = (("w", 604_800), ("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
 
 
@@ -57,23 +57,5 @@ def freqtrade_rows(rows: pa.RecordBatch) -> pa.RecordBatch:
             "price": price,
             "amount": amount,
             "cost": pc.multiply(price, amount),
-        }
-    )
-
-
-def tardis_rows(rows: pa.RecordBatch, *, exchange: str, symbol: str) -> pa.RecordBatch:
-    """Return trades in the columns of Tardis's ``trades``."""
-    # Imported and backfilled trades were not received when they happened, and backtests run on this time.
-    was_live = pc.and_not(pc.greater(rows["received_ns"], 0), rows["backfill"])
-    return pa.record_batch(
-        {
-            "exchange": pa.repeat(exchange.lower(), len(rows)),
-            "symbol": pa.repeat(symbol, len(rows)),
-            "timestamp": pc.divide(rows["time_ns"], 1_000),
-            "local_timestamp": pc.divide(pc.if_else(was_live, rows["received_ns"], rows["time_ns"]), 1_000),
-            "id": pc.if_else(pc.less(rows["trade_number"], 0), None, rows["trade_number"]),
-            "side": pc.if_else(rows["taker_buy"], "buy", "sell").fill_null("unknown"),
-            "price": rows["price"],
-            "amount": rows["amount"],
         }
     )

@@ -25,6 +25,7 @@ from relay_client.history.outcome import Outcome
 from relay_client.history.requests import OnProgress, RequestRun, new_request
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.history.tick_flows import read_completeness, read_ticks
+from relay_client.ticker_lists import takes_lists
 
 if TYPE_CHECKING:
     from relay_client.common.lake import Tables
@@ -113,6 +114,7 @@ def fetch_trades(
     return replace(cost, warning="; ".join(warnings))
 
 
+@takes_lists
 def fetched_ticks(
     context: ClientContext,
     ticker: str,

@@ -44,7 +44,6 @@ _CACHED_ROWS = 65_536
 """Numbers and times of so many rows stay in the processor's cache while they are compared."""
 
 
-@takes_lists
 def read_ticks(
     context: ClientContext,
     ticker: str,

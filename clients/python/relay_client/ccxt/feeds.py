@@ -1,0 +1,152 @@
+"""Subscriptions whose newest rows any number of callers read, each from its own cursor."""
+
+from __future__ import annotations
+
+import itertools
+import threading
+import time
+from collections import deque
+from collections.abc import Iterable
+from decimal import Decimal
+from typing import Any
+
+from relay.errors import RelayError, RetryableError
+from relay_client.ccxt.rows import book_row, candle_row, trade_row
+from relay_client.ccxt.running import RunningCandles
+from relay_client.client import Client
+from relay_client.live.subscription import Subscription
+from relay_client.values.bar import Bar
+from relay_client.values.book import Book
+from relay_client.values.feed_events import (
+    BookUnavailable,
+    CaughtUp,
+    FeedState,
+    Gap,
+    Lagging,
+    Loss,
+    Overrun,
+    StateChanged,
+)
+from relay_client.values.tick import Tick
+
+__all__ = ["KEPT_ROWS", "Feed", "Feeds"]
+
+KEPT_ROWS = 10_000
+_IDLE_S = 600
+_CURRENT = (FeedState.UP, FeedState.HALTED)
+
+
+class Feed:
+    """One topic. Its attributes are guarded by the condition of :class:`Feeds`.
+
+    Attributes:
+        news: numbered rows that came live; of a bar whose beginning the feed has not seen, only the start.
+        trades: the newest ones by id, also those that came late or were fetched.
+        whole_from_ns: since when ``trades`` has all of them; None until the past has been fetched.
+    """
+
+    def __init__(self, topic: str, subscription: Subscription) -> None:
+        self.topic, self.subscription, self.used_s = topic, subscription, time.monotonic()
+        self.news: deque[tuple[int, Any]] = deque(maxlen=1 if "|book" in topic else KEPT_ROWS)
+        self.trades: dict[str, list[Any]] = {}
+        self.running = RunningCandles()
+        self.whole_from_ns: int | None = None
+        self.losses = self.lag_ms = 0
+        self._opened_s, self._was_current = self.used_s, False
+        self.doubt = ""
+        self.error: RelayError | None = None
+
+    def is_current(self, patience_s: float) -> bool:
+        """Return whether the feed is up, or False while it is still starting.
+
+        Raises:
+            RetryableError: it is down or late, so its rows may be old.
+        """
+        states = set(self.subscription.states.values())
+        if self.error is None and not self.lag_ms and not self.doubt and states and states <= set(_CURRENT):
+            self._was_current = True
+            return True
+        if self.error is None and not self._was_current and time.monotonic() < self._opened_s + patience_s:
+            return False
+        reason = self.error or self.doubt or (f"{self.lag_ms} ms late" if self.lag_ms else ", ".join(sorted(states)))
+        raise RetryableError(f"the feed {self.topic} is not current: {reason}")
+
+    def keep(self, rows: Iterable[list[Any]]) -> None:
+        """Add trades, and forget the oldest."""
+        self.trades.update((row[1], row) for row in rows)
+        if len(self.trades) > 2 * KEPT_ROWS:
+            newest = self.newest()[-KEPT_ROWS:]
+            self.trades = {row[1]: row for row in newest}
+            if self.whole_from_ns is not None:
+                self.whole_from_ns = (newest[0][0] + 1) * 1_000_000
+
+    def newest(self) -> list[list[Any]]:
+        """Return the trades, oldest first."""
+        return sorted(self.trades.values(), key=lambda row: (row[0], len(row[1]), row[1]))
+
+
+class Feeds:
+    """Opens a feed when it is first asked for, and closes those that nobody has asked for in ten minutes."""
+
+    def __init__(self, client: Client) -> None:
+        self.changed = threading.Condition()
+        self._client, self._numbers, self._opening = client, itertools.count(1), threading.Lock()
+        self._feeds: dict[str, Feed] = {}
+
+    def get(self, topic: str, *, timeout_s: float) -> Feed:
+        """Return the feed of ``TICKER|tick``, ``TICKER|ohlc:SECONDS`` or ``TICKER|book:DEPTH``."""
+        with self._opening:
+            now_s = time.monotonic()
+            for old in [one for one in self._feeds.values() if one.error or now_s - one.used_s > _IDLE_S]:
+                self._feeds.pop(old.topic).subscription.close()
+            if topic not in self._feeds:
+                self._feeds[topic] = self._open(topic, timeout_s)
+            self._feeds[topic].used_s = now_s
+            return self._feeds[topic]
+
+    def _open(self, topic: str, timeout_s: float) -> Feed:
+        ticker, _, depth = topic.partition("|book:")
+        if depth:
+            subscription = self._client.books(ticker, depth=int(depth), timeout=timeout_s)
+        else:
+            subscription = self._client.subscribe(topic, timeout=timeout_s)
+        feed = Feed(topic, subscription)
+        threading.Thread(target=self._read, args=(feed,), name="relay-ccxt-feed", daemon=True).start()
+        return feed
+
+    def _read(self, feed: Feed) -> None:
+        try:
+            for item in feed.subscription.items():
+                with self.changed:
+                    self._take(feed, item)
+                    self.changed.notify_all()
+            feed.error = RetryableError("it has ended")
+        except RelayError as error:
+            feed.error = error
+
+    def _take(self, feed: Feed, item: Any) -> None:
+        if isinstance(item, Loss | Overrun | Gap | StateChanged) or (
+            isinstance(item, Tick) and (item.backfill or item.repaired)
+        ):
+            feed.running.forget()
+        elif isinstance(item, Tick):
+            feed.running.add(item.time_ns, Decimal(item.price), Decimal(item.amount))
+        if isinstance(item, Tick):
+            feed.keep([row := trade_row(item)])
+            if not item.backfill:
+                feed.news.append((next(self._numbers), row))
+        elif isinstance(item, Bar):
+            row = candle_row(item)
+            feed.news.append((next(self._numbers), row[:1] if item.incomplete else row))
+        elif isinstance(item, Lagging | CaughtUp):
+            feed.lag_ms = getattr(item, "age_ms", 0)
+        elif isinstance(item, Loss | Overrun) or (
+            isinstance(item, Gap) and item.state == "UNFILLABLE" and item.from_trade_id
+        ):
+            feed.whole_from_ns, feed.losses = None, feed.losses + 1
+        elif isinstance(item, Book):
+            feed.doubt = ""
+            feed.news.append((next(self._numbers), book_row(item)))
+        elif isinstance(item, BookUnavailable):
+            feed.doubt = item.reason or "the book is unavailable"
+            feed.news.clear()

@@ -1,0 +1,58 @@
+"""The SDK's values as the plain lists and dictionaries from which ccxt's results are made."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from relay_client.values.bar import Bar
+from relay_client.values.book import Book
+from relay_client.values.symbols import Symbol
+from relay_client.values.tick import Tick
+
+__all__ = ["MS", "book_row", "candle_row", "market_row", "trade_row"]
+
+MS = 1_000_000
+
+
+def candle_row(bar: Bar) -> list[Any]:
+    """Return start, open, high, low, close and volume."""
+    numbers = (bar.open, bar.high, bar.low, bar.close, bar.volume)
+    return [round(bar.start.timestamp() * 1_000), *(None if one is None else float(one) for one in numbers)]
+
+
+def trade_row(tick: Tick) -> list[Any]:
+    """Return time, id, side, price and amount. The numbers stay text, from which ccxt computes an exact cost."""
+    side = {True: "buy", False: "sell", None: None}[tick.taker_buy]
+    return [tick.time_ns // MS, tick.trade_id, side, tick.price_text, tick.amount_text]
+
+
+def book_row(book: Book) -> dict[str, Any]:
+    """Return an order book without its symbol."""
+    sides = {name: [[float(one.price), float(one.amount)] for one in getattr(book, name)] for name in ("bids", "asks")}
+    return sides | {"timestamp": book.time_ns // MS, "nonce": book.sequence}
+
+
+def market_row(market: Symbol) -> dict[str, Any]:
+    """Return the fields of ccxt's market structure that the relay knows."""
+
+    def number(text: str) -> float | None:
+        return float(text) if text else None
+
+    symbol, is_contract = market.ticker.rpartition(".")[0], market.settle is not None
+    kind = "spot" if not is_contract else "future" if "-" in symbol.partition(":")[2] else "swap"
+    minima = {"amount": market.min_amount, "cost": market.min_notional, "price": "", "leverage": ""}
+    return {
+        "id": market.native_symbol,
+        "lowercaseId": market.native_symbol.lower(),
+        "symbol": symbol,
+        **{name + end: getattr(market, name) for name in ("base", "quote", "settle") for end in ("", "Id")},
+        "type": kind,
+        **{name: name == kind for name in ("spot", "margin", "swap", "future", "option")},
+        "active": market.status == "ACTIVE",
+        "contract": is_contract,
+        "linear": market.settle == market.quote if is_contract else None,
+        "inverse": market.settle == market.base if is_contract else None,
+        "precision": {"amount": number(market.amount_increment), "price": number(market.price_increment)},
+        "limits": {name: {"min": number(text), "max": None} for name, text in minima.items()},
+        "info": {},
+    }

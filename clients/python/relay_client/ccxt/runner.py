@@ -1,0 +1,78 @@
+"""Runs a program whose ccxt objects ask this process, over a loopback socket with a token."""
+
+from __future__ import annotations
+
+import hmac
+import json
+import os
+import secrets
+import shutil
+import signal
+import socketserver
+import subprocess
+import tempfile
+import threading
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from relay.errors import SettingsError
+from relay_client.ccxt import patch, startup
+from relay_client.ccxt.source import Source
+
+__all__ = ["run_program"]
+
+_QUESTION_BYTES_MAX = 2**20
+_QUESTION_S = 10
+
+
+class _Server(socketserver.ThreadingTCPServer):
+    daemon_threads, request_queue_size = True, 1_024
+
+    def __init__(self, source: Source) -> None:
+        super().__init__(("127.0.0.1", 0), _Handler)
+        self.source, self.token, self.was_asked = source, secrets.token_hex(), False
+
+
+class _Handler(socketserver.StreamRequestHandler):
+    server: _Server
+    timeout, disable_nagle_algorithm = _QUESTION_S, True
+
+    def handle(self) -> None:
+        # The program may end while it waits.
+        with suppress(OSError):
+            # Other users of this machine can connect too, and must not read with this client's key.
+            if hmac.compare_digest(self.rfile.readline(128).strip(), self.server.token.encode()):
+                self.server.was_asked = True
+                answer = self.server.source.answer(json.loads(self.rfile.readline(_QUESTION_BYTES_MAX)))
+                self.wfile.write(json.dumps(answer).encode() + b"\n")
+
+
+def run_program(command: Sequence[str], source: Source, *, is_simulated: bool) -> tuple[int, bool]:
+    """Run it to its end, and return its exit code and whether it has asked the relay."""
+    with tempfile.TemporaryDirectory(prefix="relay-run-") as folder, _Server(source) as server, ExitStack() as stack:
+        shutil.copy(startup.__file__, Path(folder, "sitecustomize.py"))
+        shutil.copy(patch.__file__, Path(folder, f"{startup.PATCH_MODULE}.py"))
+        address = {"port": server.server_address[1], "token": server.token, "is_simulated": is_simulated}
+        environment = {
+            # Otherwise freqtrade downloads Binance's archives itself, past ccxt.
+            "FREQTRADE__EXCHANGE__ONLY_FROM_CCXT": "true",
+            **os.environ,
+            "PYTHONPATH": os.pathsep.join(filter(None, (folder, os.environ.get("PYTHONPATH")))),
+            startup.ADDRESS_VARIABLE: json.dumps(address),
+        }
+        threading.Thread(target=server.serve_forever, args=(0.1,), name="relay-run", daemon=True).start()
+        stack.callback(server.shutdown)
+        try:
+            child = subprocess.Popen(command, env=environment)
+        except OSError as error:
+            raise SettingsError(
+                f"expected a program, but {command[0]!r} cannot be run: {error.strerror}; for a script, write "
+                "relay run -- python SCRIPT"
+            ) from error
+        # The terminal sends Ctrl-C to the program as well, which may need the relay while it ends.
+        handlers = {signal.SIGINT: lambda *_: None, signal.SIGTERM: lambda *_: child.terminate()}
+        for number, handler in handlers.items():
+            stack.callback(signal.signal, number, signal.signal(number, handler))
+        code = child.wait()
+        return (code if code >= 0 else 128 - code), server.was_asked

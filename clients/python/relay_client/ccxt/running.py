@@ -1,0 +1,40 @@
+"""Running candles made from live trades, so that polling for them costs the exchange nothing."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+from typing import Any
+
+from relay.protocol.periods import align_down_ns
+from relay_client.ccxt.rows import MS
+
+__all__ = ["RunningCandles"]
+
+
+class RunningCandles:
+    """Knows a candle only if it has seen the trade before it, and every trade since."""
+
+    def __init__(self) -> None:
+        self._candles: dict[int, list[Any] | None] = {}
+        self._last_ns: int | None = None
+
+    def add(self, time_ns: int, price: Decimal, amount: Decimal) -> None:
+        """Take the next trade."""
+        if self._last_ns is not None and time_ns < self._last_ns:
+            self.forget()
+        for period, candle in self._candles.items():
+            start_ns = align_down_ns(time_ns, period)
+            if self._last_ns is not None and self._last_ns < start_ns:
+                self._candles[period] = [start_ns, price, price, price, price, amount]
+            elif candle is not None:
+                candle[2:] = max(candle[2], price), min(candle[3], price), price, candle[5] + amount
+        self._last_ns = time_ns
+
+    def forget(self) -> None:
+        """Trades may have been missed."""
+        self._candles, self._last_ns = dict.fromkeys(self._candles), None
+
+    def get(self, period_seconds: int, start_ns: int) -> list[Any] | None:
+        """Return the candle that begins at a time, if it is known. Its period is followed from now on."""
+        candle = self._candles.setdefault(period_seconds, None)
+        return [start_ns // MS, *map(float, candle[1:])] if candle and candle[0] == start_ns else None

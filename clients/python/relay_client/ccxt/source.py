@@ -1,0 +1,246 @@
+"""Answers the questions of an attached ccxt object, in JSON values and with the names of ccxt's errors."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections import Counter
+from contextlib import suppress
+from itertools import takewhile
+from typing import Any
+
+from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
+from relay.protocol.times import TIME_NS_MIN
+from relay_client.ccxt.feeds import KEPT_ROWS, Feed, Feeds
+from relay_client.ccxt.rows import MS, candle_row, market_row, trade_row
+from relay_client.client import Client
+
+__all__ = ["Source"]
+
+_ERRORS = {
+    ErrorCode.UNKNOWN_SYMBOL: "BadSymbol",
+    ErrorCode.INVALID_TICKER: "BadSymbol",
+    ErrorCode.UNKNOWN_EXCHANGE: "NotSupported",
+    ErrorCode.NOT_IMPLEMENTED: "NotSupported",
+    ErrorCode.TIMEOUT: "RequestTimeout",
+    ErrorCode.RATE_LIMITED: "RateLimitExceeded",
+    ErrorCode.QUOTA: "RateLimitExceeded",
+    ErrorCode.BANNED: "DDoSProtection",
+    ErrorCode.MAINTENANCE: "OnMaintenance",
+}
+_FETCH_S = 120
+"""Fetched rows pass through the log and the tables, which may take longer than ccxt's own timeout."""
+_START_S, _TURN_S, _POLL_S = 30, 1.0, 0.1
+_MINUTE_NS, _DAY_NS = 60 * NANOSECONDS, 86_400 * NANOSECONDS
+_MARKETS_MAX = 100_000
+_POLLS_BEFORE_FEED = 3
+
+
+class Source:
+    """Any number of threads may ask at once."""
+
+    def __init__(self, client: Client, *, accepts_simulated: bool) -> None:
+        self._client, self._accepts_simulated = client, accepts_simulated
+        self._feeds = Feeds(client)
+        self._served: set[str] = set()
+        self._polls: Counter[str] = Counter()
+
+    def answer(self, question: dict[str, Any]) -> dict[str, Any]:
+        """Return ``{"result": …}``, or ``{"error": NAME, "text": …}``."""
+        asked = dict(question)
+        call, exchange, timeout_s = asked.pop("call"), asked.pop("exchange"), asked.pop("timeout_s")
+        try:
+            now_ns = self.check(exchange, timeout_s=timeout_s)
+            if call == "check":
+                return {"result": now_ns // MS}
+            if call == "markets":
+                return {"result": list(map(market_row, self._client.symbols(exchange=exchange, limit=_MARKETS_MAX)))}
+            calls: dict[str, Any] = {
+                "candles": self._candles,
+                "trades": self._trades,
+                "book": self._book,
+                "funding": self._funding,
+                "watch": self._watch,
+            }
+            return {"result": calls[call](now_ns, **asked)}
+        except RelayError as error:
+            return {"error": _error_name(error), "text": str(error)}
+
+    def check(self, exchange: str = "", *, timeout_s: float) -> int:
+        """Return the relay's time. Every call asks, because it may have ended or restarted as a simulation."""
+        info = self._client.probe(timeout=timeout_s)
+        if info.is_simulated and not self._accepts_simulated:
+            raise SettingsError(
+                "expected real prices, but the relay's are simulated; start it with --live, or pass simulated=True "
+                "(relay run --simulated), with which no order can be placed",
+                code=ErrorCode.NOT_IMPLEMENTED,
+            )
+        if not info.manager_available:
+            raise RetryableError("the relay's manager is unavailable")
+        if exchange and exchange not in self._served:
+            self._client.symbols(exchange=exchange, limit=1)
+            self._served.add(exchange)
+        return info.server_time_ns
+
+    def _candles(
+        self, now_ns: int, ticker: str, period: int, since: int | None, until: int | None, limit: int
+    ) -> list[Any]:
+        running_ns, period_ns = align_down_ns(now_ns, period), period * NANOSECONDS
+        last_ns = running_ns if until is None else min(running_ns, align_down_ns(until * MS, period))
+        start_ns = max(TIME_NS_MIN, last_ns - (limit - 1) * period_ns if since is None else since * MS)
+        if start_ns > last_ns:
+            return []
+        is_recent = last_ns == running_ns and start_ns + limit * period_ns > running_ns
+        live = self._live_candle(ticker, period, running_ns) if is_recent else None
+        if live and align_up_ns(start_ns, period) == running_ns:
+            return [live]
+        is_running = last_ns == running_ns and live is None
+        bars = self._client.history(
+            ticker,
+            start=start_ns,
+            end=None if is_running else min(running_ns, last_ns + 1),
+            unit="ns",
+            period=period,
+            limit=None if since is None else limit,
+            running=is_running,
+            timeout=_FETCH_S,
+        )
+        reach_ns = round(bars[-1].start.timestamp()) * NANOSECONDS if len(bars) >= limit else running_ns
+        has_hole = any(span.start_ns < reach_ns for span in bars.missing)
+        if _is_failure(bars.warning) and (has_hole or "provisional" in bars.warning):
+            raise RetryableError(f"candles of {ticker} are missing: {bars.warning}")
+        rows = [*map(candle_row, bars), *([live] if live else [])]
+        return rows[-limit:] if since is None else rows[:limit]
+
+    def _live_candle(self, ticker: str, period: int, start_ns: int) -> list[Any] | None:
+        """A program that keeps asking gets its running candles from the live trades, where they prove them."""
+        self._polls[ticker] += 1
+        if self._polls[ticker] > _POLLS_BEFORE_FEED:
+            with suppress(RelayError):
+                feed = self._feeds.get(f"{ticker}|tick", timeout_s=_START_S)
+                with self._feeds.changed:
+                    candle = feed.running.get(period, start_ns)
+                    return candle if feed.is_current(_START_S) else None
+        return None
+
+    def _trades(self, now_ns: int, ticker: str, since: int | None, until: int | None, limit: int) -> list[Any]:
+        end_ns = now_ns if until is None else min(now_ns, (until + 1) * MS)
+        if since is None:
+            return (
+                self._newest_trades(ticker, limit)
+                if end_ns == now_ns
+                else self._before(ticker, end_ns, limit)[0][-limit:]
+            )
+        rows: list[Any] = []
+        start_ns, step_ns = max(TIME_NS_MIN, since * MS), _MINUTE_NS
+        end_ns = min(end_ns, start_ns + _DAY_NS)
+        while len(rows) < limit and start_ns < end_ns:
+            stop_ns = min(start_ns + step_ns, end_ns)
+            rows += self._stored_trades(ticker, start_ns, stop_ns, limit - len(rows))
+            start_ns, step_ns = stop_ns, _next_step(step_ns, len(rows), limit)
+        return rows
+
+    def _newest_trades(self, ticker: str, limit: int) -> list[Any]:
+        """The past is fetched once, and the live feed keeps it current, so that polling costs the exchange nothing."""
+        feed, limit = self._current(f"{ticker}|tick"), min(limit, KEPT_ROWS)
+        with self._feeds.changed:
+            known_ns, losses = feed.whole_from_ns, feed.losses
+            count = sum(row[0] * MS >= known_ns for row in feed.trades.values()) if known_ns else 0
+        now_ns = self._client.probe().server_time_ns
+        if known_ns is None or (count < limit and known_ns > now_ns - _DAY_NS):
+            rows, known_ns = self._before(ticker, known_ns or now_ns, limit - count)
+            with self._feeds.changed:
+                feed.whole_from_ns = known_ns if feed.losses == losses else None
+                feed.keep(rows)
+        with self._feeds.changed:
+            feed.is_current(0)
+            return [row for row in feed.newest() if row[0] >= known_ns // MS][-limit:]
+
+    def _before(self, ticker: str, end_ns: int, limit: int) -> tuple[list[Any], int]:
+        """Return at least ``limit`` trades before a time, or those of a day, and the time from which they are."""
+        rows: list[Any] = []
+        start_ns, step_ns = end_ns, _MINUTE_NS
+        while len(rows) < limit and start_ns > end_ns - _DAY_NS:
+            # Whole minutes, so that several programs ask for the same ranges.
+            first_ns = align_down_ns(max(start_ns - step_ns, end_ns - _DAY_NS), 60)
+            rows[:0] = self._stored_trades(ticker, first_ns, start_ns, None)
+            start_ns, step_ns = first_ns, _next_step(end_ns - first_ns, len(rows), limit)
+        return rows, start_ns
+
+    def _stored_trades(self, ticker: str, start_ns: int, end_ns: int, limit: int | None) -> list[Any]:
+        found = self._client.ticks(
+            ticker, start=start_ns, end=end_ns, unit="ns", limit=limit, fetch=True, timeout=_FETCH_S
+        )
+        if _is_failure(found.warning) and found.missing:
+            raise RetryableError(f"trades of {ticker} are missing: {found.warning}")
+        return list(map(trade_row, found))
+
+    def _book(self, _: int, ticker: str, depth: int) -> Any:
+        feed, deadline_s = self._current(f"{ticker}|book:{depth}"), time.monotonic() + _START_S
+        with self._feeds.changed:
+            while not (feed.is_current(_START_S) and feed.news):
+                if time.monotonic() > deadline_s:
+                    raise RetryableError(f"no order book of {ticker} has come", code=ErrorCode.TIMEOUT)
+                self._feeds.changed.wait(_POLL_S)
+            return feed.news[-1][1]
+
+    def _funding(self, _: int, **__: Any) -> list[Any]:
+        raise PeerError("the relay has no funding history", code=ErrorCode.NOT_IMPLEMENTED)
+
+    def _watch(self, now_ns: int, cursors: dict[str, int | None]) -> dict[str, Any]:
+        """Return the rows after its cursor of the first topic that has any; after a second, only the cursors."""
+        feeds = [self._feeds.get(topic, timeout_s=_START_S) for topic in cursors]
+        deadline_s = time.monotonic() + _TURN_S
+        with self._feeds.changed:
+            # A new reader of a feed that runs already gets its current bar or book, but no old trades.
+            seen = {
+                feed.topic: cursor
+                if (cursor := cursors[feed.topic]) is not None
+                else feed.news[-1][0] - (not feed.topic.endswith("|tick"))
+                if feed.news
+                else 0
+                for feed in feeds
+            }
+            while True:
+                current = [feed for feed in feeds if feed.is_current(_START_S)]
+                if ready := [one for one in current if one.news and one.news[-1][0] > seen[one.topic]]:
+                    break
+                if time.monotonic() > deadline_s:
+                    return {"cursors": seen}
+                self._feeds.changed.wait(_POLL_S)
+            feed = ready[0]
+            rows = [row for _, row in takewhile(lambda one: one[0] > seen[feed.topic], reversed(feed.news))][::-1]
+            found = {"cursors": seen, "topic": feed.topic, "cursor": feed.news[-1][0]}
+        ticker, _, period = feed.topic.partition("|ohlc:")
+        if period and any(len(row) == 1 for row in rows):
+            starts = {row[0] for row in rows}
+            rows = self._candles(now_ns, ticker, int(period), min(starts), None, len(starts))
+        return found | {"rows": rows}
+
+    def _current(self, topic: str) -> Feed:
+        feed = self._feeds.get(topic, timeout_s=_START_S)
+        with self._feeds.changed:
+            while not feed.is_current(_START_S):
+                self._feeds.changed.wait(_POLL_S)
+        return feed
+
+
+def _is_failure(warning: str) -> bool:
+    """Before a listing and in the future an exchange has nothing, and ccxt returns what there is."""
+    codes = set(re.findall(r"(?:^|; )([A-Z_]+):", warning))
+    return bool(warning) and not (codes and codes <= {ErrorCode.BEFORE_LISTING, ErrorCode.NOT_CLOSED_YET})
+
+
+def _next_step(step_ns: int, count: int, limit: int) -> int:
+    """Return how much time should hold the trades that are still wanted, at the rate so far."""
+    return int(step_ns * min(16, max(1, 1.5 * (limit - count) / max(1, count))))
+
+
+def _error_name(error: RelayError) -> str:
+    if error.code in _ERRORS:
+        return _ERRORS[ErrorCode(error.code)]
+    if isinstance(error, AccessError):
+        return "PermissionDenied"
+    return "BadRequest" if isinstance(error, SettingsError | PeerError) else "ExchangeNotAvailable"

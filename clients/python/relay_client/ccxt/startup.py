@@ -1,0 +1,75 @@
+"""Runs as ``sitecustomize`` in a program of ``relay run``, and attaches every ccxt object that the program makes.
+
+The program may have an environment of its own, so this imports only the standard library.
+"""
+
+from __future__ import annotations
+
+import importlib
+import json
+import os
+import socket
+import sys
+from contextlib import suppress
+from functools import wraps
+from importlib.machinery import ModuleSpec, PathFinder
+from pathlib import Path
+from typing import Any
+
+__all__ = ["ADDRESS_VARIABLE", "PATCH_MODULE"]
+
+ADDRESS_VARIABLE = "MARKET_RELAY_RUN"
+PATCH_MODULE = "_market_relay_ccxt"
+
+
+class _Finder:
+    """Waits for ccxt to be imported, so that programs without it start as quickly as ever."""
+
+    def __init__(self, address: dict[str, Any]) -> None:
+        self._address = address
+
+    def find_spec(self, name: str, path: Any, _: Any = None) -> ModuleSpec | None:
+        if name != "ccxt.base.exchange" or (spec := PathFinder.find_spec(name, path)) is None:
+            return None
+        loader: Any = spec.loader
+        execute = loader.exec_module
+
+        def execute_and_patch(module: Any) -> None:
+            execute(module)
+            self._patch(module)
+
+        loader.exec_module = execute_and_patch
+        return spec
+
+    def _patch(self, module: Any) -> None:
+        base = getattr(module, "BaseExchange", module.Exchange)
+        initialize = base.__init__
+
+        @wraps(initialize)
+        def initialize_and_attach(exchange: Any, *arguments: Any, **options: Any) -> None:
+            initialize(exchange, *arguments, **options)
+            if exchange.id:
+                attachment = importlib.import_module(PATCH_MODULE).Attachment
+                attachment(exchange, self._answer, is_simulated=self._address["is_simulated"]).install()
+
+        base.__init__ = initialize_and_attach
+
+    def _answer(self, question: dict[str, Any]) -> Any:
+        try:
+            with socket.create_connection(("127.0.0.1", self._address["port"])) as link, link.makefile("rb") as lines:
+                link.sendall(f"{self._address['token']}\n{json.dumps(question)}\n".encode())
+                return json.loads(lines.readline())
+        except (OSError, ValueError) as error:
+            return {"error": "ExchangeNotAvailable", "text": f"relay run does not answer: {error}"}
+
+
+def _run_the_environments_own() -> None:
+    others = [one for one in sys.path if Path(one).resolve() != Path(__file__).resolve().parent]
+    if (spec := PathFinder.find_spec("sitecustomize", others)) is not None and spec.loader is not None:
+        spec.loader.exec_module(importlib.import_module("importlib.util").module_from_spec(spec))
+
+
+if __name__ == "sitecustomize":
+    with suppress(KeyError):
+        sys.meta_path.insert(0, _Finder(json.loads(os.environ[ADDRESS_VARIABLE])))
+    _run_the_environments_own()

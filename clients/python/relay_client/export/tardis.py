@@ -1,0 +1,97 @@
+"""Trades, quotes and order books in the columns of Tardis's CSV files."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from decimal import Decimal
+from itertools import islice
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.kinds.storage import STORED_NUMBER
+from relay.protocol.scaled import from_scaled
+from relay_client.values.book import Book
+
+__all__ = ["tardis_batches"]
+
+_LEVELS = pa.schema(
+    {"timestamp": pa.int64(), "local_timestamp": pa.int64(), "is_snapshot": pa.bool_(), "side": pa.string()}
+    | dict.fromkeys(("price", "amount"), STORED_NUMBER)
+)
+_LEVELS_AT_ONCE, _UPDATES_AT_ONCE = 50_000, 256
+_Level = tuple[int, int, bool, str, Decimal, Decimal]
+
+
+def tardis_batches(
+    kind: str, batches: Iterable[pa.RecordBatch], *, exchange: str, symbol: str, book: Book | None = None
+) -> Iterator[pa.RecordBatch]:
+    """Yield ``trades``, ``quotes`` or ``incremental_book_L2``. ``book`` is the one before the first update."""
+    converted = (
+        _level_batches(batches, book) if kind == "book" else map(_trades if kind == "tick" else _quotes, batches)
+    )
+    for columns in converted:
+        count = len(columns["timestamp"])
+        yield pa.record_batch(
+            {"exchange": pa.repeat(exchange.lower(), count), "symbol": pa.repeat(symbol, count)} | columns
+        )
+
+
+def _times(rows: pa.RecordBatch) -> dict[str, pa.Array]:
+    # Imported and backfilled rows were not received when they happened, and backtests run on the local time.
+    was_live = pc.greater(rows["received_ns"], 0)
+    if "backfill" in rows.schema.names:
+        was_live = pc.and_not(was_live, rows["backfill"])
+    local = pc.if_else(was_live, rows["received_ns"], rows["time_ns"])
+    return {"timestamp": pc.divide(rows["time_ns"], 1_000), "local_timestamp": pc.divide(local, 1_000)}
+
+
+def _trades(rows: pa.RecordBatch) -> dict[str, pa.Array]:
+    return _times(rows) | {
+        "id": pc.if_else(pc.less(rows["trade_number"], 0), None, rows["trade_number"]),
+        "side": pc.if_else(rows["taker_buy"], "buy", "sell").fill_null("unknown"),
+        "price": rows["price"],
+        "amount": rows["amount"],
+    }
+
+
+def _quotes(rows: pa.RecordBatch) -> dict[str, pa.Array]:
+    return _times(rows) | {name: rows[name] for name in ("ask_amount", "ask_price", "bid_price", "bid_amount")}
+
+
+def _level_batches(batches: Iterable[pa.RecordBatch], book: Book | None) -> Iterator[dict[str, pa.Array]]:
+    levels = _levels(batches, book)
+    while part := list(islice(levels, _LEVELS_AT_ONCE)):
+        yield {
+            field.name: pa.array(cells, field.type)
+            for field, cells in zip(_LEVELS, zip(*part, strict=True), strict=True)
+        }
+
+
+def _levels(batches: Iterable[pa.RecordBatch], book: Book | None) -> Iterator[_Level]:
+    """Deltas mean nothing without a book, and a checkpoint is news only to a reader that has none."""
+    has_book = is_written = book is not None
+    if book is not None:
+        times = book.time_ns // 1_000, (book.received_ns or book.time_ns) // 1_000
+        for side, levels in (("bid", book.bids), ("ask", book.asks)):
+            yield from ((*times, True, side, one.price, one.amount) for one in levels)
+    for row in _rows(batches):
+        if not row["part"]:
+            is_written = row["kind"] == "SNAPSHOT" or row["kind"] == ("DELTA" if has_book else "CHECKPOINT")
+            has_book = row["kind"] != "INVALID" and (has_book or is_written)
+        head = row["time_ns"] // 1_000, (row["received_ns"] or row["time_ns"]) // 1_000, row["kind"] != "DELTA"
+        for side in ("bid", "ask") if is_written else ():
+            for price, amount in zip(row[f"{side}_prices"], row[f"{side}_amounts"], strict=True):
+                yield (
+                    *head,
+                    side,
+                    from_scaled(price, row["price_decimals"]),
+                    from_scaled(amount, row["amount_decimals"]),
+                )
+
+
+def _rows(batches: Iterable[pa.RecordBatch]) -> Iterator[dict[str, Any]]:
+    for batch in batches:
+        for start in range(0, len(batch), _UPDATES_AT_ONCE):
+            yield from batch.slice(start, _UPDATES_AT_ONCE).to_pylist()
