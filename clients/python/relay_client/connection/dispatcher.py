@@ -150,14 +150,24 @@ class LiveFeeds:
             self._feeds.remove(feed)
         return gone
 
-    def declined(self, records: list[bytes] | Batch, *, is_broadcast: bool = False) -> Iterator[bytes]:
+    def declined(
+        self,
+        records: list[bytes] | Batch,
+        *,
+        is_broadcast: bool = False,
+        is_on_socket: Callable[[], bool] = lambda: False,
+    ) -> Iterator[bytes]:
         """Yield the records that no lane delivers. Each has to be handled before the next is asked for."""
         index = 0
         while index < len(records):
             # While the transport changes, Python has to see every record to drop those that come twice.
             is_steady = self._doubles is None and self._sbe is None if is_broadcast else not self._has_broadcast
-            if is_steady and self._lanes is not None and not isinstance(records, list):
-                index = self._lanes.deliver(records, index, skips_foreign=is_broadcast)
+            # After a stall the socket has a backlog, and the broadcast is read only once that is worked off.
+            doubles = self._doubles if self._sbe is None and is_on_socket() else None
+            if (is_steady or doubles is not None) and self._lanes is not None and not isinstance(records, list):
+                start, index = index, self._lanes.deliver(records, index, skips_foreign=is_broadcast)
+                if doubles is not None and len(doubles) < _DOUBLES_MAX:
+                    doubles.update(record[2:] for record in records.part(start, index).payloads())
             if index < len(records):
                 yield records[index]
             index += 1

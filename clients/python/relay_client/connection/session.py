@@ -311,10 +311,10 @@ class Session:
 
     def _receive_all(self) -> None:
         """Take a burst of published messages; those of live feeds, which may be many, by the shortest way."""
-        live, now_ns, is_muted = self._live, time.monotonic_ns(), self._engine.route.is_muted
+        live, now_ns, route = self._live, time.monotonic_ns(), self._engine.route
         live_count = len(records := self._sub.take_batch())
-        for frames in map(split_record, live.declined(records)):
-            if not (is_muted(frames[0]) or live.take(frames, now_ns)):
+        for frames in map(split_record, live.declined(records, is_on_socket=lambda: route.transport == "tcp")):
+            if not (route.is_muted(frames[0]) or live.take(frames, now_ns)):
                 live_count -= 1
                 self._execute(self._engine.on_published(frames, time.monotonic_ns()))
         if live_count:
