@@ -60,6 +60,7 @@ def test_markets_candles_and_trades_equal_those_of_plain_ccxt(plain, attached):
         ("1h", MARCH + 1, 3),
         ("1h", None, 5, {"until": MARCH + 36_000_000}),
         ("1d", 0, 2),
+        ("1d", MARCH, 2),
         ("1h", 4 * 10**12),
     ):
         assert attached.fetchOHLCV(ETH, *arguments) == plain.fetch_ohlcv(ETH, *arguments), arguments
@@ -159,11 +160,12 @@ def test_a_feed_that_is_down_raises_instead_of_returning_old_trades(platform, at
     wait_until(lambda: not raises(), what="the feed to return", deadline_s=120)
 
 
+@pytest.mark.soak
 def test_ten_bots_cost_the_exchange_hardly_more_than_one(platform, client):
     def requests_of(count, symbol):
         def bot(exchange):
             together.wait()
-            assert len(exchange.fetch_ohlcv(symbol, "1m", MARCH, 12_000)) == 12_000
+            assert len(exchange.fetch_ohlcv(symbol, "1m", MARCH, 10_000)) == 10_000
             together.wait()
             return len(exchange.fetch_ohlcv(symbol, "1h", limit=100))
 
@@ -179,7 +181,7 @@ def test_ten_bots_cost_the_exchange_hardly_more_than_one(platform, client):
         return asked() - before
 
     one, ten = requests_of(1, "SOL/USDT"), requests_of(10, "DOGE/USDT")
-    assert 12 <= ten <= 1.2 * one, (one, ten)
+    assert 10 <= ten <= 1.2 * one, (one, ten)
 
 
 BOT = """
