@@ -9,7 +9,7 @@ RUN groupadd --gid 10001 relay \
  && cd /var/lib/relay \
  && install -d -m 700 -o relay -g relay keys keys/parts keys/audit own own/gateway own/manager own/reader own/job own/ingestor own/web
 # A named volume takes the owner of the folder that it is first mounted over: no container ever has to be root.
-COPY docker/healthy docker/with-tick-records /usr/local/bin/
+COPY docker/healthy docker/with-market-model docker/with-tick-records /usr/local/bin/
 # The official Python image ships no bytecode, and a read-only container cannot keep any: each start would compile anew.
 RUN python3 -m compileall -q -x '/(tests?|site-packages)/' "$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 ENV PATH=/opt/relay/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1

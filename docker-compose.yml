@@ -177,7 +177,9 @@ services:
   simulation:
     <<: *platform
     profiles: [simulated]
+    entrypoint: [with-market-model, /var/lib/relay/ingestor, relay]
     command: [simulation, --host, 0.0.0.0, --port, "8080", --seed, "${SEED:-1}"]
+    volumes: ["ingestor:/var/lib/relay/ingestor"]
     networks: [inside]
     healthcheck:
       <<: *healthy

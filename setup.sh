@@ -45,6 +45,22 @@ download() {
     [ -z "$needs_jars" ] || "$venv/bin/relay" doctor --fetch >/dev/null 2>&1 || true
 }
 
+# The set-up takes minutes, and its tools are quiet.
+progress() {
+    seconds=0
+    while sleep 1 && kill -0 "$$" 2>/dev/null; do
+        seconds=$((seconds + 1))
+        [ $((seconds % 15)) -eq 0 ] || continue
+        packages=$(find "$venv"/lib/*/site-packages -maxdepth 1 -name '*.dist-info' | wc -l)
+        crates=$(grep -c Compiling "$venv/wheels/build.log" 2>/dev/null || true)
+        fetched=$(du -smc "$("$venv/bin/uv" cache dir)" "${XDG_CACHE_HOME:-$HOME/.cache}/market-relay" 2>/dev/null | tail -n 1 | cut -f 1)
+        echo "  $seconds s: $fetched MB in the download caches, $packages packages installed${crates:+, $crates crates compiled}"
+    done
+}
+progress &
+progress=$!
+trap 'kill "$progress" 2>/dev/null || true' EXIT
+
 echo "installing the pinned dependencies (once)"
 # The accelerator is compiled where there is a compiler; nothing fetches one by itself.
 if ! command -v cargo >/dev/null 2>&1; then

@@ -6,6 +6,7 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
@@ -94,7 +95,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         sockets = new_context(key=settings.own_key())
         # libzmq's thread blocks in name lookups, for a minute when the manager's container has stopped first.
         opened.callback(threading.Thread(target=sockets.term, name="sockets-close", daemon=True).start)
-        queries = []
+        queries: list[SupervisedQuery] = []
         # "ticks" is the archive, with one query for each log topic, and one for fetched trades.
         for name in (query for job in names for query in ([*ARCHIVES, PAST] if job == "ticks" else [job])):
             if name == MAINTENANCE:
@@ -106,11 +107,18 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
             context = JobContext(settings, log, notifier, counters, is_cluster=not master.startswith("local"))
             queries.append(supervised(name, session, context))
             opened.callback(queries[-1].stop)
+        opened.callback(_stop_together, queries)
         opened.callback(lambda: state.update(ready=False))
         failed = keep_running(queries, state, stopping)
     if failed is not None:
         _LOG.error("job_gave_up", job=failed.name, error=failed.describe()["error"])
     return int(failed is not None)
+
+
+def _stop_together(queries: Sequence[SupervisedQuery]) -> None:
+    """Each query takes a second or more to stop on a busy machine, and one after the other they would be killed."""
+    with ThreadPoolExecutor(max(len(queries), 1), "stop") as pool:
+        list(pool.map(SupervisedQuery.stop, queries))
 
 
 def supervised(name: str, session: SparkSession, context: JobContext) -> SupervisedQuery:

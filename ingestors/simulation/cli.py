@@ -31,6 +31,13 @@ _PARENT_CHECK_SECONDS = 1
 )
 @click.option("--seed", type=click.IntRange(min=0), default=1, show_default=True, help="Seed of the simulated market.")
 @click.option(
+    "--model",
+    type=click.IntRange(1, 2),
+    default=1,
+    show_default=True,
+    help="1 trades a few times a minute; with 2, the main markets trade tens of times a second.",
+)
+@click.option(
     "--replay",
     type=click.Path(path_type=Path),
     help="File of trades or candles, or a capture (.gz), served instead of the model.",
@@ -60,6 +67,7 @@ def command(
     host: str,
     port: int,
     seed: int,
+    model: int,
     replay: Path | None,
     ticker: str | None,
     exchange: str | None,
@@ -78,7 +86,12 @@ def command(
     try:
         recordings = _recordings(replay, ReadOptions.take(reading), ticker=ticker, exchange=exchange)
         server = SimulatedExchange(
-            seed=seed, host=host, port=port, recordings=recordings, replay=_live_replay(live_speed, live_from)
+            seed=seed,
+            model=model,
+            host=host,
+            port=port,
+            recordings=recordings,
+            replay=_live_replay(live_speed, live_from),
         )
         for driven, per_second, since in drive:
             symbol, _, name = driven.rpartition(".")

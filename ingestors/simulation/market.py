@@ -37,10 +37,12 @@ _OCTAVES = ((7, 300), (60, 2_000), (480, 6_000), (4_320, 25_000), (43_200, 120_0
 """Waves of the price path: distance of their knots in minutes, amplitude in parts per million."""
 
 
-def modelled_markets(exchange: str, *, seed: int) -> dict[str, ModelledMarket]:
+def modelled_markets(
+    exchange: str, *, seed: int, model: type[ModelledMarket] | None = None
+) -> dict[str, ModelledMarket]:
     """Return the model's markets that a stand-in lists, by symbol."""
     return {
-        market.listing.symbol: ModelledMarket(market, seed=seed)
+        market.listing.symbol: (model or ModelledMarket)(market, seed=seed)
         for market in MODEL_MARKETS
         if market.listing.symbol in stand_ins()[exchange][1].symbols
     }

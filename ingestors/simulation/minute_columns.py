@@ -30,6 +30,11 @@ class MinuteColumns:
     buy_volume: Integers
     buy_quote: Integers
 
+    @classmethod
+    def of(cls, candles: Sequence[Candle]) -> MinuteColumns:
+        """Return candles as columns."""
+        return cls(*np.array([astuple(candle)[:10] for candle in candles], dtype=np.int64).T)
+
     def joined(self, candles: Sequence[Candle]) -> MinuteColumns:
         """Return these minutes and later ones that are already candles."""
         if not candles:

@@ -17,12 +17,13 @@ from typing import Self
 
 from aiohttp import web
 
+from ingestors.simulation.busy_market import BusyMarket
 from ingestors.simulation.control import control_application
 from ingestors.simulation.driven_market import DrivenMarket
 from ingestors.simulation.faults import FaultSchedule, HttpFault
 from ingestors.simulation.http_server import Clock, ShapeApplication
 from ingestors.simulation.limits import Limits
-from ingestors.simulation.market import modelled_markets
+from ingestors.simulation.market import ModelledMarket, modelled_markets
 from ingestors.simulation.records import MarketSource
 from ingestors.simulation.replay import Recording
 from ingestors.simulation.replay_clock import LiveReplay, ReplayClock
@@ -57,6 +58,7 @@ class SimulatedExchange:
         replay: sends the recordings over the sockets; the clock then begins where they go live and moves with them.
         socket_faults: in force from the start.
         socket_limits: bounds of the sockets.
+        model: 1 trades a few times a minute; with 2, the main markets trade tens of times a second.
 
     Raises:
         SettingsError: a recording's exchange is none of the served ones, or there is none to replay.
@@ -82,7 +84,9 @@ class SimulatedExchange:
         replay: LiveReplay | None = None,
         socket_faults: Iterable[SocketFault] = (),
         socket_limits: SessionLimits | None = None,
+        model: int = 1,
     ) -> None:
+        self._model = BusyMarket if model == 2 else ModelledMarket
         self._recordings = tuple(recordings)
         _check_served(self._recordings)
         self.replay_clock = _replay_clock(self._recordings, replay)
@@ -131,7 +135,7 @@ class SimulatedExchange:
         """
         served, _ = stand_ins()[exchange]
         if served not in self._markets:
-            modelled = modelled_markets(exchange, seed=self._seed)
+            modelled = modelled_markets(exchange, seed=self._seed, model=self._model)
             markets: dict[str, MarketSource] = {
                 symbol: DrivenMarket(market, seed=self._seed) for symbol, market in modelled.items()
             }

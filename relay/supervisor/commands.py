@@ -21,6 +21,7 @@ from rich.console import Console
 from rich.filesize import decimal
 from rich.markup import escape
 
+from relay.access.folder import KeysFolder
 from relay.config import load_settings
 from relay.errors import RetryableError, SettingsError
 from relay.observability.console import table_console
@@ -29,7 +30,7 @@ from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import format_ns, parse_iso_ns
 from relay.recordings.options import ReadOptions, read_options
 from relay.supervisor.children import get_json
-from relay.supervisor.data_folder import read_state
+from relay.supervisor.data_folder import killed_parts, read_state
 from relay.supervisor.disk import disk_state, folder_sizes
 from relay.supervisor.keys import status_token
 from relay.supervisor.own_command import own_command
@@ -134,6 +135,9 @@ def down(*, config: Path | None, **overrides: Any) -> None:
             raise RetryableError(f"relay up (pid {state['pid']}) has not ended yet; check its terminal")
         time.sleep(0.1)
     click.echo("stopped")
+    if killed := killed_parts(settings.data_folder):
+        text = f"had to kill {', '.join(killed)}, which did not stop in time (the setting up.stop_seconds)"
+        click.echo(f"{text}; nothing is lost, but the next start has more to recover", err=True)
 
 
 @click.command("status")
@@ -243,6 +247,20 @@ def _first_view(settings: UpSettings) -> str:
     return "markets?" + urlencode({"ticker": settings.replay_ticker, "end": end, "period": period})
 
 
+def _access_lines(settings: UpSettings) -> list[str]:
+    ports, keys = settings.ports, KeysFolder(settings.keys_path())
+    opened = (
+        f"{ports.request} (requests), {ports.subscribe} (live data), {ports.events} (events), {ports.reader} (tables)"
+    )
+    data = "" if settings.data_folder == Path(".data") else f" --data {shlex.quote(str(settings.data_folder))}"
+    return [
+        f"\nEvery port needs a key. Open on {settings.listen or settings.host}: {opened}.",
+        f"  On this machine: export RELAY_CLIENT_KEY={keys.root_key_path}",
+        f"  For a team member: {own_command()} keys{data} add NAME/DEVICE",
+        "  The web page's login is root, with the password that `relay keys init` printed.",
+    ]
+
+
 def _print_next_steps(settings: UpSettings, console: Console) -> None:
     data = "" if settings.data_folder == Path(".data") else f" --data {shlex.quote(str(settings.data_folder))}"
     relay = own_command()
@@ -260,6 +278,9 @@ def _print_next_steps(settings: UpSettings, console: Console) -> None:
         real = f"{settings.replay_ticker} and imported files" if settings.replay_ticker else "imported files"
         console.print(f"\n[bold]Prices are simulated[/bold], except {escape(real)}. For real ones:")
         console.print(f"  {relay} up --live --data .data-live", soft_wrap=True, markup=False)
+    if settings.keys_path().exists():
+        for line in _access_lines(settings):
+            console.print(line, markup=False)
     console.print("\n[bold]The platform is up.[/bold] In another terminal:")
     for command in (*commands, f"status{data}"):
         console.print(f"  {relay} {command}", soft_wrap=True, markup=False)

@@ -22,11 +22,13 @@ import psutil
 from relay.access.locks import lock_file
 from relay.errors import SettingsError
 
-__all__ = ["DataFolder", "check_data_folder", "read_state", "tick_records_of"]
+__all__ = ["DataFolder", "check_data_folder", "killed_parts", "market_model_of", "read_state", "tick_records_of"]
 
 STATE_FILE, _LOCK_FILE = Path("run") / "state.json", Path("run") / "lock"
 _FOLDERS = ("logs", "run", "lake", "manager")
 _TICK_RECORDS_FILE = "tick-records"
+_MODEL_FILE = "market-model"
+_KILLED_FILE = Path("run") / "killed"
 _LOCK_S = 1.0
 """Readers hold the lock for an instant, shared; a start tries as long as that can take."""
 _SAME_START_S = 2
@@ -71,6 +73,8 @@ class DataFolder:
             self._lock = _lock(self.path)
             if not any((self.path / name).exists() for name in ("lake/catalog.db", "kafka", _TICK_RECORDS_FILE)):
                 (self.path / _TICK_RECORDS_FILE).write_text("batched\n")
+                if not (self.path / _MODEL_FILE).exists():
+                    (self.path / _MODEL_FILE).write_text("2\n")
         except OSError as error:
             raise SettingsError(
                 f"expected a data folder at {self.path} that can be written, but {error.filename or self.path}: "
@@ -93,8 +97,10 @@ class DataFolder:
         draft.write_text(json.dumps({"pid": os.getpid(), "parts": parts}, indent=1))
         draft.replace(self.path / STATE_FILE)
 
-    def release(self) -> None:
-        """Give the folder free, as stopped cleanly."""
+    def release(self, killed: Sequence[str] = ()) -> None:
+        """Give the folder free, as stopped cleanly, and note which parts had to be killed."""
+        with suppress(OSError):
+            (self.path / _KILLED_FILE).write_text(" ".join(killed))
         with suppress(OSError):
             (self.path / STATE_FILE).unlink(missing_ok=True)
             self._lock.truncate(0)
@@ -105,6 +111,17 @@ def tick_records_of(folder: Path) -> str:
     """Return the folder's default for ``ingestor.tick_records``: only a new folder starts with batches."""
     marker = folder / _TICK_RECORDS_FILE
     return (marker.read_text().strip() if marker.exists() else "") or "single"
+
+
+def market_model_of(folder: Path) -> str:
+    """Return the model of the folder's simulated market. An older folder keeps the one that its rows came from."""
+    marker = folder / _MODEL_FILE
+    return (marker.read_text().strip() if marker.exists() else "") or "1"
+
+
+def killed_parts(folder: Path) -> list[str]:
+    """Return the parts that had to be killed at the last stop."""
+    return (folder / _KILLED_FILE).read_text().split() if (folder / _KILLED_FILE).exists() else []
 
 
 def read_state(data_folder: Path) -> dict[str, Any] | None:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from relay.protocol.tickers import parse_ticker
-from relay.supervisor.data_folder import tick_records_of
+from relay.supervisor.data_folder import market_model_of, tick_records_of
 from relay.supervisor.java import Java, cache_folder
 from relay.supervisor.kafka_server import JAVA_ENVIRONMENT, KafkaServer
 from relay.supervisor.managers import cluster_environment, local_managers
@@ -83,6 +83,7 @@ def platform_parts(
         parts.append(process("reader", "reader", status_port=ports.reader_status, stop_rank=1))
     if not settings.live:
         simulation = ["simulation", "--host", host, "--port", str(ports.simulation), "--seed", str(settings.seed)]
+        simulation += ["--model", market_model_of(settings.data_folder)]
         if settings.replay_file is not None:
             simulation += ["--replay", str(settings.replay_file), "--ticker", settings.replay_ticker]
             simulation += settings.replay_options.arguments()

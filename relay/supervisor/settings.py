@@ -76,7 +76,7 @@ class UpSettings(ApplicationSettings):
     replay_options: ReadOptions = Field(default_factory=ReadOptions)
     """How the recording is read: the options of ``relay import``, such as ``{"timezone": "UTC"}``."""
     ready_seconds: int = Field(default=180, ge=5, le=3_600, description="how long the start may take")
-    stop_seconds: int = Field(default=12, ge=2, le=300, description="how long the parts may take to stop")
+    stop_seconds: int = Field(default=40, ge=2, le=300, description="how long the parts may take to stop")
     jobs: tuple[JobName, ...] = Field(
         ("history", "ticks", "bars", "triggers"),
         min_length=1,

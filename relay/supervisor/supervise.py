@@ -218,7 +218,7 @@ class Supervisor:
         killed = stop_all(self._children, within_s=self._settings.stop_seconds)
         if killed:
             self._report(f"had to kill {', '.join(killed)}")
-        self._data.release()
+        self._data.release(killed)
 
     def _port_holder(self, port: int, *, until_s: float) -> str:
         """Return who holds a port; parts that a killed supervisor has left behind get the time to end."""

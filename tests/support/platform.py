@@ -43,11 +43,14 @@ class Platform:
         folder: its data folder; starting again on it goes on where it was.
         arguments: further arguments of ``relay up``.
         cluster_port: the first port of a cluster whose folders already name their addresses.
+        is_demo: with the busy market that users get in a new folder. Other tests set a rate where they need one.
     """
 
-    def __init__(self, folder: Path, *arguments: str, cluster_port: int = 0) -> None:
+    def __init__(self, folder: Path, *arguments: str, cluster_port: int = 0, is_demo: bool = False) -> None:
         self.folder, self.arguments = folder, arguments
         folder.mkdir(parents=True, exist_ok=True)
+        if not is_demo and not any(folder.iterdir()):
+            (folder / "market-model").write_text("1")
         taken: set[int] = set()
         self.ports: dict[str, int] = {}
         for name in Ports.model_fields:

@@ -74,6 +74,7 @@ class FeedGroup:
         self._lines: dict[str, _Line] = {}
         self._counters: dict[str, FeedCounters] = {}
         self._gap_topics: set[str] = set()
+        self._has_start = False
         self._statistics: dict[str, PlainFeed] = {}
         self.out: list[Any] = []
         self.handlers: dict[bytes, Handler] = {}
@@ -99,6 +100,7 @@ class FeedGroup:
         if isinstance(topic, StatisticsTopic):
             return self._add_statistics(str(topic))
         text, before = str(topic), set(self.handlers)
+        self._has_start |= start_ns is not None
         line = self._lines.get(topic.feed) or self._begin_line(topic.feed, now_ns)
         counters = self._counters.setdefault(text, FeedCounters())
         if topic.kind == "gap":
@@ -271,7 +273,10 @@ class FeedGroup:
 
     def _begin_line(self, name: str, now_ns: int) -> _Line:
         def on_gap(message: market_pb2.Gap, now_ns: int) -> None:
-            self.out.append(Gap.of(message))
+            # A ticker's first gap only says when its recording began, which is no news to those who want live data.
+            is_beginning = message.cause == market_pb2.Gap.DISCONNECT and not message.from_trade_id
+            if not is_beginning or self._has_start or gap_topic in self._gap_topics:
+                self.out.append(Gap.of(message))
             if line.ticks is not None:
                 line.ticks.on_gap(message, now_ns)
 
