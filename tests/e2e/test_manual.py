@@ -8,12 +8,12 @@ import pytest
 
 from relay.config import load_settings
 from relay_client import ClientSettings
+from tests.support.platform import Platform
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = (
-    "README.md",
     "clients/python/README.md",
     "docs/history.md",
     "docs/files.md",
@@ -36,6 +36,19 @@ def _busy_market(platform):
 
 @pytest.mark.parametrize("page", PAGES)
 def test_the_code_runs_and_prints_what_the_page_shows(platform, page, tmp_path, monkeypatch, capsys):
+    run_page(platform, page, tmp_path, monkeypatch, capsys)
+
+
+def test_the_first_steps_run_on_a_new_folder(tmp_path, monkeypatch, capsys):
+    demo = Platform(tmp_path / "data", "--event-log", "embedded", is_demo=True)
+    try:
+        for page in ("README.md", "docs/tutorial.md"):
+            run_page(demo, page, tmp_path, monkeypatch, capsys)
+    finally:
+        demo.close()
+
+
+def run_page(platform, page, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("RELAY_CONFIG", str(platform.folder / "run" / "relay.toml"))
     blocks = re.findall(r"```(\w+)\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
