@@ -106,7 +106,7 @@ class JobRunner:
             BannedError: give the job back.
             StorageError: the event log refuses its records for good.
         """
-        exchange = self._exchanges[request.ticker.rpartition(".")[2]]
+        exchange = self._exchanges[request.ticker.rpartition(".")[2]].of(request.ticker)
         attempt = AttemptLog(
             self._log,
             topic=self._topic_prefix + _TOPICS.get(request.type, HISTORY_TOPIC),

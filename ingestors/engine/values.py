@@ -7,6 +7,7 @@ from decimal import Context, Decimal, Inexact, InvalidOperation
 from enum import Enum, IntEnum
 
 from ingestors.released import add_aliases
+from relay.protocol.contracts import BASE_UNIT, AmountUnit
 from relay.protocol.tickers import Ticker
 
 __all__ = [
@@ -174,6 +175,9 @@ class Listing:
     Attributes:
         socket_symbol: its name on the socket, where that follows from neither the ticker nor ``native_symbol``.
         asset_class: what requests must state for it, such as Kraken's ``tokenized_asset``.
+        unit: what one unit of amount is, in trades, books and bars.
+        expires_ns: of a dated contract.
+        segment: the part of the exchange that lists it; empty for spot.
     """
 
     ticker: Ticker
@@ -187,6 +191,9 @@ class Listing:
     history_start_ns: int | None = None
     socket_symbol: str = ""
     asset_class: str = ""
+    unit: AmountUnit = BASE_UNIT
+    expires_ns: int | None = None
+    segment: str = ""
 
 
 add_aliases(globals())

@@ -23,6 +23,7 @@ from ingestors.exchanges.settings import ExchangeConfig, SettingsT
 from ingestors.exchanges.trade_paging import LiveFiller, PastTradeSource
 from relay.observability import Counters
 from relay.protocol.settling import SLOWEST_SETTLING, SettlingTimes
+from relay.protocol.tickers import Ticker
 
 __all__ = ["AdapterContext", "BookSync", "ConsecutiveIds", "ExchangeDefinition", "LiveSide", "PastSide", "RestSide"]
 
@@ -120,6 +121,9 @@ class ExchangeDefinition(Generic[SettingsT]):
         open_past: only for an exchange with an archive. Otherwise the filler of its ticks serves past trades, if it
             is a :class:`~ingestors.exchanges.trade_paging.PastTradeSource`.
         busy_symbol: a market that trades all the time, for ``relay doctor --live``.
+        segments: parts of the exchange with other sockets or another host, by lower-case name. One whose ``open_rest``
+            is the exchange's own function shares its adapter, market list and budget.
+        segment_of: names the segment that serves a ticker; empty for this definition itself.
     """
 
     settings: type[SettingsT]
@@ -129,6 +133,12 @@ class ExchangeDefinition(Generic[SettingsT]):
     historical_slots: int = 1
     busy_symbol: str = "BTC/USDT"
     open_past: Callable[[AdapterContext[SettingsT], HostClient], PastSide] | None = None
+    segments: Mapping[str, ExchangeDefinition[SettingsT]] = field(default_factory=dict)
+    segment_of: Callable[[Ticker], str] = lambda _: ""
+
+    def of_segment(self, segment: str) -> ExchangeDefinition[SettingsT]:
+        """Return a segment's definition."""
+        return self.segments[segment] if segment else self
 
     def past_side(self, context: AdapterContext[SettingsT], host: HostClient | None) -> PastSide | None:
         """Return the source of past trades; None if the exchange has none."""

@@ -8,12 +8,12 @@ import httpx
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, Jitter
-from ingestors.exchanges.definition import AdapterContext, PastSide
+from ingestors.exchanges.definition import AdapterContext, ExchangeDefinition, PastSide, RestSide
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import MarketList
 from ingestors.exchanges.port import ExchangeAdapter
-from ingestors.exchanges.registry import definition_of
+from ingestors.exchanges.registry import definition_of, segment_of
 from ingestors.exchanges.settings import ExchangeConfig
 from relay.observability import Counters
 from relay.protocol.settling import SettlingTimes
@@ -53,7 +53,17 @@ class Exchange:
         self.host = host
         self.gate = gate
         self.markets = MarketList(adapter.markets, clock=clock)
+        self.segments: dict[str, Exchange] = {}
         self._server_ns = 0
+
+    def of(self, ticker: str) -> Exchange:
+        """Return the segment that serves a ticker."""
+        return self.segments.get(segment_of(ticker), self) if self.segments else self
+
+    @property
+    def separate_segments(self) -> dict[str, Exchange]:
+        """The segments that have a host and a market list of their own."""
+        return {name: one for name, one in self.segments.items() if one.adapter is not self.adapter}
 
     @property
     def name(self) -> str:
@@ -68,6 +78,8 @@ class Exchange:
 
     async def close(self) -> None:
         """Close connections."""
+        for segment in self.separate_segments.values():
+            await segment.close()
         await self.adapter.close()
         if self.past is not None and self.past.archive is not None:
             await self.past.archive.close()
@@ -95,6 +107,15 @@ def open_exchange(
     """
     config = settings.config_of(name)
     definition, context = definition_of(name), AdapterContext(config, clock, jitter, counters, transport)
-    adapter, gate, host = definition.open_rest(context)
-    past = definition.past_side(context, host)
-    return Exchange(adapter, host=host, clock=clock, settling=config.settling, gate=gate, past=past)
+
+    def opened(part: ExchangeDefinition[Any], rest: RestSide) -> Exchange:
+        past = part.past_side(context, rest.host)
+        return Exchange(rest.adapter, host=rest.host, clock=clock, settling=config.settling, gate=rest.gate, past=past)
+
+    exchange = opened(definition, rest := definition.open_rest(context))
+    for segment, part in definition.segments.items():
+        is_shared = part.open_rest is definition.open_rest
+        exchange.segments[segment] = opened(part, rest if is_shared else part.open_rest(context))
+        if is_shared:
+            exchange.segments[segment].markets = exchange.markets
+    return exchange

@@ -130,9 +130,10 @@ class MarketList:
         return self._clock.monotonic_ns() - (self._fetched_ns or 0)
 
 
-def make_ticker(base: str, quote: str, exchange: str) -> Ticker | None:
+def make_ticker(base: str, quote: str, exchange: str, settle: str = "") -> Ticker | None:
     """Return the ticker of two assets, or None when the ticker grammar cannot express them."""
+    suffix = f":{settle}" if settle else ""
     try:
-        return parse_ticker(unicodedata.normalize("NFC", f"{base}/{quote}.{exchange}".upper()))
+        return parse_ticker(unicodedata.normalize("NFC", f"{base}/{quote}{suffix}.{exchange}".upper()))
     except PeerError:
         return None

@@ -28,7 +28,8 @@ __all__ = ["live_slots", "open_live_service"]
 
 def live_slots(settings: IngestorSettings, exchange: str) -> int:
     """Return how many tickers of an exchange this process takes; none where there is no live feed."""
-    return settings.realtime_slots_of(exchange) if definition_of(exchange).live else 0
+    definition = definition_of(exchange)
+    return settings.realtime_slots_of(exchange) if definition.live or definition.segments else 0
 
 
 def open_live_service(
@@ -84,12 +85,21 @@ def open_live_service(
             is_batched=settings.tick_records == "batched",
         )
         markets = {
-            feed_name(name, kind): open_live(
-                name, settings, exchange, clock=clock, counters=counters, jitter=jitter, shared=shared, kind=kind
+            feed_name(f"{name}:{segment}" if segment else name, kind): open_live(
+                name,
+                settings,
+                exchange,
+                segment=segment,
+                clock=clock,
+                counters=counters,
+                jitter=jitter,
+                shared=shared,
+                kind=kind,
             )
             for name, exchange in exchanges.items()
             if live_slots(settings, name)
-            for kind in definition_of(name).live
+            for segment in ("", *definition_of(name).segments)
+            for kind in definition_of(name).of_segment(segment).live
         }
     except BaseException:
         spill.close()

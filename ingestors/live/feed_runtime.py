@@ -64,9 +64,10 @@ class FeedRuntime(Feed):
     ) -> None:
         super().__init__(listing, records, shared)
         self._engine, self._filler, self._watermark, self._settling_ns = engine, filler, watermark, settling_ns
-        self._lane = lane
+        # Lanes and tick batches imply that the quote amount is price x amount.
+        self._lane = lane if records.unit is None else None
         self._open_lane: TickerLane | None = None
-        self._batcher = TickBatcher(shared.stamper.epoch) if shared.is_batched else None
+        self._batcher = TickBatcher(shared.stamper.epoch) if shared.is_batched and records.unit is None else None
         self._tick_topic, self._gap_topic = (market_topic(records.ticker, kind).encode() for kind in ("tick", "gap"))
         self._dropped: tuple[TradeMark, TradeMark] | None = None
         self._fills: set[asyncio.Task[None]] = set()

@@ -47,6 +47,7 @@ def open_live(
     rules: PlanRules | None = None,
     shared: FeedDependencies | None = None,
     kind: str = TICK.name,
+    segment: str = "",
     tap: Callable[[LiveProtocol], LiveProtocol] = lambda protocol: protocol,
 ) -> LiveMarket:
     """Return an exchange's live side for one data kind; it connects when the first market is added.
@@ -64,7 +65,8 @@ def open_live(
     Raises:
         SettingsError: UNKNOWN_EXCHANGE, the exchange has no live feed here; or its settings do not fit together.
     """
-    open_side = definition_of(name).live.get(kind)
+    open_side = definition_of(name).of_segment(segment).live.get(kind)
+    exchange = exchange.segments.get(segment, exchange)
     if exchange.host is None or open_side is None:
         raise SettingsError(
             f"expected an exchange with a live feed ({', '.join(registered_exchanges())}), got {name}",

@@ -21,6 +21,7 @@ from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds
+from ingestors.exchanges.registry import segment_name
 from ingestors.live.book_feed import BookFeed
 from ingestors.live.book_quote_feed import BookQuoteFeed
 from ingestors.live.connections import LiveConnections
@@ -77,7 +78,7 @@ class LiveService:
     """Runs live jobs until they are cancelled.
 
     Args:
-        markets: by ``EXCHANGE|kind``; for ticks, by the exchange alone.
+        markets: by ``EXCHANGE|kind``; for ticks, by the exchange alone. A segment is named ``EXCHANGE:segment``.
         source_id: name of this ingestor.
     """
 
@@ -146,7 +147,7 @@ class LiveService:
             RelayError: the ticker is unknown, or the exchange cannot be asked.
             asyncio.CancelledError: after the feed has published its end.
         """
-        ticker, exchange = request.ticker, request.ticker.rpartition(".")[2]
+        ticker, exchange = request.ticker, segment_name(request.ticker)
         kind = request.realtime.kind or TICK.name
         name, market = feed_name(ticker, kind), self._markets.get(feed_name(exchange, kind))
         if market is None:
@@ -224,7 +225,8 @@ class LiveService:
 
     def _new_feed(self, listing: Listing, market: LiveMarket, request: work_pb2.DataRequest) -> Feed:
         kind = request.realtime.kind or TICK.name
-        records = FeedRecords(request.ticker, self._source_id, self._shared.stamper.epoch, request.attempt, kind)
+        unit = None if listing.unit.is_base else listing.unit
+        records = FeedRecords(request.ticker, self._source_id, self._shared.stamper.epoch, request.attempt, kind, unit)
         resubscribe, quiet_ns = partial(market.connections.resubscribe, request.ticker), self._rules.quiet_ns
         if isinstance(market.ordering, BookSync):
             if kind == BOOK.name:

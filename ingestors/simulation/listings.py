@@ -117,6 +117,15 @@ MODEL_MARKETS = (
         busy=5,
         quiet_percent=5,
     ),
+    _market("BTC/USDT:USDT", price=(600_000, 1), size=(900, 3), listed="2019-09-08T18:00:00Z", busy=6, quiet_percent=3),
+    _market(
+        "ETH/USDT:USDT", price=(300_000, 2), size=(9_000, 3), listed="2019-11-27T08:00:00Z", busy=4, quiet_percent=8
+    ),
+    _market("BTC/USDC:USDC", price=(600_000, 1), size=(900, 3), listed="2024-01-04T12:00:00Z", busy=4, quiet_percent=8),
+    # Inverse: its sizes are whole USD.
+    _market(
+        "BTC/USD:BTC", price=(600_000, 1), size=(20_000, 0), listed="2018-08-14T10:00:00Z", busy=5, quiet_percent=5
+    ),
 )
 """Price and size are (middle or largest units, decimals): 0.0000001 is traded on BTTC/USDT."""
 

@@ -174,7 +174,7 @@ class ModelledMarket:
         for distance, amplitude in _OCTAVES:
             low = start // distance
             knots = np.arange(low, max(start, end) // distance + 2, dtype=np.int64)
-            key = purpose_key(self._seed, self._symbol, f"wave {distance}")
+            key = purpose_key(self._seed, self._symbol.partition(":")[0], f"wave {distance}")
             heights = draw(key, knots, 2 * amplitude + 1) - amplitude
             left, inside = minutes // distance - low, minutes % distance
             parts += (heights[left] * (distance - inside) + heights[left + 1] * inside) // distance

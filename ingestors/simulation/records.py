@@ -38,7 +38,12 @@ class SimulatedListing:
     @property
     def quote(self) -> str:
         """Quote asset."""
-        return self.symbol.partition("/")[2]
+        return self.symbol.partition("/")[2].partition(":")[0]
+
+    @property
+    def settle(self) -> str:
+        """Settle asset of a perpetual; empty for spot."""
+        return self.symbol.partition(":")[2]
 
     @property
     def quote_decimals(self) -> int:

@@ -21,6 +21,7 @@ from relay.manager.engine.evidence import (
 from relay.manager.engine.model import Job, JobKind, JobState, Route
 from relay.manager.engine.refetch import provisional_of
 from relay.manager.workers import WorkerPool
+from relay.protocol.contracts import is_contract
 from relay.protocol.market_names import matches_search, suggestion
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
@@ -151,7 +152,15 @@ def _find_symbols(tables: TableReader, question: SymbolsQuestion) -> SymbolsFoun
     query = question.query
     limit = min(query.limit or 100, 10_000)
     wanted = {"ticker": query.ticker, "exchange": question.exchange, "text": query.text}
-    markets, snapshot_id = tables.markets(**wanted, limit=limit)
+    is_spot = not (query.with_contracts or query.ticker or is_contract(query.text))
+
+    def matching() -> tuple[Sequence[Market], int]:
+        found, snapshot_id = tables.markets(**wanted, limit=limit)
+        if is_spot and len(found) == limit and any(is_contract(one.market_id) for one in found):
+            found, snapshot_id = tables.markets(**wanted, limit=_MARKETS_MAX)
+        return [one for one in found if not (is_spot and is_contract(one.market_id))][:limit], snapshot_id
+
+    markets, snapshot_id = matching()
     stored = Counter(market.exchange_id for market in markets)
     advice = ""
     if not markets:
@@ -159,7 +168,7 @@ def _find_symbols(tables: TableReader, question: SymbolsQuestion) -> SymbolsFoun
         stored = Counter(market.exchange_id for market in everything)
         advice = suggestion(query.ticker or query.text, (market.market_id for market in everything))
         # Counted before the last read, so that a record that arrived since is never reported as unknown.
-        markets, snapshot_id = tables.markets(**wanted, limit=limit)
+        markets, snapshot_id = matching()
     # Not for a query by ticker: that one asks whether an exchange serves the market.
     if not query.ticker and len(markets) < limit:
         markets = [*markets, *_imported(tables, question, markets)][:limit]
@@ -169,6 +178,12 @@ def _find_symbols(tables: TableReader, question: SymbolsQuestion) -> SymbolsFoun
 def _imported(tables: TableReader, question: SymbolsQuestion, listed: Sequence[Market]) -> Iterable[Market]:
     for name in sorted(tables.imported_markets() - {market.market_id for market in listed}):
         ticker = parse_ticker(name)
+        if (
+            ticker.settle
+            and not (question.query.with_contracts or is_contract(question.query.text))
+            and tables.markets(ticker=name)[0]
+        ):
+            continue
         if question.exchange in ("", ticker.exchange) and matches_search(question.query.text, name, ""):
             yield Market(
                 market_id=name,

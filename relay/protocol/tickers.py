@@ -45,7 +45,7 @@ class Ticker:
 
     Attributes:
         base, quote: assets, upper-case.
-        settle: settle asset of a derivative, else None.
+        settle: of a contract: its settle asset, then ``-YYMMDD`` if it expires. None for spot.
         exchange: upper-case ``[A-Z0-9_]+``.
     """
 
@@ -58,6 +58,11 @@ class Ticker:
     def symbol(self) -> str:
         """``BASE/QUOTE`` with ``:SETTLE`` for derivatives."""
         return f"{self.base}/{self.quote}" + (f":{self.settle}" if self.settle else "")
+
+    @property
+    def settle_asset(self) -> str | None:
+        """The settle asset without the expiry."""
+        return self.settle and self.settle.partition("-")[0]
 
     def __str__(self) -> str:
         return f"{self.symbol}.{self.exchange}"

@@ -38,6 +38,10 @@ FACTS = (
     "amount_increment",
     "supported_periods",
     "alias_of",
+    "contract_size",
+    "contract_asset",
+    "is_inverse",
+    "expires_at_ns",
 )
 """The columns whose difference counts as a change. The start of history is our finding, not the exchange's."""
 _DELISTED = "DELISTED"
@@ -135,7 +139,9 @@ def _delist_vanished(listing: _Listing, present: dict[str, Row], changes: list[R
     if len(members) != listing.count:
         return True
     at_ns = max(row["updated_at_ns"] for row in members)
-    alive = [row for row in of_exchange if row["status"] != _DELISTED]
+    # A listing says nothing about a segment that it does not include.
+    segments = {row["segment"] for row in members}
+    alive = [row for row in of_exchange if row["status"] != _DELISTED and row["segment"] in segments]
     vanished = [r for r in alive if r["listing_id"] != listing.listing_id and r["updated_at_ns"] <= at_ns]
     if len(vanished) > _VANISHED_FEW and 2 * len(vanished) > len(alive):
         return False

@@ -38,6 +38,11 @@ def row_of_market(market: market_pb2.Market) -> dict[str, Any]:
         "listing_id": market.listing_id or None,
         "listing_count": market.listing_count or None,
         "valid_from_ns": None,
+        "contract_size": market.contract_size or None,
+        "contract_asset": market.contract_asset or None,
+        "is_inverse": market.is_inverse if market.contract_size else None,
+        "expires_at_ns": market.expires_at or None,
+        "segment": market.segment or None,
     }
 
 
@@ -57,6 +62,11 @@ def market_of_row(row: dict[str, Any]) -> market_pb2.Market:
         ("history_start", "history_start_ns"),
         ("alias_of", "alias_of"),
         ("valid_from", "valid_from_ns"),
+        ("contract_size", "contract_size"),
+        ("contract_asset", "contract_asset"),
+        ("is_inverse", "is_inverse"),
+        ("expires_at", "expires_at_ns"),
+        ("segment", "segment"),
     ):
         if row[column] is not None:
             setattr(market, field, row[column])

@@ -144,6 +144,11 @@ SYMBOL_COLUMNS = pa.schema(
         pa.field("listing_id", pa.string()),
         pa.field("listing_count", pa.int64()),
         pa.field("valid_from_ns", pa.int64()),
+        pa.field("contract_size", pa.string()),
+        pa.field("contract_asset", pa.string()),
+        pa.field("is_inverse", pa.bool_()),
+        pa.field("expires_at_ns", pa.int64()),
+        pa.field("segment", pa.string()),
     ]
 )
 """One row a market: what is known of it now. ``valid_from_ns``: since when its facts are these; null in rows older than

@@ -110,6 +110,7 @@ class AsyncClient(AsyncBarCalls, AsyncBookCalls, AsyncFetchCalls, AsyncStoredCal
         ticker: str = "",
         exchange: str = "",
         refresh: bool = False,
+        contracts: bool = False,
         limit: int = SYMBOLS_MAX,
         timeout: float | None = None,
     ) -> SymbolList:
@@ -117,6 +118,7 @@ class AsyncClient(AsyncBarCalls, AsyncBookCalls, AsyncFetchCalls, AsyncStoredCal
         return await run_async(
             find_symbols(
                 self._context,
+                contracts=contracts,
                 ticker=ticker,
                 exchange=exchange,
                 text=text,
@@ -161,10 +163,11 @@ class AsyncClient(AsyncBarCalls, AsyncBookCalls, AsyncFetchCalls, AsyncStoredCal
         self,
         exchange: str,
         *,
+        contracts: bool = False,
         timeout: float | None = None,
     ) -> ExchangeStatistics:
         """Return an exchange's 24 h statistics; see :meth:`relay_client.Client.statistics`."""
-        return await run_async(read_statistics(self._context, exchange, timeout_s=timeout))
+        return await run_async(read_statistics(self._context, exchange, contracts=contracts, timeout_s=timeout))
 
     def subscribe(
         self,

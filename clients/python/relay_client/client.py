@@ -132,6 +132,7 @@ class Client(BarCalls, BookCalls, FetchCalls, StoredCalls, EventCalls):
         ticker: str = "",
         exchange: str = "",
         refresh: bool = False,
+        contracts: bool = False,
         limit: int = SYMBOLS_MAX,
         timeout: float | None = None,
     ) -> SymbolList:
@@ -140,6 +141,7 @@ class Client(BarCalls, BookCalls, FetchCalls, StoredCalls, EventCalls):
         Args:
             text, ticker, exchange: a part of the ticker, the exact ticker, the exact exchange.
             refresh: ask the exchange again first.
+            contracts: list perpetuals and futures too. A ticker, or a colon in ``text``, implies it.
             limit, timeout: most markets to return, and seconds to wait (default ``request_timeout_seconds``).
 
         Raises:
@@ -149,6 +151,7 @@ class Client(BarCalls, BookCalls, FetchCalls, StoredCalls, EventCalls):
         return run(
             find_symbols(
                 self._context,
+                contracts=contracts,
                 ticker=ticker,
                 exchange=exchange,
                 text=text,
@@ -199,9 +202,9 @@ class Client(BarCalls, BookCalls, FetchCalls, StoredCalls, EventCalls):
         """Return what a market was and when; see :func:`relay_client.market_flows.read_symbol_history`."""
         return run(read_symbol_history(self._context, ticker, timeout_s=timeout))
 
-    def statistics(self, exchange: str, *, timeout: float | None = None) -> ExchangeStatistics:
+    def statistics(self, exchange: str, *, contracts: bool = False, timeout: float | None = None) -> ExchangeStatistics:
         """Return an exchange's 24 h statistics; see :func:`relay_client.market_flows.read_statistics`."""
-        return run(read_statistics(self._context, exchange, timeout_s=timeout))
+        return run(read_statistics(self._context, exchange, contracts=contracts, timeout_s=timeout))
 
     def subscribe(
         self,

@@ -42,8 +42,10 @@ _RESTARTS_MAX = 5
 """New statistics may be fetched while the parts of the last ones are read, but not again and again."""
 
 
-def read_statistics(context: ClientContext, exchange: str, *, timeout_s: float | None) -> Flow[ExchangeStatistics]:
-    """Ask for an exchange's statistics, part by part.
+def read_statistics(
+    context: ClientContext, exchange: str, *, timeout_s: float | None, contracts: bool = False
+) -> Flow[ExchangeStatistics]:
+    """Ask for an exchange's statistics, part by part: of its spot markets, and with ``contracts`` of its contracts too.
 
     Raises:
         SettingsError: the exchange's name is malformed.
@@ -70,7 +72,7 @@ def read_statistics(context: ClientContext, exchange: str, *, timeout_s: float |
                 break
             parts.append(answer)
         else:
-            return statistics_of(parts)
+            return statistics_of(parts, contracts=flag("contracts", contracts))
     raise RetryableError(
         f"the statistics of {name} changed {_RESTARTS_MAX} times while they were read; ask again",
         code=ErrorCode.UNAVAILABLE,
@@ -106,7 +108,15 @@ def read_symbol_history(context: ClientContext, ticker: str, *, timeout_s: float
 
 
 def find_symbols(
-    context: ClientContext, *, ticker: str, exchange: str, text: str, refresh: bool, limit: int, timeout_s: float | None
+    context: ClientContext,
+    *,
+    ticker: str,
+    exchange: str,
+    text: str,
+    refresh: bool,
+    limit: int,
+    timeout_s: float | None,
+    contracts: bool = False,
 ) -> Flow[SymbolList]:
     """Ask for markets; while they are being fetched, wait for the update and ask again."""
     deadline = Deadline(seconds("timeout", timeout_s, context.settings.request_timeout_seconds))
@@ -115,6 +125,7 @@ def find_symbols(
         exchange=upper_case(checked_text("exchange", exchange)),
         text=checked_text("text", text),
         refresh=flag("refresh", refresh),
+        with_contracts=flag("contracts", contracts),
         limit=whole("limit", limit, low=1, high=_SYMBOLS_MAX, code=ErrorCode.INVALID_LIMIT),
     )
     while True:

@@ -144,6 +144,7 @@ def _listed(context: ClientContext, pattern: str, timeout_s: float | None) -> Fl
         exchange=exchange if dot and "*" not in exchange else "",
         text="",
         refresh=False,
+        contracts=":" in pattern,
         limit=_LISTED_MAX,
         timeout_s=timeout_s,
     )

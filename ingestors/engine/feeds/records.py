@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from ingestors.engine.feeds.commands import EmitGap, FeedPhase
 from ingestors.engine.feeds.values import LiveTrade
 from ingestors.engine.values import ListingStatus
+from relay.protocol.contracts import AmountUnit
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.registry import type_id_of
 from relay.protocol.scaled import INT64_MAX
@@ -28,6 +29,7 @@ class FeedRecords:
         source_id: name of the ingestor.
         epoch: of the ingestor's publisher.
         attempt: of the job; lower ones are ignored by readers of heartbeats.
+        unit: of amounts that are not in the base asset.
     """
 
     ticker: str
@@ -35,9 +37,10 @@ class FeedRecords:
     epoch: int
     attempt: int
     kind: str = TICK.name
+    unit: AmountUnit | None = None
 
     def tick(self, trade: LiveTrade, *, is_backfill: bool) -> bytes:
-        """Return type id and serialised Tick; the quote amount is exact or absent."""
+        """Return type id and serialised Tick."""
         tick = market_pb2.Tick(
             trade_id=str(trade.number),
             ticker=self.ticker,
@@ -49,10 +52,14 @@ class FeedRecords:
             price_decimals=trade.price_decimals,
             amount_decimals=trade.amount_decimals,
         )
-        quote = trade.price * trade.amount
+        if self.unit is None:
+            quote, decimals = trade.price * trade.amount, trade.price_decimals + trade.amount_decimals
+        else:
+            quote, decimals = self.unit.scaled_quote(
+                trade.price, trade.price_decimals, trade.amount, trade.amount_decimals
+            )
         if quote <= INT64_MAX:
-            tick.quote_amount = quote
-            tick.quote_decimals = trade.price_decimals + trade.amount_decimals
+            tick.quote_amount, tick.quote_decimals = quote, decimals
         if is_backfill:
             tick.backfill = True
         if trade.sequence is not None:

@@ -83,15 +83,15 @@ def statistics_records(
     for row in ordered:
         message = _row(row, rates.get(row.ticker.quote))
         added = message.ByteSize()
-        added += 1 + (1 if added < 128 else 2 if added < 16_384 else 3)
+        added += (2 if row.ticker.settle else 1) + (1 if added < 128 else 2 if added < 16_384 else 3)
         part = parts[-1]
-        is_full = len(part.tickers) >= limits.rows_max or size + added > limits.bytes_max
-        if is_full and (part.tickers or part.rates):
+        is_full = len(part.tickers) + len(part.contracts) >= limits.rows_max or size + added > limits.bytes_max
+        if is_full and (part.tickers or part.contracts or part.rates):
             part = market_pb2.Ticker24h()
             part.CopyFrom(head)
             parts.append(part)
             size = part.ByteSize() + _PART_NUMBERS_BYTES
-        part.tickers.append(message)
+        (part.contracts if row.ticker.settle else part.tickers).append(message)
         size += added
     for index, part in enumerate(parts):
         part.part_index, part.part_count = index, len(parts)

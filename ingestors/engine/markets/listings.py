@@ -22,7 +22,9 @@ def market_record(listing: Listing, capabilities: Capabilities, *, updated_at_ns
         native_symbol=listing.native_symbol,
         base_asset=ticker.base,
         quote_asset=ticker.quote,
-        settle_asset=ticker.settle,
+        settle_asset=ticker.settle_asset,
+        segment=listing.segment,
+        expires_at=listing.expires_ns,
         status=market_pb2.Market.Status.Name(listing.status),
         tick_denom=10**price_decimals,
         base_denom=10**amount_decimals,
@@ -37,7 +39,9 @@ def market_record(listing: Listing, capabilities: Capabilities, *, updated_at_ns
         updated_at=updated_at_ns,
     )
     if ticker.settle:
-        market.market_type = market_pb2.Market.SWAP
+        market.market_type = market_pb2.Market.SWAP if listing.expires_ns is None else market_pb2.Market.FUTURE
+        market.contract_size, market.is_inverse = plain_text(listing.unit.size), listing.unit.is_inverse
+        market.contract_asset = ticker.quote if listing.unit.is_inverse else ticker.base
     return market
 
 

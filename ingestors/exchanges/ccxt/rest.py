@@ -19,6 +19,7 @@ from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind, http_date_ns
 from ingestors.engine.values import BarsPage, Capabilities, FetchedBar, Fidelity, Listing, ListingStatus, TradesPage
+from ingestors.exchanges.ccxt.contracts import CONTRACT_RULES, as_contract, contract_statistics, include_contracts
 from ingestors.exchanges.ccxt.errors import guard, outcome_of
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.spot import keep_to_spot, spot_timeframes
@@ -46,8 +47,12 @@ _AHEAD_MAX_NS = 120 * NANOSECONDS
 _PRECISION_DECIMAL_PLACES, _PRECISION_TICK_SIZE = 2, 4
 
 
-def open_ccxt(exchange: str, context: AdapterContext[CcxtSettings] | None = None) -> CcxtAdapter:
+def open_ccxt(
+    exchange: str, context: AdapterContext[CcxtSettings] | None = None, *, with_contracts: bool = False
+) -> CcxtAdapter:
     """Return the adapter of an exchange by its ccxt id (the exchange's name in lower case).
+
+    ``with_contracts`` is for the exchanges of :data:`~ingestors.exchanges.ccxt.contracts.CONTRACT_RULES`.
 
     Raises:
         SettingsError: MISSING_EXTRA when ccxt is not installed, UNKNOWN_EXCHANGE when it knows no such exchange.
@@ -72,8 +77,8 @@ def open_ccxt(exchange: str, context: AdapterContext[CcxtSettings] | None = None
         raise unknown
     client: Any = getattr(module, exchange_id)({"enableRateLimit": True})
     keep_numbers_as_text(client)
-    keep_to_spot(client)
-    return CcxtAdapter(client, exchange=exchange, context=context)
+    (include_contracts if with_contracts else keep_to_spot)(client)
+    return CcxtAdapter(client, exchange=exchange, context=context, with_contracts=with_contracts)
 
 
 def is_known_to_ccxt(exchange_id: str) -> bool:
@@ -100,13 +105,21 @@ class CcxtAdapter:
         context: settings, clock and counters; the defaults without it.
     """
 
-    def __init__(self, client: Any, *, exchange: str, context: AdapterContext[CcxtSettings] | None = None) -> None:
+    def __init__(
+        self,
+        client: Any,
+        *,
+        exchange: str,
+        context: AdapterContext[CcxtSettings] | None = None,
+        with_contracts: bool = False,
+    ) -> None:
         context = context or AdapterContext(
             ExchangeConfig(exchange, CcxtSettings()), system_clock(), random.randrange, Counters()
         )
         self.gate = guard(client, context)
         self._client = client
         self._exchange = exchange
+        self._rules = CONTRACT_RULES[client.id] if with_contracts else None
         self._settling_ns = context.config.settling.bars_seconds * NANOSECONDS
         self._timeframes = spot_timeframes(client)
         self._limits = context.config.own.with_known(exchange)
@@ -136,8 +149,9 @@ class CcxtAdapter:
         return whole(self._client.milliseconds()) * _MILLISECOND_NS
 
     async def markets(self) -> Listings:
-        """Spot markets only."""
+        """Options are never listed."""
         entries = list((await self._call("load_markets", True)).values())
+        entries = [entry for entry in entries if not entry.get("option")] if self._rules else entries
         return read_listings(entries, self._listing, name_key="symbol")
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
@@ -178,16 +192,24 @@ class CcxtAdapter:
         """Only where the exchange reports all markets at once."""
         known = by_native_symbol(listings)
 
-        async def fetch() -> StatisticsPage:
+        async def fetch(*arguments: object) -> StatisticsPage:
             if not self._client.has.get("fetchTickers"):
                 raise ExchangeError(
                     CallOutcome(OutcomeKind.UNKNOWN, f"{self._exchange}: no 24 h statistics through ccxt")
                 )
-            entries: Mapping[str, Any] = await self._call("fetch_tickers")
-            spot = ((symbol, entry) for symbol, entry in entries.items() if symbol in known)
-            return read_statistics(spot, known, partial(read_ccxt_row, time_ns=now_ns()))
+            entries: Mapping[str, Any] = await self._call("fetch_tickers", *arguments)
+            listed = ((symbol, entry) for symbol, entry in entries.items() if symbol in known)
+            return read_statistics(listed, known, partial(read, time_ns=now_ns()))
 
-        return [fetch]
+        def read(entry: Mapping[str, Any], listing: Listing, *, time_ns: int) -> DayStatistics:
+            row = read_ccxt_row(entry, listing, time_ns=time_ns)
+            return contract_statistics(row, entry["info"], listing, self._client.id) if listing.segment else row
+
+        if self._rules is None:
+            return [fetch]
+        currencies = sorted({one.ticker.settle_asset or "" for one in listings.values()} - {""})
+        asked = [{"type": "spot"}, *self._rules.tickers] if self._rules.tickers else [{"code": c} for c in currencies]
+        return [partial(fetch, None, dict(params)) for params in asked]
 
     async def close(self) -> None:
         await self._client.close()
@@ -217,7 +239,9 @@ class CcxtAdapter:
         await self._call("load_markets")
         rows = await self._call("fetch_ohlcv", listing.native_symbol, timeframe, since_ns // _MILLISECOND_NS, limit)
         self._served.add(wanted.period_seconds)
-        return read_bars(rows, _bar, start_ns=lambda row: from_unit(whole(row[0]), "ms"))
+        return read_bars(
+            rows, partial(_bar, has_quote=bool(listing.segment)), start_ns=lambda row: from_unit(whole(row[0]), "ms")
+        )
 
     async def _page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """ccxt reports a refused range like a refused period. The period's newest bar tells them apart."""
@@ -256,19 +280,21 @@ class CcxtAdapter:
             raise ExchangeError(outcome) from error
 
     def _listing(self, entry: Mapping[str, Any]) -> Listing | None:
-        if not entry.get("spot"):
+        if not entry.get("spot") and self._rules is None:
             return None
         ticker = make_ticker(str(entry["base"]), str(entry["quote"]), self._exchange)
         if ticker is None:
             return None
         precision = entry.get("precision") or {}
-        return Listing(
+        listing = Listing(
             ticker=ticker,
             native_symbol=str(entry["symbol"]),
             status=ListingStatus.HALTED if entry.get("active") is False else ListingStatus.ACTIVE,
             price_increment=self._step(precision.get("price")),
             amount_increment=self._step(precision.get("amount")),
+            socket_symbol=str(entry.get("id") or ""),
         )
+        return listing if entry.get("spot") else as_contract(listing, entry, self._client.id)
 
     def _step(self, value: object) -> Any:
         if value is None or self._client.precisionMode == _PRECISION_TICK_SIZE:
@@ -278,7 +304,7 @@ class CcxtAdapter:
         return None
 
 
-def _bar(row: list[Any]) -> FetchedBar:
+def _bar(row: list[Any], *, has_quote: bool) -> FetchedBar:
     return FetchedBar(
         start_ns=from_unit(whole(row[0]), "ms"),
         open=number(row[1]),
@@ -286,6 +312,7 @@ def _bar(row: list[Any]) -> FetchedBar:
         low=number(row[3]),
         close=number(row[4]),
         volume=number(row[5]),
+        quote_volume=optional_number(row[6]) if has_quote and len(row) > 6 else None,
     )
 
 

@@ -13,6 +13,7 @@ from relay.manager.engine.commands import Command, DropRecording, SaveRecording
 from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.requests import ADD_EXCHANGE
 from relay.protocol.codes import ErrorCode
+from relay.protocol.contracts import matches_market
 from relay.protocol.recordings import FROM_SETTINGS, checked_recording
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.recording_pb2 import Recording
@@ -122,7 +123,7 @@ class RecordingList:
         ticker, kind = split_feed(feed)
         recordings = (entry.recording for entry in self.entries.values())
         return feed in self.feeds or any(
-            "*" in one.name and kind in one.kinds and fnmatchcase(ticker, one.name) for one in recordings
+            "*" in one.name and kind in one.kinds and matches_market(ticker, one.name) for one in recordings
         )
 
     def resolve(self, markets: Sequence[str] | None) -> None:
@@ -136,7 +137,7 @@ class RecordingList:
         for entry in sorted(self.entries.values(), key=lambda one: (one.recording.added_at, one.key)):
             name, mark = entry.recording.name, entry.recording.owner_mark
             entry.owner = owners[mark]
-            matching = [one for one in markets or () if fnmatchcase(one, name)] if "*" in name else [name]
+            matching = [one for one in markets or () if matches_market(one, name)] if "*" in name else [name]
             if mark in former:
                 entry.tickers, entry.problem = [], "its owner was removed; add it again with another key"
             elif not matching:

@@ -20,9 +20,12 @@ __all__ = ["command"]
 @click.argument("exchange")
 @click.option("--quote", default="", help="Only markets of this quote asset, such as USDT.")
 @click.option("--limit", type=click.IntRange(1, 100_000), default=50, show_default=True, help="The N most traded.")
+@click.option("--contracts", is_flag=True, help="Include perpetuals and futures.")
 @json_option
 @connection_options
-def command(exchange: str, quote: str, limit: int, timeout: int | None, *, as_json: bool, **options: Any) -> None:
+def command(
+    exchange: str, quote: str, limit: int, timeout: int | None, *, contracts: bool, as_json: bool, **options: Any
+) -> None:
     """Show the last 24 hours of the markets of EXCHANGE, the most traded (in USD) first.
 
     \b
@@ -35,7 +38,7 @@ def command(exchange: str, quote: str, limit: int, timeout: int | None, *, as_js
     Exit codes: 0 done, 2 wrong arguments, 3 unknown exchange, 4 try again.
     """
     with open_client(**options) as client:
-        found = client.statistics(exchange, timeout=timeout)
+        found = client.statistics(exchange, contracts=contracts, timeout=timeout)
         note_simulation(client)
     rows = [row for row in found if not quote or row.quote == quote.upper()]
     rows.sort(key=lambda row: (row.usd_volume is None, -(row.usd_volume or 0), row.ticker))

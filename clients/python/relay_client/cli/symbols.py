@@ -25,6 +25,7 @@ __all__ = ["command"]
 @click.option("--search", default="", help="Text to search for; TEXT then names the exchange.")
 @click.option("--history", "is_history", is_flag=True, help="Show how the market of --ticker has changed.")
 @click.option("--limit", type=click.IntRange(1, 100_000), default=1_000, show_default=True)
+@click.option("--contracts", is_flag=True, help="Include perpetuals and futures.")
 @json_option
 @connection_options
 def command(
@@ -36,6 +37,7 @@ def command(
     search: str,
     *,
     refresh: bool,
+    contracts: bool,
     is_history: bool,
     as_json: bool,
     **options: Any,
@@ -64,7 +66,9 @@ def command(
                 _check_known(ticker, client.symbols(ticker=ticker, limit=1, timeout=timeout))
             _show_history(states, as_json=as_json)
             return
-        found = client.symbols(text, ticker=ticker, exchange=exchange, refresh=refresh, limit=limit, timeout=timeout)
+        found = client.symbols(
+            text, ticker=ticker, exchange=exchange, refresh=refresh, contracts=contracts, limit=limit, timeout=timeout
+        )
     for notice in found.notices:
         click.echo(notice, err=True)
     if as_json:

@@ -122,7 +122,14 @@ def _check_listed(context: ClientContext, name: str, timeout_s: float | None) ->
         # The longest literal part narrows the search, because a reply holds at most 10,000 markets.
         part = max(name.removesuffix(f".{exchange}").split("*"), key=len)
         markets = yield from find_symbols(
-            context, ticker="", exchange=exchange, text=part, refresh=False, limit=10_000, timeout_s=timeout_s
+            context,
+            ticker="",
+            exchange=exchange,
+            text=part,
+            refresh=False,
+            contracts=":" in name,
+            limit=10_000,
+            timeout_s=timeout_s,
         )
         if not any(fnmatchcase(market.ticker, name) for market in markets):
             raise PeerError(

@@ -121,16 +121,17 @@ class ExchangeStatistics(Tabular):
         return ["ticker"]
 
 
-def statistics_of(parts: Iterable[market_pb2.Ticker24h]) -> ExchangeStatistics:
+def statistics_of(parts: Iterable[market_pb2.Ticker24h], *, contracts: bool = False) -> ExchangeStatistics:
     """Return the value of all parts of an exchange's statistics; at least one."""
     messages = sorted(parts, key=lambda part: part.part_index)
     rates = [
         UsdRate(r.currency, Decimal(r.usd_rate), _path(r), from_ns(r.timestamp)) for m in messages for r in m.rates
     ]
+    rows = [row for message in messages for row in (*message.tickers, *(message.contracts if contracts else ()))]
     return ExchangeStatistics(
         exchange=messages[0].exchange_id,
         generated_at_ns=messages[0].generated_at,
-        rows=tuple(_row(row) for message in messages for row in message.tickers),
+        rows=tuple(_row(row) for row in (sorted(rows, key=lambda row: row.ticker) if contracts else rows)),
         rates={rate.currency: rate for rate in rates},
     )
 

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, fields
+from decimal import Decimal
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
+from relay.protocol.contracts import AmountUnit
 from relay.protocol.v1 import market_pb2
 from relay_client.common.frames import Tabular
 
@@ -29,6 +31,10 @@ class Symbol:
         alias_of: ticker whose book it shares.
         updated_at_ns: when the exchange last listed it so, or ceased to.
         valid_from_ns: since when all but ``history_start_ns`` is so, as far as is known; None when nothing is.
+        contract_size, contract_asset: of a contract: one unit of amount, in trades, books and bars, is so much of
+            this asset. It is the quote asset if ``is_inverse``, else the base asset.
+        expires_at_ns: of a dated contract.
+        segment: the part of the exchange that lists it, such as ``usdm``; empty for spot.
     """
 
     ticker: str
@@ -48,6 +54,11 @@ class Symbol:
     alias_of: str | None
     updated_at_ns: int
     valid_from_ns: int | None = None
+    contract_size: str | None = None
+    contract_asset: str | None = None
+    is_inverse: bool = False
+    expires_at_ns: int | None = None
+    segment: str = ""
 
     @classmethod
     def of(cls, market: market_pb2.Market) -> Symbol:
@@ -70,7 +81,23 @@ class Symbol:
             alias_of=market.alias_of if market.HasField("alias_of") else None,
             updated_at_ns=market.updated_at,
             valid_from_ns=market.valid_from if market.HasField("valid_from") else None,
+            contract_size=market.contract_size or None,
+            contract_asset=market.contract_asset or None,
+            is_inverse=market.is_inverse,
+            expires_at_ns=market.expires_at or None,
+            segment=market.segment,
         )
+
+    def base_amount(self, amount: Decimal, price: Decimal) -> Decimal:
+        """Return an amount of this market in the base asset; of an inverse contract rounded to 18 decimals."""
+        return self._unit().base_amount(amount, price)
+
+    def quote_amount(self, amount: Decimal, price: Decimal) -> Decimal:
+        """Return an amount of this market in the quote asset, exactly."""
+        return self._unit().quote_amount(amount, price)
+
+    def _unit(self) -> AmountUnit:
+        return AmountUnit(Decimal(self.contract_size or 1), self.is_inverse)
 
 
 @dataclass(frozen=True, slots=True)

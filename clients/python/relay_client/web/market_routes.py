@@ -54,21 +54,25 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
 
     @router.get("/symbols", responses=SYMBOLS)
     async def symbols(
-        text: _Text = "", exchange: _Text = "", limit: Annotated[int, Query(ge=1, le=10_000)] = 1_000
+        text: _Text = "",
+        exchange: _Text = "",
+        limit: Annotated[int, Query(ge=1, le=10_000)] = 1_000,
+        *,
+        contracts: bool = False,
     ) -> Response:
         """Markets that match `text`, which may be a name such as BTCUSDT."""
         require(Role.READ)
         with parameter("exchange"):
-            found = await client.symbols(text, exchange=exchange.upper(), limit=limit)
+            found = await client.symbols(text, exchange=exchange.upper(), contracts=contracts, limit=limit)
         return JSONResponse(await asyncio.to_thread(plain, {"rows": found, "notices": found.notices}))
 
     @router.get("/statistics", responses=STATISTICS)
-    async def statistics(exchange: _Text) -> Response:
+    async def statistics(exchange: _Text, *, contracts: bool = False) -> Response:
         """The last 24 hours of every market of an exchange."""
         if not (caller := require(Role.READ)).may_use_exchange(exchange.upper()):
             raise caller.outside_list(f"all of {exchange}")
         with parameter("exchange"):
-            found = await asyncio.to_thread(plain, await client.statistics(exchange))
+            found = await asyncio.to_thread(plain, await client.statistics(exchange, contracts=contracts))
         return JSONResponse(found, headers=simulated_header(is_simulated=(await client.probe()).is_simulated))
 
     return router
