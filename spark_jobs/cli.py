@@ -12,14 +12,17 @@ from click.core import ParameterSource
 
 __all__ = ["command"]
 
-_BATCH = ("rebuild-bars", "audit")
+_BATCH = ("rebuild-bars", "audit", "book-bars", "sample-books")
 _ALONE = (*_BATCH, "class-archive", "archive")
 """``archive`` is the released name of ``class-archive``."""
 _NAMES = ["history", "ticks", "bars", "triggers", "maintenance", *_ALONE]
 _ONLY_FOR = {
     **dict.fromkeys(("once", "dry_run"), ("maintenance",)),
-    **dict.fromkeys(("tickers", "period", "start", "end", "as_json"), _BATCH),
-    **dict.fromkeys(("output", "store"), ("rebuild-bars",)),
+    **dict.fromkeys(("tickers", "start", "end", "as_json"), _BATCH),
+    **dict.fromkeys(("every", "depth"), ("sample-books",)),
+    "period": ("rebuild-bars", "audit", "book-bars"),
+    "output": ("rebuild-bars", "book-bars", "sample-books"),
+    "store": ("rebuild-bars",),
     "limit": ("audit",),
 }
 
@@ -38,7 +41,9 @@ _ONLY_FOR = {
 @click.option("--start", help="Batch jobs: bars that start at or after this ISO time (UTC unless it has a zone).")
 @click.option("--end", help="Batch jobs: bars that start before this time.")
 @click.option("--json", "as_json", is_flag=True, help="Batch jobs: print the report as JSON.")
-@click.option("--output", metavar="FOLDER", help="rebuild-bars: export the bars to a new folder of Parquet files.")
+@click.option("--output", metavar="FOLDER", help="Batch jobs but audit: export to a new folder of Parquet files.")
+@click.option("--every", default="1s", show_default=True, help="sample-books: the interval, such as 100ms or 1m.")
+@click.option("--depth", default=10, show_default=True, type=click.IntRange(1, 1_000), help="sample-books: levels.")
 @click.option("--store", is_flag=True, help="rebuild-bars: store new and changed bars; the bars job must be stopped.")
 @click.option(
     "--limit", default=100, show_default=True, type=click.IntRange(1, 100_000), help="audit: disagreements to list."
@@ -66,6 +71,8 @@ def command(
     maintenance   compact files, expire snapshots, remove orphans; needs no Spark
     rebuild-bars  batch job: make bars of any period from the stored ticks
     audit         batch job: compare bars made from ticks with the exchange's candles
+    book-bars     batch job: mid price, spread and depth of stored books, by period
+    sample-books  batch job: the best levels of stored books at regular times
     class-archive write the Java class archive that speeds up later starts
 
     Batch jobs use the data folder .data unless other settings are given. For spark-submit, see docs/deployment.md.

@@ -1,8 +1,7 @@
 """Raw exchange traffic as it was captured, made into recordings: one line a message with the time it was received.
 
-A line is ``<url> <-> <time>`` (connected), ``<url> <- <time>: <sent>``, ``<time>: <received>``, or
-``<url> -> <time>: <REST answer>``, which is not replayed. A connection's URL, or its fragment, names the exchange,
-whose stand-ins read the messages that follow. Trades without ids are counted from 1.
+A connection's URL, or its fragment, names the exchange. Its stand-ins read the trades that follow, counting those
+without ids from 1, and its adapter reads the books. The lines are described in ``relay.recordings.captures``.
 """
 
 from __future__ import annotations
@@ -17,11 +16,16 @@ from pathlib import Path
 
 import msgspec
 
+from ingestors.captures import exchange_of, read_captures
+from ingestors.simulation.books.recorded import RecordedBook
 from ingestors.simulation.replay import Recording, TradeRow, recording_of_trades
 from ingestors.simulation.stand_in import CapturedTrade, stand_ins
 from relay.errors import PeerError, SettingsError
+from relay.protocol.kinds.registry import BOOK
 from relay.protocol.scaled import parse_number
 from relay.protocol.tickers import parse_ticker
+from relay.protocol.v1.book_pb2 import BookUpdate
+from relay.recordings.captures import CapturedTick, CaptureOptions, is_capture
 
 __all__ = ["captured_row", "is_capture", "load_captures"]
 
@@ -31,25 +35,11 @@ _CONNECTED = re.compile(rb"\S+ <-> ")
 _ReadCaptured = Callable[[object], Iterable[CapturedTrade]]
 
 
-def is_capture(path: Path) -> bool:
-    """Return whether a file is a capture: gzip, and not a compressed table."""
-    if path.suffix != ".gz":
-        return False
-    try:
-        with gzip.open(path) as lines:
-            return re.match(rb"\S+://\S+ (<-|->|<->) |[\d.]+: |configuration: ", lines.readline(65_536)) is not None
-    except FileNotFoundError:
-        # Loading it reports the missing file, which helps more than a request for --ticker.
-        return True
-    except (OSError, EOFError, zlib.error):
-        return False
-
-
 def load_captures(path: Path) -> list[Recording]:
-    """Return a recording for each market that has trades in the file; they go live after the last repeated trade.
+    """Return a recording for each market with trades or a book. They go live after the last repeated trade.
 
     Raises:
-        SettingsError: the file is no capture or holds no trades.
+        SettingsError: the file is no capture or holds neither.
     """
     readers: dict[str, list[_ReadCaptured]] = {}
     for exchange, one in stand_ins().values():
@@ -66,14 +56,41 @@ def load_captures(path: Path) -> list[Recording]:
             rows, live_ns = _rows_of(readers, chain([first], lines))
     except (OSError, EOFError, zlib.error, msgspec.DecodeError, PeerError, LookupError, ValueError) as error:
         raise SettingsError(f"{expected}; {path} cannot be read: {error}") from error
-    if not rows:
-        raise SettingsError(f"{expected}; {path} holds no trades")
-    return [recording_of_trades(parse_ticker(ticker), trades, live_ns=live_ns) for ticker, trades in rows.items()]
+    read_captures([path], CaptureOptions(), found := _Books())
+    books = {
+        ticker: RecordedBook(own)
+        for ticker, own in found.rows.items()
+        if any(row.kind == BookUpdate.SNAPSHOT for row in own)
+    }
+    if not rows and not books:
+        raise SettingsError(f"{expected}; {path} holds no trades and no book")
+    # A subscriber starts at the book's snapshot, which may share its time with the first delta.
+    live_ns = min([*([live_ns] if rows else []), *(book.times_ns[0] - 1 for book in books.values())])
+    return [
+        recording_of_trades(parse_ticker(ticker), rows.get(ticker, ()), live_ns=live_ns, book=books.get(ticker))
+        for ticker in dict.fromkeys([*rows, *books])
+    ]
 
 
 def _exchange_of(line: bytes, names: Iterable[str]) -> str:
-    url, _, fragment = line.partition(b" ")[0].decode(errors="replace").upper().partition("#")
-    return next((name for name in names if (name == fragment if fragment else name in url)), "")
+    return exchange_of(line.partition(b" ")[0].decode(errors="replace"), names)
+
+
+class _Books:
+    """Collects the rows of a capture's books."""
+
+    def __init__(self) -> None:
+        self.rows: dict[str, list[BookUpdate]] = {}
+
+    def on_row(self, ticker: str, kind: str, body: bytes) -> None:
+        if kind == BOOK.name:
+            self.rows.setdefault(ticker, []).append(BookUpdate.FromString(body))
+
+    def on_tick(self, ticker: str, tick: CapturedTick) -> None:
+        """The stand-ins read the trades."""
+
+    def on_count(self, ticker: str, name: str) -> None:
+        """Nothing is reported."""
 
 
 def _rows_of(

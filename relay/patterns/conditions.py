@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from relay.patterns.fields import PatternError, choice, duration_ns, period, ticker, units, whole
+from relay.patterns.series import SERIES, series_name
 from relay.patterns.values import (
     COMPARISONS_MAX,
     CONDITIONS_MAX,
@@ -123,6 +124,8 @@ def _leaf(place: str, holder: _HOLDERS) -> Leaf:
     match holder.WhichOneof("condition"):
         case "threshold":
             return _cross(f"{place}.threshold", holder.threshold)
+        case "series":
+            return _series(f"{place}.series", holder.series)
         case "move":
             return _move(f"{place}.move", holder.move)
         case "volume":
@@ -134,13 +137,22 @@ def _leaf(place: str, holder: _HOLDERS) -> Leaf:
             return Silence(Source(ticker(f"{place}.silence.ticker", holder.silence.ticker), 0), duration)
         case _:
             raise PatternError(
-                place, "expected a condition: threshold, move, volume, bar or silence (of a step also n_of_m, repeat)"
+                place,
+                "expected a condition: threshold, series, move, volume, bar or silence (of a step also n_of_m, repeat)",
             )
 
 
 def _cross(place: str, condition: trigger_pb2.ThresholdCondition) -> Cross:
     source = Source(ticker(f"{place}.ticker", condition.ticker), 0)
     level = units(f"{place}.price", condition.price, scale=EXACT_DECIMALS)
+    return Cross(source, level, choice(f"{place}.direction", Direction, condition.direction))
+
+
+def _series(place: str, condition: trigger_pb2.SeriesCondition) -> Cross:
+    if condition.series not in SERIES:
+        raise PatternError(f"{place}.series", f"expected one of {', '.join(SERIES)}, got {condition.series[:80]!r}")
+    source = Source(series_name(ticker(f"{place}.ticker", condition.ticker), condition.series), 0)
+    level = units(f"{place}.level", condition.level, scale=EXACT_DECIMALS)
     return Cross(source, level, choice(f"{place}.direction", Direction, condition.direction))
 
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
 
+from relay.patterns.series import feed_of, split_series
 from relay.protocol.scaled import DECIMALS_MAX
 
 __all__ = [
@@ -85,7 +86,7 @@ assert STEPS_MAX <= CONDITIONS_MAX  # noqa: S101
 
 
 class Source(NamedTuple):
-    """Where events come from: a ticker's ticks (period 0), or its final bars of a period in seconds."""
+    """Where events come from: a ticker's ticks or a series (period 0), or its final bars of a period in seconds."""
 
     ticker: str
     period_seconds: int
@@ -298,5 +299,10 @@ class CompiledPattern:
 
     @property
     def tickers(self) -> tuple[str, ...]:
-        """All tickers, sorted: what a manager has to keep running for it."""
-        return tuple(sorted({source.ticker for source in self.sources}))
+        """All tickers, sorted."""
+        return tuple(sorted({split_series(source.ticker)[0] for source in self.sources}))
+
+    @property
+    def feeds(self) -> tuple[str, ...]:
+        """What a manager has to keep running for it, sorted."""
+        return tuple(sorted({feed_of(source.ticker) for source in self.sources}))

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from pyiceberg.catalog.noop import NoopCatalog
 from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.expressions import BooleanExpression
 from pyiceberg.io import FileIO, load_file_io
@@ -21,7 +22,8 @@ from relay.protocol.ranges import Range
 from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, storage_errors
 from relay.tables.data_files import write_files
 from relay.tables.filters import bars_filter, stated_spans_filter, ticks_filter, trade_numbers_filter, union
-from relay.tables.schema import NAMESPACE, SPANS_TABLE, TABLE_COLUMNS, TICKS_TABLE, fitted
+from relay.tables.schema import NAMESPACE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
+from relay.tables.series_snapshot import SeriesSnapshot
 from relay.tables.transaction import LeanTransaction
 
 __all__ = ["BULK_WRITE_PROPERTY", "REPLACED_PREFIX", "BulkWriter", "DataFile", "SeriesView", "warehouse_properties"]
@@ -41,7 +43,7 @@ def warehouse_properties(table: Table) -> dict[str, str]:
 
 @dataclass(frozen=True, slots=True)
 class SeriesView:
-    """One ticker's ticks, stated spans or bars of one period, at one table version. Can be sent to an executor."""
+    """One ticker's records, stated spans or bars of one period, at one table version. Can be sent to an executor."""
 
     name: str
     ticker: str
@@ -51,7 +53,7 @@ class SeriesView:
 
     def matching(self, spans: Sequence[Range]) -> BooleanExpression:
         """Return the filter of the series' rows in some ranges."""
-        if self.name == TICKS_TABLE:
+        if self.name in SERIES_TABLES:
             return union(ticks_filter([self.ticker], span) for span in spans)
         if self.name == SPANS_TABLE:
             return union(stated_spans_filter(self.ticker, span) for span in spans)
@@ -63,6 +65,11 @@ class SeriesView:
         with storage_errors(f"reading market.{self.name}"):
             rows = DataScan(self.metadata, self._io(), union([self.matching([span]), *more])).to_arrow()
         return fitted(rows, TABLE_COLUMNS[self.name])
+
+    def snapshot(self) -> SeriesSnapshot:
+        """Return the reader of a data kind's table at this version."""
+        table = Table((NAMESPACE, self.name), self.metadata, self.metadata.location, self._io(), NoopCatalog("view"))
+        return SeriesSnapshot(table, SERIES_TABLES[self.name])
 
     def write(self, rows: pa.Table) -> list[DataFile]:
         """Write data files, which no reader sees until they are committed."""
@@ -128,7 +135,7 @@ class BulkWriter:
 
 
 def _has_changed(view: SeriesView, table: Table, matching: BooleanExpression) -> bool:
-    column = "received_ns" if view.name == TICKS_TABLE else "fetched_at_ns"
+    column = "received_ns" if view.name in SERIES_TABLES else "fetched_at_ns"
     then, now = (DataScan(metadata, table.io, matching, (column,)) for metadata in (view.metadata, table.metadata))
     if {task.file.file_path for task in then.plan_files()} == {task.file.file_path for task in now.plan_files()}:
         return False

@@ -20,15 +20,19 @@ from rich.text import Text
 from relay.errors import PeerError, RetryableError, SettingsError, StorageError
 from relay.eventlog.kafka import KafkaEventLog
 from relay.observability.console import table_console
+from relay.protocol.kinds.registry import BOOK
 from relay.protocol.periods import align_up_ns, format_period, parse_period
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import TIME_NS_MAX
+from relay.tables.bulk import SeriesView, warehouse_properties
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.catalog_file import FollowedCatalog
 from relay.tables.filters import stored_time
 from relay.tables.schema import TICKS_TABLE
+from relay_client.history.book_flows import checked_every
 from spark_jobs.batch.audit import audit
+from spark_jobs.batch.books import BookJob, run_book_job
 from spark_jobs.batch.rebuild import SolePublisher, rebuild_bars, sole_publisher
 from spark_jobs.batch.selection import BarSelection
 from spark_jobs.runtime.session import open_session
@@ -43,7 +47,7 @@ _Report = Mapping[str, Sequence[Mapping[str, Any]]]
 
 @dataclass(frozen=True, slots=True)
 class BatchOptions:
-    """The options of ``relay job rebuild-bars`` and ``relay job audit``, as typed."""
+    """The options of the batch jobs, as typed."""
 
     tickers: tuple[str, ...] = ()
     period: str = "1m"
@@ -51,6 +55,8 @@ class BatchOptions:
     end: str | None = None
     output: str | None = None
     store: bool = False
+    every: str = "1s"
+    depth: int = 10
     limit: int = 100
     as_json: bool = False
 
@@ -62,6 +68,8 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
         SettingsError: an option is wrong, or there are no tables.
         RetryableError: the history job does not store the bars.
     """
+    if name in ("book-bars", "sample-books"):
+        return _run_book_job(name, settings, options)
     selected, output = _selected(options), _new_folder(options.output)
     with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors("opening market.ticks"):
         if open_table(catalog.current(), TICKS_TABLE) is None:
@@ -94,6 +102,34 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
     return int(bool(report.get("disagreements")))
 
 
+def _run_book_job(name: str, settings: JobSettings, options: BatchOptions) -> int:
+    is_bars = name == "book-bars"
+    tickers, period, within = _selected(options) if is_bars else _selected_times(options)
+    output, sampling = _new_folder(options.output), (0, 0) if is_bars else (checked_every(options.every), options.depth)
+    with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors("opening market.books"):
+        if (table := open_table(catalog.current(), BOOK.storage.table)) is None:
+            raise SettingsError("the catalog has no table market.books; name the platform's folder with --data")
+        view = SeriesView(BOOK.storage.table, "", 0, table.metadata, warehouse_properties(table))
+        job = BookJob(view, output, period, *sampling)
+        shards = job.shards(tickers, within)
+    rows: list[dict[str, object]] = []
+    if shards:
+        with _spark_errors(name), ExitStack() as opened:
+            session = open_session(settings, name=f"market-relay-{name}", is_batch=True)
+            opened.callback(session.stop)
+            spread = session.sparkContext.parallelize
+            rows = run_book_job(job, shards, lambda task, parts: spread(parts, len(parts)).map(task).collect())
+    report = {"bars" if is_bars else "samples": rows}
+    click.echo(json.dumps(report)) if options.as_json else _print(report)
+    if (missing := sorted(set(tickers) - {row["ticker"] for row in rows})) or not rows:
+        text = f"No book of {', '.join(missing) or 'any ticker'} is stored in this range; see `relay data list`."
+        click.echo(text, err=options.as_json)
+    if rows:
+        text = f"Wrote {options.output}." if output else "Nothing was written. Export with --output FOLDER."
+        click.echo(text, err=options.as_json)
+    return 0
+
+
 def _await_stored(store: SolePublisher, count: int, settings: JobSettings, *, is_json: bool) -> None:
     """Return only when a read would find the bars."""
     if not count:
@@ -120,10 +156,10 @@ def _spark_errors(name: str) -> Iterator[None]:
         raise StorageError(f"{name} failed in Spark: {reason}") from error
 
 
-def _selected(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
-    """Return tickers, period and the buckets that start in the given range."""
+def _selected_times(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
+    """Return tickers, no period, and the given range."""
     try:
-        tickers, period = tuple(str(parse_ticker(ticker)) for ticker in options.tickers), parse_period(options.period)
+        tickers = tuple(str(parse_ticker(ticker)) for ticker in options.tickers)
     except PeerError as error:
         raise SettingsError(str(error)) from error
     start_ns, end_ns = _time_ns("--start", options.start, 0), _time_ns("--end", options.end, TIME_NS_MAX)
@@ -132,6 +168,17 @@ def _selected(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
             "expected --start before --end, within 1970 to 2099, "
             f"got {options.start or 'no start'} and {options.end or 'no end'}"
         )
+    return tickers, 0, Range(start_ns, end_ns)
+
+
+def _selected(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
+    """Return tickers, period and the buckets that start in the given range."""
+    tickers, _, given = _selected_times(options)
+    start_ns, end_ns = given.start_ns, given.end_ns
+    try:
+        period = parse_period(options.period)
+    except PeerError as error:
+        raise SettingsError(str(error)) from error
     within = Range(align_up_ns(start_ns, period), align_up_ns(end_ns, period))
     if not within:
         raise SettingsError(

@@ -13,6 +13,7 @@ import click
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.tickers import parse_ticker
+from relay.recordings.captures import CaptureOptions, is_capture
 from relay.recordings.options import ReadOptions, read_options
 
 __all__ = ["command"]
@@ -22,7 +23,7 @@ _SPARK_FROM_ROWS = 1_000_000
 
 @click.command("import")
 @click.argument("files", metavar="FILE...", nargs=-1, required=True, type=click.Path(path_type=Path))
-@click.option("--ticker", help="The market that the files hold, such as BTC/USDT.BINANCE.")
+@click.option("--ticker", help="The market that the files hold, such as BTC/USDT.BINANCE. A capture names its own.")
 @click.option("--dry-run", is_flag=True, help="Check the files and show layout, range and first rows; store nothing.")
 @click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
 @click.option("--replace", is_flag=True, help="Overwrite stored rows that differ from the files.")
@@ -32,6 +33,9 @@ _SPARK_FROM_ROWS = 1_000_000
 @click.option("--skip-off-grid", is_flag=True, help="Skip bars that do not start on their period's UTC grid.")
 @click.option("--skip-bad-rows", is_flag=True, help="Skip rows that cannot be stored; their time stays uncovered.")
 @read_options
+@click.option("--depth", type=click.IntRange(1, 500_000), help="Captures: the depth at which books were subscribed.")
+@click.option("--price-decimals", type=click.IntRange(0, 18), help="Captures: the precision of prices in checksums.")
+@click.option("--amount-decimals", type=click.IntRange(0, 18), help="Captures: the precision of amounts in checksums.")
 @click.option(
     "--spark/--no-spark", default=None, help=f"Write on Spark's executors.  [default: from {_SPARK_FROM_ROWS:,} rows]"
 )
@@ -50,10 +54,10 @@ def command(
     yes: bool,
     **options: Any,
 ) -> None:
-    """Store files of bars or trades in the tables, all or nothing. The platform may be running or stopped.
+    """Store files of bars, trades, books or quotes, all or nothing. The platform may be running or stopped.
 
-    Reads CSV, TSV, JSON, JSON Lines, Parquet and Feather, also in gzip or zip, and .xlsx. Importing twice changes
-    nothing.
+    Reads CSV, TSV, JSON, JSON Lines, Parquet and Feather, also in gzip or zip, and .xlsx. Also reads Tardis's files of
+    books and quotes, and captures of exchange traffic. Importing twice changes nothing.
 
     Exit codes: 0 done, 2 a file or an option is invalid, 4 try again.
     """
@@ -63,10 +67,12 @@ def command(
         for file in files:
             undo_import(file, ticker, data, config, dry_run=dry_run, yes=yes)
         return
-    if ticker is None:
-        raise click.UsageError("Missing option '--ticker'.")
+    capture = CaptureOptions(*map(options.pop, CaptureOptions._fields))
+    is_of_books = _is_of_books(files, ticker, capture)
     from relay.config import load_settings
+    from spark_jobs.imports.books import BooksReport, BooksRequest, import_books
     from spark_jobs.imports.job import ImportRequest, run_import
+    from spark_jobs.imports.report import ImportReport
     from spark_jobs.imports.runners import ChunkRunner, run_here, run_on_executors, spark_output_hidden
     from spark_jobs.runtime.data_folder import written_config
     from spark_jobs.runtime.settings import JobSettings
@@ -90,8 +96,33 @@ def command(
             return partial(run_on_executors, session)
 
         try:
-            request = ImportRequest(files, parse_ticker(ticker), ReadOptions.take(options), **options)
-            report = run_import(request, settings.tables() if settings else None, runner_for)
+            tables, reading = settings.tables() if settings else None, ReadOptions.take(options)
+            parsed = None if ticker is None else parse_ticker(ticker)
+            report: BooksReport | ImportReport
+            if parsed is None or is_of_books:
+                report = import_books(BooksRequest(files, parsed, reading.symbol, capture, options["replace"]), tables)
+            else:
+                report = run_import(ImportRequest(files, parsed, reading, **options), tables, runner_for)
         except PeerError as error:
             raise SettingsError(str(error), code=error.code) from error
     click.echo(json.dumps(report.as_json()) if as_json else "\n".join(report.lines()))
+
+
+def _is_of_books(files: tuple[Path, ...], ticker: str | None, capture: CaptureOptions) -> bool:
+    """Return whether the files are captures, or Tardis's books or quotes."""
+    from relay.recordings.tardis_books import tardis_layout
+
+    kinds = {
+        "captures" if is_capture(one) and (one.exists() or not ticker) else tardis_layout(one) and "books"
+        for one in files
+    }
+    if len(kinds) > 1:
+        raise click.UsageError("import captures, Tardis's books and quotes, and other files separately")
+    if kinds == {"captures"}:
+        if ticker is not None:
+            raise click.UsageError("a capture names its own tickers; leave --ticker out")
+    elif ticker is None:
+        raise click.UsageError("Missing option '--ticker'.")
+    elif capture != CaptureOptions():
+        raise click.UsageError("--depth, --price-decimals and --amount-decimals are for captures")
+    return kinds != {""}

@@ -12,6 +12,7 @@ import structlog
 from relay.errors import StorageError
 from relay.eventlog import CONTROL_TOPIC, TICK_TOPIC, LogIdentity
 from relay.eventlog.cursor import LogCursor, end_cursor
+from relay.protocol.kinds.registry import LOG_TOPICS
 from spark_jobs.runtime.snapshot import JobSnapshot
 from spark_jobs.runtime.state_store import StateStore
 from spark_jobs.runtime.stream_job import JobContext, ShardState, encoded
@@ -87,7 +88,11 @@ class JobSnapshots:
             RetryableError: the log or the disk is unavailable.
         """
         context, started = self._context, time.monotonic()
-        saved = {name: cursors[context.topic(name)] for name in (TICK_TOPIC, CONTROL_TOPIC)}
+        saved = {
+            name: cursors[context.topic(name)]
+            for name in (*LOG_TOPICS, CONTROL_TOPIC)
+            if context.topic(name) in cursors
+        }
         saved[self._output] = end_cursor(context.log, context.topic(self._output))
         size = self._store.save(JobSnapshot(*self._source, saved, list(map(encoded, states)), pending()))
         context.counters.set(f"{self._job}.state.bytes", size)

@@ -14,18 +14,25 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple
+from contextlib import suppress
+from typing import Any, NamedTuple
 
 import msgspec
 
+from relay.errors import PeerError
+from relay.patterns.series import split_series
 from relay.patterns.values import Source
+from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1 import trigger_pb2
 from spark_jobs.bars.decode import FeedRecord
 from spark_jobs.bars.engine.accumulator import TradeRun
 from spark_jobs.bars.engine.builder import BarBuilder
 from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, MadeBar
+from spark_jobs.runtime.records import RawRecord
+from spark_jobs.ticks.checks import AHEAD_NS_MAX, messages_of
 from spark_jobs.triggers.engine.gap_wait import GapWait
 from spark_jobs.triggers.engine.matcher import Matcher
+from spark_jobs.triggers.engine.series_feed import SeriesFeed
 from spark_jobs.triggers.engine.values import (
     BarEvent,
     MatcherOutput,
@@ -44,6 +51,7 @@ class _State(msgspec.Struct, array_like=True):
     bars: bytes
     clients: dict[str, str]
     waits: dict[str, GapWait] = msgspec.field(default_factory=dict)
+    series: list[SeriesFeed] = msgspec.field(default_factory=list)
 
 
 _DECODER = msgspec.msgpack.Decoder(_State)
@@ -73,6 +81,7 @@ class TriggerEvaluator:
         self._named: dict[str, frozenset[int]] = {}
         self._clients: dict[str, str] = {}
         self._waits: defaultdict[str, GapWait] = defaultdict(GapWait)
+        self._series: dict[str, list[SeriesFeed]] = {}
         self._sources_changed = False
         if state:
             saved = _DECODER.decode(state)
@@ -80,6 +89,7 @@ class TriggerEvaluator:
             self._named = _named(self.matcher.sources)
             self._bars.restore(saved.bars)
             self._waits.update(saved.waits)
+            self._follow_series(saved.series)
             for ticker, bars in self._bars.tickers.items():
                 self._waits[ticker].follow(bars.gaps)
 
@@ -87,7 +97,7 @@ class TriggerEvaluator:
     def tickers(self) -> frozenset[str]:
         """Tickers that a trigger names; records of others are not needed."""
         self._follow_sources()
-        return frozenset(self._named)
+        return frozenset({*self._named, *self._series})
 
     @property
     def trigger_ids(self) -> set[str]:
@@ -158,10 +168,24 @@ class TriggerEvaluator:
                 self._on_heartbeat(ticker, payload, fired)
         return fired
 
+    def take_series(self, records: Iterable[RawRecord]) -> list[OwnedMatch]:
+        """Take records of the series' topics, in the order of the log. The archive quarantines invalid ones."""
+        self._follow_sources()
+        fired: list[OwnedMatch] = []
+        for record in records:
+            feeds = self._series.get(ticker := (record.key or b"").decode(errors="replace"), ())
+            with suppress(ValueError, PeerError):
+                for message in messages_of(record) if feeds else ():
+                    for feed in feeds if _is_plausible(message, ticker) else ():
+                        self._note(feed.name, feed.take(self.matcher, message, record.offset), fired)
+        return fired
+
     def encode(self) -> bytes:
         """Return the state of the matcher and its bars, and the triggers' owners."""
         self._follow_sources()
-        return msgspec.msgpack.encode(_State(self.matcher.encode(), self._bars.encode(), self._clients, self._waits))
+        series = [feed for feeds in self._series.values() for feed in feeds]
+        state = _State(self.matcher.encode(), self._bars.encode(), self._clients, self._waits, series)
+        return msgspec.msgpack.encode(state)
 
     def _on_trades(self, ticker: str, trades: Iterable[BarTrade], fired: list[OwnedMatch]) -> None:
         wait = self._waits[ticker]
@@ -233,7 +257,7 @@ class TriggerEvaluator:
         for outcome in outcomes:
             if isinstance(outcome, TriggerMatch):
                 tickers = {ticker, *(matched.item.ticker for matched in outcome.matched)}
-                is_late = any(self._waits[one].is_late(outcome.fired_at_ns) for one in tickers)
+                is_late = any(self._waits[one].is_late(outcome.fired_at_ns) for one in tickers if one in self._waits)
                 fired.append(OwnedMatch(outcome._replace(is_late=is_late), self.client_of(outcome.trigger_id)))
             else:
                 self._clients.pop(outcome.trigger_id, None)
@@ -248,6 +272,7 @@ class TriggerEvaluator:
             return
         before, self._named = self._named, _named(self.matcher.sources)
         self._sources_changed = False
+        self._follow_series([feed for feeds in self._series.values() for feed in feeds])
         for ticker in before.keys() - self._named.keys():
             self._bars.forget(ticker)
             self._waits.pop(ticker, None)
@@ -255,11 +280,26 @@ class TriggerEvaluator:
             if periods != before.get(ticker):
                 self._bars.want(ticker)
 
+    def _follow_series(self, known: Iterable[SeriesFeed]) -> None:
+        by_name, self._series = {feed.name: feed for feed in known}, {}
+        for name in sorted({source.ticker for source in self.matcher.sources}):
+            ticker, series = split_series(name)
+            if series:
+                self._series.setdefault(ticker, []).append(by_name.get(name) or SeriesFeed(name))
+
+
+def _is_plausible(message: Any, ticker: str) -> bool:
+    """A single time from the far future would make every later value late."""
+    if getattr(message, "ticker", "") != ticker or not hasattr(message, "stamp"):
+        return False
+    time_ns = getattr(message, "exchange_time_reached", 0) or getattr(message, "timestamp", 0)
+    return bool(time_ns <= min(TIME_NS_MAX, (message.stamp.published_at or TIME_NS_MAX) + AHEAD_NS_MAX))
+
 
 def _named(sources: Iterable[Source]) -> dict[str, frozenset[int]]:
     """Return the periods of bars that are named, by ticker."""
     found: dict[str, set[int]] = {}
-    for source in sources:
+    for source in (source for source in sources if not split_series(source.ticker)[1]):
         periods = found.setdefault(source.ticker, set())
         if source.period_seconds:
             periods.add(source.period_seconds)

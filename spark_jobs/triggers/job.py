@@ -1,4 +1,4 @@
-"""The triggers job: definitions of the control topic and ticks → trigger events, to the log and then the manager.
+"""The triggers job: definitions, ticks and quotes → trigger events, to the log and then the manager.
 
 Events depend on the log alone, so records that are read again after a restart give the same events, and the publisher
 skips those that the log already holds.
@@ -18,6 +18,7 @@ from relay.eventlog import CONTROL_TOPIC, TICK_TOPIC, TRIGGER_TOPIC, LogIdentity
 from relay.eventlog.access import offsets_since, read_range
 from relay.eventlog.cursor import LogCursor
 from relay.patterns.compile import check_registration
+from relay.patterns.series import SERIES_TOPICS
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import trigger_pb2
@@ -57,7 +58,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         records_max, ticks_max = context.driver_limits("triggers")
         spec = StreamSpec(
             "triggers",
-            (context.topic(TICK_TOPIC),),
+            tuple(map(context.topic, (TICK_TOPIC, *SERIES_TOPICS))),
             trigger_ms=settings.triggers_trigger_ms,
             batch_records_max=settings.triggers_records_per_batch_max,
             driver_records_max=records_max,
@@ -83,7 +84,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         shards, offsets = self._restore_shards(identities[ticks])
         self.states, self._routes = list(shards), TriggerRoutes(shards)
         # Before the definitions are read: the ticks of a trigger that is registered later lie behind these offsets.
-        tick_ends = dict(enumerate(log.end_offsets(ticks)))
+        ends = {name: dict(enumerate(log.end_offsets(context.topic(name)))) for name in (TICK_TOPIC, *SERIES_TOPICS)}
         self._publisher = TriggerEventPublisher(
             log=log,
             topic=context.topic(TRIGGER_TOPIC),
@@ -96,7 +97,11 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
             self._define(record.key, record.value, registered_ns=record.timestamp_ns)
         self._account(self.step_in_driver(self.parameters(NO_RECORDS, 0), NO_RECORDS))
         self._publisher.republish(lambda name: shards[self._routes.shard_of(name) or 0].client_of(name))
-        return {ticks: offsets.get(TICK_TOPIC) or self._rebuild_offsets(shards) or tick_ends, control: control_ends}
+        starts = {
+            context.topic(name): offsets.get(name) or self._rebuild_offsets(shards, context.topic(name)) or end
+            for name, end in ends.items()
+        }
+        return {**starts, control: control_ends}
 
     def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[TriggerParameters]:  # noqa: ARG002
         for row in in_log_order(control).to_pylist():
@@ -148,13 +153,13 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
             shards = split_shards(shards, count, lateness_ns=lateness_ns)
         return shards, saved.offsets
 
-    def _rebuild_offsets(self, shards: Sequence[TriggerEvaluator]) -> dict[int, int]:
+    def _rebuild_offsets(self, shards: Sequence[TriggerEvaluator], topic: str) -> dict[int, int]:
         """Without a snapshot: from the first registration, but no further back than the settings allow."""
         registered = [trigger.since_ns for shard in shards for trigger in shard.matcher.triggers.values()]
         if not registered:
             return {}
         oldest_ns = self.context.clock() - self.context.settings.triggers_rebuild_hours * 3600 * NANOSECONDS
-        return offsets_since(self.context.log, self.spec.topics[0], max(min(registered) - _LEAD_NS, oldest_ns))
+        return offsets_since(self.context.log, topic, max(min(registered) - _LEAD_NS, oldest_ns))
 
     def _account(self, results: Sequence[TriggerResult]) -> None:
         self._routes.update(results)

@@ -6,12 +6,14 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from relay.eventlog import partition_of
+from relay.patterns.series import SERIES_TOPICS
 from relay.patterns.values import Source
 from relay.protocol.v1 import trigger_pb2
 from spark_jobs.bars.runs import summed_events
-from spark_jobs.runtime.records import with_keys
+from spark_jobs.runtime.records import in_log_order, records_of, with_keys
 from spark_jobs.triggers.engine.state import compile_trigger
 from spark_jobs.triggers.evaluator import OwnedMatch, TriggerEvaluator
 
@@ -62,7 +64,13 @@ def triggers_step(
         else:
             shard.register(request, since_ns=since_ns)
     keys = [ticker.encode() for ticker in shard.tickers]
-    matches = shard.take(summed_events(with_keys(records, keys))) if keys else []
+    matches: list[OwnedMatch] = []
+    if keys and len(records := with_keys(records, keys)):
+        is_series = pc.match_substring_regex(records["topic"], f"({'|'.join(SERIES_TOPICS)})$")
+        if pc.any(is_series).as_py():
+            matches = shard.take_series(records_of(in_log_order(records.filter(is_series))))
+            records = records.filter(pc.invert(is_series))
+        matches += shard.take(summed_events(records))
     expired = shard.expire(parameters.expired_ns) if parameters.expired_ns else 0
     matcher = shard.matcher
     counts = dict(matcher.counts)

@@ -1,10 +1,15 @@
 """Books as plain lists, and the simulation's model to compare them with."""
 
+import json
 from decimal import Decimal
 from functools import cache
 
 from ingestors.simulation.driven_market import DrivenMarket
 from ingestors.simulation.market import modelled_markets
+from relay.protocol.books.stored import sampled, stretches_of
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.ranges import Range
+from relay_client import Book
 
 
 @cache
@@ -42,3 +47,41 @@ def played(updates):
         sides[1].update(update.asks)
     bids, asks = (sorted(level for level in side.items() if level[1]) for side in sides)
     return bids[::-1], asks
+
+
+def pager(rows, page_rows=10**9):
+    """Return a reader of rows of ``market.books`` as the tables page them."""
+    rows = rows.sort_by([("time_ns", "ascending"), ("number", "ascending")])
+    times = rows["time_ns"].to_numpy()
+
+    def read(span, columns):
+        start, end = times.searchsorted([span.start_ns, span.end_ns])
+        end_ns = int(times[start + page_rows - 1]) + 1 if start + page_rows < end else span.end_ns
+        page = rows.slice(start, times.searchsorted(end_ns) - start)
+        return page.select(columns.names) if columns else page, end_ns
+
+    return read
+
+
+def table_of(bodies):
+    """Return serialized updates as the archive stores them."""
+    return BOOK.storage.series_table(list(map(BOOK.message.FromString, bodies)), [0] * len(bodies), [0] * len(bodies))
+
+
+def stored_books(read, times, depth=0):
+    """Return the stored book, or None, at each of the ascending times."""
+    cursors = sampled(stretches_of(read, Range(times[0], times[-1] + 1)), times)
+    return [one and Book("", one.levels, depth, 0, 0, one.value("sequence"), one.bounds) for one in cursors]
+
+
+def expected_books(path):
+    """Yield ticker, time and the ten best levels of a recording's expected books, and the final counts of levels."""
+    for ticker, found in json.loads(path.read_text())["tickers"].items():
+        for book in found["books"]:
+            levels = tuple([(Decimal(price), Decimal(size)) for price, size in book[side]] for side in ("bids", "asks"))
+            yield (
+                ticker,
+                book["time_ns"],
+                levels,
+                found["final_levels"] if book["message"] + 1 == found["messages"] else None,
+            )

@@ -226,6 +226,25 @@ class Subject:
         """Return: the price goes from one side of a level to the other."""
         return self._crosses("crosses", price, _Cross.EITHER)
 
+    @property
+    def mid(self) -> SeriesSubject:
+        """The middle of the best bid and ask: ``when(TICKER).mid.crosses_above("50000")``."""
+        return self.series("mid")
+
+    @property
+    def spread(self) -> SeriesSubject:
+        """The best ask minus the best bid."""
+        return self.series("spread")
+
+    @property
+    def spread_bps(self) -> SeriesSubject:
+        """The spread in basis points of the mid price."""
+        return self.series("spread_bps")
+
+    def series(self, name: str) -> SeriesSubject:
+        """Return a series by its name."""
+        return SeriesSubject(self.ticker, checked_text("series", name))
+
     def rises(self, percent: Number, *, in_last: Duration, from_first: bool = False) -> PatternBuilder:
         """Return: the price has come to be a percentage above the lowest one of a window.
 
@@ -304,6 +323,32 @@ class Subject:
             reference=_Move.FIRST if from_first else _Move.EXTREME,
         )
         return _condition(_Step(move=condition))
+
+
+@dataclass(frozen=True, slots=True)
+class SeriesSubject:
+    """A ticker's mid price or spread. It crosses levels as a price does, but never across a gap in its feed."""
+
+    ticker: str
+    name: str
+
+    def crosses_above(self, level: Number) -> PatternBuilder:
+        """Return: it goes from below a level to above it."""
+        return self._crosses("crosses_above", level, _Cross.UP)
+
+    def crosses_below(self, level: Number) -> PatternBuilder:
+        """Return: it goes from above a level to below it."""
+        return self._crosses("crosses_below", level, _Cross.DOWN)
+
+    def crosses(self, level: Number) -> PatternBuilder:
+        """Return: it goes from one side of a level to the other."""
+        return self._crosses("crosses", level, _Cross.EITHER)
+
+    def _crosses(
+        self, method: str, level: Number, direction: trigger_pb2.ThresholdCondition.Direction
+    ) -> PatternBuilder:
+        fields = {"ticker": self.ticker, "series": self.name, "level": number_text(method, level)}
+        return _condition(_Step(series=trigger_pb2.SeriesCondition(**fields, direction=direction)))
 
 
 def when(ticker: str) -> Subject:

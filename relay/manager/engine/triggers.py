@@ -31,7 +31,7 @@ from relay.patterns.compile import PatternError, check_registration
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.tickers import parse_ticker
-from relay.protocol.topics import is_uuid_text, trigger_topic
+from relay.protocol.topics import is_uuid_text, split_feed, trigger_topic
 from relay.protocol.user_events import check_user
 from relay.protocol.v1 import trigger_pb2
 
@@ -220,7 +220,8 @@ class TriggerRegistry:
     def _tickers_of(self, mark: str) -> list[tuple[str, ...]]:
         """The mark comes first in an id, so one user's ids are adjacent."""
         later = islice(self._ids, bisect_right(self._ids, user_id(mark).rsplit("-", 2)[0]), None)
-        return [self._active[one].tickers for one in takewhile(lambda one: mark_of(one) == mark, later)]
+        own = takewhile(lambda one: mark_of(one) == mark, later)
+        return [tuple(dict.fromkeys(split_feed(feed)[0] for feed in self._active[one].tickers)) for one in own]
 
     def _cancel(self, message: trigger_pb2.CEPTriggerRequest, routing: Route, *, now_ns: int) -> list[Command]:
         trigger_id = _checked_id("trigger_id", message.trigger_id, ErrorCode.INVALID_REQUEST_ID)
@@ -256,7 +257,7 @@ class TriggerRegistry:
     def _activate(self, trigger: StoredTrigger, message: trigger_pb2.CEPTriggerRequest) -> None:
         trigger_id = trigger.trigger_id
         try:
-            tickers = check_registration(message).tickers
+            tickers = check_registration(message).feeds
         except PatternError:
             # Stored by a version with other bounds: it is still listed and published, but needs no ticks that we
             # know of.

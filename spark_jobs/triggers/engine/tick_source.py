@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import msgspec
 
+from relay.patterns.series import split_series
 from relay.patterns.values import EXACT_DECIMALS, Condition, Cross, Direction, Move, Reference, Silence, TickSurge
 from spark_jobs.triggers.engine.levels import CrossIndex, RatioSeries, series_of
 from spark_jobs.triggers.engine.listeners import Hits, SourceListener, SourceListeners
@@ -31,6 +32,7 @@ class TickState(msgspec.Struct, omit_defaults=True):
         price, price_before: the last price and the last that differed from it, in units of 10^-EXACT_DECIMALS.
         window: what conditions look back to.
         trail: times of the last ones, as far as triggers of several sources have not come yet.
+        last_number: of the last evaluated value of a series.
     """
 
     ticker: str
@@ -41,6 +43,7 @@ class TickState(msgspec.Struct, omit_defaults=True):
     price_before: int | None = None
     window: TickWindow = msgspec.field(default_factory=TickWindow)
     trail: list[int] = msgspec.field(default_factory=list)
+    last_number: int = 0
 
 
 class TickEventSource:
@@ -63,6 +66,7 @@ class TickEventSource:
         self._new_ratios: list[tuple[SourceListener, int, int, RatioSeries]] = []
         self._silences = SilenceTimers()
         self._reach = Reach()
+        self._is_series = bool(split_series(state.ticker)[1])
 
     def is_whole(self, from_ns: int, before_ns: int) -> bool:
         """Return whether every event from one time on and before another has come."""
@@ -176,6 +180,11 @@ class TickEventSource:
         price = tick.price * _POWERS[tick.price_decimals]
         hits: Hits = {}
         state.count += 1
+        if self._is_series:
+            if tick.number != state.last_number + 1:
+                # Nothing is known about the way from the value before a gap to the one after it.
+                state.price = state.price_before = None
+            state.last_number = tick.number
         if state.price is None:
             state.price = price
         elif price != state.price:

@@ -55,6 +55,10 @@ def _threshold(threshold: trigger_pb2.ThresholdCondition) -> str:
     return f"{threshold.ticker} {_name(_CROSSES, threshold.direction)} {threshold.price}"
 
 
+def _series(series: trigger_pb2.SeriesCondition) -> str:
+    return f"{series.ticker} {series.series} {_name(_CROSSES, series.direction)} {series.level}"
+
+
 def _move(move: trigger_pb2.MoveCondition) -> str:
     first = " from its first price" if move.reference == trigger_pb2.MoveCondition.FIRST else ""
     return f"{move.ticker} {_name(_MOVES, move.direction)} {move.percent} % in {_time(move.window_ms)}{first}"
@@ -100,6 +104,7 @@ def _time(milliseconds: int) -> str:
 
 _KINDS: Mapping[str, Callable[[Any], str]] = {
     "threshold": _threshold,
+    "series": _series,
     "move": _move,
     "volume": _volume,
     "bar": _bar,

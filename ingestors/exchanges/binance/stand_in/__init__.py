@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from aiohttp import web
 
+from ingestors.exchanges.binance.capture import unified
 from ingestors.exchanges.binance.settings import BinanceSettings
 from ingestors.exchanges.binance.stand_in.rest import BinanceRest
 from ingestors.exchanges.binance.stand_in.sbe import KEY_HEADER, SIMULATED_KEY, BinanceSbeSession
@@ -16,13 +17,11 @@ from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.records import MarketSource
 from ingestors.simulation.socket_values import SessionLimits
 from ingestors.simulation.stand_in import CapturedTrade, StandIn
-from relay.errors import SettingsError
 
 __all__ = ["STAND_INS"]
 
 _PATHS = BinanceSettings.simulated_paths
 _BASES = ("BTC", "ETH", "SOL", "DOGE", "PEPE", "BTTC", "MATIC", "POL")
-_QUOTES = ("USDT", "USDC", "FDUSD", "TUSD", "BUSD", "BTC", "ETH", "BNB", "EUR", "USD", "GBP", "TRY")
 _UNITS_NS = {"MILLISECOND": 10**6, "MICROSECOND": 10**3}
 
 
@@ -52,14 +51,7 @@ def _read_captured(value: object) -> Iterator[CapturedTrade]:
     if isinstance(value, dict) and (event := value.get("data", value)).get("e") in ("trade", "aggTrade"):
         number = event["t" if event["e"] == "trade" else "a"]
         row = captured_row(number, ticks_ns(event["T"]), event["p"], event["q"], taker_buy=not event["m"])
-        yield _unified(event["s"]), row, False
-
-
-def _unified(name: str) -> str:
-    for quote in _QUOTES:
-        if name.endswith(quote) and len(name) > len(quote):
-            return f"{name[: -len(quote)]}/{quote}"
-    raise SettingsError(f"expected a symbol that ends in one of {', '.join(_QUOTES)}, got {name}")
+        yield unified(event["s"]), row, False
 
 
 STAND_INS = (

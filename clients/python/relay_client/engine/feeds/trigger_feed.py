@@ -32,6 +32,7 @@ class MatchedEvent:
         time_ns: exchange time; of a bar its end.
         price: of a bar its close; None where there is none.
         volume: of a tick its amount; None where it is not known.
+        series: such as ``mid``, if ``price`` is the value of one.
     """
 
     step: int
@@ -41,6 +42,7 @@ class MatchedEvent:
     volume: Decimal | None
     trade_id: str | None
     period_seconds: int | None
+    series: str | None = None
 
     @property
     def time(self) -> datetime:
@@ -239,4 +241,5 @@ def _matched(event: trigger_pb2.MatchedEvent) -> MatchedEvent:
         volume=Decimal(event.volume) if event.HasField("volume") else None,
         trade_id=event.trade_id if event.HasField("trade_id") else None,
         period_seconds=event.period_seconds if event.HasField("period_seconds") else None,
+        series=event.series or None,
     )

@@ -1,0 +1,71 @@
+"""What an exchange's ``capture.py`` provides: how one recorded connection reaches the adapter's own parsers."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from decimal import Decimal
+from typing import ClassVar
+
+from ingestors.engine.connections.commands import LiveProtocol
+from ingestors.engine.feeds.ordering import Sequencer
+from ingestors.engine.feeds.values import FeedEvent
+from ingestors.engine.values import Listing
+from relay.protocol.tickers import parse_ticker
+from relay.recordings.captures import CaptureOptions
+
+__all__ = ["CapturedConnection"]
+
+
+class CapturedConnection(ABC):
+    """One connection of a capture. The module names its class ``CONNECTION``.
+
+    Args:
+        names: tickers by the exchange's symbols, shared by the capture's connections.
+
+    Attributes:
+        is_fetched: its books' snapshots are REST answers.
+        has_quotes_from_books: the exchange has no channel for quotes.
+        sequencers: of the kinds that come as ``Messages``.
+        has_trade_ids: false once a trade has come without one.
+    """
+
+    is_fetched: ClassVar[bool] = False
+    has_quotes_from_books: ClassVar[bool] = False
+    sequencers: ClassVar[Mapping[str, Callable[[], Sequencer]]] = {}
+
+    def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
+        self.url, self.options, self.names, self.has_trade_ids = url, options, names, True
+        self._protocols: dict[object, LiveProtocol] = {}
+        self._subscribed: set[tuple[object, str]] = set()
+
+    @classmethod
+    def reads(cls, url: str) -> bool:  # noqa: ARG003
+        """Return whether it knows the messages of a connection to this exchange."""
+        return True
+
+    @abstractmethod
+    def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
+        """Return a message's events, each with its data kind."""
+
+    def on_answer(self, url: str, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:  # noqa: ARG002
+        """Return those of a REST answer."""
+        return ()
+
+    @abstractmethod
+    def ticker_of(self, symbol: str) -> str:
+        """Return the ticker of a symbol in a message."""
+
+    def parsed(
+        self, kind: str, make: Callable[[], LiveProtocol], symbols: Iterable[str], text: bytes, received_ns: int
+    ) -> Iterator[tuple[str, FeedEvent]]:
+        """Yield what a protocol reads in a message, once its markets are subscribed. Each ``make`` is called once."""
+        protocol = self._protocols.get(make) or self._protocols.setdefault(make, make())
+        for symbol in symbols:
+            if symbol and (make, symbol) not in self._subscribed:
+                self._subscribed.add((make, symbol))
+                price, amount = (None if one is None else Decimal(1).scaleb(-one) for one in self.options[1:])
+                ticker = parse_ticker(self.names.get(symbol) or self.ticker_of(symbol))
+                listing = Listing(ticker, symbol, price_increment=price, amount_increment=amount, socket_symbol=symbol)
+                protocol.subscribe([listing])
+        return ((kind, event) for event in protocol.on_message(text, received_ns))

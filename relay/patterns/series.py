@@ -1,0 +1,57 @@
+"""The series that a pattern can watch beside trades and bars. The matcher takes each for a ticker of its own."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import QUOTE
+from relay.protocol.topics import feed_name
+
+__all__ = ["SERIES", "SERIES_TOPICS", "Series", "feed_of", "series_name", "split_series"]
+
+_Value = tuple[int, int] | None
+_RATIO_DECIMALS = 18
+
+
+class Series(NamedTuple):
+    """The kind whose messages carry it. ``value`` returns a message's units and decimals, or None if it has none."""
+
+    kind: Kind
+    value: Callable[[Any], _Value]
+
+
+def _of_quote(value: Callable[[int, int, int], _Value]) -> Series:
+    def read(quote: Any) -> _Value:
+        is_two_sided = quote.bid_amount and quote.ask_amount and quote.bid_price + quote.ask_price > 0
+        return value(quote.bid_price, quote.ask_price, quote.price_decimals) if is_two_sided else None
+
+    return Series(QUOTE, read)
+
+
+SERIES: Mapping[str, Series] = {
+    "mid": _of_quote(lambda bid, ask, decimals: (5 * (bid + ask), decimals + 1)),
+    "spread": _of_quote(lambda bid, ask, decimals: (ask - bid, decimals)),
+    "spread_bps": _of_quote(
+        lambda bid, ask, _: ((ask - bid) * 20_000 * 10**_RATIO_DECIMALS // (bid + ask), _RATIO_DECIMALS)
+    ),
+}
+SERIES_TOPICS = tuple(dict.fromkeys(one.kind.log_topic for one in SERIES.values()))
+
+
+def series_name(ticker: str, series: str) -> str:
+    """Return the name under which the matcher knows a ticker's series."""
+    return f"{ticker}|{series}"
+
+
+def split_series(name: str) -> tuple[str, str]:
+    """Return the ticker and the series of a source's name; the series is empty for trades and bars."""
+    ticker, _, series = name.partition("|")
+    return ticker, series
+
+
+def feed_of(name: str) -> str:
+    """Return the feed that a source needs."""
+    ticker, series = split_series(name)
+    return feed_name(ticker, SERIES[series].kind.name) if series else ticker

@@ -1,0 +1,70 @@
+"""Captures of exchange traffic, as their readers and the import both see them.
+
+A line is ``<url> <-> <time>`` (connected), ``<url> <- <time>: <sent>``, ``<url> -> <time>: <REST answer>`` or
+``<time>: <received>``, with times in seconds. The exchanges' adapters read them; see ``ingestors/captures.py``.
+"""
+
+from __future__ import annotations
+
+import gzip
+import re
+import zlib
+from collections.abc import Callable
+from decimal import Decimal
+from pathlib import Path
+from typing import NamedTuple, Protocol
+
+__all__ = ["CaptureOptions", "CaptureSink", "CapturedTick", "ReadCapture", "is_capture"]
+
+
+class CaptureOptions(NamedTuple):
+    """What a capture may lack. None is found out from its messages.
+
+    Attributes:
+        depth: of the subscription, or the limit of a snapshot from REST.
+        price_decimals, amount_decimals: the precisions at which a checksum writes numbers.
+    """
+
+    depth: int | None = None
+    price_decimals: int | None = None
+    amount_decimals: int | None = None
+
+
+class CapturedTick(NamedTuple):
+    """A trade; ``number`` is None if the exchange has sent no id."""
+
+    number: int | None
+    time_ns: int
+    price: Decimal
+    amount: Decimal
+    taker_buy: bool
+
+
+class CaptureSink(Protocol):
+    """Takes what a capture holds, in its order."""
+
+    def on_tick(self, ticker: str, tick: CapturedTick) -> None:
+        """Take a trade, which may be a repeat."""
+
+    def on_row(self, ticker: str, kind: str, body: bytes) -> None:
+        """Take a numbered, serialized message of another kind."""
+
+    def on_count(self, ticker: str, name: str) -> None:
+        """Count something for the report; the ticker is empty if it is not known."""
+
+
+ReadCapture = Callable[[list[Path], CaptureOptions, CaptureSink], None]
+
+
+def is_capture(path: Path) -> bool:
+    """Return whether a file is a capture: gzip, and not a compressed table."""
+    if path.suffix != ".gz":
+        return False
+    try:
+        with gzip.open(path) as lines:
+            return re.match(rb"\S+://\S+ (<-|->|<->) |[\d.]+: |configuration: ", lines.readline(65_536)) is not None
+    except FileNotFoundError:
+        # Loading it reports the missing file, which helps more than a request for --ticker.
+        return True
+    except (OSError, EOFError, zlib.error):
+        return False

@@ -1,0 +1,123 @@
+"""``relay job book-bars`` and ``sample-books``: one task for each ticker and hour, which starts at a checkpoint."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+from urllib.parse import quote
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from relay.protocol.books.bars import bar_table
+from relay.protocol.books.journal import CHECKPOINT_NS
+from relay.protocol.books.samples import grid_of, sample_table
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
+from relay.protocol.ranges import Range
+from relay.tables.bulk import SeriesView
+from relay.tables.files import file_system
+
+__all__ = ["BookJob", "BookShard", "run_book_job"]
+
+_HOUR_NS = 3_600 * NANOSECONDS
+_PAGE_ROWS = 16_384
+_SAMPLED_LEVELS_MAX = 1_000_000
+_KEYS = pa.schema(map(BOOK.storage.columns.field, ("ticker", "time_ns")))
+_Result = tuple[str, dict[str, int]]
+
+
+class BookShard(NamedTuple):
+    """One task."""
+
+    ticker: str
+    span: Range
+
+
+@dataclass(frozen=True, slots=True)
+class BookJob:
+    """Bars of ``period_seconds``, or if that is 0, samples of ``depth`` levels every ``every_ns``.
+
+    Attributes:
+        view: ``market.books`` at one version, whatever is committed while the job runs.
+        output: a new folder for Parquet files; None only counts.
+    """
+
+    view: SeriesView
+    output: str | None
+    period_seconds: int = 0
+    every_ns: int = 0
+    depth: int = 0
+
+    def shards(self, tickers: Sequence[str], within: Range) -> list[BookShard]:
+        """Return the tasks for the hours that have stored rows. No tickers are all."""
+        shards, period = [], self.period_seconds
+        for ticker, spans in sorted(self._stored(tickers, within).items()):
+            first_ns, last_ns = min(one.start_ns for one in spans), max(one.end_ns for one in spans)
+            first_ns = max(within.start_ns, align_down_ns(first_ns, period) if period else first_ns)
+            hours = {
+                hour for one in spans for hour in range(one.start_ns // _HOUR_NS, (one.end_ns - 1) // _HOUR_NS + 1)
+            }
+            hours |= {align_down_ns(hour * _HOUR_NS, period) // _HOUR_NS for hour in hours if period}
+            for hour in sorted(hours):
+                start_ns, end_ns = max(hour * _HOUR_NS, first_ns), min((hour + 1) * _HOUR_NS, last_ns, within.end_ns)
+                if period:
+                    start_ns, end_ns = align_up_ns(start_ns, period), align_up_ns(end_ns, period)
+                step_ns = _SAMPLED_LEVELS_MAX // self.depth * self.every_ns if self.depth else max(1, end_ns - start_ns)
+                shards += [
+                    BookShard(ticker, Range(at, min(at + step_ns, end_ns))) for at in range(start_ns, end_ns, step_ns)
+                ]
+        return shards
+
+    def run(self, shard: BookShard) -> _Result:
+        """Write a shard's file, and return its ticker and counts. A second try writes the same file."""
+        snapshot, (ticker, span) = self.view.snapshot(), shard
+
+        def read(within: Range, columns: pa.Schema | None) -> tuple[pa.Table, int]:
+            return snapshot.page(ticker, within, _PAGE_ROWS, columns)
+
+        if self.period_seconds:
+            rows = bar_table(read, ticker, span, self.period_seconds)
+            gaps = sum(seconds < self.period_seconds for seconds in rows["valid_seconds"].to_pylist())
+            counts = {"bars": len(rows), "with_gaps": gaps}
+        else:
+            rows = sample_table(read, ticker, grid_of(span, self.every_ns), self.depth)
+            counts = {"samples": len(rows), "in_gaps": rows["is_valid"].to_pylist().count(False)}
+        if self.output is not None and len(rows):
+            files, folder = file_system(self.output, self.view.properties)
+            files.create_dir(folder)
+            name = f"{folder}/{quote(ticker, safe='').replace('%', '_')}-{span.start_ns:019d}.parquet"
+            pq.write_table(rows, name, filesystem=files, compression="zstd")
+        return ticker, counts
+
+    def _stored(self, tickers: Sequence[str], within: Range) -> dict[str, list[Range]]:
+        snapshot, found = self.view.snapshot(), dict[str, list[Range]]()
+        # A quiet book's rows may all lie just outside the range.
+        near = Range(max(0, within.start_ns - CHECKPOINT_NS), within.end_ns + CHECKPOINT_NS)
+        for wanted in tickers or [None]:
+            for group in snapshot.groups(wanted, near):
+                if group.ticker is not None:
+                    found.setdefault(group.ticker, []).append(Range(group.first_ns, group.last_ns + 1))
+                    continue
+                rows = snapshot.rows_of(group, wanted, near, _KEYS)
+                for one in rows.group_by("ticker").aggregate([("time_ns", "min"), ("time_ns", "max")]).to_pylist():
+                    found.setdefault(one["ticker"], []).append(Range(one["time_ns_min"], one["time_ns_max"] + 1))
+        return found
+
+
+def run_book_job(
+    job: BookJob,
+    shards: Sequence[BookShard],
+    run_all: Callable[[Callable[[BookShard], _Result], Sequence[BookShard]], Iterable[_Result]],
+) -> list[dict[str, object]]:
+    """Run the shards, and return the counts of each ticker. The file ``_SUCCESS`` marks a whole output."""
+    totals: dict[str, Counter[str]] = {}
+    for ticker, counts in run_all(job.run, shards):
+        totals.setdefault(ticker, Counter()).update(counts)
+    if job.output is not None:
+        files, folder = file_system(job.output, job.view.properties)
+        files.create_dir(folder)
+        files.open_output_stream(f"{folder}/_SUCCESS").close()
+    return [{"ticker": ticker, **counts} for ticker, counts in totals.items()]

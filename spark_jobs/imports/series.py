@@ -1,0 +1,126 @@
+"""Stages the imported messages of one ticker and kind on disk, compares them with the table, and stores them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.errors import RetryableError, SettingsError
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.ranges import Range, describe
+from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
+from relay.tables.bulk import BulkWriter, DataFile, SeriesView
+
+__all__ = ["StagedSeries"]
+
+_WAITING_MAX, _WAITING_BYTES_MAX = 4_096, 2**20
+_FILE_BYTES = 128 * 2**20
+_MIX = np.uint64(0x9E3779B97F4A7C15)
+
+
+class StagedSeries:
+    """Rows in the order of their numbers.
+
+    Attributes:
+        span: from the first row's time to after the last.
+    """
+
+    def __init__(self, ticker: str, kind: Kind, folder: Path) -> None:
+        self.ticker, self.kind, self._folder = ticker, kind, folder
+        self._waiting: list[bytes] = []
+        self._parts: list[Path] = []
+        self._waiting_bytes = self.rows = 0
+        self.span = Range(TIME_NS_MAX, 0)
+        folder.mkdir()
+
+    def add(self, body: bytes) -> None:
+        """Take a serialized message."""
+        self._waiting.append(body)
+        self._waiting_bytes += len(body)
+        if len(self._waiting) == _WAITING_MAX or self._waiting_bytes > _WAITING_BYTES_MAX:
+            self.flush()
+
+    def flush(self) -> None:
+        """Write what waits."""
+        messages, self._waiting, self._waiting_bytes = list(map(self.kind.message.FromString, self._waiting)), [], 0
+        if not messages:
+            return
+        rows = self.kind.storage.series_table(messages, *[[-1] * len(messages)] * 2)
+        times = pc.min_max(rows["time_ns"]).as_py()
+        if not TIME_NS_MIN <= times["min"] <= times["max"] < TIME_NS_MAX:
+            raise ValueError(f"expected times from 1985 to 2100, got {times['min']} to {times['max']} ns")
+        self.rows += len(rows)
+        self.span = Range(min(self.span.start_ns, times["min"]), max(self.span.end_ns, times["max"] + 1))
+        self._parts.append(self._folder / str(len(self._parts)))
+        options = pa.ipc.IpcWriteOptions(compression="lz4")
+        with pa.ipc.new_stream(str(self._parts[-1]), rows.schema, options=options) as writer:
+            writer.write_table(rows)
+
+    def outcome(self, view: SeriesView, *, replace: bool) -> str:
+        """Return what storing it does: "new", "equal" or "replaced".
+
+        Raises:
+            SettingsError: other rows are stored in its time, and ``replace`` is off.
+        """
+        count, digest = _digest(self._stored(view))
+        if not count or (count, digest) == _digest(self._staged()):
+            return "equal" if count else "new"
+        if not replace:
+            raise SettingsError(
+                f"expected no other {self.kind.storage.table} of {self.ticker} in {describe([self.span])}, found "
+                f"{count} stored rows; pass --replace to overwrite them. Nothing was stored"
+            )
+        return "replaced"
+
+    def store(self, writer: BulkWriter, *, replace: bool) -> str:
+        """Store it in one commit; return the :meth:`outcome`."""
+        view = writer.view(self.kind.storage.table, self.ticker)
+        if (outcome := self.outcome(view, replace=replace)) == "equal":
+            return outcome
+        files: list[DataFile] = []
+        tables: list[pa.Table] = []
+        for rows in self._staged():
+            tables.append(rows)
+            if sum(one.nbytes for one in tables) > _FILE_BYTES:
+                files, tables = files + view.write(pa.concat_tables(tables)), []
+        files += view.write(pa.concat_tables(tables)) if tables else []
+        if not writer.commit(view, files, read=[self.span], replaced=[self.span] * (outcome == "replaced")):
+            view.discard(files)
+            raise RetryableError(f"the platform is writing {self.ticker} in the files' range; try again later")
+        return outcome
+
+    def _staged(self) -> Iterator[pa.Table]:
+        for part in self._parts:
+            with pa.OSFile(str(part)) as file:
+                yield pa.ipc.open_stream(file).read_all()
+
+    def _stored(self, view: SeriesView) -> Iterator[pa.Table]:
+        snapshot, left = view.snapshot(), self.span
+        while left:
+            rows, end_ns = snapshot.page(self.ticker, left, 16_384)
+            left = Range(end_ns, left.end_ns)
+            yield rows
+
+
+def _digest(tables: Iterable[pa.Table]) -> tuple[int, int]:
+    """Return the count of rows and a checksum of their numbers, whatever their order and their division into tables."""
+    count = total = 0
+    for rows in filter(len, tables):
+        count, keys = count + len(rows), rows["number"].to_numpy().astype(np.uint64) * _MIX
+        for salt, column in enumerate(column.combine_chunks() for column in rows.columns):
+            if pa.types.is_list(column.type):
+                values, own = column.flatten().to_numpy(), keys[pc.list_parent_indices(column).to_numpy()]
+            elif pa.types.is_decimal(column.type):
+                words = np.frombuffer(column.fill_null(0).buffers()[1], np.uint64)
+                values, own = words[2 * column.offset : 2 * (column.offset + len(column))], np.repeat(keys, 2)
+            elif pa.types.is_integer(column.type):
+                values, own = column.fill_null(-1).to_numpy(), keys
+            else:
+                continue
+            mixed = (values.astype(np.uint64) + own + np.uint64(salt)) * _MIX
+            total += int(((mixed ^ (mixed >> np.uint64(29))) * _MIX).sum())
+    return count, total % 2**64

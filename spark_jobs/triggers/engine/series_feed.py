@@ -1,0 +1,45 @@
+"""Gives the matcher the values of a series, its watermark, and the times in which values may be missing."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from relay.patterns.series import SERIES, split_series
+from relay.protocol.v1 import market_pb2
+from spark_jobs.triggers.engine.matcher import Matcher
+from spark_jobs.triggers.engine.values import MatcherOutput, SourceWatermark, TickEvent
+
+__all__ = ["SeriesFeed"]
+
+
+class SeriesFeed(msgspec.Struct, array_like=True):
+    """The number of the last value, and the time up to which the series is accounted for."""
+
+    name: str
+    number: int = -1
+    known_ns: int = 0
+
+    def take(self, matcher: Matcher, message: Any, offset: int) -> list[MatcherOutput]:
+        """Take any message that is logged for the series' ticker."""
+        series = SERIES[split_series(self.name)[1]]
+        if isinstance(message, market_pb2.Heartbeat):
+            if message.feed != series.kind.name or message.state != market_pb2.Heartbeat.UP:
+                return []
+            reached_ns = message.exchange_time_reached
+            if reached_ns > self.known_ns:
+                if message.last_trade_id != str(self.number):
+                    matcher.lose(self.name, self.known_ns, reached_ns)
+                self.known_ns = reached_ns
+            return matcher.on_watermark(SourceWatermark(self.name, reached_ns, 0))
+        if not isinstance(message, series.kind.message):
+            return []
+        row: Any = message
+        # An attempt that was replaced may still log its own, lower numbers.
+        if (row.number <= self.number and row.timestamp <= self.known_ns) or (value := series.value(row)) is None:
+            return []
+        if row.number != self.number + 1 and row.timestamp > self.known_ns:
+            matcher.lose(self.name, self.known_ns, row.timestamp - 1)
+        self.number, self.known_ns = row.number, max(self.known_ns, row.timestamp)
+        return matcher.on_tick(TickEvent(self.name, row.timestamp, row.number, *value, 0, 0, offset))

@@ -1,0 +1,184 @@
+"""Captures and Tardis's files become stored books that equal the expected ones, and the batch jobs read them."""
+
+import gzip
+import json
+from decimal import Decimal
+
+import pyarrow.parquet as pq
+import pytest
+import tomlkit
+from click.testing import CliRunner
+
+from relay.errors import SettingsError
+from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
+from relay.protocol.ranges import Range
+from relay.tables.reader import open_tables
+from spark_jobs import cli
+from spark_jobs.imports.cli import command
+from tests.support.books import expected_books, levels_of, stored_books
+from tests.support.lake import lake_in
+
+BTC, T0_US, ALWAYS = "BTC/USDT.BINANCE", 1_750_003_190_000_000, Range(0, 2**62)
+HEAD = "exchange,symbol,timestamp,local_timestamp"
+
+
+class Lake:
+    def __init__(self, folder):
+        self.folder, self.settings = folder, lake_in(folder)
+        job = {"catalog_uri": self.settings.catalog_uri, "warehouse": self.settings.warehouse}
+        (folder / "relay.toml").write_text(tomlkit.dumps({"job": job}))
+
+    def run(self, group, *arguments):
+        arguments = [*map(str, arguments), "--config", str(self.folder / "relay.toml"), "--json"]
+        result = CliRunner().invoke(group, arguments, catch_exceptions=False)
+        assert result.exit_code == 0, result.output
+        return json.loads(result.stdout)
+
+    def load(self, *arguments):
+        return self.run(command, *arguments)
+
+    def increments(self, rows, *options, symbol="BTCUSDT"):
+        """Each row is exchange and local seconds, then the rest."""
+        lines = [f"binance,{symbol},{T0_US + a * 10**6},{T0_US + b * 10**6},{rest}" for a, b, rest in rows]
+        (path := self.folder / "book.csv").write_text("\n".join([f"{HEAD},is_snapshot,side,price,amount", *lines]))
+        return self.load(path, "--ticker", BTC, *options)
+
+    def books(self, ticker, times, depth=0):
+        snapshot = open_tables(self.settings).snapshot(BOOK)
+        return stored_books(lambda span, columns: snapshot.page(ticker, span, 1_000, columns), times, depth)
+
+    def bids(self, *seconds):
+        books = self.books(BTC, [(T0_US + int(one * 10**6)) * 1_000 for one in seconds])
+        return [book and [level.price for level in book.bids] for book in books]
+
+    def rows(self, kind, ticker):
+        return open_tables(self.settings).read_records(kind, [ticker], within=ALWAYS)
+
+
+@pytest.fixture
+def lake(tmp_path):
+    return Lake(tmp_path)
+
+
+def check_expected(lake, path, stored_as=None):
+    for ticker, time_ns, levels, counts in expected_books(path):
+        [book] = lake.books(stored_as or ticker, [time_ns])
+        assert book, (ticker, time_ns)
+        assert tuple(side[:10] for side in levels_of(book)) == levels, (ticker, time_ns)
+        assert counts in (None, [len(book.bids), len(book.asks)])
+
+
+@pytest.mark.parametrize(
+    ("name", "checksums", "trades"),
+    [
+        ("kraken-v2-btcusd-2023", 510, 0),
+        ("kraken-v1-2021", 2_308, None),
+        ("coinbase-advanced-btc-usd-2026", 0, None),
+        pytest.param("coinbase-exchange-2021", 0, 107, marks=pytest.mark.soak),
+        ("binance-spot-btcusdt-2024", 0, 19_904),
+    ],
+)
+def test_a_capture_gives_its_expected_books(lake, recorded_data, name, checksums, trades):
+    report = lake.load(recorded_data / "books" / f"{name}.gz")
+    check_expected(lake, recorded_data / "books" / f"{name}.expected.json")
+    counts = report["counts"].values()
+    assert sum(one.get("checksums that agree", 0) for one in counts) == checksums
+    assert not [name for one in counts for name in one if "lost" in name or "unreadable" in name]
+    assert trades in (None, sum(len(lake.rows(TICK, ticker)) for ticker in report["counts"]))
+    if name.startswith("binance"):
+        # The exchange's own quotes say where the rebuilt best bid is wrong. It must be marked there.
+        quotes = lake.rows(QUOTE, BTC).select(["sequence", "bid_price"]).to_pydict()
+        best = dict(zip(*quotes.values(), strict=True))
+        books = lake.books(BTC, sorted(set(lake.rows(BOOK, BTC)["time_ns"].to_pylist())), 1)
+        assert all(book.bids[0].price == best[book.sequence] for book in books if book.sequence in best)
+        assert sum(not book.is_complete for book in books) == 918
+        assert not any(book.is_complete for book in books if book.sequence in (50093478174, 50093480542))
+
+
+def test_an_altered_capture_has_a_gap_from_its_wrong_checksum_on(lake, recorded_data):
+    lines = gzip.decompress((recorded_data / "books" / "kraken-v2-btcusd-2023.gz").read_bytes()).splitlines(True)
+    lines[200] = lines[200].replace(b'"checksum":', b'"checksum":1')
+    (path := lake.folder / "altered.gz").write_bytes(gzip.compress(b"".join(lines)))
+    report = lake.load(path, "--depth", 10, "--price-decimals", 1, "--amount-decimals", 8)
+    assert any("checksum" in name and "lost" in name for name in report["counts"]["BTC/USD.KRAKEN"])
+    times = [
+        time_ns for _, time_ns, *_ in expected_books(recorded_data / "books" / "kraken-v2-btcusd-2023.expected.json")
+    ]
+    assert [book is not None for book in lake.books("BTC/USD.KRAKEN", times)] == [True, True, False, False, False]
+
+
+def test_tardis_files_give_their_expected_books_and_quotes(lake, recorded_data):
+    folder = recorded_data / "books"
+    for expected in folder.glob("tardis-*.expected.json"):
+        [ticker] = json.loads(expected.read_text())["tickers"]
+        lake.load(folder / expected.name.replace("expected.json", "csv.gz"), "--ticker", ticker)
+        check_expected(lake, expected)
+    lake.load(folder / "tardis-real-binance-futures_book_snapshot_5_BTCUSDT.csv.gz", "--ticker", BTC)
+    assert [len(side) for side in levels_of(lake.books(BTC, [1598918403888000000])[0])] == [5, 5]
+    lake.load(folder / "tardis-real-huobi-dm-swap_quotes_BTC-USD.csv.gz", "--ticker", "BTC/USD.HTX")
+    assert lake.rows(QUOTE, "BTC/USD.HTX")["ask_price"][0].as_py() == Decimal("8629.3")
+
+
+ROWS = [
+    (0, 0, "false,bid,1,1"),
+    (1, 1, "true,bid,10,1"),
+    (1, 1, "true,ask,20,1"),
+    (2, 2, "false,bid,11,1"),
+    (2, 3, "false,bid,12,1"),
+    (5, 5, "false,bid,10,0"),
+    (8, 8, "true,bid,7.5,1"),
+    (9, 9, "true,bid,6,1"),
+    (9, 9, "true,ask,8,1"),
+    (20, 20, "false,bid,7,1"),
+]
+
+
+def test_a_later_snapshot_clears_the_book_after_a_gap_and_rows_are_grouped_by_their_local_time(lake):
+    report = lake.increments(ROWS)
+    assert report["counts"][BTC]["updates before the first snapshot, skipped"] == 1
+    assert lake.bids(0, 1, 2, 5, 6, 8.5, 9) == [None, [10], [12, 11, 10], [12, 11], None, [7.5], [6]]
+    assert lake.rows(BOOK, BTC)["kind"].to_pylist().count("DELTA") == 4
+
+
+def test_a_second_import_changes_nothing_and_other_rows_need_replace(lake):
+    lake.increments(ROWS)
+    assert lake.increments(ROWS)["series"][0]["outcome"] == "equal"
+    changed = [*ROWS[:-1], (20, 20, "false,bid,7,2")]
+    with pytest.raises(SettingsError, match="--replace"):
+        lake.increments(changed)
+    count = len(lake.rows(BOOK, BTC))
+    assert lake.increments(changed, "--replace")["series"][0]["outcome"] == "replaced"
+    assert (len(lake.rows(BOOK, BTC)), lake.books(BTC, [(T0_US + 20 * 10**6) * 1_000])[0].bids[0].amount) == (count, 2)
+
+
+@pytest.mark.parametrize(
+    ("last", "symbol", "cause"),
+    [
+        ((21, 21, "false,bid,x,1"), "BTCUSDT", "after the local_timestamp"),
+        ((21, 21, "false,up,1,1"), "BTCUSDT", "known side"),
+        ((21, 21, "maybe,bid,1,1"), "BTCUSDT", "maybe"),
+        ((21, 21, "false,bid"), "BTCUSDT", "columns"),
+        ((10**10, 21, "false,bid,1,1"), "BTCUSDT", "1985 to 2100"),
+        (ROWS[-1], "ETHUSDT", "--symbol"),
+    ],
+)
+def test_a_bad_file_stores_nothing(lake, last, symbol, cause):
+    with pytest.raises(SettingsError, match=cause):
+        lake.increments([*ROWS, last], symbol=symbol)
+    assert not len(lake.rows(BOOK, BTC))
+
+
+@pytest.mark.spark
+def test_the_batch_jobs_write_bars_and_samples_across_an_hour_on_executors(lake, spark, monkeypatch):
+    monkeypatch.setattr(spark[0], "stop", lambda: None)
+    monkeypatch.setattr("spark_jobs.batch.command.open_session", lambda *_, **__: spark[0])
+    monkeypatch.setattr("relay.observability.configure_logging", lambda **_: None)
+    lake.increments(ROWS)
+    report = lake.run(cli.command, "sample-books", "--depth", 1, "--output", lake.folder / "samples")
+    assert report == {"samples": [{"ticker": BTC, "samples": 20, "in_gaps": 2}]}
+    samples = pq.read_table(lake.folder / "samples").sort_by("time")
+    assert samples["bids[0].price"].to_pylist() == [10, 12, 12, 12, 12, None, None, 7.5, *[6] * 11, 7]
+    lake.run(cli.command, "book-bars", "--period", "10s", "--output", lake.folder / "bars")
+    bars = pq.read_table(lake.folder / "bars").sort_by("start").select(["open", "close", "valid_seconds"])
+    assert [tuple(bar.values()) for bar in bars.to_pylist()] == [(15, 7, 5), (7, 7, 10)]
+    assert len(list((lake.folder / "bars").glob("*.parquet"))) == 2

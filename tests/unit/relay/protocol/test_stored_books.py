@@ -1,0 +1,195 @@
+"""A journal's rows give the book at any moment, samples, updates and bars, however they are paged or damaged."""
+
+import json
+import random
+from decimal import Decimal
+
+import pyarrow as pa
+import pytest
+
+from relay.protocol.books.bars import bar_table
+from relay.protocol.books.journal import CHECKPOINT_NS, BookJournal
+from relay.protocol.books.levels import PriceLevels
+from relay.protocol.books.samples import grid_of, sample_table
+from relay.protocol.books.updates import level_table, update_pages
+from relay.protocol.envelope import EnvelopeError
+from relay.protocol.kinds.registry import BOOK, QUOTE
+from relay.protocol.ranges import Range, subtract, union
+from relay.protocol.record_batch import batch_messages, record_batch
+from relay.protocol.v1.book_pb2 import BookUpdate, Quote
+from relay_client import BookUpdates
+from spark_jobs.archive.decode import decode_records
+from tests.support.books import levels_of, pager, played, stored_books, table_of
+
+T0, S, BTC = 1_750_000_020 * 10**9, 10**9, "BTC/USD.KRAKEN"
+
+
+class Recorder:
+    def __init__(self):
+        self.bodies = []
+        self.journal = BookJournal(BTC, store=self.bodies.append)
+
+    def snapshot(self, seconds, bids, asks=(), bounds=(None, None), *, is_dated=True):
+        (levels := PriceLevels(0, 0)).apply_json(json.dumps(bids).encode(), json.dumps(asks).encode(), 0)
+        self.journal.snapshot(levels, (T0 + int(seconds * S)) * is_dated, T0 + int(seconds * S), None, bounds)
+        return self
+
+    def delta(self, seconds, bids, asks=()):
+        time_ns, levels = T0 + int(seconds * S), self.journal.levels
+        self.journal.advance(time_ns)
+        levels.apply_json(json.dumps(bids).encode(), json.dumps(asks).encode(), 0)
+        self.journal.delta(levels, time_ns, time_ns, None)
+        return self
+
+    def read(self, page_rows=10**9):
+        return pager(table_of(self.bodies), page_rows)
+
+    def best_bids(self, *seconds):
+        books = stored_books(self.read(), [T0 + int(one * S) for one in seconds])
+        assert books == [stored_books(self.read(1), [T0 + int(one * S)])[0] for one in seconds]
+        return [book and book.bids[0].price for book in books]
+
+
+def updates_of(read, span):
+    pages = list(update_pages(read, span))
+    missing = subtract(span, union(one for _, proved, _ in pages for one in proved))
+    return BookUpdates(BTC, span, tuple(missing), False, pa.concat_tables([table_of([]), *(one[0] for one in pages)]))
+
+
+def test_a_book_is_known_from_a_snapshot_to_the_last_row_of_its_run():
+    one = Recorder().snapshot(1, [[1, 1]]).delta(2, [[2, 1]]).delta(4, [[3, 1]])
+    one.journal.invalidate("checksum", T0 + 5 * S)
+    one.snapshot(7, [[4, 1]]).delta(8, [[5, 1]])
+    assert one.best_bids(0.9, 1, 2, 3, 4, 4.1, 7, 8, 8.1) == [None, 1, 2, 2, 3, None, 4, 5, None]
+
+
+def test_a_snapshot_without_a_time_takes_that_of_the_next_row_whatever_the_local_clock_says():
+    for received in (0, 9):
+        one = Recorder().snapshot(received, [[1, 1]], is_dated=False).delta(5, [[2, 1]]).delta(6, [[3, 1]])
+        assert one.best_bids(4, 5, 6) == [None, 2, 3]
+
+
+def test_a_quiet_book_is_proved_by_empty_rows_and_a_long_silence_by_checkpoints():
+    one = Recorder().snapshot(0, [[1, 1]])
+    one.journal.quiet(T0 + 6 * S)
+    assert one.best_bids(6, 7) == [1, None]
+    one.delta(3_000, [[2, 1]]).delta(10**6, [[3, 1]])
+    assert one.best_bids(1_700, 3_000, 5_000, 10**6) == [1, 2, None, 3]
+    assert len(one.bodies) < 20
+    assert [len(update.bids) for update in updates_of(one.read(), Range(T0, T0 + 3_001 * S))] == [1, 1]
+
+
+def test_of_two_overlapping_runs_the_newer_counts_and_no_time_is_lost():
+    old, new = Recorder().snapshot(0, [[1, 1]]), Recorder().snapshot(2.5, [[20, 1]])
+    for second in range(1, 5):
+        old.delta(second, [[second + 1, 1]])
+        new.delta(second + 2, [[second + 20, 1]])
+    old.bodies += new.bodies
+    books = stored_books(old.read(), [T0 + tenths * S // 10 for tenths in (20, 24, 25, 40, 60)])
+    assert [book.bids[0].price for book in books] == [3, 3, 20, 22, 24]
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_no_lost_row_gives_a_wrong_book(seed):
+    rng, one, model, truth = random.Random(seed), Recorder(), {}, {}
+    for step in range(150):
+        # Some books need several messages, and some deltas a finer scale.
+        count = 3_100 if seed == 0 and step % 70 == 0 else 40
+        changes = [
+            [rng.randrange(10**5 if count > 40 else 200) / (4 if step > 100 else 1), rng.randrange(3) + (count > 40)]
+            for _ in range(count)
+        ]
+        is_snapshot = step % 50 == 0
+        model = ({} if is_snapshot else model) | {Decimal(price): amount for price, amount in changes}
+        (one.snapshot if is_snapshot else one.delta)(step * 20, changes)
+        truth[T0 + step * 20 * S] = sorted((level for level in model.items() if level[1]), reverse=True), []
+    starts = [row.timestamp for row in map(BookUpdate.FromString, one.bodies) if row.kind and not row.part]
+    assert max(map(int.__sub__, starts[1:], starts)) <= CHECKPOINT_NS
+    if seed:
+        one.bodies = [body for body in one.bodies if rng.random() > 0.03]
+    times, read = [time_ns + S for time_ns in truth], one.read(rng.choice([1, 5, 1_000]))
+    books = dict(zip(truth, stored_books(read, times), strict=True))
+    assert all(levels_of(book) == truth[time_ns] for time_ns, book in books.items() if book)
+    assert sum(book is not None for book in books.values()) > (50 if seed else 148)
+
+    span = Range(times[9], times[-9])
+    updates = updates_of(read, span)
+    assert updates[0].is_snapshot
+    assert played(updates) == truth[T0 + (updates[-1].time_ns - T0) // (20 * S) * 20 * S]
+    for time_ns in times[9:-9]:
+        assert any(gap.start_ns <= time_ns < gap.end_ns for gap in updates.missing) == (books[time_ns - S] is None)
+
+
+def test_samples_are_null_in_gaps_and_outside_the_range_of_a_snapshot():
+    one = Recorder().snapshot(1, [[10.5, 1], [9, 2]], [[11, 3]], (90, None)).delta(3, [[10.5, 0], [9, 0], [8, 1]])
+    one.delta(4, [[9.5, 4]])
+    rows = sample_table(one.read(), BTC, grid_of(Range(T0 - 1, T0 + 6 * S), S), 2).to_pydict()
+    assert rows["is_valid"] == [False, True, True, False, True, False]
+    assert rows["bids[0].price"] == [None, Decimal("10.5"), Decimal("10.5"), None, Decimal("9.5"), None]
+    assert (rows["asks[0].amount"][1], rows["asks[1].price"][1], rows["bids[1].amount"][4]) == (3, None, 1)
+
+
+def test_updates_as_a_table_have_a_row_for_each_level():
+    one = Recorder().snapshot(0, []).delta(1, [[2, 1]], [[3, 5]]).delta(2, [[2, 0]])
+    rows = updates_of(one.read(), Range(T0, T0 + 3 * S)).to_arrow().select(["is_snapshot", "side", "price", "amount"])
+    assert [tuple(row.values()) for row in rows.to_pylist()] == [
+        (True, None, None, None),
+        (False, "bid", 2, 1),
+        (False, "ask", 3, 5),
+        (False, "bid", 2, 0),
+    ]
+    assert len(level_table(table_of([]))) == 0
+
+
+def test_bars_are_weighted_by_time_and_leave_gaps_out():
+    one = Recorder().snapshot(-5, [[9_999, 2], [9_960, 10]], [[10_001, 4]], (None, 10_020)).delta(15, [], [[10_000, 1]])
+    one.delta(75, [[9_999, 3]]).journal.invalidate("", T0 + 80 * S)
+    one.snapshot(100, [[1, 1]], [[3, 1]]).delta(130, [[2, 1]])
+    first, second = bar_table(one.read(2), BTC, Range(T0, T0 + 120 * S), 60).to_pylist()
+    assert [first[name] for name in ("open", "high", "low", "close")] == [10_000, 10_000, 9_999.5, 9_999.5]
+    assert (first["spread_mean"], first["spread_max"], first["valid_seconds"]) == (1.25, 2, 60)
+    assert [first[f"{side}_depth_{n}bp"] for n in (10, 50) for side in ("bid", "ask")] == [2, 4.75, 12, None]
+    assert (second["open"], second["close"], second["valid_seconds"]) == (9_999.5, 2, 35)
+
+
+@pytest.mark.parametrize(
+    ("kind", "good", "wrong"),
+    [
+        (
+            BOOK,
+            {"bid_prices": [5, -1], "bid_amounts": [1, 2]},
+            [{"bid_prices": [5, -6]}, {"bid_amounts": [1]}, {"kind": 9}, {"bid_amounts": [1, 2**63]}],
+        ),
+        (
+            QUOTE,
+            {"bid_price": 15, "bid_amount": 2, "price_decimals": 1},
+            [{"price_decimals": 19}, {"ask_price": -1}, {"sequence": 2**63}],
+        ),
+    ],
+)
+def test_the_archive_quarantines_only_invalid_records(kind, good, wrong):
+    messages = [
+        kind.message(ticker=BTC, timestamp=T0, number=at, **good | change) for at, change in enumerate([{}, *wrong, {}])
+    ]
+    values = [record_batch(kind.type_id, [one.SerializeToString()]) for one in messages]
+    records = [
+        {"topic": "t", "partition": 0, "offset": at, "key": BTC.encode(), "value": one} for at, one in enumerate(values)
+    ]
+    decoded = decode_records(pa.Table.from_pylist(records), [kind], seen_at_us=0)
+    assert decoded.quarantine["offset"].to_pylist() == list(range(1, len(wrong) + 1))
+    rows = decoded.rows[kind.storage.table].to_pylist()
+    assert [kind.message(**kind.storage.series_fields(row)) for row in rows] == [messages[0], messages[-1]]
+
+
+def test_a_damaged_batch_raises_only_its_own_error():
+    rng, messages = random.Random(1), [Quote(ticker=BTC, number=number) for number in range(3)]
+    value = record_batch(QUOTE.type_id, [one.SerializeToString() for one in messages])
+    assert list(batch_messages(value)) == messages
+    refused = 0
+    for _ in range(2_000):
+        at = rng.randrange(1, len(value))
+        try:
+            list(batch_messages(value[:at] + rng.randbytes(rng.randrange(3)) + value[at + rng.randrange(40) :]))
+        except EnvelopeError:
+            refused += 1
+    assert refused > 1_000

@@ -1,0 +1,68 @@
+"""Triggers on the mid price and the spread."""
+
+import pytest
+
+from relay.patterns.compile import PatternError, compile_pattern
+from relay.protocol.envelope import encode_record
+from relay.protocol.kinds.registry import QUOTE
+from relay.protocol.record_batch import record_batch
+from relay.protocol.v1 import book_pb2, market_pb2
+from relay_client.pattern_builder import when
+from tests.unit.spark_jobs.triggers.job_world import BTC, IDS, JobWorld, at
+
+
+class QuoteWorld(JobWorld):
+    last = 0
+
+    def quote(self, seconds, bid, ask, *, after_gap=False):
+        self.last += 1 + 100 * after_gap
+        sides = {"bid_price": bid, "bid_amount": 1, "ask_price": ask, "ask_amount": int(ask > 0)}
+        quote = book_pb2.Quote(ticker=BTC, timestamp=at(seconds), number=self.last, **sides)
+        self.log.append(
+            QUOTE.log_topic, key=BTC.encode(), value=record_batch(QUOTE.type_id, [quote.SerializeToString()])
+        )
+        return self
+
+    def reach(self, seconds):
+        heartbeat = market_pb2.Heartbeat(
+            source="INGESTOR", ticker=BTC, feed="quote", exchange_time_reached=at(seconds), last_trade_id=str(self.last)
+        )
+        self.log.append(QUOTE.log_topic, key=BTC.encode(), value=encode_record(heartbeat))
+        return self.turn()
+
+
+@pytest.fixture
+def world(tmp_path):
+    return QuoteWorld(tmp_path).start()
+
+
+def test_the_mid_crosses_a_level_exactly_and_trades_do_not_count(world):
+    world.define(when(BTC).mid.crosses_above("100.5")).define(when(BTC).crosses_above("100.5"), IDS[1]).turn()
+    world.tick(1, 1).tick(1.5, 200).heartbeat(20)
+    world.quote(1, 99, 101).quote(2, 100, 101).quote(3, 101, 102).reach(20)
+    [event] = world.fired()
+    assert (event.ticker, event.matched[0].series, event.matched[0].price) == (BTC, "mid", "101.5")
+    assert (world.seconds(), world.seconds(IDS[1])) == ([3], [1.5])
+
+
+def test_no_crossing_is_inferred_across_a_gap_or_an_empty_side_also_after_a_restart(world):
+    world.define(when(BTC).spread_bps.crosses(150)).turn()
+    world.quote(1, 100, 101).reach(5).start()
+    world.quote(6, 100, 102, after_gap=True).quote(7, 100, 0).quote(8, 100, 101).reach(11).start()
+    world.quote(12, 100, 102).reach(20)
+    assert world.seconds() == [12]
+
+
+@pytest.mark.parametrize(("after_gap", "fired"), [(False, [12]), (True, [])])
+def test_an_absence_is_not_claimed_across_a_gap(world, after_gap, fired):
+    spread = when(BTC).spread
+    world.define(spread.crosses_above(2).then_not(spread.crosses_below(2), within="10s")).turn()
+    world.quote(1, 100, 101).quote(2, 100, 103).quote(8, 100, 104, after_gap=after_gap).reach(30)
+    assert world.seconds() == fired
+
+
+def test_a_series_needs_the_quotes_feed_and_a_known_name():
+    pattern = compile_pattern(when(BTC).mid.crosses(1).then(when(BTC).crosses(1)).build())
+    assert (pattern.tickers, pattern.feeds) == ((BTC,), (BTC, f"{BTC}|quote"))
+    with pytest.raises(PatternError, match="mid, spread"):
+        when(BTC).series("midd").crosses(1).build()
