@@ -27,6 +27,7 @@ NAMES = (
     "live_latency",
     "capacity",
     "half_capacity",
+    "books",
     "triggers",
     "spark_scaling",
     "rings",

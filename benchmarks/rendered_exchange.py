@@ -27,7 +27,7 @@ from aiohttp import web
 
 from benchmarks.processes import endpoint, running, wait_for
 
-__all__ = ["RenderedExchange", "rendered_exchange"]
+__all__ = ["RenderedExchange", "Server", "rendered_exchange", "serve"]
 
 _FIRST_ID, _FRAMES = 10**11, 4_000
 _PAUSE_S = 0.001
@@ -50,10 +50,10 @@ class RenderedExchange:
 
 
 @contextlib.contextmanager
-def rendered_exchange(tickers: int, folder: Path) -> Iterator[RenderedExchange]:
+def rendered_exchange(tickers: int, folder: Path, module: str = __name__) -> Iterator[RenderedExchange]:
     """Run it for the length of a block."""
     port = int(endpoint().rpartition(":")[2])
-    with running([sys.executable, "-m", __name__, str(port), str(tickers)], log=folder / "exchange.log") as process:
+    with running([sys.executable, "-m", module, str(port), str(tickers)], log=folder / "exchange.log") as process:
         wait_for(process.net_connections, what="the exchange")
         yield RenderedExchange(port, [f"C{n:04}/USDT" for n in range(tickers)], process)
 
@@ -86,11 +86,14 @@ class _Frames:
         return rows
 
 
-class _Server:
+class Server:
+    """Its routes."""
+
     def __init__(self, tickers: int) -> None:
         self._tickers, self._rate, self._sent = tickers, 0, 0
 
     async def rest(self, request: web.Request) -> web.Response:
+        """Answer a REST request."""
         filters = [
             {"filterType": "PRICE_FILTER", "tickSize": "0.01"},
             {"filterType": "LOT_SIZE", "stepSize": "0.00001"},
@@ -101,10 +104,12 @@ class _Server:
         return web.json_response(answers.get(request.match_info["name"], []))
 
     async def rate(self, request: web.Request) -> web.Response:
+        """Set the messages a second."""
         self._rate = int(request.match_info["rate"])
         return web.json_response(self._sent)
 
     async def stream(self, request: web.Request) -> web.WebSocketResponse:
+        """Serve a socket."""
         # A pong could land inside a frame that the sending thread has half written.
         connection = web.WebSocketResponse(compress=False, autoping=False)
         await connection.prepare(request)
@@ -144,8 +149,9 @@ class _Server:
             start_us += count * step_us
 
 
-async def _serve(port: int, tickers: int) -> None:
-    server, application = _Server(tickers), web.Application()
+async def serve(port: int, server: Server) -> None:
+    """Serve until standard input ends."""
+    application = web.Application()
     routes = {"/api/v3/{name:.*}": server.rest, "/rate/{rate}": server.rate, "/{path:stream|ws.*}": server.stream}
     application.add_routes([web.get(path, handler) for path, handler in routes.items()])
     runner = web.AppRunner(application, access_log=None)
@@ -155,4 +161,4 @@ async def _serve(port: int, tickers: int) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(_serve(*map(int, sys.argv[1:])))
+    asyncio.run(serve(int(sys.argv[1]), Server(int(sys.argv[2]))))

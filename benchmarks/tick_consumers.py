@@ -57,6 +57,32 @@ def _sdk(tally: _Tally, address: str, symbols: Sequence[str], *, transport: str,
                 tally.add(tick.time_ns)
 
 
+def _count_books(tally: _Tally, count: int) -> Callable[[str, int], None]:
+    """Return what takes a book's sequence. Books are conflated, so its growth counts their updates."""
+    import psutil
+
+    sequences, before = dict[str, int](), psutil.Process().memory_info().rss
+    tally.is_ready = lambda: len(sequences) == count
+    tally.reported = lambda: {"added_kib": (psutil.Process().memory_info().rss - before) // 1024}
+
+    def take(name: str, sequence: int) -> None:
+        tally.ticks += sequence - sequences.get(name, sequence)
+        sequences[name] = sequence
+
+    return take
+
+
+def _books(tally: _Tally, address: str, symbols: Sequence[str]) -> None:
+    from relay_client import Book, Client, ClientSettings
+
+    ports = dict(zip(("request_port", "subscribe_port"), address.split(","), strict=True))
+    with Client(settings=ClientSettings.model_validate(ports)) as client:
+        take = _count_books(tally, len(symbols))
+        for book in client.books([f"{symbol}.BINANCE" for symbol in symbols], depth=10, timeout=300):
+            if isinstance(book, Book):
+                take(book.ticker, book.sequence or 0)
+
+
 def _plain(tally: _Tally, address: str) -> None:
     import zmq
 
@@ -69,12 +95,12 @@ def _plain(tally: _Tally, address: str) -> None:
         tally.add(int.from_bytes(socket.recv_multipart()[1]))
 
 
-async def _ccxt(tally: _Tally, address: str, symbols: Sequence[str]) -> None:
+async def _ccxt(tally: _Tally, address: str, symbols: Sequence[str], *, of_books: bool) -> None:
     import ccxt.pro
 
     exchange = ccxt.pro.binance({"enableRateLimit": False, "options": {"streamLimits": {"spot": 1}}})
     # With these as its only addresses and markets, it contacts nothing else.
-    exchange.urls["api"] = {"ws": {"spot": address}}
+    exchange.urls["api"] = {"ws": {"spot": address}, "public": f"http{address[2:-3]}/api/v3"}
     exchange.streaming = exchange.streaming | {"keepAlive": 10**9}
     kind = {
         "type": "spot",
@@ -93,7 +119,13 @@ async def _ccxt(tally: _Tally, address: str, symbols: Sequence[str]) -> None:
                 tally.add(trades[-1]["timestamp"] * 1000, len(trades))
 
     tally.is_ready = lambda: any(len(one.subscriptions) >= len(symbols) for one in [*exchange.clients.values()])
-    await asyncio.gather(*map(watch, symbols))
+    take = _count_books(tally, len(symbols)) if of_books else None
+
+    async def watch_book(symbol: str) -> None:
+        while take:
+            take(symbol, (await exchange.watch_order_book(symbol))["nonce"])
+
+    await asyncio.gather(*map(watch_book if of_books else watch, symbols))
 
 
 def _main(kind: str, address: str, *symbols: str) -> None:
@@ -101,8 +133,10 @@ def _main(kind: str, address: str, *symbols: str) -> None:
     threading.Thread(target=tally.answer, daemon=True).start()
     if kind == "plain":
         _plain(tally, address)
-    elif kind == "ccxt":
-        asyncio.run(_ccxt(tally, address, symbols))
+    elif kind.startswith("ccxt"):
+        asyncio.run(_ccxt(tally, address, symbols, of_books=kind.endswith("books")))
+    elif kind == "books":
+        _books(tally, address, symbols)
     else:
         _sdk(tally, address, symbols, transport=kind[:3], in_batches=kind.endswith("batches"))
 

@@ -29,15 +29,17 @@ class TickPath(ExitStack):
         processes: by name; each counts with its children.
     """
 
-    def __init__(self, tickers: int) -> None:
+    def __init__(self, tickers: int, exchange: str = "benchmarks.rendered_exchange") -> None:
         super().__init__()
         self._folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
-        self.exchange = self.enter_context(rendered_exchange(tickers, self._folder))
+        self.exchange = self.enter_context(rendered_exchange(tickers, self._folder, exchange))
         self.processes: dict[str, psutil.Process] = {}
         self._url = f"ws://127.0.0.1:{self.exchange.port}"
         self._address, self._jobs_port, self._release = f"{self._url}/ws", "", dict[str, str]()
 
-    def start_platform(self, release: Mapping[str, str] | None = None, *, spark_workers: int = 0) -> None:
+    def start_platform(
+        self, release: Mapping[str, str] | None = None, *, spark_workers: int = 0, more: Mapping[str, str] | None = None
+    ) -> None:
         """Run ``relay up``: this checkout's, or that which an environment selects."""
         self._release = dict(release or {})
         settings = {
@@ -45,6 +47,7 @@ class TickPath(ExitStack):
             "RELAY_INGESTOR_BINANCE_BASE_URL": f"http://127.0.0.1:{self.exchange.port}",
             "RELAY_INGESTOR_BINANCE_SOCKET_URL": self._url,
             "RELAY_INGESTOR_OTHER_REALTIME_SLOTS": str(len(self.exchange.symbols)),
+            **(more or {}),
         }
         settings |= {"RELAY_UP_SPARK_WORKERS": str(spark_workers)} if spark_workers else {}
         ports = self.enter_context(running_platform(self._folder / "data", release=self._release, settings=settings))

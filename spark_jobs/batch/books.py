@@ -96,7 +96,7 @@ class BookJob:
         snapshot, found = self.view.snapshot(), dict[str, list[Range]]()
         # A quiet book's rows may all lie just outside the range.
         near = Range(max(0, within.start_ns - CHECKPOINT_NS), within.end_ns + CHECKPOINT_NS)
-        for wanted in tickers or [None]:
+        for wanted in list[str | None](tickers) or [None]:
             for group in snapshot.groups(wanted, near):
                 if group.ticker is not None:
                     found.setdefault(group.ticker, []).append(Range(group.first_ns, group.last_ns + 1))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 from urllib.parse import parse_qs, urlsplit
 
@@ -21,7 +21,7 @@ __all__ = ["CONNECTION", "unified"]
 
 _QUOTES = ("USDT", "USDC", "FDUSD", "TUSD", "BUSD", "BTC", "ETH", "BNB", "EUR", "USD", "GBP", "TRY")
 _LIMITS = (5_000, 1_000, 500, 100)
-_PROTOCOLS = {
+_PROTOCOLS: dict[str, tuple[str, Callable[[], BinanceProtocol], str]] = {
     "depthUpdate": ("book", BinanceBookProtocol, "depth@100ms"),
     "bookTicker": ("quote", BinanceQuoteProtocol, "bookTicker"),
     "trade": ("tick", BinanceProtocol, "trade"),

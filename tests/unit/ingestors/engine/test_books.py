@@ -119,7 +119,7 @@ def test_deltas_wait_for_a_slow_snapshot_and_an_old_one_is_fetched_again():
 
 
 def test_a_new_snapshot_is_fetched_before_the_price_leaves_the_range_of_the_last():
-    world = BookWorld("binance", ["BTC"], limit=4).run(150)
+    world = BookWorld("binance", ["BTC"], limit=2).run(600)
     [kept] = world.books.values()
     snapshots = [one for one in map(BookUpdate.FromString, kept.published) if one.kind == BookUpdate.SNAPSHOT]
     assert all(0 < one.complete_from < one.complete_to for one in snapshots)
