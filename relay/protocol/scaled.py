@@ -23,6 +23,7 @@ __all__ = [
     "is_storable",
     "parse_number",
     "plain_text",
+    "stored_number",
     "to_scaled",
 ]
 
@@ -35,6 +36,7 @@ _STORED_BELOW = 10**20
 
 _NUMBER = re.compile(r"-?[0-9]{1,60}(\.[0-9]{1,60})?([eE][+-]?[0-9]{1,3})?", re.ASCII)
 _EXACT = Context(prec=130, capitals=1, traps=[Inexact, InvalidOperation])
+_ROUNDING, _STORED_STEP = Context(prec=130), Decimal(1).scaleb(-STORED_DECIMALS)
 
 
 def parse_number(text: str) -> Decimal:
@@ -66,6 +68,17 @@ def decimals_needed(numbers: Iterable[Decimal]) -> int:
 def is_storable(number: Decimal) -> bool:
     """Return whether a stored number can hold it: exact with 18 decimals, at most 20 digits before the point."""
     return abs(number) < _STORED_BELOW and decimals_needed((number,)) <= STORED_DECIMALS
+
+
+def stored_number(text: str) -> Decimal:
+    """Return decimal text as a stored number, rounded half to even to 18 decimals.
+
+    Raises:
+        ValueError: it is no number, or has more than 20 digits before the point.
+    """
+    if _NUMBER.fullmatch(text) is None or not abs(number := Decimal(text)) < _STORED_BELOW:
+        raise ValueError(f"expected a decimal number below 10^20, got {text[:80]!r}")
+    return number.quantize(_STORED_STEP, context=_ROUNDING)
 
 
 def to_scaled(number: Decimal, decimals: int) -> int:

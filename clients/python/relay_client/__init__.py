@@ -12,7 +12,9 @@
 """
 
 from relay.protocol.kinds.book.value import BookUpdate, Level
+from relay.protocol.kinds.derivative.value import DerivativeTicker
 from relay.protocol.kinds.kind import Record
+from relay.protocol.kinds.liquidation.value import Liquidation
 from relay.protocol.kinds.quote.value import Quote
 from relay.tables.port import StoredSeries
 from relay_client.async_client import AsyncClient
@@ -100,6 +102,7 @@ __all__ = [
     "Client",
     "ClientSettings",
     "Completeness",
+    "DerivativeTicker",
     "Disagreement",
     "EventStream",
     "EventType",
@@ -115,6 +118,7 @@ __all__ = [
     "KnownGap",
     "Lagging",
     "Level",
+    "Liquidation",
     "Loss",
     "MatchedEvent",
     "MissingIds",

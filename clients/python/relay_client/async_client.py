@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from relay.errors import PeerError
 from relay_client.calls.bars import AsyncBarCalls
 from relay_client.calls.books import AsyncBookCalls
+from relay_client.calls.contracts import AsyncContractCalls
 from relay_client.calls.past_trades import AsyncFetchCalls
 from relay_client.calls.stored import AsyncStoredCalls
 from relay_client.client import SYMBOLS_MAX
@@ -40,7 +41,9 @@ if TYPE_CHECKING:
 __all__ = ["AsyncClient"]
 
 
-class AsyncClient(AsyncBarCalls, AsyncBookCalls, AsyncFetchCalls, AsyncStoredCalls, AsyncEventCalls):
+class AsyncClient(
+    AsyncBarCalls, AsyncBookCalls, AsyncContractCalls, AsyncFetchCalls, AsyncStoredCalls, AsyncEventCalls
+):
     """A client of one relay whose calls are awaited; see :class:`relay_client.Client` for arguments and errors.
 
     Cancelling a call stops the waiting only: a submitted request continues, and asking again fetches nothing twice.

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from relay.errors import PeerError
 from relay_client.calls.bars import BarCalls
 from relay_client.calls.books import BookCalls
+from relay_client.calls.contracts import ContractCalls
 from relay_client.calls.past_trades import FetchCalls
 from relay_client.calls.stored import StoredCalls
 from relay_client.common.flow import run
@@ -40,7 +41,7 @@ __all__ = ["SYMBOLS_MAX", "Client"]
 SYMBOLS_MAX = 1_000
 
 
-class Client(BarCalls, BookCalls, FetchCalls, StoredCalls, EventCalls):
+class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventCalls):
     """A client of one relay.
 
     Use it as a context manager, or call :meth:`close`; a client that is dropped closes itself. One background thread

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Protocol
 
-__all__ = ["InOrder", "Latest", "OutOfSequence", "Rising", "Sequencer"]
+__all__ = ["Distinct", "InOrder", "Latest", "Merged", "OutOfSequence", "Rising", "Sequencer"]
 
 _OVERLAP_NS = 10 * 10**9
+_COMMON_FIELDS = ("ticker", "timestamp", "received_at")
 
 
 class OutOfSequence(Exception):  # noqa: N818
@@ -60,3 +61,42 @@ class Rising:
         if message.sequence < self._sequence and message.received_at - self._received_ns > _OVERLAP_NS:
             raise OutOfSequence(f"the sequence fell from {self._sequence} to {message.sequence}")
         return ()
+
+
+class Merged:
+    """For messages that each change some fields of a state: the whole state is published. An empty field is removed."""
+
+    def __init__(self) -> None:
+        self._values: dict[str, Any] = {}
+        self._times_ns: dict[str, int] = {}
+        self._time_ns = 0
+
+    def take(self, message: Any) -> Sequence[Any]:
+        time_ns, is_new = message.timestamp, message.timestamp > self._time_ns
+        for field, value in message.ListFields():
+            # Channels have their own delays, so each field has its own time.
+            if field.name not in _COMMON_FIELDS and time_ns >= self._times_ns.get(field.name, 0):
+                is_new |= self._values.get(field.name) != value
+                self._values[field.name], self._times_ns[field.name] = value, time_ns
+        self._time_ns = max(self._time_ns, time_ns)
+        values = {name: value for name, value in self._values.items() if value}
+        if not (is_new and values):
+            return ()
+        return (
+            type(message)(ticker=message.ticker, timestamp=self._time_ns, received_at=message.received_at, **values),
+        )
+
+
+class Distinct:
+    """For events without ids, such as liquidations. Equal ones count apart only if they came in the same frame."""
+
+    def __init__(self) -> None:
+        self._received_ns: dict[bytes, int] = {}
+
+    def take(self, message: Any) -> Sequence[Any]:
+        received_ns, message.received_at = message.received_at, 0
+        content, message.received_at = message.SerializeToString(), received_ns
+        seen = self._received_ns
+        while seen and seen[oldest := next(iter(seen))] < received_ns - _OVERLAP_NS:
+            del seen[oldest]
+        return (message,) if seen.setdefault(content, received_ns) == received_ns else ()

@@ -11,13 +11,26 @@ from relay.plugins import with_plugins
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.kind import Kind
 
-__all__ = ["BOOK", "GAP", "KINDS", "LOG_TOPICS", "QUOTE", "TICK", "check_kinds", "series_kind"]
+__all__ = [
+    "BOOK",
+    "DERIVATIVE",
+    "GAP",
+    "KINDS",
+    "LIQUIDATION",
+    "LOG_TOPICS",
+    "QUOTE",
+    "TICK",
+    "check_kinds",
+    "series_kind",
+]
 
 _PACKAGES = {
     "tick": "relay.protocol.kinds.tick",
     "gap": "relay.protocol.kinds.gap",
     "book": "relay.protocol.kinds.book",
     "quote": "relay.protocol.kinds.quote",
+    "derivative": "relay.protocol.kinds.derivative",
+    "liquidation": "relay.protocol.kinds.liquidation",
 }
 _RESERVED = ("ohlc", "market", "heartbeat", "state", "depth", "snapshot", "ticker24h", "trigger")
 _COMMON_FIELDS = {"ticker", "timestamp", "received_at", "number", "stamp"}
@@ -52,6 +65,7 @@ def check_kinds(kinds: Iterable[Kind]) -> Mapping[str, Kind]:
 
 KINDS = check_kinds(import_module(package).KIND for package in with_plugins("relay.kinds", _PACKAGES).values())
 TICK, GAP, BOOK, QUOTE = (KINDS[name] for name in ("tick", "gap", "book", "quote"))
+DERIVATIVE, LIQUIDATION = KINDS["derivative"], KINDS["liquidation"]
 LOG_TOPICS = tuple(dict.fromkeys(kind.log_topic for kind in KINDS.values()))
 
 

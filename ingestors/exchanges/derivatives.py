@@ -1,0 +1,71 @@
+"""An exchange's mark price, funding, open interest and liquidations as messages."""
+
+from __future__ import annotations
+
+from relay.protocol.scaled import parse_number, plain_text, stored_number
+from relay.protocol.times import TIME_NS_MAX
+from relay.protocol.v1.contract_pb2 import DerivativeTicker, Liquidation
+
+__all__ = ["make_derivative", "make_liquidation"]
+
+
+def make_derivative(
+    ticker: str,
+    *,
+    time_ns: int,
+    received_ns: int,
+    mark_price: str | None = None,
+    index_price: str | None = None,
+    funding_rate: str | None = None,
+    funding_interval_seconds: int | None = None,
+    funding_time_ns: int | None = None,
+    open_interest: str | None = None,
+) -> DerivativeTicker:
+    """Return a change of state for the ordering ``Merged``: None leaves a field as it is, and "" or 0 removes it.
+
+    Args:
+        time_ns: the exchange's, or 0.
+        funding_time_ns: the coming settlement.
+        open_interest: of one side, in the market's unit of amount.
+
+    Raises:
+        ValueError: a number is invalid.
+    """
+    if not 0 <= (funding_time_ns or 0) <= TIME_NS_MAX:
+        raise ValueError(f"expected a funding time before 2100, got {funding_time_ns} ns")
+    return DerivativeTicker(
+        ticker=ticker,
+        timestamp=time_ns or received_ns,
+        received_at=received_ns,
+        mark_price=mark_price and _checked(mark_price),
+        index_price=index_price and _checked(index_price),
+        funding_rate=funding_rate and _checked(funding_rate, is_signed=True),
+        funding_interval_seconds=funding_interval_seconds,
+        funding_time=funding_time_ns,
+        open_interest=open_interest and _checked(open_interest),
+    )
+
+
+def make_liquidation(
+    ticker: str, *, time_ns: int, received_ns: int, price: str, amount: str, is_long: bool, is_sample: bool
+) -> Liquidation:
+    """Return a liquidation. ``is_long`` is the side of the position, which a sell order closes.
+
+    Raises:
+        ValueError: a number is invalid.
+    """
+    return Liquidation(
+        ticker=ticker,
+        timestamp=time_ns or received_ns,
+        received_at=received_ns,
+        price=_checked(price),
+        amount=_checked(amount),
+        is_long=is_long,
+        is_sample=is_sample,
+    )
+
+
+def _checked(text: str, *, is_signed: bool = False) -> str:
+    if stored_number(text) < 0 and not is_signed:
+        raise ValueError(f"expected a number of zero or more, got {text}")
+    return plain_text(parse_number(text))

@@ -1,0 +1,60 @@
+"""Derivative tickers and liquidations: whole states, repeats, and exact numbers through their tables."""
+
+from decimal import Decimal
+
+import pytest
+
+from ingestors.engine.feeds.ordering import Distinct, Merged
+from ingestors.exchanges.derivatives import make_derivative, make_liquidation
+from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION
+from relay_client.history.stored_records import records_of
+
+T, NOW = "BTC/USD:BTC.DERIBIT", 1_750_000_000 * 10**9
+
+
+def change(offset_ns, **fields):
+    return make_derivative(T, time_ns=NOW + offset_ns, received_ns=NOW, **fields)
+
+
+def liquidation(received_ns):
+    fields = {"price": "5e4", "amount": "10.50", "is_long": True, "is_sample": False}
+    return make_liquidation(T, time_ns=NOW, received_ns=received_ns, **fields)
+
+
+def stored(kind, message):
+    (value,) = records_of(kind, kind.storage.series_table([message], [0], [0]))
+    return value
+
+
+def test_changes_add_up_to_a_whole_state_whose_time_never_falls():
+    merged = Merged()
+    merged.take(change(5, mark_price="100.0", funding_rate="0"))
+    (state,) = merged.take(change(3, open_interest="7", mark_price="99"))
+    assert (state.timestamp, state.mark_price, state.funding_rate, state.open_interest) == (NOW + 5, "100", "0", "7")
+    assert not merged.take(change(5, mark_price="100"))
+    (state,) = merged.take(change(6, open_interest=""))
+    assert not state.HasField("open_interest")
+
+
+def test_a_liquidation_from_a_second_connection_is_dropped_and_a_twin_in_one_frame_is_not():
+    distinct = Distinct()
+    assert [len(distinct.take(liquidation(ns))) for ns in (NOW, NOW, NOW + 1)] == [1, 1, 0]
+
+
+def test_a_rate_with_22_decimals_comes_back_exactly():
+    rate = "-0.0000012345678901234567"
+    message = change(0, funding_rate=rate, funding_time_ns=NOW + 9, funding_interval_seconds=3_600, mark_price="1e3")
+    value = stored(DERIVATIVE, message)
+    assert value == DERIVATIVE.value(DERIVATIVE, message)
+    assert (value.funding_rate, value.mark_price, value.index_price) == (Decimal(rate), 1_000, None)
+
+
+def test_a_liquidation_comes_back_with_the_side_of_its_position():
+    value = stored(LIQUIDATION, liquidation(NOW))
+    assert (value.price, value.amount, value.position_side, value.is_sample) == (50_000, Decimal("10.5"), "long", False)
+
+
+@pytest.mark.parametrize("text", ["NaN", "-1", "1e30", "1,5"])
+def test_an_invalid_price_is_refused(text):
+    with pytest.raises(ValueError, match="expected"):
+        change(0, mark_price=text)
