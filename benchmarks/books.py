@@ -165,9 +165,9 @@ def _live(report: Report, *, tickers: int, seconds: int, is_searching: bool) -> 
             with path.consumer(kind):
                 _trial(report, path, f"{kind}, warm-up", rate, seconds // 3)
                 failure, cpu = _trial(report, path, kind, rate, seconds)
-                memory = path.memory_mib().get("ingestor", 0) - before + path.received()["added_kib"] / 1024
-                report.add(f"{kind}, {tickers}", added_mib=memory)
-                found[kind] = sum(cpu.get(name, 0) for name in _LIVE_PATH), memory
+                ingestor, client = path.memory_mib().get("ingestor", 0) - before, path.received()["added_kib"] / 1024
+                report.add(f"{kind}, MiB that {tickers} add", ingestor=ingestor, client=client)
+                found[kind] = sum(cpu.get(name, 0) for name in _LIVE_PATH), ingestor + client
                 if failure:
                     raise RuntimeError(f"{kind}: {failure} at {rate} updates a second")
                 if kind == "books" and is_searching:
