@@ -9,6 +9,7 @@ from ingestors.live.spill import LogEntry, Spill
 from relay.errors import RelayError, RetryableError, StorageError
 from relay.eventlog import EventLog
 from relay.observability import Counters
+from relay.protocol.record_batch import RECORD_BATCH_PREFIX
 
 __all__ = ["LogForwarder"]
 
@@ -66,9 +67,8 @@ class LogForwarder:
             self.outstanding -= 1
             if error is None:
                 self._acknowledged(entry)
-            else:
+            elif not self._gives_up(entry):
                 # The log refused it although it was reachable: it goes again, in front of everything newer.
-                self._counters.add("live.log.refused")
                 self._refused.append(entry)
         while self._refused and self._append(self._refused[0]):
             self._refused.popleft()
@@ -95,7 +95,11 @@ class LogForwarder:
             self._counters.add("live.log.waits")
             return False
         except RelayError:
-            self._counters.add("live.log.refused")
-            return False
+            return self._gives_up(entry)
         self.outstanding += 1
         return True
+
+    def _gives_up(self, refused: LogEntry) -> bool:
+        """Count a refusal. A topic that refuses books must not hold up trades; their numbers show the hole."""
+        self._counters.add("live.log.refused")
+        return refused.value.startswith(RECORD_BATCH_PREFIX)

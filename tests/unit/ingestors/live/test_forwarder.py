@@ -14,6 +14,7 @@ from relay.errors import RetryableError, StorageError
 from relay.eventlog import LogPosition
 from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
+from relay.protocol.record_batch import record_batch
 
 
 class ScriptedLog(MemoryEventLog):
@@ -132,3 +133,11 @@ def test_late_acknowledgements_are_counted_as_outstanding(world: World) -> None:
         future.set_result(LogPosition("t", 0, 0))
     world.forwarder.turn()
     assert (world.forwarder.outstanding, world.acknowledged) == (0, [1, 2])
+
+
+def test_refused_books_are_given_up_and_hold_up_no_trade(world: World) -> None:
+    world.log.refusals = 1
+    world.forwarder.append(LogEntry("books", b"k", record_batch(0x31, [b""])))
+    world.forwarder.turn()
+    world.put([1])
+    assert world.logged() == [1]
