@@ -9,7 +9,7 @@ import pytest
 from relay.protocol.envelope import encode
 from relay.protocol.topics import parse_market_topic
 from relay.protocol.v1 import market_pb2
-from relay.transport.broadcast import record_of
+from relay.transport.broadcast import record_of, split_record
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
 from relay_client.connection.dispatcher import LiveFeed, LiveFeeds
 from relay_client.engine.feeds.feed_group import FeedGroup
@@ -113,3 +113,32 @@ def test_batches_are_the_same(is_scaled):
     found = read(is_native=True)
     pa.Table.from_batches(found).validate(full=True)
     assert found == read(is_native=False)
+
+
+@pytest.mark.parametrize("first_broadcast", [1, 150, 301])
+@pytest.mark.parametrize("doubles_max", [10, 1_000])
+def test_a_backlog_on_the_socket_uses_the_lanes_and_is_not_doubled_by_the_broadcast(
+    monkeypatch, first_broadcast, doubles_max
+):
+    monkeypatch.setattr("relay_client.connection.dispatcher._DOUBLES_MAX", doubles_max)
+    live, (transmitter, receiver) = LiveFeeds(lambda _: Future(), lambda _: None), accelerator.Broadcast.heap(1 << 20)
+    feed = LiveFeed(FeedGroup(FeedRules()), ItemBuffer(10**6, BufferPolicy.DROP_OLDEST))
+    live.add(feed, parse_market_topic(f"{TICKERS[0]}|tick"), None, 0)
+
+    def bursts(first, end):
+        for start in range(first, end, 50):
+            for number in range(start, min(start + 50, end)):
+                stamp = {"publisher_epoch": 7, "topic_sequence": number}
+                tick = market_pb2.Tick(trade_id=str(number), ticker=TICKERS[0], price=1, amount=1, stamp=stamp)
+                transmitter.offer_batch([record_of(f"{TICKERS[0]}|tick".encode(), encode(tick)[1])])
+            yield receiver.poll_batch()
+
+    live.expect_doubles(on=True)
+    for batch in bursts(1, 301):
+        for record in live.declined(batch, is_on_socket=lambda: True):
+            assert live.take(split_record(record), 0)
+    assert feed.group.lane_ticks > 250
+    for batch in bursts(first_broadcast, 401):
+        live.take_records(batch, 0)
+    live.flush()
+    assert [tick.trade_id for tick in feed.buffer.take(items_max=10**6)] == [str(n) for n in range(1, 401)]
