@@ -40,6 +40,8 @@ def test_past_trades_are_fetched_once_and_serve_replays_and_bars_of_any_period(p
         assert [(int(tick.trade_id), tick.price, tick.amount) for tick in ticks] == true
         assert (ticks.status, ticks.warning, progress[0].rows, progress[0].covered_ns) == ("OK", "", len(true), 0)
         assert client.fetch_ticks(TICKER, **span).ranges == ()
+        costs = client.fetch_ticks([TICKER, "ET*/USDT.BINANCE"], dry_run=True, **span)
+        assert (costs[TICKER].trades, costs["ETH/USDT.BINANCE"].trades > 0) == (0, True)
 
         inner = {"start": "2024-03-01T10:00Z", "end": "2024-03-01T10:20Z", "period": "4m"}
         made, fetched = client.history(TICKER, fetch=False, **inner), client.history(TICKER, **inner)

@@ -119,7 +119,8 @@ def takes_lists(read: F) -> F:
             span = {name: options[name] for name in ("start", "end", "last", "unit")}
             start_ns, end_ns = parse_range(**span, now_ns=time.time_ns())
             options |= {"start": start_ns, "end": end_ns, "last": None, "unit": "ns"}
-        stored = None if options.get("fetch") else next((one for one in rest if isinstance(one, str)), "tick")
+        is_fetching = options.get("fetch") or "dry_run" in options
+        stored = None if is_fetching else next((one for one in rest if isinstance(one, str)), "tick")
         names = yield from expand_tickers(
             context, tickers, kind=stored, since_ns=start_ns, timeout_s=options["timeout_s"]
         )

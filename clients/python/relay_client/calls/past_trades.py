@@ -10,6 +10,7 @@ from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
 from relay_client.history.past_trades import TickFetch, fetch_cost, fetch_trades, span_of
 from relay_client.history.requests import OnProgress
+from relay_client.ticker_lists import takes_lists
 
 __all__ = ["AsyncFetchCalls", "FetchCalls"]
 
@@ -32,6 +33,8 @@ class FetchCalls:
         on_progress: OnProgress | None = None,
     ) -> TickFetch:
         """Store the trades that a range lacks, without reading them. The range is given as for :meth:`history`.
+
+        A list or a pattern of tickers gives a mapping by ticker, as in :meth:`ticks`.
 
         Args:
             dry_run: only ask the exchange how many they are.
@@ -69,6 +72,7 @@ class AsyncFetchCalls:
         return await run_async(flow)
 
 
+@takes_lists
 def _fetch(
     context: ClientContext,
     ticker: str,
