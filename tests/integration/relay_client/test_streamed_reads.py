@@ -8,6 +8,7 @@ from contextlib import closing
 from decimal import Decimal
 
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from relay.errors import PeerError, SettingsError
@@ -27,6 +28,7 @@ from relay_client import AsyncClient, AsyncSubscription, AsyncTickPlayer, Gap, S
 from relay_client.history import stored_batches
 from relay_client.live import stored_pages, tracks
 from relay_client.live.batches import record_batch
+from tests.integration.relay_client.test_commands import relay
 from tests.integration.relay_client.test_stored_ticks import END, SECOND, START, T0, every_ticker
 from tests.support.client_world import BTC
 
@@ -162,6 +164,20 @@ def test_bars_come_as_batches_across_a_long_empty_range(world):
         assert len(found.missing) == 3
 
 
+@pytest.mark.parametrize("period", [7, 60, 120, 600])
+def test_batches_hold_the_whole_bars_that_shorter_bars_and_trades_give(world, period):
+    store_mixed(world)
+    for day in (100, 300):
+        world.manager.store(Range(T0 + day * 86_400 * SECOND, T0 + (day * 86_400 + 6_000) * SECOND))
+    span = {"start": "2023-01-01", "end": "2025-01-01"}
+    with world.client() as client:
+        found = client.batches(f"{BTC}|ohlc:{period}", **span)
+        whole = client.history(BTC, period=period, fetch=False, **span)
+        bars = [bar for bar in whole.to_arrow().to_pylist() if not bar["incomplete"]]
+        assert found.to_reader().read_all().to_pylist() == bars != []
+        assert found.missing[1:-1] == whole.missing[1:-1] != ()
+
+
 def test_subscriptions_and_replays_have_the_same_calls():
     for kind in (Subscription, AsyncSubscription, TickPlayer, AsyncTickPlayer):
         assert all(callable(getattr(kind, name)) for name in ("batches", "on", "counters", "items", "events", "close"))
@@ -187,6 +203,15 @@ def test_a_replay_calls_back_and_can_be_closed_while_it_is_iterated(world):
         paced = list(client.replay(BTC, speed=1_000, **RANGE).batches(max_seconds=0.01))
         assert sum(map(len, paced)) == 100
         assert all(batch["time"][-1].value - batch["time"][0].value <= 10 * SECOND for batch in paced)
+
+
+def test_an_export_of_a_period_that_is_not_stored_begins_at_the_first_row_of_its_source(world, tmp_path):
+    world.manager.store(Range(T0, T0 + 6_000 * SECOND))
+    with world.client() as client:
+        closes = [bar.close for bar in client.history(BTC, period=120, fetch=False, start=START, end="2025-01-01")]
+    done = relay(world, "export", BTC, "--period", "2m", "--output", str(tmp_path / "bars.parquet"))
+    assert done.returncode == 0, done.stderr
+    assert pq.read_table(tmp_path / "bars.parquet")["close"].to_pylist() == closes != []
 
 
 def test_a_replay_outlives_its_client(world):

@@ -11,7 +11,7 @@ import click
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.ranges import describe
+from relay.protocol.ranges import Range, describe
 from relay.protocol.topics import MarketTopic
 from relay_client.cli.options import connection_options, note_simulation, open_client
 from relay_client.client import Client
@@ -132,6 +132,10 @@ def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: i
         return client.batches(str(topic), **span, timeout=timeout)
     series = client.inventory(str(topic.ticker), kind=topic.kind, timeout=timeout)
     whole = next((one.span for one in series if one.period_seconds == (topic.period_seconds or 0)), None)
+    if whole is None and (period := topic.period_seconds):
+        parts = [one for one in series if not period % one.period_seconds]
+        if spans := [one.span for one in (*parts, *client.inventory(str(topic.ticker), kind="tick", timeout=timeout))]:
+            whole = Range(min(one.start_ns for one in spans), max(one.end_ns for one in spans))
     end_ns = parse_time_ns(span["end"], what="end") if span["end"] else whole.end_ns if whole else 0
     if not whole or end_ns <= whole.start_ns:
         return None

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, origin_seconds
 from relay.protocol.ranges import Range, intersect, subtract, union
 from relay_client.common.flow import Flow
@@ -15,7 +16,8 @@ from relay_client.history.outcome import RequestStatus
 from relay_client.history.result import History
 from relay_client.history.rollup import starts_inside
 from relay_client.history.table_reads import read_history
-from relay_client.history.trade_bars import bars_of_trades
+from relay_client.history.tick_flows import read_reports
+from relay_client.history.trade_bars import bars_of_trades, proved_buckets, whole_buckets
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -23,7 +25,35 @@ if TYPE_CHECKING:
     from relay_client.common.lake import Tables
     from relay_client.connection.context import ClientContext
 
-__all__ = ["with_derived"]
+__all__ = ["Derivable", "find_derivable", "with_derived"]
+
+
+class Derivable(NamedTuple):
+    """The buckets that can be made whole, and the shortest period of the bars that are read for them."""
+
+    ranges: list[Range]
+    shortest_seconds: int
+
+
+def find_derivable(
+    context: ClientContext, ticker: str, period: int, missing: Sequence[Range], *, now_ns: int, timeout_s: float | None
+) -> Flow[Derivable]:
+    """Find from the evidence alone which of some missing buckets :func:`with_derived` can supply."""
+    if not (lacking := intersect(Range(0, align_down_ns(now_ns, period)), missing)):
+        return Derivable([], period)
+    hull = Range(lacking[0].start_ns, lacking[-1].end_ns)
+
+    def of_bars(tables: Tables) -> dict[int, list[Range]]:
+        delivered = (
+            (one, tables.series_coverage(ticker, one, within=hull).delivered)
+            for one in _parts(tables, ticker, period, hull)
+        )
+        return {one: _within(lacking, whole_buckets(union(ranges), period)) for one, ranges in delivered}
+
+    found = yield from context.read(of_bars, timeout_s=timeout_s)
+    report = (yield from read_reports(context, TICK, [ticker], hull, timeout_s=timeout_s))[ticker]
+    ranges = union([*proved_buckets(report, lacking, period), *(one for own in found.values() for one in own)])
+    return Derivable(ranges, min(found, default=period))
 
 
 def with_derived(context: ClientContext, found: History, *, now_ns: int) -> Flow[History]:
@@ -45,15 +75,23 @@ def with_derived(context: ClientContext, found: History, *, now_ns: int) -> Flow
 def _from_bars(tables: Tables, *, found: History, closed: Range) -> History:
     query, period, lacking = found.query, found.query.period_seconds, _buckets(found, closed)
     hull = Range(lacking[0].start_ns, lacking[-1].end_ns)
-    for shorter in sorted(tables.stored_periods(query.ticker, within=hull), reverse=True):
-        is_part = not period % shorter and not (origin_seconds(period) - origin_seconds(shorter)) % shorter
-        if shorter < period and is_part and (lacking := _buckets(found, closed)):
+    for shorter in _parts(tables, query.ticker, period, hull):
+        if lacking := _buckets(found, closed):
             parts = HistoryQuery(query.ticker, shorter, lacking[0].start_ns, lacking[-1].end_ns, fetch=False)
             made = read_history(tables, parts, ()).rolled_up(period)
             covered, provisional = (_within(lacking, ranges) for ranges in (made.coverage, made.provisional))
             bars = made.to_arrow().filter(starts_inside(made.to_arrow()["start"].cast("int64"), lacking))
             found = _joined(found, bars, covered, provisional)
     return found
+
+
+def _parts(tables: Tables, ticker: str, period: int, within: Range) -> list[int]:
+    """Return the stored periods whose buckets make up those of a period, the longest first."""
+    return [
+        one
+        for one in sorted(tables.stored_periods(ticker, within=within), reverse=True)
+        if one < period and not period % one and not (origin_seconds(period) - origin_seconds(one)) % one
+    ]
 
 
 def _joined(found: History, bars: pa.Table, covered: Sequence[Range], provisional: Sequence[Range] = ()) -> History:

@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
 from relay.protocol.periods import NANOSECONDS, align_up_ns
-from relay.protocol.ranges import Range, subtract
+from relay.protocol.ranges import Range, intersect, subtract
 from relay.protocol.times import TimeUnit
 from relay.protocol.topics import MarketTopic
 from relay.protocol.v1 import request_pb2
 from relay_client.common.arguments import checked_kind
-from relay_client.common.flow import Flow, call, run_async
+from relay_client.common.flow import Flow, call, run, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.connection.context import ClientContext
 from relay_client.engine.stored.plan import HistoryQuery
+from relay_client.history.derived import Derivable, find_derivable, with_derived
 from relay_client.history.record_pages import PAGE_ROWS, RecordPages
 from relay_client.history.result import BAR_COLUMNS
 from relay_client.history.table_reads import read_history
@@ -102,16 +103,30 @@ def read_batches(
 
     starts = Range(align_up_ns(span.start_ns, period), align_up_ns(span.end_ns, period))
     found = yield from context.read(lambda t: t.series_coverage(ticker, period, within=starts), timeout_s=timeout_s)
-    if not found.delivered:
+    derivable = yield from find_derivable(
+        context, ticker, period, subtract(starts, found.delivered), now_ns=time.time_ns(), timeout_s=timeout_s
+    )
+    if not (served := [*found.delivered, *derivable.ranges]):
         yield from check_readable(context, ticker, timeout_s=timeout_s)
-    schema, missing = pa.schema(map(OHLC_COLUMNS.field, BAR_COLUMNS)), tuple(subtract(starts, found.delivered))
-    return StoredBatches(str(wanted), starts, schema, missing, None, partial(_bars, context, reply, ticker, period))
+    schema, bars = pa.schema(map(OHLC_COLUMNS.field, BAR_COLUMNS)), partial(_bars, context, reply, wanted, derivable)
+    return StoredBatches(str(wanted), starts, schema, tuple(subtract(starts, served)), None, bars)
 
 
-def _bars(context: ClientContext, reply: request_pb2.ProbeReply, ticker: str, period: int, span: Range) -> _Page:
+def _bars(
+    context: ClientContext, reply: request_pb2.ProbeReply, topic: MarketTopic, derivable: Derivable, span: Range
+) -> _Page:
+    ticker, period = str(topic.ticker), topic.period_seconds or 0
     end_ns = min(span.end_ns, span.start_ns + PAGE_ROWS // 2 * period * NANOSECONDS)
+    if ahead := intersect(span, derivable.ranges):
+        # The shorter bars are in memory too, so they are what a page counts.
+        reach_ns = ahead[0].start_ns + PAGE_ROWS // 2 * derivable.shortest_seconds * NANOSECONDS
+        end_ns = min(end_ns, align_up_ns(reach_ns, period))
     with context.lake.reader(reply) as tables:
-        bars = read_history(tables, HistoryQuery(ticker, period, span.start_ns, end_ns, fetch=False), ()).to_arrow()
-        if not len(bars) and end_ns < span.end_ns:
+        found = read_history(tables, HistoryQuery(ticker, period, span.start_ns, end_ns, fetch=False), ())
+        made = intersect(Range(span.start_ns, end_ns), ahead)
+        if not (len(found) or made) and end_ns < span.end_ns:
             end_ns = tables.nth_bar_start_ns(ticker, period, within=Range(end_ns, span.end_ns), n=1) or span.end_ns
-    return bars, end_ns
+            end_ns = min(end_ns, ahead[0].start_ns) if ahead else end_ns
+    if made:
+        found = run(with_derived(context, replace(found, missing=tuple(made)), now_ns=end_ns))
+    return found.to_arrow(), end_ns

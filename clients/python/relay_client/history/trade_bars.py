@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -19,8 +19,9 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
     from relay_client.connection.context import ClientContext
+    from relay_client.values.completeness import Completeness
 
-__all__ = ["bars_of_trades"]
+__all__ = ["bars_of_trades", "proved_buckets", "whole_buckets"]
 
 _SUMS = ("volume", "quote_volume", "buy_volume", "sell_volume", "trades")
 
@@ -36,12 +37,7 @@ def bars_of_trades(
 
     ticker, period, hull = query.ticker, query.period_seconds, Range(wanted[0].start_ns, wanted[-1].end_ns)
     report = (yield from read_reports(context, TICK, [ticker], hull, timeout_s=None))[ticker]
-    unproved = [*report.missing_ranges, Range(report.span.end_ns, max(report.span.end_ns, hull.end_ns))]
-    proved = (part for span in wanted for part in subtract(span, unproved))
-    covered = union(
-        Range(align_up_ns(r.start_ns, period), max(align_up_ns(r.start_ns, period), align_down_ns(r.end_ns, period)))
-        for r in proved
-    )
+    covered = proved_buckets(report, wanted, period)
     pages, parts = RecordPages(context, (yield from context.located(timeout_s=None)), TICK), list["pa.Table"]()
     for span in wanted if report.stored else ():
         start_ns = span.start_ns
@@ -52,6 +48,18 @@ def bars_of_trades(
     if not parts:
         return schema.empty_table(), covered
     return _bars(_summed(pa.concat_tables(parts)), query, covered, schema), covered
+
+
+def proved_buckets(report: Completeness, wanted: Sequence[Range], period_seconds: int) -> list[Range]:
+    """Return those of the wanted buckets of which every trade is stored."""
+    unproved = [*report.missing_ranges, Range(report.span.end_ns, max(report.span.end_ns, wanted[-1].end_ns))]
+    return whole_buckets((part for span in wanted for part in subtract(span, unproved)), period_seconds)
+
+
+def whole_buckets(ranges: Iterable[Range], period_seconds: int) -> list[Range]:
+    """Return the buckets that lie inside one of the ranges."""
+    bounds = ((align_up_ns(r.start_ns, period_seconds), align_down_ns(r.end_ns, period_seconds)) for r in ranges)
+    return union(Range(start_ns, end_ns) for start_ns, end_ns in bounds if start_ns < end_ns)
 
 
 def _of_page(trades: pa.Table, period_seconds: int) -> pa.Table:
