@@ -35,7 +35,7 @@ from ingestors.exchanges.archives import ArchivedBars
 from ingestors.exchanges.exchange import Exchange
 from ingestors.log_writer import AttemptLog, Progress
 from ingestors.running_bar import RunningBar
-from ingestors.statistics_fetch import fetch_statistics
+from ingestors.statistics_fetch import Retrying, fetch_statistics
 from relay.errors import PeerError, RelayError
 from relay.eventlog import HISTORY_TOPIC, PAST_TOPIC, SYMBOL_TOPIC, TICKER_STATS_TOPIC, EventLog
 from relay.observability import Counters
@@ -50,6 +50,7 @@ __all__ = ["BannedError", "JobRunner"]
 _LOG = structlog.get_logger(__name__)
 T = TypeVar("T")
 _Type = work_pb2.DataRequest
+_SEGMENT_SECONDS = 5
 _RUNNING_SHARED_NS = 1_000_000_000
 _TOPICS = {_Type.SYMBOLS: SYMBOL_TOPIC, _Type.STATISTICS: TICKER_STATS_TOPIC, _Type.TRADES: PAST_TOPIC}
 
@@ -106,7 +107,8 @@ class JobRunner:
             BannedError: give the job back.
             StorageError: the event log refuses its records for good.
         """
-        exchange = self._exchanges[request.ticker.rpartition(".")[2]].of(request.ticker)
+        whole = self._exchanges[request.ticker.rpartition(".")[2]]
+        exchange = whole.of(request.ticker)
         attempt = AttemptLog(
             self._log,
             topic=self._topic_prefix + _TOPICS.get(request.type, HISTORY_TOPIC),
@@ -128,28 +130,50 @@ class JobRunner:
             if request.type == _Type.RUNNING_BAR:
                 return await self._shared_running_bar(exchange, request)
             return await self._history(exchange, request, attempt)
+        except BannedError as error:
+            if exchange.adapter is whole.adapter:
+                raise
+            # A job that is given back pauses the whole exchange, and this ban is of one segment's host.
+            return JobResult(False, 0, error.code, f"{request.ticker}: {error}; ask again afterwards")
         finally:
             await attempt.abandon()
 
     async def _symbols(self, exchange: Exchange, attempt: AttemptLog, *, listing_id: str) -> JobResult:
         try:
-            listings = await self._call(exchange.markets.all)
+            lists, notices = await self._of_segments(exchange, lambda one, ask: ask(one.markets.all))
         except RelayError as error:
             return _failed(error)
-        for listing in listings.values():
-            market = self._market(exchange, listing)
-            # Whoever has all records of an answer knows what is not listed any more.
-            market.listing_id, market.listing_count = listing_id, len(listings)
-            await attempt.emit_market(market)
+        count = sum(len(listings) for _, listings in lists)
+        for segment, listings in lists:
+            for listing in listings.values():
+                market = self._market(segment, listing)
+                # Whoever has all records of an answer knows what is not listed any more.
+                market.listing_id, market.listing_count = listing_id, count
+                await attempt.emit_market(market)
         await attempt.settle()
-        self._counters.set(f"{exchange.name.lower()}.symbols.left_out", len(listings.left_out))
-        return JobResult(True, len(listings), message=listings.notice)
+        self._counters.set(f"{exchange.name.lower()}.symbols.left_out", sum(len(one.left_out) for _, one in lists))
+        return JobResult(True, count, message="; ".join(filter(None, [*(one.notice for _, one in lists), *notices])))
+
+    async def _of_segments(
+        self, exchange: Exchange, fetch: Callable[[Exchange, Retrying], Awaitable[T]]
+    ) -> tuple[list[tuple[Exchange, T]], list[str]]:
+        """Ask each host of an exchange. The others get one short try, so that they never hold up the main one."""
+        found, notices = [(exchange, await fetch(exchange, self._call))], []
+        for name, segment in exchange.separate_segments.items():
+            try:
+                if segment.is_listed:
+                    found.append((segment, await asyncio.wait_for(fetch(segment, _once), _SEGMENT_SECONDS)))
+            except (RelayError, TimeoutError) as error:
+                notices.append(f"the segment {name} was left out: {str(error) or 'no answer'}")
+                _LOG.warning("segment_left_out", exchange=exchange.name, reason=notices[-1])
+        return found, notices
 
     async def _statistics(self, exchange: Exchange, attempt: AttemptLog) -> JobResult:
         try:
-            rows, bad_count = await fetch_statistics(exchange, self._call, now_ns=self._clock.wall_ns)
+            pages, _ = await self._of_segments(exchange, partial(fetch_statistics, now_ns=self._clock.wall_ns))
         except RelayError as error:
             return _failed(error)
+        rows, bad_count = [row for _, (own, _) in pages for row in own], sum(bad for _, (_, bad) in pages)
         self._counters.add("statistics.bad_rows", bad_count)
         parts = statistics_records(exchange.name, rows, generated_at_ns=self._clock.wall_ns(), limits=self._limits)
         for part in parts:
@@ -341,6 +365,10 @@ class JobRunner:
             quarantined=counts.quarantined,
             holes=counts.gaps,
         )
+
+
+def _once(ask: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    return ask()
 
 
 def _failed(error: RelayError) -> JobResult:

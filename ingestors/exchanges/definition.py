@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import Generic, NamedTuple
+from typing import Any, Generic, NamedTuple
 
 import httpx
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
 from ingestors.engine.connections.commands import LiveProtocol
-from ingestors.engine.feeds.ordering import Sequencer
+from ingestors.engine.feeds.ordering import Merged, Sequencer
 from ingestors.engine.feeds.values import BookChange
 from ingestors.engine.values import Listing
 from ingestors.exchanges.archives import FileArchive
@@ -25,7 +25,16 @@ from relay.observability import Counters
 from relay.protocol.settling import SLOWEST_SETTLING, SettlingTimes
 from relay.protocol.tickers import Ticker
 
-__all__ = ["AdapterContext", "BookSync", "ConsecutiveIds", "ExchangeDefinition", "LiveSide", "PastSide", "RestSide"]
+__all__ = [
+    "AdapterContext",
+    "BookSync",
+    "ConsecutiveIds",
+    "ExchangeDefinition",
+    "LiveSide",
+    "PastSide",
+    "RestSide",
+    "SteadyState",
+]
 
 
 @dataclass(frozen=True)
@@ -93,6 +102,19 @@ class BookSync(NamedTuple):
     fetch: Callable[[Listing], Awaitable[BookChange]] | None = None
 
 
+class SteadyState(NamedTuple):
+    """The ordering ``Merged``, for a channel that sends every few seconds: its silence is a fault.
+
+    Attributes:
+        poll: gets the fields that only REST has. They go out with the channel's next message.
+    """
+
+    poll: Callable[[Listing], Awaitable[Any]] | None = None
+
+    def __call__(self) -> Sequencer:
+        return Merged()
+
+
 class LiveSide(NamedTuple):
     """How an exchange delivers one data kind live.
 
@@ -124,6 +146,7 @@ class ExchangeDefinition(Generic[SettingsT]):
         segments: parts of the exchange with other sockets or another host, by lower-case name. One whose ``open_rest``
             is the exchange's own function shares its adapter, market list and budget.
         segment_of: names the segment that serves a ticker; empty for this definition itself.
+        is_listed: of a segment with a host of its own: whether its markets are listed with these settings.
     """
 
     settings: type[SettingsT]
@@ -135,6 +158,7 @@ class ExchangeDefinition(Generic[SettingsT]):
     open_past: Callable[[AdapterContext[SettingsT], HostClient], PastSide] | None = None
     segments: Mapping[str, ExchangeDefinition[SettingsT]] = field(default_factory=dict)
     segment_of: Callable[[Ticker], str] = lambda _: ""
+    is_listed: Callable[[ExchangeConfig[SettingsT]], bool] = lambda _: True
 
     def of_segment(self, segment: str) -> ExchangeDefinition[SettingsT]:
         """Return a segment's definition."""

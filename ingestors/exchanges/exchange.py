@@ -54,6 +54,7 @@ class Exchange:
         self.gate = gate
         self.markets = MarketList(adapter.markets, clock=clock)
         self.segments: dict[str, Exchange] = {}
+        self.is_listed = True
         self._server_ns = 0
 
     def of(self, ticker: str) -> Exchange:
@@ -116,6 +117,7 @@ def open_exchange(
     for segment, part in definition.segments.items():
         is_shared = part.open_rest is definition.open_rest
         exchange.segments[segment] = opened(part, rest if is_shared else part.open_rest(context))
+        exchange.segments[segment].is_listed = part.is_listed(config)
         if is_shared:
             exchange.segments[segment].markets = exchange.markets
     return exchange

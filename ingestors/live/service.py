@@ -20,7 +20,7 @@ from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing
-from ingestors.exchanges.definition import BookSync, ConsecutiveIds
+from ingestors.exchanges.definition import BookSync, ConsecutiveIds, SteadyState
 from ingestors.exchanges.registry import segment_name
 from ingestors.live.book_feed import BookFeed
 from ingestors.live.book_quote_feed import BookQuoteFeed
@@ -29,6 +29,7 @@ from ingestors.live.feed import LISTING_CHECK_NS, Feed, FeedDependencies
 from ingestors.live.feed_runtime import FeedRuntime
 from ingestors.live.message_feed import MessageFeed
 from ingestors.live.spill import LogEntry
+from ingestors.live.state_feed import StateFeed
 from relay.errors import RelayError
 from relay.eventlog import EventLog
 from relay.protocol.codes import ErrorCode
@@ -240,6 +241,8 @@ class LiveService:
             return BookQuoteFeed(listing, market.ordering, records, self._shared, resubscribe, quiet_ns=quiet_ns)
         if not isinstance(market.ordering, ConsecutiveIds):
             engine = MessageEngine(market.ordering, quiet_ns=quiet_ns)
+            if isinstance(market.ordering, SteadyState):
+                return StateFeed(listing, engine, records, self._shared, resubscribe, state=market.ordering)
             return MessageFeed(listing, engine, records, self._shared, resubscribe)
         text = request.realtime.resume_after_trade_id
         resume_after = int(text) if text.isascii() and text.isdigit() else None

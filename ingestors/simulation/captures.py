@@ -9,7 +9,8 @@ from __future__ import annotations
 import gzip
 import re
 import zlib
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from decimal import Decimal
 from itertools import chain
 from pathlib import Path
@@ -19,8 +20,9 @@ import msgspec
 from ingestors.captures import exchange_of, read_captures
 from ingestors.simulation.books.recorded import RecordedBook
 from ingestors.simulation.replay import Recording, TradeRow, recording_of_trades
-from ingestors.simulation.stand_in import CapturedTrade, stand_ins
+from ingestors.simulation.stand_in import StandIn, stand_ins
 from relay.errors import PeerError, SettingsError
+from relay.protocol.contracts import is_contract
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.scaled import parse_number
 from relay.protocol.tickers import parse_ticker
@@ -32,7 +34,6 @@ __all__ = ["captured_row", "is_capture", "load_captures"]
 _TRADE_WORDS = re.compile(rb'[Tt]rades?"|match"')
 """Messages without one of these are not decoded: most of a capture is order books."""
 _CONNECTED = re.compile(rb"\S+ <-> ")
-_ReadCaptured = Callable[[object], Iterable[CapturedTrade]]
 
 
 def load_captures(path: Path) -> list[Recording]:
@@ -41,10 +42,10 @@ def load_captures(path: Path) -> list[Recording]:
     Raises:
         SettingsError: the file is no capture or holds neither.
     """
-    readers: dict[str, list[_ReadCaptured]] = {}
+    readers: dict[str, list[StandIn]] = {}
     for exchange, one in stand_ins().values():
         if one.read_captured:
-            readers.setdefault(exchange, []).append(one.read_captured)
+            readers.setdefault(exchange, []).append(one)
     expected = f"expected captured traffic of {', '.join(map(str.title, readers))} (gzip, one line a message)"
     if not path.is_file():
         raise SettingsError(f"{expected}; there is no file {path}")
@@ -93,30 +94,32 @@ class _Books:
         """Nothing is reported."""
 
 
-def _rows_of(
-    readers: Mapping[str, Sequence[_ReadCaptured]], lines: Iterable[bytes]
-) -> tuple[dict[str, list[TradeRow]], int]:
+def _rows_of(readers: Mapping[str, Sequence[StandIn]], lines: Iterable[bytes]) -> tuple[dict[str, list[TradeRow]], int]:
     rows: dict[str, list[TradeRow]] = {}
     repeats_ns: list[int] = []
-    for exchange, value in _received(lines, readers):
-        for symbol, row, is_repeat in (trade for read in readers[exchange] for trade in read(value)):
-            own = rows.setdefault(f"{symbol}.{exchange}", [])
-            own.append(row if row.trade_id else TradeRow(len(own) + 1, row.time_ns, row.price, row.size, row.taker_buy))
+    for exchange, url, value in _received(lines, readers):
+        reads = (one.read_captured for one in readers[exchange] if one.read_captured and one.reads(url))
+        for symbol, row, is_repeat in (trade for read in reads for trade in read(value)):
+            rows.setdefault(f"{symbol}.{exchange}", []).append(row)
             if is_repeat:
                 repeats_ns.append(row.time_ns)
+    for ticker, own in rows.items():
+        # A contract's single trades repeat its aggregates, which have the ids.
+        kept = [row for row in own if row.trade_id or not is_contract(ticker)] or own
+        rows[ticker] = [row if row.trade_id else replace(row, trade_id=n) for n, row in enumerate(kept, 1)]
     first_ns = min((row.time_ns for own in rows.values() for row in own), default=1)
     return rows, max(repeats_ns, default=first_ns - 1)
 
 
-def _received(lines: Iterable[bytes], names: Iterable[str]) -> Iterator[tuple[str, object]]:
-    """Return the messages that may hold trades, each with its exchange; numbers keep their digits."""
-    decoder, exchange = msgspec.json.Decoder(float_hook=Decimal), ""
+def _received(lines: Iterable[bytes], names: Iterable[str]) -> Iterator[tuple[str, str, object]]:
+    """Return the messages that may hold trades, each with its exchange and URL; numbers keep their digits."""
+    decoder, exchange, url = msgspec.json.Decoder(float_hook=Decimal), "", ""
     for line in lines:
         head, _, text = line.partition(b": ")
         if _CONNECTED.match(line):
-            exchange = _exchange_of(line, names)
+            exchange, url = _exchange_of(line, names), line.partition(b" ")[0].decode(errors="replace")
         elif exchange and head.replace(b".", b"", 1).isdigit() and _TRADE_WORDS.search(text):
-            yield exchange, decoder.decode(text)
+            yield exchange, url, decoder.decode(text)
 
 
 def captured_row(trade_id: int, time_ns: int, price: str, size: str, *, taker_buy: bool) -> TradeRow:

@@ -133,15 +133,13 @@ class SimulatedExchange:
 
         They are the same objects at every call, and at every API of one exchange.
         """
-        served, _ = stand_ins()[exchange]
-        if served not in self._markets:
-            modelled = modelled_markets(exchange, seed=self._seed, model=self._model)
-            markets: dict[str, MarketSource] = {
-                symbol: DrivenMarket(market, seed=self._seed) for symbol, market in modelled.items()
-            }
-            markets |= {one.ticker.symbol: one for one in self._recordings if one.ticker.exchange == served}
-            self._markets[served] = markets
-        return self._markets[served]
+        served, stand_in = stand_ins()[exchange]
+        shared = self._markets.setdefault(served, {})
+        for symbol, market in modelled_markets(exchange, seed=self._seed, model=self._model).items():
+            if symbol not in shared:
+                shared[symbol] = DrivenMarket(market, seed=self._seed)
+        shared |= {one.ticker.symbol: one for one in self._recordings if one.ticker.exchange == served}
+        return {symbol: market for symbol, market in shared.items() if stand_in.serves(symbol)}
 
     def drive(self, exchange: str, symbol: str, per_second: int, from_ns: int | None = None) -> int:
         """Give a model market a rate of trades, by default from now on, and return its first driven trade id.

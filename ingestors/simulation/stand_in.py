@@ -35,6 +35,8 @@ class StandIn:
         session: answers a handshake with a session, or with a refusal.
         socket_tails: routes below each base path.
         read_captured: returns the trades in a decoded message of a capture.
+        reads: whether it reads a captured connection to its exchange, by the URL.
+        serves: whether it serves a recording of its exchange, by the symbol.
     """
 
     name: str
@@ -45,6 +47,8 @@ class StandIn:
     session: Callable[[Mapping[str, MarketFeed], SessionLimits, web.Request], SocketSession | web.Response]
     socket_tails: tuple[str, ...] = ("", "/")
     read_captured: Callable[[object], Iterable[CapturedTrade]] | None = None
+    reads: Callable[[str], bool] = lambda _: True
+    serves: Callable[[str], bool] = lambda _: True
 
 
 @cache

@@ -5,11 +5,13 @@ import json
 import time
 import uuid
 from contextlib import closing
+from functools import partial
 
 import httpx
 import pytest
 import zmq
 
+from relay.protocol.times import format_ns
 from relay.protocol.v1.book_pb2 import BookUpdate as Message
 from relay_client import AsyncClient, Book, BookUnavailable, BookUnavailableError, BookUpdate, Tick
 from tests.support.books import levels_of, model_levels, played
@@ -218,3 +220,42 @@ def test_no_book_is_wrong_after_another_process_is_killed(platform, part):
         take_books(books, TICKERS, 100)
         platform.wait_ready()
         check_stored(client, since_ns)
+
+
+PERPETUAL = "ETH/USDT:USDT.BINANCE"
+
+
+def test_contracts_are_listed_on_request(platform):
+    with platform.client() as client:
+        assert not any(one.settle for one in client.symbols(exchange="BINANCE", timeout=120))
+        wait_until(lambda: client.symbols(ticker=PERPETUAL), what="the contracts", deadline_s=120)
+        listed = {one.ticker: one for one in client.symbols(exchange="BINANCE", contracts=True)}
+        assert (listed[PERPETUAL].contract_asset, listed[PERPETUAL].segment) == ("ETH", "usdm")
+        assert PERPETUAL not in {row.ticker for row in client.statistics("BINANCE")}
+        assert PERPETUAL in {row.ticker for row in client.statistics("BINANCE", contracts=True)}
+        assert len(client.history(PERPETUAL, last="3h", period="1h", timeout=120)) >= 2
+
+
+def test_a_perpetual_is_live_stored_and_replayed_in_every_kind(platform):
+    kinds = {"tick", "book", "quote", "derivative", "liquidation"}
+    with platform.client() as client:
+        with client.subscribe([f"{PERPETUAL}|{kind}" for kind in kinds]) as live:
+            seen, deadline = {}, time.monotonic() + 180
+            while len(seen) < len(kinds) or seen["DerivativeTicker"].open_interest is None:
+                one = live.next(timeout=max(0, deadline - time.monotonic()))
+                assert one is not None, (seen, live.events())
+                seen[type(one).__name__] = one
+        state, liquidation = seen["DerivativeTicker"], seen["Liquidation"]
+        assert state.funding_interval_seconds == 4 * 3_600
+        assert 0 < state.funding_time_ns - state.time_ns <= 4 * 3_600 * SECOND_NS
+        for read, value in ((client.derivative_tickers, state), (client.liquidations, liquidation)):
+            span = {"start": value.time_ns, "end": value.time_ns + 1, "unit": "ns"}
+            wait_until(partial(is_stored, read, value, span), what=f"a stored {value.kind.name}", deadline_s=180)
+            with client.replay(
+                f"{PERPETUAL}|{value.kind.name}", start=format_ns(value.time_ns), end=format_ns(value.time_ns + 10**6)
+            ) as replayed:
+                assert value in list(replayed)
+
+
+def is_stored(read, value, span):
+    return value in list(read(value.ticker, **span))

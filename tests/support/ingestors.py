@@ -36,6 +36,7 @@ from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range, from_wire, union
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
 from relay.protocol.v1 import market_pb2, work_pb2
+from tests.support.urls import url_settings
 
 MINUTE_NS = 60 * NANOSECONDS
 T0 = 1_700_000_040 * NANOSECONDS // MINUTE_NS * MINUTE_NS
@@ -136,7 +137,7 @@ def bench(
     urls = base_urls or {}
     settings = IngestorSettings(
         **more,
-        **{f"{key.replace('-', '_')}_base_url": url for key, url in urls.items()},
+        **url_settings(urls, "base_url"),
     )
     clock, counters, log = SteppedClock(), Counters(), log or new_log()
     exchange = open_exchange(

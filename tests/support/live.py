@@ -23,6 +23,7 @@ from ingestors.settings import IngestorSettings
 from relay.observability import Counters
 from relay.protocol.tickers import parse_ticker
 from tests.support.ingestors import no_jitter
+from tests.support.urls import url_settings
 
 __all__ = ["SECOND_NS", "LiveBench", "captured", "lift_budget", "listing", "live_bench"]
 
@@ -116,8 +117,8 @@ def live_bench(
         binance_stream=binance_stream,
         binance_transport=binance_transport,
         binance_api_key=binance_api_key,
-        **{f"{key.replace('-', '_')}_base_url": url for key, url in base_urls.items()},
-        **{f"{key.replace('-', '_')}_socket_url": url for key, url in socket_urls.items()},
+        **url_settings(base_urls, "base_url"),
+        **url_settings(socket_urls, "socket_url"),
     )
     counters, clock, events = Counters(), clock or system_clock(), list[SocketEvent]()
     exchange = open_exchange(name, settings, clock=clock, jitter=no_jitter, counters=counters)

@@ -13,6 +13,8 @@ from ingestors.exchanges.binance.rest import BinanceAdapter
 from ingestors.exchanges.binance.settings import BinanceSettings
 from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.binance.transport import api_key_headers, sbe_protocol
+from ingestors.exchanges.binance.usdm.definition import USDM
+from ingestors.exchanges.binance.usdm.rest import SEGMENT
 from ingestors.exchanges.definition import (
     AdapterContext,
     BookSync,
@@ -85,4 +87,6 @@ DEFINITION = ExchangeDefinition(
     settling=SettlingTimes(300, 60),
     historical_slots=3,
     open_past=_open_past,
+    segments={SEGMENT: USDM},
+    segment_of=lambda ticker: SEGMENT if ticker.settle else "",
 )

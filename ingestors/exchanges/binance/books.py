@@ -15,7 +15,7 @@ from ingestors.exchanges.numbers import as_list, as_object, whole
 from ingestors.exchanges.quotes import make_quote
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, SequenceNumber, excerpt, head_text, ticks_ns
 
-__all__ = ["BinanceBookProtocol", "BinanceQuoteProtocol", "fetch_snapshot", "read_snapshot"]
+__all__ = ["BinanceBookProtocol", "BinanceQuoteProtocol", "OtherStream", "fetch_snapshot", "read_snapshot"]
 
 _WEIGHTS = {100: 5, 500: 25, 1_000: 50, 5_000: 250}
 
@@ -50,7 +50,9 @@ _DEPTHS = msgspec.json.Decoder(_DepthMessage)
 _TICKERS = msgspec.json.Decoder(_TickerMessage)
 
 
-class _OtherStream(BinanceProtocol):
+class OtherStream(BinanceProtocol):
+    """A stream of something else than trades."""
+
     def _declined(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
         """Read a message that is not one of the stream's, or is a broken one."""
         symbol, _, kind = head_text(data, b"stream").partition("@")
@@ -62,7 +64,7 @@ class _OtherStream(BinanceProtocol):
         return (BadTrade(scale.ticker, f"unreadable message: {error}; {excerpt(data)}"),)
 
 
-class BinanceBookProtocol(_OtherStream):
+class BinanceBookProtocol(OtherStream):
     """Deltas cover all prices and have no snapshot."""
 
     def __init__(self) -> None:
@@ -80,7 +82,7 @@ class BinanceBookProtocol(_OtherStream):
         return (BookChange(scale.ticker, bids, asks, time_ns, received_ns, sequence=event.u, previous=event.U - 1),)
 
 
-class BinanceQuoteProtocol(_OtherStream):
+class BinanceQuoteProtocol(OtherStream):
     """These messages have no time, so a quote has the time at which it was received."""
 
     def __init__(self) -> None:

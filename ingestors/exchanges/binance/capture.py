@@ -1,4 +1,4 @@
-"""Captured traffic of Binance spot."""
+"""Captured traffic of Binance spot and USD-M."""
 
 from __future__ import annotations
 
@@ -9,15 +9,17 @@ from urllib.parse import parse_qs, urlsplit
 
 import msgspec
 
-from ingestors.engine.feeds.ordering import Rising
+from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
 from ingestors.engine.feeds.values import FeedEvent
 from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol, read_snapshot
 from ingestors.exchanges.binance.socket import BinanceProtocol
+from ingestors.exchanges.binance.usdm.socket import UsdmBooks, UsdmLiquidations, UsdmMarks, UsdmQuotes, UsdmTrades
 from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.trade_parsing import head_text
 from relay.errors import SettingsError
+from relay.recordings.captures import CaptureOptions
 
-__all__ = ["CONNECTION", "unified"]
+__all__ = ["CONNECTION", "is_usdm", "unified"]
 
 _QUOTES = ("USDT", "USDC", "FDUSD", "TUSD", "BUSD", "BTC", "ETH", "BNB", "EUR", "USD", "GBP", "TRY")
 _LIMITS = (5_000, 1_000, 500, 100)
@@ -27,40 +29,65 @@ _PROTOCOLS: dict[str, tuple[str, Callable[[], BinanceProtocol], str]] = {
     "trade": ("tick", BinanceProtocol, "trade"),
     "aggTrade": ("tick", partial(BinanceProtocol, stream="aggTrade"), "aggTrade"),
 }
+_USDM_PROTOCOLS: dict[str, tuple[str, Callable[[], BinanceProtocol], str]] = {
+    "depthUpdate": ("book", UsdmBooks, "depth@100ms"),
+    "bookTicker": ("quote", UsdmQuotes, "bookTicker"),
+    "aggTrade": ("tick", UsdmTrades, "aggTrade"),
+    "markPriceUpdate": ("derivative", UsdmMarks, "markPrice@1s"),
+    "forceOrder": ("liquidation", UsdmLiquidations, "forceOrder"),
+}
+"""Without ``trade``: a contract's ticks have the ids of aggregates."""
 
 
-def unified(name: str) -> str:
-    """Return ``BASE/QUOTE`` of a symbol that no market list explains."""
+def is_usdm(url: str) -> bool:
+    """Return whether a connection is to the host of the USD-M contracts."""
+    return re.search(r"//f(stream|api)|/binance-usdm", url) is not None
+
+
+def unified(name: str, *, is_contract: bool = False) -> str:
+    """Return ``BASE/QUOTE``, with a contract's suffix, of a symbol that no market list explains."""
+    if is_contract:
+        pair, _, date = name.partition("_")
+        symbol = unified(pair)
+        return f"{symbol}:{symbol.partition('/')[2]}" + (f"-{date}" if date else "")
     for quote in _QUOTES:
         if name.endswith(quote) and len(name) > len(quote):
             return f"{name[: -len(quote)]}/{quote}"
     raise SettingsError(f"expected a symbol that ends in one of {', '.join(_QUOTES)}, got {name}")
 
 
-class _Spot(CapturedConnection):
+class _Connection(CapturedConnection):
     is_fetched = True
-    sequencers = {"quote": Rising}  # noqa: RUF012 - the base class declares it
+    sequencers = {"quote": Rising, "derivative": Merged, "liquidation": Distinct}  # noqa: RUF012 - the base class declares it
+
+    def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
+        # A contract and its spot market have the same symbol.
+        super().__init__(url, options, {} if is_usdm(url) else names)
 
     @classmethod
     def reads(cls, url: str) -> bool:
-        return re.search(r"//[fd]stream|binancefuture|binance\.us", url) is None
+        return re.search(r"//dstream|binancefuture|binance\.us", url) is None
 
     def ticker_of(self, symbol: str) -> str:
-        return f"{unified(symbol)}.BINANCE"
+        return f"{unified(symbol, is_contract=is_usdm(self.url))}.BINANCE"
 
     def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
         symbol, event = head_text(text, b"s"), head_text(text, b"e") or "bookTicker" * (b'"B":' in text)
+        protocols = _USDM_PROTOCOLS if is_usdm(self.url) else _PROTOCOLS
         # Aggregates have ids of their own, which must not be mixed with those of single trades.
-        if not symbol or event not in _PROTOCOLS or (event == "aggTrade" and "@trade" in self.url):
+        is_second = event == "aggTrade" and "trade" in protocols and "@trade" in self.url
+        if not symbol or event not in protocols or is_second:
             return ()
-        kind, protocol, stream = _PROTOCOLS[event]
+        kind, protocol, stream = protocols[event]
         if not head_text(text, b"stream"):
             text = b'{"stream":"%b@%b","data":%b}' % (symbol.lower().encode(), stream.encode(), text)
         return self.parsed(kind, protocol, [symbol], text, received_ns)
 
     def on_answer(self, url: str, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
         parts = urlsplit(url)
-        if parts.path.endswith("/exchangeInfo"):
+        if is_usdm(url) != is_usdm(self.url):
+            return ()
+        if parts.path.endswith("/exchangeInfo") and not is_usdm(url):
             markets = msgspec.json.decode(text).get("symbols", ())
             self.names |= {one["symbol"]: f"{one['baseAsset']}/{one['quoteAsset']}.BINANCE" for one in markets}
         if not parts.path.endswith("/depth") or b"lastUpdateId" not in text[:64]:
@@ -72,4 +99,4 @@ class _Spot(CapturedConnection):
         return [("book", read_snapshot(self.names.get(symbol) or self.ticker_of(symbol), answer, received_ns, limit))]
 
 
-CONNECTION = _Spot
+CONNECTION = _Connection

@@ -15,7 +15,7 @@ from ingestors.exchanges.numbers import as_list, whole
 from ingestors.exchanges.trade_paging import PAGES_MAX, IdPage, ReadRow, not_shown, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade, ticks_ns
 
-__all__ = ["MARKET_DATA_HOST", "BinanceFiller"]
+__all__ = ["MARKET_DATA_HOST", "BinanceFiller", "read_aggregate"]
 
 MARKET_DATA_HOST = "data-api.binance.vision"
 """Serves public data where the main host does not, but has no ``historicalTrades``."""
@@ -43,7 +43,7 @@ class BinanceFiller:
     ) -> AsyncIterator[Sequence[LiveTrade]]:
         async def fetch(wanted: int) -> IdPage:
             rows = await self._rows(listing, self._path, self._weight, fromId=wanted)
-            read = _binance_trade if self._is_single else _binance_aggregate
+            read = _binance_trade if self._is_single else read_aggregate
             return IdPage(self._read(rows, read, listing), is_end=len(rows) < _PAGE_ROWS_MAX)
 
         if not self._lacks_old_trades():
@@ -92,7 +92,7 @@ class BinanceFiller:
         for _ in range(PAGES_MAX):
             rows = await self._rows(listing, "/api/v3/aggTrades", 4, **start)
             singles = [{**row, "a": row["f"]} for row in rows if first <= whole(row["f"]) == whole(row["l"]) <= last]
-            yield self._read(singles, _binance_aggregate, listing)
+            yield self._read(singles, read_aggregate, listing)
             if len(rows) < _PAGE_ROWS_MAX or whole(rows[-1]["l"]) >= last:
                 return
             start = {"fromId": whole(rows[-1]["a"]) + 1}
@@ -117,7 +117,8 @@ def _binance_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> Li
     )
 
 
-def _binance_aggregate(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
+def read_aggregate(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
+    """Read a row of ``aggTrades``."""
     return make_trade(
         scale,
         whole(row["a"]),

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.history.trades_reader import TradesWanted
@@ -33,7 +33,7 @@ from relay.errors import PeerError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import from_unit, magnitude_unit
 
-__all__ = ["INTERVALS", "BinanceAdapter", "bars_page", "read_binance_row"]
+__all__ = ["INTERVALS", "BinanceAdapter", "Endpoints", "bars_page", "read_binance_row"]
 
 INTERVALS = {
     1: "1s",
@@ -62,11 +62,20 @@ _STATUSES = {"TRADING": ListingStatus.ACTIVE, "PRE_TRADING": ListingStatus.PRE}
 _DELISTED_AFTER_NS = 7 * 86_400 * NANOSECONDS
 
 
+class Endpoints(NamedTuple):
+    """The paths' prefix and their weights; those of spot by default."""
+
+    prefix: str = "/api/v3"
+    klines_weight: int = 2
+    trades_weight: int = 4
+    statistics_weight: int = 80
+
+
 class BinanceAdapter:
     """Implements :class:`~ingestors.exchanges.port.ExchangeAdapter`."""
 
-    def __init__(self, host: HostClient, *, exchange: str = "BINANCE") -> None:
-        self._host = host
+    def __init__(self, host: HostClient, *, exchange: str = "BINANCE", endpoints: Endpoints | None = None) -> None:
+        self._host, self._api = host, endpoints or Endpoints()
         self._long_idle: set[str] = set()
         self._listed_ns: dict[str, int | None] = {}
         self._capabilities = Capabilities(
@@ -82,7 +91,7 @@ class BinanceAdapter:
         return self._capabilities
 
     async def server_time_ns(self) -> int:
-        answer = await self._host.get("/api/v3/time")
+        answer = await self._host.get(f"{self._api.prefix}/time")
         return _time_ns(as_object(answer.json, "the server time").get("serverTime"))
 
     async def markets(self) -> Listings:
@@ -119,9 +128,9 @@ class BinanceAdapter:
         start = {"startTime": str(-(-wanted.start_ns // _MILLISECOND_NS))}
         params = start if wanted.cursor is None else {"fromId": wanted.cursor}
         answer = await self._host.get(
-            "/api/v3/aggTrades",
+            f"{self._api.prefix}/aggTrades",
             {"symbol": listing.native_symbol, "limit": str(_PAGE_ROWS_MAX), **params},
-            weight=4,
+            weight=self._api.trades_weight,
         )
         rows = as_list(answer.json, "aggTrades")
         trades, bad = read_trades(rows, _trade, time_ns=lambda row: _time_ns(row["T"]))
@@ -144,12 +153,12 @@ class BinanceAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """One call of weight 80."""
+        """One call."""
         del now_ns
         known = by_native_symbol(listings)
 
         async def fetch() -> StatisticsPage:
-            answer = await self._host.get("/api/v3/ticker/24hr", weight=80)
+            answer = await self._host.get(f"{self._api.prefix}/ticker/24hr", weight=self._api.statistics_weight)
             rows = as_list(answer.json, "24 h statistics")
             return read_statistics(((str(row.get("symbol")), row) for row in rows), known, read_binance_row)
 
@@ -160,7 +169,7 @@ class BinanceAdapter:
 
     async def _fetch_long_idle(self) -> set[str]:
         """Return the symbols whose statistics stopped a week ago: BREAK alone may be a pause or a delisting."""
-        answer = await self._host.get("/api/v3/ticker/24hr", weight=80)
+        answer = await self._host.get(f"{self._api.prefix}/ticker/24hr", weight=self._api.statistics_weight)
         closed: dict[str, int] = {}
         for row in as_list(answer.json, "24 h statistics"):
             with contextlib.suppress(PeerError, LookupError, TypeError):
@@ -170,7 +179,7 @@ class BinanceAdapter:
 
     async def _klines(self, symbol: str, interval: str, params: Mapping[str, int]) -> list[Any]:
         query: dict[str, str | int] = {"symbol": symbol, "interval": interval, **params}
-        answer = await self._host.get("/api/v3/klines", query, weight=2)
+        answer = await self._host.get(f"{self._api.prefix}/klines", query, weight=self._api.klines_weight)
         return as_list(answer.json, "klines")
 
     def _learn_limits(self, rate_limits: list[Any]) -> None:
@@ -194,7 +203,7 @@ class BinanceAdapter:
             price_increment=increment(filters.get("PRICE_FILTER", {}).get("tickSize")),
             amount_increment=increment(filters.get("LOT_SIZE", {}).get("stepSize")),
             min_amount=increment(filters.get("LOT_SIZE", {}).get("minQty")),
-            min_notional=increment(notional.get("minNotional")),
+            min_notional=increment(notional.get("minNotional", notional.get("notional"))),
             history_start_ns=self._listed_ns.get(str(entry["symbol"])),
         )
 

@@ -19,6 +19,8 @@ class BinanceSettings(ExchangeSettings):
         "base_url": "/binance",
         "socket_url": "/binance-ws",
         "sbe_socket_url": "/binance-sbe-ws",
+        "usdm_url": "/binance-usdm",
+        "usdm_socket_url": "/binance-usdm-ws",
     }
 
     base_url: str = "https://api.binance.com"
@@ -51,3 +53,7 @@ class BinanceSettings(ExchangeSettings):
     """An Ed25519 key of any account, without permissions; sent to ``sbe_socket_url`` alone."""
     sbe_socket_url: str = "wss://stream-sbe.binance.com"
     """URL of the SBE streams."""
+    usdm_url: str = "https://fapi.binance.com"
+    """REST URL of the USD-M contracts. If ``base_url`` is changed, they are listed only when this is set too."""
+    usdm_socket_url: str = "wss://fstream.binance.com"
+    """Their WebSocket URL."""

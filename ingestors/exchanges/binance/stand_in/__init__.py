@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 
 from aiohttp import web
 
-from ingestors.exchanges.binance.capture import unified
+from ingestors.exchanges.binance.capture import is_usdm, unified
 from ingestors.exchanges.binance.settings import BinanceSettings
+from ingestors.exchanges.binance.stand_in.payloads import native_name
 from ingestors.exchanges.binance.stand_in.rest import BinanceRest
 from ingestors.exchanges.binance.stand_in.sbe import KEY_HEADER, SIMULATED_KEY, BinanceSbeSession
 from ingestors.exchanges.binance.stand_in.socket import BinanceSession
+from ingestors.exchanges.binance.stand_in.usdm import UsdmRest, UsdmSession
 from ingestors.exchanges.trade_parsing import ticks_ns
 from ingestors.simulation.captures import captured_row
 from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.records import MarketSource
 from ingestors.simulation.socket_values import SessionLimits
 from ingestors.simulation.stand_in import CapturedTrade, StandIn
+from relay.protocol.contracts import is_contract
 
 __all__ = ["STAND_INS"]
 
@@ -26,7 +30,7 @@ _UNITS_NS = {"MILLISECOND": 10**6, "MICROSECOND": 10**3}
 
 
 def _feeds(markets: Mapping[str, MarketSource]) -> dict[str, MarketFeed]:
-    feeds = (MarketFeed(symbol.replace("/", ""), source) for symbol, source in markets.items())
+    feeds = (MarketFeed(native_name(symbol), source) for symbol, source in markets.items())
     return {feed.name.lower(): feed for feed in feeds}
 
 
@@ -46,12 +50,25 @@ def _session(
     return make(feeds, limits=limits, streams=names, is_wrapped=is_wrapped, unit_ns=unit_ns)
 
 
+def _usdm_session(feeds: Mapping[str, MarketFeed], limits: SessionLimits, request: web.Request) -> SocketSession:
+    streams = [name for name in request.query.get("streams", "").split("/") if name]
+    return UsdmSession(feeds, limits=limits, streams=streams, is_market=request.path.endswith("/market/stream"))
+
+
+def _read_usdm(value: object) -> Iterator[CapturedTrade]:
+    """Read aggregates. Single trades are served as aggregates of their own, without those that are off the book."""
+    if isinstance(value, dict) and (event := value.get("data", value)).get("X", "MARKET") == "MARKET":
+        for _, row, _ in _read_captured(value):
+            number = row.trade_id if event["e"] == "aggTrade" else 0
+            yield unified(event["s"], is_contract=True), replace(row, trade_id=number), False
+
+
 def _read_captured(value: object) -> Iterator[CapturedTrade]:
     """Read ``trade`` events, and ``aggTrade`` events with their aggregate ids."""
     if isinstance(value, dict) and (event := value.get("data", value)).get("e") in ("trade", "aggTrade"):
         number = event["t" if event["e"] == "trade" else "a"]
         row = captured_row(number, ticks_ns(event["T"]), event["p"], event["q"], taker_buy=not event["m"])
-        yield unified(event["s"]), row, False
+        yield unified(event["s"].partition("_")[0]), row, False
 
 
 STAND_INS = (
@@ -64,5 +81,19 @@ STAND_INS = (
         _session,
         socket_tails=("/ws", "/ws/{streams:.+}", "/stream"),
         read_captured=_read_captured,
+        reads=lambda url: not is_usdm(url) and "//dstream" not in url,
+        serves=lambda symbol: not is_contract(symbol),
+    ),
+    StandIn(
+        "binance-usdm",
+        ("BTC/USDT:USDT", "ETH/USDT:USDT", "BTC/USDC:USDC"),
+        UsdmRest,
+        {"binance-usdm": _PATHS["usdm_socket_url"]},
+        _feeds,
+        _usdm_session,
+        socket_tails=("/public/stream", "/market/stream", "/stream"),
+        read_captured=_read_usdm,
+        reads=is_usdm,
+        serves=is_contract,
     ),
 )

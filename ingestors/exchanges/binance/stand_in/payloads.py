@@ -6,9 +6,15 @@ from ingestors.simulation.day_window import DAY_NS, DAY_PLACES, PERCENT_PLACES, 
 from ingestors.simulation.number_text import fixed_text, ratio_units
 from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade
 
-__all__ = ["PLACES", "agg_trade_row", "binance_day", "kline_row", "symbol_entry", "trade_row"]
+__all__ = ["PLACES", "agg_trade_row", "binance_day", "kline_row", "native_name", "symbol_entry", "trade_row"]
 
 PLACES = 8
+
+
+def native_name(symbol: str) -> str:
+    """Return Binance's name of a unified symbol; a perpetual has that of its spot market."""
+    pair, _, settle = symbol.partition(":")
+    return pair.replace("/", "") + settle.partition("-")[1].replace("-", "_") + settle.partition("-")[2]
 
 
 def kline_row(row: Candle, listing: SimulatedListing, *, end_ns: int, unit_ns: int) -> list[object]:
@@ -67,7 +73,7 @@ def symbol_entry(listing: SimulatedListing, *, now_ns: int) -> dict[str, object]
     step = fixed_text(1, listing.size_decimals, PLACES)
     largest = fixed_text(9 * 10**9, 0, PLACES)
     return {
-        "symbol": listing.symbol.replace("/", ""),
+        "symbol": native_name(listing.symbol),
         "status": "BREAK" if halted else "TRADING",
         "baseAsset": listing.base,
         "baseAssetPrecision": PLACES,
@@ -130,7 +136,7 @@ def binance_day(day: DayWindow) -> dict[str, object]:
     change = day.last_units - day.open_units
     percent = ratio_units(change * 10 ** (PERCENT_PLACES + 2), day.open_units)
     return {
-        "symbol": listing.symbol.replace("/", ""),
+        "symbol": native_name(listing.symbol),
         "priceChange": fixed_text(change, price, DAY_PLACES),
         "priceChangePercent": fixed_text(percent, PERCENT_PLACES),
         "weightedAvgPrice": fixed_text(ratio_units(day.quote_units, day.volume_units), price, DAY_PLACES),

@@ -18,7 +18,14 @@ from ingestors.exchanges.binance.stand_in.parameters import (
     symbol_of,
     unit_ns_of,
 )
-from ingestors.exchanges.binance.stand_in.payloads import agg_trade_row, binance_day, kline_row, symbol_entry, trade_row
+from ingestors.exchanges.binance.stand_in.payloads import (
+    agg_trade_row,
+    binance_day,
+    kline_row,
+    native_name,
+    symbol_entry,
+    trade_row,
+)
 from ingestors.exchanges.binance.stand_in.weights import WeightWindow
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, bent, json_answer
 from ingestors.simulation.candle_pages import newest_candles, oldest_candles
@@ -57,7 +64,7 @@ class BinanceRest:
     name = "binance"
 
     def __init__(self, markets: Mapping[str, MarketSource], *, limits: Limits) -> None:
-        self._markets = {symbol.replace("/", ""): source for symbol, source in markets.items()}
+        self._markets = {native_name(symbol): source for symbol, source in markets.items()}
         self._limits = limits
         self._window = WeightWindow(limits)
 
@@ -78,7 +85,7 @@ class BinanceRest:
     def admit(self, call: RestRequest) -> RestResponse | None:
         """Count the path's weight: 429 above the limit, and 418 if requests continue."""
         if self._window.banned_seconds(wall_ns=call.wall_ns) == 0:
-            self._window.spend(_weight(call), wall_ns=call.wall_ns)
+            self._window.spend(self._weight(call), wall_ns=call.wall_ns)
         banned = self._window.banned_seconds(wall_ns=call.wall_ns)
         if banned:
             until_ms = call.wall_ns // _MILLISECOND_NS + banned * 1_000
@@ -99,6 +106,9 @@ class BinanceRest:
         """Return ``{"code": …, "msg": …}``."""
         usual = (-1003, "Too many requests.") if status in (418, 429) else (-1000, "An unknown error occurred.")
         return failure(status or 400, usual[0] if code is None else code, message or usual[1])
+
+    def _weight(self, call: RestRequest) -> int:
+        return _weight(call)
 
     def _time(self, call: RestRequest) -> RestResponse:
         check_known(call)

@@ -40,6 +40,7 @@ from tests.support.live import lift_budget
 from tests.support.processes import eventually
 from tests.support.simulated import GENEROUS
 from tests.support.stand_in import in_loop
+from tests.support.urls import url_settings
 
 BTC = "BTC/USDT.BINANCE"
 TICKERS = {"BINANCE": BTC, "KRAKEN": "BTC/USDT.KRAKEN", "COINBASE": "BTC/USD.COINBASE"}
@@ -69,8 +70,8 @@ class RunningService:
         self.fast_path.setsockopt(zmq.SUBSCRIBE, b"")
         self.fast_path.setsockopt(zmq.RCVHWM, 1_000_000)
         endpoint = self.fast_path.getsockopt_string(zmq.LAST_ENDPOINT)
-        urls = {f"{k.replace('-', '_')}_base_url": v for k, v in server.base_urls.items()}
-        sockets = {f"{k.replace('-', '_')}_socket_url": v for k, v in server.socket_urls.items()}
+        urls = url_settings(server.base_urls, "base_url")
+        sockets = url_settings(server.socket_urls, "socket_url")
         settings = IngestorSettings(
             relay_endpoints=(endpoint,),
             spill_path=folder / "spill",

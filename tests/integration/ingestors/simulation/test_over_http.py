@@ -70,7 +70,7 @@ def browse(steps: Callable[[Browser], Awaitable[None]], **arguments: Any) -> Non
 def test_each_exchange_answers_at_its_own_base() -> None:
     async def steps(browser: Browser) -> None:
         bases = browser.server.base_urls
-        assert set(bases) == {"binance", "kraken", "coinbase", "coinbase-advanced"}
+        assert set(bases) >= {"binance", "kraken", "coinbase", "coinbase-advanced"}
         assert (await browser.get("/binance/api/v3/ping")).value == {}
         assert (await browser.get("/binance/api/v3/time")).value == {"serverTime": NOW_NS // 10**6}
         assert (await browser.get("/kraken/0/public/Time")).value["result"]["unixtime"] == NOW_NS // 10**9

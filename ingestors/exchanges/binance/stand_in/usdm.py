@@ -1,0 +1,145 @@
+"""Binance USD-M's REST paths and streams."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from ingestors.exchanges.binance.stand_in.books import book_event
+from ingestors.exchanges.binance.stand_in.parameters import bounds_of, check_known, integer_of, refused, symbol_of
+from ingestors.exchanges.binance.stand_in.payloads import PLACES, native_name, symbol_entry
+from ingestors.exchanges.binance.stand_in.rest import BinanceRest
+from ingestors.exchanges.binance.stand_in.socket import BinanceSession
+from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
+from ingestors.simulation.books.stream import BookStream
+from ingestors.simulation.contract_state import funding_hours, funding_rate, mark_price, next_funding_ns, open_interest
+from ingestors.simulation.market_feed import MarketFeed
+from ingestors.simulation.number_text import fixed_text
+from ingestors.simulation.records import BookStep, SimulatedTrade
+from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
+
+__all__ = ["UsdmRest", "UsdmSession"]
+
+_MILLISECOND_NS, _SECOND_NS = 10**6, 10**9
+_WEIGHTS = {"klines": 5, "aggTrades": 20, "depth": 20, "24hr": 40}
+_PUBLIC = ("depth@100ms", "bookTicker")
+_LIQUIDATED_EVERY = 10
+"""Every tenth trade closes a position."""
+
+
+class UsdmRest(BinanceRest):
+    """Paths below ``/fapi/v1``."""
+
+    name = "binance-usdm"
+
+    def routes(self) -> Mapping[str, Handler]:
+        """Return the handlers by path."""
+        handlers = {
+            "time": self._time,
+            "exchangeInfo": self._exchange_info,
+            "depth": self._depth,
+            "klines": self._klines,
+            "aggTrades": self._agg_trades,
+            "ticker/24hr": self._day,
+            "openInterest": self._open_interest,
+            "fundingInfo": self._funding_info,
+            "fundingRate": self._funding_rates,
+        }
+        return {f"/fapi/v1/{path}": handler for path, handler in handlers.items()}
+
+    def _weight(self, call: RestRequest) -> int:
+        return _WEIGHTS.get(call.path.rpartition("/")[2], 1)
+
+    def _exchange_info(self, call: RestRequest) -> RestResponse:
+        listings = [source.listing for source in self._markets.values() if source.listing.listed_ns <= call.now_ns]
+        terms = {"contractType": "PERPETUAL", "deliveryDate": 4_133_404_800_000}
+        entries = [symbol_entry(one, now_ns=call.now_ns) | terms | {"marginAsset": one.quote} for one in listings]
+        limit = {"rateLimitType": "REQUEST_WEIGHT", "interval": "MINUTE", "intervalNum": 1}
+        return json_answer(
+            {"rateLimits": [limit | {"limit": self._limits.binance_weight_per_minute}], "symbols": entries}
+        )
+
+    def _klines(self, call: RestRequest) -> RestResponse:
+        if call.parameters.get("interval") == "1s":
+            raise refused(-1120, "Invalid interval.")
+        return super()._klines(call)
+
+    def _open_interest(self, call: RestRequest) -> RestResponse:
+        check_known(call, "symbol")
+        amount = open_interest(self._market(name := symbol_of(call), call), call.now_ns)
+        return json_answer({"symbol": name, "openInterest": amount, "time": call.now_ns // _MILLISECOND_NS})
+
+    def _funding_info(self, call: RestRequest) -> RestResponse:
+        hours = {name: funding_hours(source, call.now_ns) for name, source in self._markets.items()}
+        return json_answer([{"symbol": name, "fundingIntervalHours": one} for name, one in hours.items() if one != 8])
+
+    def _funding_rates(self, call: RestRequest) -> RestResponse:
+        check_known(call, "symbol", "startTime", "endTime", "limit")
+        source, bounds = self._market(symbol_of(call), call), bounds_of(call)
+        end_ns, limit = min(call.now_ns, bounds.end_ns or call.now_ns), min(integer_of(call, "limit") or 100, 1_000)
+        rows: list[dict[str, Any]] = []
+        time_ns = max(bounds.start_ns or 0, source.listing.listed_ns) - 1
+        while len(rows) < limit and (time_ns := next_funding_ns(source, time_ns)) <= end_ns:
+            rate, name = funding_rate(source, time_ns), native_name(source.listing.symbol)
+            rows.append({"symbol": name, "fundingTime": time_ns // _MILLISECOND_NS, "fundingRate": rate})
+        return json_answer(rows)
+
+
+class UsdmSession(BinanceSession):
+    """One connection. As at the exchange, a stream of the other path is confirmed and stays silent."""
+
+    def __init__(
+        self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits, streams: Sequence[str], is_market: bool
+    ) -> None:
+        super().__init__(feeds, limits=limits, streams=streams, is_wrapped=True)
+        self._is_market, self._marked_second = is_market, 0
+
+    def turned(self, moment: Moment) -> Sequence[ToSend]:
+        """Add the mark prices of a new second."""
+        texts = list(super().turned(moment))
+        if (second := moment.wall_ns // _SECOND_NS) != self._marked_second:
+            self._marked_second = second
+            for name, feed in self._feeds.items():
+                if f"{name}@markPrice@1s" in self._streams and (price := mark_price(feed.source, moment.now_ns)):
+                    next_ns = next_funding_ns(feed.source, moment.now_ns)
+                    event = {"e": "markPriceUpdate", "E": moment.now_ns // _MILLISECOND_NS, "s": feed.name, "p": price}
+                    event |= {"i": price, "r": funding_rate(feed.source, next_ns), "T": next_ns // _MILLISECOND_NS}
+                    texts.append(msgspec.json.encode({"stream": f"{name}@markPrice@1s", "data": event}))
+        return texts
+
+    def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
+        """Add the liquidations."""
+        texts, listing = list(super().traded(feed, trades, moment)), feed.source.listing
+        for trade in trades if (stream := f"{feed.name.lower()}@forceOrder") in self._streams else ():
+            if trade.trade_id % _LIQUIDATED_EVERY == 0:
+                order = {
+                    "s": feed.name,
+                    "S": "BUY" if trade.taker_buy else "SELL",
+                    "ap": fixed_text(trade.price_units, listing.price_decimals, PLACES),
+                    "z": fixed_text(trade.size_units, listing.size_decimals, PLACES),
+                    "T": trade.time_ns // _MILLISECOND_NS,
+                }
+                event = {"e": "forceOrder", "E": moment.now_ns // _MILLISECOND_NS, "o": order}
+                texts.append(msgspec.json.encode({"stream": stream, "data": event}))
+        return texts
+
+    def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
+        """Return spot's events with the time of the match, and with the number of the delta before."""
+        texts = []
+        for kind in _PUBLIC:
+            name = f"{stream.name.lower()}@{kind}"
+            if name in self._streams and (event := book_event(kind, stream, step, unit_ns=_MILLISECOND_NS)):
+                own = f'"pu":{step.previous}' if kind == _PUBLIC[0] else '"e":"bookTicker"'
+                texts.append(
+                    f'{{"stream":"{name}","data":{event[:-1]},{own},"T":{step.time_ns // _MILLISECOND_NS}}}}}'.encode()
+                )
+        return texts
+
+    def _subscribe(self, streams: Sequence[str], moment: Moment) -> None:
+        served = [name for name in streams if (name.partition("@")[2] not in _PUBLIC) == self._is_market]
+        super()._subscribe(served, moment)
+        for symbol, _, kind in (name.partition("@") for name in served):
+            if kind in ("forceOrder", "markPrice@1s") and symbol in self._feeds:
+                self._feeds[symbol].join(self, now_ns=moment.now_ns)

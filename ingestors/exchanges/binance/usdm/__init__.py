@@ -1,0 +1,1 @@
+"""Binance USD-M: linear perpetuals and futures, on hosts of their own."""

@@ -1,0 +1,67 @@
+"""Builds the adapters of Binance USD-M from the settings."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from ingestors.engine.feeds.ordering import Distinct, Rising
+from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
+from ingestors.exchanges.binance.settings import BinanceSettings
+from ingestors.exchanges.binance.usdm.rest import UsdmAdapter, UsdmFiller, UsdmPolls, fetch_snapshot
+from ingestors.exchanges.binance.usdm.socket import UsdmBooks, UsdmLiquidations, UsdmMarks, UsdmQuotes, UsdmTrades
+from ingestors.exchanges.definition import (
+    AdapterContext,
+    BookSync,
+    ConsecutiveIds,
+    ExchangeDefinition,
+    LiveSide,
+    RestSide,
+    SteadyState,
+)
+from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.settings import ExchangeConfig
+
+__all__ = ["USDM"]
+
+_Context = AdapterContext[BinanceSettings]
+_URL = "usdm_socket_url"
+
+
+def _open_rest(context: _Context) -> RestSide:
+    host = context.host("usdm_url", DIALECT, DEFAULT_LIMITS)
+    return RestSide(UsdmAdapter(host), host.gate, host)
+
+
+def _is_listed(config: ExchangeConfig[BinanceSettings]) -> bool:
+    """Another spot host may be another exchange, such as Binance.US, which has no contracts."""
+    own, fields = config.own, BinanceSettings.model_fields
+    return own.base_url.rstrip("/") == fields["base_url"].default or "usdm_url" in own.model_fields_set
+
+
+def _open_ticks(context: _Context, host: HostClient) -> LiveSide:
+    ids = ConsecutiveIds(UsdmFiller(host, clock=context.clock), "binance aggTrade")
+    return LiveSide(_URL, UsdmTrades, ids, "json aggTrade")
+
+
+def _open_books(context: _Context, host: HostClient) -> LiveSide:
+    fetch = partial(fetch_snapshot, host, context.clock, context.config.own.book_depth)
+    return LiveSide(_URL, UsdmBooks, BookSync(fetch), "json depth")
+
+
+def _open_derivatives(context: _Context, host: HostClient) -> LiveSide:
+    return LiveSide(_URL, UsdmMarks, SteadyState(UsdmPolls(host, clock=context.clock)), "json markPrice")
+
+
+USDM = ExchangeDefinition(
+    BinanceSettings,
+    _open_rest,
+    live={
+        "tick": _open_ticks,
+        "book": _open_books,
+        "quote": lambda _context, _host: LiveSide(_URL, UsdmQuotes, Rising, "json bookTicker"),
+        "derivative": _open_derivatives,
+        "liquidation": lambda _context, _host: LiveSide(_URL, UsdmLiquidations, Distinct, "json forceOrder"),
+    },
+    busy_symbol="BTC/USDT:USDT",
+    is_listed=_is_listed,
+)

@@ -1,0 +1,154 @@
+"""Binance USD-M's REST API: markets, klines, aggregated trades, open interest and funding."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from ingestors.clock import Clock
+from ingestors.engine.feeds.values import BookChange, LiveTrade, TradeMark
+from ingestors.engine.outcomes import ExchangeError
+from ingestors.engine.values import Listing, ListingStatus
+from ingestors.exchanges.binance.books import read_snapshot
+from ingestors.exchanges.binance.fills import read_aggregate
+from ingestors.exchanges.binance.rest import BinanceAdapter, Endpoints
+from ingestors.exchanges.derivatives import make_derivative
+from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
+from ingestors.exchanges.numbers import as_list, as_object, whole
+from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
+from ingestors.exchanges.trade_parsing import ticks_ns
+from relay.errors import PeerError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.times import format_ns
+from relay.protocol.v1.contract_pb2 import DerivativeTicker
+
+__all__ = ["SEGMENT", "UsdmAdapter", "UsdmFiller", "UsdmPolls", "fetch_snapshot"]
+
+SEGMENT = "usdm"
+_ENDPOINTS = Endpoints("/fapi/v1", klines_weight=5, trades_weight=20, statistics_weight=40)
+_PAGE_ROWS_MAX = 1_000
+_MILLISECOND_NS = 10**6
+_HOUR_SECONDS = 3_600
+_TRADES_KEPT_NS = 48 * _HOUR_SECONDS * NANOSECONDS
+_INTERVALS_FRESH_NS = 60 * NANOSECONDS
+_DEPTH_WEIGHTS = {100: 5, 500: 10, 1_000: 20}
+_STATUSES = {
+    "TRADING": ListingStatus.ACTIVE,
+    "PENDING_TRADING": ListingStatus.PRE,
+    **dict.fromkeys(("SETTLING", "DELIVERED", "CLOSE"), ListingStatus.DELISTED),
+}
+
+
+class UsdmAdapter(BinanceAdapter):
+    """The spot adapter with other paths, and without candles of one second."""
+
+    def __init__(self, host: HostClient) -> None:
+        super().__init__(host, endpoints=_ENDPOINTS)
+        periods = tuple(period for period in self._capabilities.native_periods if period >= 60)
+        # Aggregates reach back two days only, so they make no old bars.
+        self._capabilities = replace(self._capabilities, native_periods=periods, trades_by_time=False)
+
+    async def markets(self) -> Listings:
+        info = as_object((await self._host.get("/fapi/v1/exchangeInfo")).json, "exchangeInfo")
+        self._learn_limits(info.get("rateLimits") or [])
+        entries = as_list(info.get("symbols"), "symbols")
+        return await asyncio.to_thread(read_listings, entries, self._listing, name_key="symbol")
+
+    def _listing(self, entry: Mapping[str, Any]) -> Listing | None:
+        listing, (_, _, date) = super()._listing(entry), str(entry["symbol"]).partition("_")
+        settle = f"{entry['marginAsset']}-{date}" if date else str(entry["marginAsset"])
+        ticker = make_ticker(str(entry["baseAsset"]), str(entry["quoteAsset"]), self._capabilities.exchange, settle)
+        if listing is None or ticker is None or entry["marginAsset"] == entry["baseAsset"]:
+            return None
+        return replace(
+            listing,
+            ticker=ticker,
+            status=_STATUSES.get(str(entry.get("status")), ListingStatus.HALTED),
+            expires_ns=whole(entry["deliveryDate"]) * _MILLISECOND_NS if date else None,
+            segment=SEGMENT,
+        )
+
+
+class UsdmFiller:
+    """Aggregates by id. Single trades are not used: their ids include insurance fund trades, which REST omits."""
+
+    def __init__(self, host: HostClient, *, clock: Clock) -> None:
+        self._host, self._clock = host, clock
+
+    async def fill(
+        self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
+    ) -> AsyncIterator[Sequence[LiveTrade]]:
+        del after_time_ns
+
+        async def fetch(wanted: int) -> IdPage:
+            rows = await self._rows(listing, fromId=wanted, limit=_PAGE_ROWS_MAX)
+            trades, _ = read_rows(rows, read_aggregate, listing=listing, received_ns=self._clock.wall_ns())
+            return IdPage(trades, is_end=len(rows) < _PAGE_ROWS_MAX)
+
+        async for page in page_by_id(fetch, first=first, last=last):
+            yield page
+
+    async def newest(self, listing: Listing) -> int | None:
+        return max((whole(row["a"]) for row in await self._rows(listing, limit=1)), default=None)
+
+    async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
+        """An answer for an older time than the API keeps would prove that nothing was traded, so that is refused."""
+        now_ns = ticks_ns(whole(as_object((await self._host.get("/fapi/v1/time")).json, "the time").get("serverTime")))
+        if time_ns < now_ns - _TRADES_KEPT_NS:
+            raise PeerError(
+                f"Binance USD-M serves the trades of the last 48 hours, got {format_ns(time_ns)}; load older "
+                f"aggTrades files of data.binance.vision with `relay import --ticker {listing.ticker}`",
+                code=ErrorCode.NOT_IMPLEMENTED,
+            )
+        rows = await self._rows(listing, startTime=time_ns // _MILLISECOND_NS, limit=1)
+        return min(((whole(row["a"]), ticks_ns(whole(row["T"]))) for row in rows), default=None)
+
+    async def _rows(self, listing: Listing, **params: int) -> list[Any]:
+        query: dict[str, str | int] = {"symbol": listing.native_symbol, **params}
+        return as_list((await self._host.get("/fapi/v1/aggTrades", query, weight=20)).json, "aggTrades")
+
+
+class UsdmPolls:
+    """What no stream has: open interest, and the funding interval."""
+
+    def __init__(self, host: HostClient, *, clock: Clock) -> None:
+        self._host, self._clock, self._turn = host, clock, asyncio.Lock()
+        self._hours: dict[str, int] | None = None
+        self._due_ns = 0
+
+    async def __call__(self, listing: Listing) -> DerivativeTicker:
+        symbol = listing.native_symbol
+        answer = await self._host.get("/fapi/v1/openInterest", {"symbol": symbol}, is_background=True)
+        hours = None if listing.expires_ns else await self._intervals()
+        return make_derivative(
+            str(listing.ticker),
+            time_ns=0,
+            received_ns=0,
+            open_interest=str(as_object(answer.json, "open interest")["openInterest"]),
+            # Only the markets with adjusted terms are listed.
+            funding_interval_seconds=0 if hours is None else hours.get(symbol, 8) * _HOUR_SECONDS,
+        )
+
+    async def _intervals(self) -> Mapping[str, int] | None:
+        async with self._turn:
+            if self._clock.monotonic_ns() >= self._due_ns:
+                self._hours, self._due_ns = None, self._clock.monotonic_ns() + _INTERVALS_FRESH_NS
+                try:
+                    answer = await self._host.get("/fapi/v1/fundingInfo", is_background=True)
+                except ExchangeError:
+                    return None
+                rows = as_list(answer.json, "fundingInfo")
+                self._hours = {str(row["symbol"]): whole(row["fundingIntervalHours"]) for row in rows}
+            return self._hours
+
+
+async def fetch_snapshot(host: HostClient, clock: Clock, limit: int, listing: Listing) -> BookChange:
+    """Return a book's snapshot, of at most 1,000 levels."""
+    limit = min(limit, max(_DEPTH_WEIGHTS))
+    params: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": limit}
+    answer = await host.get("/fapi/v1/depth", params, weight=_DEPTH_WEIGHTS[limit], is_background=True)
+    return read_snapshot(str(listing.ticker), answer.json, clock.wall_ns(), limit)

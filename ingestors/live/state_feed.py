@@ -1,0 +1,90 @@
+"""The feed of a state that the exchange repeats every few seconds, such as a mark price."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+
+import structlog
+
+from ingestors.engine.feeds.commands import FeedPhase
+from ingestors.engine.feeds.messages import MessageEngine
+from ingestors.engine.feeds.records import FeedRecords
+from ingestors.engine.feeds.values import Connected, Messages, SocketEvent
+from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import SteadyState
+from ingestors.live.feed import FeedDependencies
+from ingestors.live.message_feed import MessageFeed
+from relay.errors import RelayError
+from relay.protocol.periods import NANOSECONDS
+
+__all__ = ["StateFeed"]
+
+_LOG = structlog.get_logger(__name__)
+_SILENCE_NS, _POLL_NS, _POLLED_VALID_NS = 10 * NANOSECONDS, 10 * NANOSECONDS, 60 * NANOSECONDS
+_SILENT = "the exchange has confirmed the subscription, but sends nothing"
+
+
+class StateFeed(MessageFeed):
+    """Is MUTE while its channel is silent, and adds polled fields to the channel's messages."""
+
+    def __init__(
+        self,
+        listing: Listing,
+        engine: MessageEngine,
+        records: FeedRecords,
+        shared: FeedDependencies,
+        resubscribe: Callable[[], None],
+        *,
+        state: SteadyState,
+    ) -> None:
+        super().__init__(listing, engine, records, shared, resubscribe)
+        self._poll = state.poll
+        self._polling: asyncio.Task[None] | None = None
+        self._polled: dict[str, Any] = {}
+        self._heard_ns, self._poll_due_ns, self._polled_ns, self._is_silent = shared.monotonic_ns(), 0, 0, False
+
+    def on_event(self, event: SocketEvent) -> None:
+        if isinstance(event, Connected | Messages):
+            self._heard_ns = self._shared.monotonic_ns()
+        if isinstance(event, Messages):
+            self._is_silent = False
+            self._engine.on_connected()
+            is_valid = self._heard_ns - self._polled_ns < _POLLED_VALID_NS
+            for message in event.messages:
+                for name, value in self._polled.items():
+                    # An empty value removes the field.
+                    setattr(message, name, value if is_valid else type(value)())
+        super().on_event(event)
+        if self._is_silent and self._engine.state is FeedPhase.UP:
+            self._interrupt(FeedPhase.MUTE)
+
+    def on_timer(self, now_ns: int) -> None:
+        is_waiting = self._engine.state is FeedPhase.UP or self._is_silent
+        if is_waiting and now_ns - self._heard_ns >= _SILENCE_NS and not self._is_lagging:
+            self._heard_ns, self._is_silent = now_ns, True
+            self._interrupt(FeedPhase.MUTE)
+            self._resubscribe()
+        if self._poll is not None and now_ns >= self._poll_due_ns and (self._polling is None or self._polling.done()):
+            self._poll_due_ns = now_ns + _POLL_NS
+            self._polling = asyncio.get_running_loop().create_task(self._ask(self._poll))
+
+    def stop(self) -> None:
+        if self._polling is not None:
+            self._polling.cancel()
+        self._poll, self._is_silent = None, False
+        super().stop()
+
+    def _reason(self, state: FeedPhase) -> str:
+        return super()._reason(state) or (_SILENT if self._is_silent else "")
+
+    async def _ask(self, poll: Callable[[Listing], Any]) -> None:
+        try:
+            message = await poll(self._listing)
+        except (RelayError, ValueError, LookupError, TypeError) as error:
+            self._shared.counters.add(f"live.{self._kind.name}.polls_failed")
+            _LOG.warning("poll_failed", ticker=self._records.ticker, reason=str(error)[:200])
+            return
+        self._polled = {field.name: value for field, value in message.ListFields() if field.name != "ticker"}
+        self._polled_ns = self._shared.monotonic_ns()

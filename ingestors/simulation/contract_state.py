@@ -1,0 +1,42 @@
+"""A model perpetual's mark price, funding and open interest: pure functions of its market and the time."""
+
+from __future__ import annotations
+
+import zlib
+
+from ingestors.simulation.number_text import fixed_text
+from ingestors.simulation.records import MarketSource
+
+__all__ = ["funding_hours", "funding_rate", "mark_price", "next_funding_ns", "open_interest"]
+
+_HOUR_NS = 3_600 * 10**9
+_SHORTENED_NS = 1_735_689_600 * 10**9
+"""From 2025 on, ETH settles every four hours."""
+
+
+def funding_hours(source: MarketSource, time_ns: int) -> int:
+    """Return the length of the interval that a time is in."""
+    return 4 if source.listing.base == "ETH" and time_ns >= _SHORTENED_NS else 8
+
+
+def next_funding_ns(source: MarketSource, time_ns: int) -> int:
+    """Return the first settlement after a time."""
+    interval_ns = funding_hours(source, time_ns) * _HOUR_NS
+    return (time_ns // interval_ns + 1) * interval_ns
+
+
+def funding_rate(source: MarketSource, settlement_ns: int) -> str:
+    """Return the rate of a settlement, between -0.01% and 0.03%."""
+    return fixed_text(zlib.crc32(f"{source.listing.symbol} {settlement_ns}".encode()) % 40_000 - 10_000, 8)
+
+
+def mark_price(source: MarketSource, time_ns: int) -> str:
+    """Return the price of the last trade; empty before the first."""
+    end = source.position_at(time_ns + 1)
+    trades = source.trades(max(0, end - 1), end)
+    return fixed_text(trades[0].price_units, source.listing.price_decimals) if trades else ""
+
+
+def open_interest(source: MarketSource, time_ns: int) -> str:
+    """Return a number that changes with each trade."""
+    return fixed_text(80_000_000 + source.position_at(time_ns + 1) % 1_000_000, source.listing.size_decimals)
