@@ -13,7 +13,17 @@ import zmq
 
 from relay.protocol.times import format_ns
 from relay.protocol.v1.book_pb2 import BookUpdate as Message
-from relay_client import AsyncClient, Book, BookUnavailable, BookUnavailableError, BookUpdate, Tick
+from relay_client import (
+    AsyncClient,
+    Book,
+    BookUnavailable,
+    BookUnavailableError,
+    BookUpdate,
+    Client,
+    ClientSettings,
+    Tick,
+    when,
+)
 from tests.support.books import levels_of, model_levels, played
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
@@ -170,6 +180,27 @@ def test_the_command_the_api_and_the_async_client_show_books(platform):
     assert stored == book
 
 
+def test_the_reader_serves_the_same_books(platform):
+    with platform.client() as direct:
+        start, _ = stored_span(direct, KRAKEN)
+    ports = {f"{name}_port": platform.ports[name] for name in ("request", "subscribe")}
+    settings = ClientSettings(**ports, reader_endpoint=f"tcp://127.0.0.1:{platform.ports['reader']}")
+    with Client(settings=settings) as client:
+        assert levels_of(client.book(KRAKEN, at=start, unit="ns")) == model_levels(KRAKEN, start, 100)
+
+
+def test_a_trigger_fires_when_the_mid_crosses_a_level(platform):
+    with platform.client() as client:
+        # The model is known in advance, so the level is one that it will cross.
+        times = [time.time_ns() + seconds * SECOND_NS for seconds in range(6, 20)]
+        mids = [sum(side[0][0] for side in model_levels(BINANCE, at, 1)) / 2 for at in times]
+        level = (min(mids) + max(mids)) / 2
+        trigger = client.triggers.register(when(BINANCE).mid.crosses(level))
+        event = client.triggers.events(trigger).next(timeout=90)
+        client.triggers.cancel(trigger)
+    assert event.matched[-1].series == "mid"
+
+
 def check_stored(client, since_ns):
     """Each stored book since a time is the model's. Return how many samples are in gaps."""
     gaps = 0
@@ -211,7 +242,7 @@ def test_faults_and_a_killed_ingestor_or_gateway_leave_gaps_and_never_a_wrong_bo
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("part", ["manager", "eventlog", "history", "simulation"])
+@pytest.mark.parametrize("part", ["manager", "kafka", "history", "simulation"])
 def test_no_book_is_wrong_after_another_process_is_killed(platform, part):
     since_ns = time.time_ns()
     with platform.client() as client, client.books(TICKERS, depth=10, conflate=False) as books:
