@@ -32,7 +32,7 @@ Levels = list[list[list[str]]]
 def book_cycle(count: int) -> tuple[Levels, list[Levels]]:
     """Return a book, and up to ``count`` deltas followed by those that undo them. They are recorded, or invented."""
     book, deltas = _recorded() if RECORDING.exists() else _invented(count)
-    sides, undoing = [dict(map(tuple, side)) for side in book], list[Levels]()
+    sides, undoing = [{one[0]: one[1] for one in side} for side in book], list[Levels]()
     for delta in deltas[:count]:
         undoing.append([[[p, side.get(p, _NONE)] for p, _ in own] for side, own in zip(sides, delta, strict=True)])
         _apply(sides, delta)
@@ -41,7 +41,7 @@ def book_cycle(count: int) -> tuple[Levels, list[Levels]]:
 
 def _apply(sides: list[dict[str, str]], delta: Levels) -> None:
     for side, levels in zip(sides, delta, strict=True):
-        side.update(map(tuple, levels))  # type: ignore[arg-type]
+        side.update({one[0]: one[1] for one in levels})
 
 
 def _recorded() -> tuple[Levels, list[Levels]]:
@@ -56,7 +56,9 @@ def _invented(count: int) -> tuple[Levels, list[Levels]]:
     draw = random.Random(1)
 
     def levels(places: Any, removed: float) -> Levels:
-        amount = lambda: f"{draw.randrange(1, 10**5) / 10**5 * (draw.random() >= removed):.8f}"  # noqa: E731
+        def amount() -> str:
+            return f"{draw.randrange(1, 10**5) / 10**5 * (draw.random() >= removed):.8f}"
+
         return [[[f"{60_000 + sign * at / 100:.8f}", amount()] for at in sorted(places())] for sign in (-1, 1)]
 
     return levels(lambda: range(1, 100), 0), [levels(lambda: draw.sample(range(1, 200), 15), 0.3) for _ in range(count)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import gzip
 import re
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
@@ -23,18 +23,12 @@ from relay.errors import SettingsError
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.kinds.registry import BOOK, QUOTE
 from relay.protocol.scaled import from_scaled
-from relay.recordings.captures import CapturedTick, CaptureOptions, CaptureSink
+from relay.recordings.captures import CapturedTick, CaptureOptions, CaptureSink, exchange_of
 
-__all__ = ["exchange_of", "read_captures"]
+__all__ = ["read_captures"]
 
 _LINE = re.compile(rb"(?:(\S+) (<->|->|<-) )?([0-9]{1,10})(?:\.([0-9]+))?(?:: |\s*$)")
 _LINE_BYTES_MAX = 256 * 2**20
-
-
-def exchange_of(url: str, names: Iterable[str]) -> str:
-    """Return the exchange that a connection's URL, or its fragment, names; empty for none."""
-    address, _, fragment = url.upper().partition("#")
-    return next((name for name in names if (name == fragment if fragment else name in address)), "")
 
 
 def read_captures(paths: list[Path], options: CaptureOptions, sink: CaptureSink) -> None:

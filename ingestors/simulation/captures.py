@@ -17,7 +17,6 @@ from pathlib import Path
 
 import msgspec
 
-from ingestors.captures import exchange_of, read_captures
 from ingestors.simulation.books.recorded import RecordedBook
 from ingestors.simulation.replay import Recording, TradeRow, recording_of_trades
 from ingestors.simulation.stand_in import StandIn, stand_ins
@@ -27,7 +26,7 @@ from relay.protocol.kinds.registry import BOOK
 from relay.protocol.scaled import parse_number
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1.book_pb2 import BookUpdate
-from relay.recordings.captures import CapturedTick, CaptureOptions, is_capture
+from relay.recordings.captures import CapturedTick, CaptureOptions, exchange_of, is_capture, read_captures
 
 __all__ = ["captured_row", "is_capture", "load_captures"]
 

@@ -9,12 +9,13 @@ from __future__ import annotations
 import gzip
 import re
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from decimal import Decimal
+from importlib.metadata import entry_points
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
-__all__ = ["CaptureOptions", "CaptureSink", "CapturedTick", "ReadCapture", "is_capture"]
+__all__ = ["CaptureOptions", "CaptureSink", "CapturedTick", "ReadCapture", "exchange_of", "is_capture", "read_captures"]
 
 
 class CaptureOptions(NamedTuple):
@@ -68,3 +69,15 @@ def is_capture(path: Path) -> bool:
         return True
     except (OSError, EOFError, zlib.error):
         return False
+
+
+def exchange_of(url: str, names: Iterable[str]) -> str:
+    """Return the exchange that a connection's URL, or its fragment, names; empty for none."""
+    address, _, fragment = url.upper().partition("#")
+    return next((name for name in names if (name == fragment if fragment else name in address)), "")
+
+
+def read_captures(paths: list[Path], options: CaptureOptions, sink: CaptureSink) -> None:
+    """Pass on what the adapters read in captures. They lie above both callers, so an entry point names them."""
+    read: ReadCapture = entry_points(group="relay.readers")["captures"].load()
+    read(paths, options, sink)

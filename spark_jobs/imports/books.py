@@ -7,7 +7,6 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +15,7 @@ from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.scaled import plain_text
 from relay.protocol.tickers import Ticker, parse_ticker
 from relay.protocol.times import format_ns
-from relay.recordings.captures import CapturedTick, CaptureOptions, ReadCapture
+from relay.recordings.captures import CapturedTick, CaptureOptions, read_captures
 from relay.recordings.options import ReadOptions
 from relay.recordings.tardis_books import TardisBooks
 from relay.tables import TableSettings
@@ -142,9 +141,7 @@ def import_books(request: BooksRequest, tables: TableSettings | None) -> BooksRe
 
 def _read(request: BooksRequest, staging: _Staging) -> None:
     if (ticker := request.ticker) is None:
-        # The adapters belong to another application.
-        read: ReadCapture = entry_points(group="relay.readers")["captures"].load()
-        read(list(request.paths), request.capture, staging)
+        read_captures(list(request.paths), request.capture, staging)
     else:
         reader = TardisBooks(ticker, request.symbol, partial(staging.on_row, str(ticker)))
         for path in request.paths:
