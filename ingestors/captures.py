@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import re
 import zlib
+from collections import OrderedDict
 from collections.abc import Iterator
 from functools import partial
 from importlib import import_module
@@ -28,6 +29,7 @@ from relay.recordings.captures import CapturedTick, CaptureOptions, CaptureSink,
 __all__ = ["read_captures"]
 
 _LINE = re.compile(rb"(?:(\S+) (<->|->|<-) )?([0-9]{1,10})(?:\.([0-9]+))?(?:: |\s*$)")
+_NATIVE_IDS_MAX = 1_000_000
 _LINE_BYTES_MAX = 256 * 2**20
 
 
@@ -64,6 +66,7 @@ class _Reader:
         self._journals: dict[str, BookJournal] = {}
         self._books: dict[str, tuple[BookEngine, BookQuotes]] = {}
         self._series: dict[tuple[str, str], MessageEngine] = {}
+        self._native_ids: OrderedDict[tuple[str, str], None] = OrderedDict()
         self._received_ns = 0
 
     def take(self, line: bytes) -> None:
@@ -108,8 +111,10 @@ class _Reader:
                 self._on_book(connection, event, is_answer=is_answer)
             case Trades():
                 for one in event.trades:
+                    if one.native_id and not self._is_new(event.ticker, one.native_id):
+                        continue
                     numbers = from_scaled(one.price, one.price_decimals), from_scaled(one.amount, one.amount_decimals)
-                    number = one.number if connection.has_trade_ids else None
+                    number = one.number if connection.has_trade_ids and not one.native_id else None
                     self._sink.on_tick(event.ticker, CapturedTick(number, one.time_ns, *numbers, one.taker_buy))
             case Messages():
                 self._on_messages(connection, kind, event)
@@ -118,6 +123,15 @@ class _Reader:
                 self._interrupt(kind, ticker, text)
             case Leave(_, text):
                 self._interrupt(kind, "", text)
+
+    def _is_new(self, ticker: str, native_id: str) -> bool:
+        """Such trades are stored without an id, so the ones that a new connection repeats are dropped here."""
+        if (key := (ticker, native_id)) in self._native_ids:
+            return False
+        self._native_ids[key] = None
+        if len(self._native_ids) > _NATIVE_IDS_MAX:
+            self._native_ids.popitem(last=False)
+        return True
 
     def _interrupt(self, kind: str, ticker: str, reason: str) -> None:
         for name, (engine, _) in self._books.items() if kind == BOOK.name else ():

@@ -12,10 +12,10 @@ from ingestors.doctor.findings import Findings, Verdict, ok, unknown, warning, w
 from ingestors.doctor.history import HistoryChecks, judge_clock
 from ingestors.doctor.listener import Listener
 from ingestors.doctor.route import Route, handshake, judge_route, trace
-from ingestors.doctor.stream import compare_native, fetch_book, judge_stream, refetch
+from ingestors.doctor.stream import compare_native, compare_recent, fetch_book, judge_stream, refetch
 from ingestors.engine.outcomes import CallOutcome, ExchangeError
 from ingestors.engine.values import Fidelity, Listing, ListingStatus
-from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LiveSide
+from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LiveSide, LocalNumbers
 from ingestors.exchanges.exchange import open_exchange
 from ingestors.exchanges.registry import definition_of
 from ingestors.live.markets import open_live
@@ -56,7 +56,7 @@ class Examination:
             routes = (found.check(f"{kind} route", self._socket_route(side)) for kind, side in self._sides.items())
             await asyncio.gather(self._with_rest(listen_ns), *routes)
         finally:
-            await self._exchange.adapter.close()
+            await self._exchange.close()
 
     async def _with_rest(self, listen_ns: int) -> None:
         found = self._found
@@ -157,6 +157,8 @@ class Examination:
         await self._found.check(f"{kind} stream", listen())
         if isinstance(side.ordering, BookSync) and side.ordering.fetch is not None:
             await self._found.check(f"{kind} snapshot", fetch_book(side.ordering.fetch, listing))
+        if isinstance(side.ordering, LocalNumbers):
+            await self._found.check(f"{kind} refetch", compare_recent(heard, side.ordering, listing))
         if isinstance(ids := side.ordering, ConsecutiveIds):
             await self._found.check(f"{kind} refetch", refetch(heard.trades(), ids.filler, listing, self._clock))
             if ids.dialect:

@@ -22,6 +22,7 @@ from ingestors.engine.feeds.values import (
     Trades,
 )
 from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import TradeStream
 from ingestors.live.connections import LiveConnections
 from relay.protocol.periods import NANOSECONDS
 
@@ -61,7 +62,7 @@ class Listener:
         live = (trade for event in self.events(Trades) if not event.is_snapshot for trade in event.trades)
         return {trade.number: trade for trade in sorted(live, key=lambda trade: trade.number)}
 
-    async def listen(self, connections: LiveConnections, listing: Listing, *, duration_ns: int) -> None:
+    async def listen(self, connections: LiveConnections | TradeStream, listing: Listing, *, duration_ns: int) -> None:
         """Subscribe for a time from the acknowledgement on, or until the subscription fails."""
         started_ns = self.clock.monotonic_ns()
 

@@ -16,7 +16,7 @@ from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import BadTrade, BookChange, LiveTrade, Messages, Trades
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
-from ingestors.exchanges.definition import BookSync, ConsecutiveIds
+from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumbers, Ordering
 from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.exchanges.trade_parsing import Scale
 from relay.protocol.books.journal import BookJournal
@@ -25,7 +25,7 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import from_scaled, plain_text
 from relay.protocol.v1 import market_pb2
 
-__all__ = ["compare_native", "fetch_book", "judge_stream", "refetch"]
+__all__ = ["compare_native", "compare_recent", "fetch_book", "judge_stream", "refetch"]
 
 _LATE_NS = 5 * NANOSECONDS
 _OTHER_UNIT_NS = 86_400 * NANOSECONDS
@@ -35,9 +35,7 @@ _REFETCHED_MAX = 500
 _TRIES = 4
 
 
-def judge_stream(
-    heard: Listener, ordering: ConsecutiveIds | BookSync | Callable[[], Sequencer], *, offset_ns: int
-) -> Verdict:
+def judge_stream(heard: Listener, ordering: Ordering, *, offset_ns: int) -> Verdict:
     """Judge a subscription; ``offset_ns`` is how far the exchange's clock is ahead of the local one."""
     if heard.fault or heard.confirmed_after_ns is None:
         return wrong(heard.fault or "the subscription was not acknowledged", f"if the socket's route is ok, {REPORT}")
@@ -48,6 +46,9 @@ def judge_stream(
         times, what = [(one.time_ns, one.received_ns) for one in trades.values()], "trades with consecutive ids"
         missing = max(trades) - min(trades) + 1 - len(trades) if trades else 0
         disorder = f"{missing} ids are missing among {len(trades)} trades" if missing else ""
+    elif isinstance(ordering, LocalNumbers):
+        live = [one for event in heard.events(Trades) if not event.is_snapshot for one in event.trades]
+        times, what, disorder = [(one.time_ns, one.received_ns) for one in live], "trades", ""
     elif isinstance(ordering, BookSync):
         changes = heard.events(BookChange)
         times, what = [(one.time_ns, one.received_ns) for one in changes if not one.is_snapshot], "valid book updates"
@@ -103,6 +104,22 @@ def _judge_times(text: str, times: Sequence[tuple[int, int]], offset_ns: int) ->
     if abs(delay_ns) > _LATE_NS:
         return warning(text, "check the clock and the network; subscribers would get Lagging events")
     return ok(text)
+
+
+async def compare_recent(heard: Listener, ordering: LocalNumbers, listing: Listing) -> Verdict:
+    """Compare the recent trades by REST with the stream's, because interruptions are bridged by their ids."""
+    live = {one.native_id: one for event in heard.events(Trades) for one in event.trades}
+    recent = await ordering.recent(listing)
+    times = [one.time_ns for one in live.values()]
+    shared = [one for one in recent if times and min(times) < one.time_ns < max(times)]
+    if not shared:
+        return unknown(f"none of {len(recent)} recent trades is from the time of the stream", "run again")
+    for one in shared:
+        if live.get(one.native_id) is None or one != msgspec.structs.replace(
+            live[one.native_id], received_ns=one.received_ns
+        ):
+            return wrong(f"REST has {one}, and the stream {live.get(one.native_id)}")
+    return ok(f"{len(shared)} recent trades equal the stream's")
 
 
 def compare_native(heard: Listener, ids: ConsecutiveIds, listing: Listing) -> Verdict:

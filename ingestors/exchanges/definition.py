@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import Any, Generic, NamedTuple
+from typing import Any, Generic, NamedTuple, Protocol
 
 import httpx
 
@@ -13,7 +13,7 @@ from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
 from ingestors.engine.connections.commands import LiveProtocol
 from ingestors.engine.feeds.ordering import Merged, Sequencer
-from ingestors.engine.feeds.values import BookChange
+from ingestors.engine.feeds.values import BookChange, LiveTrade, SocketEvent
 from ingestors.engine.values import Listing
 from ingestors.exchanges.archives import FileArchive
 from ingestors.exchanges.host_gate import HostGate
@@ -31,9 +31,12 @@ __all__ = [
     "ConsecutiveIds",
     "ExchangeDefinition",
     "LiveSide",
+    "LocalNumbers",
+    "Ordering",
     "PastSide",
     "RestSide",
     "SteadyState",
+    "TradeStream",
 ]
 
 
@@ -92,6 +95,21 @@ class ConsecutiveIds(NamedTuple):
     symbol_of: Callable[[Listing], str] = attrgetter("native_symbol")
 
 
+class LocalNumbers(NamedTuple):
+    """The ordering of trades whose ids do not count up: the feed numbers them.
+
+    Attributes:
+        recent: fetches the newest trades, oldest first and without a hole.
+    """
+
+    recent: Callable[[Listing], Awaitable[Sequence[LiveTrade]]]
+
+    async def newest(self, listing: Listing) -> int | None:
+        """Return the newest trade's time in microseconds, by which a mute channel is noticed."""
+        trades = await self.recent(listing)
+        return trades[-1].number if trades else None
+
+
 class BookSync(NamedTuple):
     """The ordering of a protocol that returns ``BookChange`` events. For the kind "quote", the book gives the quotes.
 
@@ -115,19 +133,39 @@ class SteadyState(NamedTuple):
         return Merged()
 
 
+Ordering = ConsecutiveIds | LocalNumbers | BookSync | Callable[[], Sequencer]
+
+
+class TradeStream(Protocol):
+    """Live trades from a library that keeps its own sockets. The methods are those of ``LiveConnections``."""
+
+    @property
+    def lanes(self) -> None: ...
+    def add(self, listing: Listing, consumer: Callable[[SocketEvent], None]) -> None: ...
+    def remove(self, ticker: str) -> None: ...
+    def resubscribe(self, ticker: str) -> None: ...
+    def alive_ns(self, ticker: str) -> int: ...
+    def lag_ns(self, ticker: str) -> int: ...
+    def fault(self, ticker: str) -> str: ...
+    async def close(self) -> None: ...
+
+    async def recent(self, listing: Listing) -> Sequence[LiveTrade]:
+        """As in :class:`LocalNumbers`."""
+
+
 class LiveSide(NamedTuple):
     """How an exchange delivers one data kind live.
 
     Attributes:
         url_setting: the exchange's setting with the socket URL.
-        ordering: how the feed is ordered and repaired: :class:`ConsecutiveIds` for ticks, :class:`BookSync` for
-            books, and for other kinds the class of a sequencer, such as ``Latest``.
+        ordering: how the feed is ordered and repaired: :class:`ConsecutiveIds` or :class:`LocalNumbers` for ticks,
+            :class:`BookSync` for books, and for other kinds the class of a sequencer, such as ``Latest``.
         feed: names the exchange's channel on the status page.
     """
 
     url_setting: str
     make_protocol: Callable[[], LiveProtocol]
-    ordering: ConsecutiveIds | BookSync | Callable[[], Sequencer]
+    ordering: Ordering
     feed: str = "json trade"
     headers: Mapping[str, str] | None = None
 
@@ -143,6 +181,7 @@ class ExchangeDefinition(Generic[SettingsT]):
         open_past: only for an exchange with an archive. Otherwise the filler of its ticks serves past trades, if it
             is a :class:`~ingestors.exchanges.trade_paging.PastTradeSource`.
         busy_symbol: a market that trades all the time, for ``relay doctor --live``.
+        open_stream: serves trades where ``live`` does not; is given the adapter.
         segments: parts of the exchange with other sockets or another host, by lower-case name. One whose ``open_rest``
             is the exchange's own function shares its adapter, market list and budget.
         segment_of: names the segment that serves a ticker; empty for this definition itself.
@@ -159,6 +198,7 @@ class ExchangeDefinition(Generic[SettingsT]):
     segments: Mapping[str, ExchangeDefinition[SettingsT]] = field(default_factory=dict)
     segment_of: Callable[[Ticker], str] = lambda _: ""
     is_listed: Callable[[ExchangeConfig[SettingsT]], bool] = lambda _: True
+    open_stream: Callable[[AdapterContext[SettingsT], ExchangeAdapter], TradeStream] | None = None
 
     def of_segment(self, segment: str) -> ExchangeDefinition[SettingsT]:
         """Return a segment's definition."""

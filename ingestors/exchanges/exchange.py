@@ -82,6 +82,8 @@ class Exchange:
         for segment in self.separate_segments.values():
             await segment.close()
         await self.adapter.close()
+        if self.host is not None:
+            await self.host.close()
         if self.past is not None and self.past.archive is not None:
             await self.past.archive.close()
 

@@ -127,6 +127,7 @@ class HostClient:
         endpoint: str = "",
         headers: Mapping[str, str] | None = None,
         is_background: bool = False,
+        body: Mapping[str, object] | None = None,
     ) -> JsonResponse:
         """GET and decode JSON, after waiting for the budget.
 
@@ -137,6 +138,7 @@ class HostClient:
             endpoint: name under which its weight is learned and its refusals are counted, else the path.
             headers: beside the usual ones.
             is_background: one of many requests that must leave most of the budget to others.
+            body: sent as JSON with POST, for an exchange that takes its queries that way.
 
         Raises:
             ExchangeError: anything but a good answer, classified.
@@ -145,7 +147,7 @@ class HostClient:
 
         async def ask(base_url: str) -> JsonResponse:
             await self.gate.admit(self.budget.weight_of(endpoint, weight), is_background=is_background)
-            outcome, response = await self._request(base_url + path, params, endpoint, headers)
+            outcome, response = await self._request(base_url + path, params, endpoint, headers, body)
             self.gate.check(outcome, endpoint)
             return response
 
@@ -182,10 +184,15 @@ class HostClient:
         )
 
     async def _request(
-        self, url: str, params: Mapping[str, str | int] | None, endpoint: str, sent: Mapping[str, str] | None
+        self,
+        url: str,
+        params: Mapping[str, str | int] | None,
+        endpoint: str,
+        sent: Mapping[str, str] | None,
+        query: object,
     ) -> tuple[CallOutcome, JsonResponse]:
         try:
-            answer, headers = await self._fetch(url, params, endpoint, sent)
+            answer, headers = await self._fetch(url, params, endpoint, sent, query)
         except (httpx.HTTPError, httpx.InvalidURL) as error:
             text = f"no answer from {describe_failure(error, url, proxy_for(url, self._proxy_url))}"
             is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError)
@@ -206,12 +213,18 @@ class HostClient:
         return outcome, JsonResponse(answer.json, headers)
 
     async def _fetch(
-        self, url: str, params: Mapping[str, str | int] | None, endpoint: str, sent: Mapping[str, str] | None
+        self,
+        url: str,
+        params: Mapping[str, str | int] | None,
+        endpoint: str,
+        sent: Mapping[str, str] | None,
+        query: object,
     ) -> tuple[HttpAnswer, Mapping[str, str]]:
         used_weight: int | None = None
         host_ns: int | None = None
         try:
-            async with self._http.stream("GET", url, params=params, headers=sent) as response:
+            method = "GET" if query is None else "POST"
+            async with self._http.stream(method, url, params=params, headers=sent, json=query) as response:
                 used_weight = self._used_weight(response.headers)
                 if used_weight is not None:
                     host_ns = http_date_ns(response.headers.get("date", "")) or self._clock.wall_ns()

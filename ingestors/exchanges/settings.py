@@ -51,7 +51,7 @@ class ExchangeConfig(Generic[SettingsT]):
             return url
         root = self.simulation_url.rstrip("/")
         path = self.own.simulated_paths.get(key, f"/{self.name.lower()}")
-        is_socket = str(type(self.own).model_fields[key].default).startswith("ws")
+        is_socket = "socket" in key or str(type(self.own).model_fields[key].default).startswith("ws")
         return (root.replace("http", "ws", 1) if is_socket else root) + path
 
     def setting(self, key: str) -> str:

@@ -22,6 +22,7 @@ __all__ = [
     "first_by_id",
     "not_shown",
     "page_by_id",
+    "read_recent",
     "read_rows",
 ]
 
@@ -139,6 +140,19 @@ def read_rows(
             continue
         found[trade.number] = trade
     return [found[number] for number in sorted(found)], bad
+
+
+def read_recent(rows: Sequence[Any], read: ReadRow, *, listing: Listing, received_ns: int) -> Sequence[LiveTrade]:
+    """Return trades that came newest first, oldest first. An invalid row is a hole, so those before it are left out."""
+    scale, found = Scale.of(listing), list[LiveTrade]()
+    for row in rows:
+        try:
+            found.append(read(row, scale, received_ns))
+        except (*BAD, LookupError, TypeError):
+            break
+    # Trades of one time keep the exchange's order.
+    found.reverse()
+    return sorted(found, key=lambda trade: trade.time_ns)
 
 
 def not_shown(newest: int, last: int) -> ExchangeError:

@@ -27,6 +27,7 @@ __all__ = [
     "head_text",
     "is_rate_error",
     "make_trade",
+    "make_unnumbered",
     "rescaled",
     "scaled",
     "ticks_ns",
@@ -186,6 +187,30 @@ def make_trade(
         received_ns,
         sequence,
     )
+
+
+def make_unnumbered(
+    scale: Scale,
+    native_id: str,
+    time_ns: int,
+    *,
+    price: str,
+    amount: str,
+    taker_buy: bool,
+    received_ns: int,
+    sequence: int | None = None,
+) -> LiveTrade:
+    """Return a trade whose id does not count up.
+
+    Raises:
+        ValueError: price, amount or id are invalid.
+    """
+    if not 0 < len(native_id) <= 2 * TEXT_LENGTH_MAX:
+        raise ValueError(f"expected a trade id, got {native_id[:TEXT_LENGTH_MAX]!r}")
+    price_units, price_decimals = scaled(price, scale.price_decimals)
+    amount_units, amount_decimals = scaled(amount, scale.amount_decimals)
+    numbers = price_units, amount_units, price_decimals, amount_decimals
+    return LiveTrade(time_ns // 1_000, time_ns, *numbers, taker_buy, received_ns, sequence, native_id)
 
 
 def decoded_each(

@@ -7,12 +7,13 @@ from collections.abc import Mapping
 from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.feeds.commands import GapFillRules
+from ingestors.exchanges.definition import AdapterContext, LocalNumbers
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
 from ingestors.live.feed import FeedDependencies
 from ingestors.live.forwarder import LogForwarder
 from ingestors.live.markets import open_live
-from ingestors.live.service import LiveService
+from ingestors.live.service import LiveMarket, LiveService
 from ingestors.live.spill import LogEntry, Spill
 from ingestors.settings import IngestorSettings
 from relay.eventlog import EventLog
@@ -29,7 +30,9 @@ __all__ = ["live_slots", "open_live_service"]
 def live_slots(settings: IngestorSettings, exchange: str) -> int:
     """Return how many tickers of an exchange this process takes; none where there is no live feed."""
     definition = definition_of(exchange)
-    return settings.realtime_slots_of(exchange) if definition.live or definition.segments else 0
+    return (
+        settings.realtime_slots_of(exchange) if definition.live or definition.segments or definition.open_stream else 0
+    )
 
 
 def open_live_service(
@@ -101,6 +104,12 @@ def open_live_service(
             for segment in ("", *definition_of(name).segments)
             for kind in definition_of(name).of_segment(segment).live
         }
+        for name, exchange in exchanges.items():
+            if (open_stream := definition_of(name).open_stream) is not None and live_slots(settings, name):
+                stream = open_stream(
+                    AdapterContext(settings.config_of(name), clock, jitter, counters), exchange.adapter
+                )
+                markets[name] = LiveMarket(stream, LocalNumbers(stream.recent), exchange.markets.find, "ccxt trade")
     except BaseException:
         spill.close()
         raise

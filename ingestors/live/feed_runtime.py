@@ -44,7 +44,7 @@ class FeedRuntime(Feed):
     """Drives a feed of trades with consecutive ids.
 
     Args:
-        filler: fetches the trades of a gap.
+        filler: fetches the trades of a gap. Without one, the engine's requests stay unanswered.
         watermark: begins where the engine resumed; without a number for a first attempt.
         settling_ns: how long REST may lack a trade that it will show later.
         lane: publishes in-order trades natively. It is closed before every call of the engine, and reopened after.
@@ -57,7 +57,7 @@ class FeedRuntime(Feed):
         engine: FeedEngine,
         records: FeedRecords,
         shared: FeedDependencies,
-        filler: LiveFiller,
+        filler: LiveFiller | None,
         watermark: LogWatermark,
         settling_ns: int = 0,
         lane: TickerLane | None = None,
@@ -235,6 +235,8 @@ class FeedRuntime(Feed):
         self._execute(self._current().on_dropped(*dropped))
 
     async def _fill(self, fill: Fill) -> None:
+        if self._filler is None:
+            return
         monotonic_ns = self._shared.monotonic_ns
         try:
             pages = self._filler.fill(self._listing, first=fill.first, last=fill.last, after_time_ns=fill.after_ns)

@@ -11,7 +11,7 @@ from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.connections.commands import LiveProtocol, PlanRules
 from ingestors.engine.connections.isolation import IsolatedBooks
-from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds
+from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LocalNumbers
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
 from ingestors.live.connections import EventConsumer, LiveConnections
@@ -75,10 +75,11 @@ def open_live(
     config = settings.config_of(name)
     parts = open_side(AdapterContext(config, clock, jitter, counters), exchange.host)
     lanes, ids = None, parts.ordering if isinstance(parts.ordering, ConsecutiveIds) else None
-    if kind not in KINDS or (ids is None) == (kind == TICK.name):
+    local = parts.ordering if isinstance(parts.ordering, LocalNumbers) else None
+    if kind not in KINDS or (ids is None and local is None) == (kind == TICK.name):
         raise SettingsError(
-            f"expected {name} to declare ConsecutiveIds for ticks and a sequencer for other registered kinds, "
-            f"got {parts.ordering!r:.80} for {kind}"
+            f"expected {name} to declare ConsecutiveIds or LocalNumbers for ticks and a sequencer for other "
+            f"registered kinds, got {parts.ordering!r:.80} for {kind}"
         )
     if shared is not None and ids is not None and ids.dialect and settings.native_ticks:
         with suppress(ImportError):
@@ -88,8 +89,10 @@ def open_live(
     is_book = isinstance(parts.ordering, BookSync)
     bounds = SocketBounds(settings.socket_message_bytes_max, settings.socket_backlog_bytes_max)
     make_protocol = parts.make_protocol
-    if is_book:
+    if is_book or local is not None:
+        # Neither has ids that would show whose message was lost.
         make_protocol = partial(IsolatedBooks.around, make_protocol, bytes_max=bounds.message_bytes_max)
+    if is_book:
         bounds = replace(bounds, message_bytes_max=_BOOK_FRAME_FACTOR * bounds.message_bytes_max)
     tickers_max = min(settings.socket_tickers_max, _BOOKS_MAX) if is_book else settings.socket_tickers_max
     connections = LiveConnections(
@@ -102,7 +105,7 @@ def open_live(
         counters=counters,
         jitter=jitter,
         deliver=deliver,
-        fetch_latest=None if ids is None else ids.filler.newest,
+        fetch_latest=ids.filler.newest if ids else local.newest if local else None,
         rules=rules or PlanRules(tickers_max=tickers_max),
         bounds=bounds,
         headers=parts.headers,

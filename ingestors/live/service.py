@@ -13,14 +13,14 @@ import structlog
 
 from ingestors.clock import Clock
 from ingestors.engine.feeds.commands import FeedPhase, GapFillRules
+from ingestors.engine.feeds.local_numbers import LocalNumbering
 from ingestors.engine.feeds.messages import MessageEngine
-from ingestors.engine.feeds.ordering import Sequencer
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing
-from ingestors.exchanges.definition import BookSync, ConsecutiveIds, SteadyState
+from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumbers, Ordering, SteadyState, TradeStream
 from ingestors.exchanges.registry import segment_name
 from ingestors.live.book_feed import BookFeed
 from ingestors.live.book_quote_feed import BookQuoteFeed
@@ -28,6 +28,7 @@ from ingestors.live.connections import LiveConnections
 from ingestors.live.feed import LISTING_CHECK_NS, Feed, FeedDependencies
 from ingestors.live.feed_runtime import FeedRuntime
 from ingestors.live.message_feed import MessageFeed
+from ingestors.live.numbered_feed import NumberedFeed
 from ingestors.live.spill import LogEntry
 from ingestors.live.state_feed import StateFeed
 from relay.errors import RelayError
@@ -69,8 +70,8 @@ class LiveMarket:
         feed: how trades come and whose ids they have, such as ``sbe trade`` or ``json aggTrade``.
     """
 
-    connections: LiveConnections
-    ordering: ConsecutiveIds | BookSync | Callable[[], Sequencer]
+    connections: LiveConnections | TradeStream
+    ordering: Ordering
     find: Callable[[str], Awaitable[Listing]]
     feed: str = "json trade"
     settling_ns: int = 0
@@ -239,7 +240,7 @@ class LiveService:
             if kind == BOOK.name:
                 return BookFeed(listing, market.ordering, records, self._shared, resubscribe)
             return BookQuoteFeed(listing, market.ordering, records, self._shared, resubscribe, quiet_ns=quiet_ns)
-        if not isinstance(market.ordering, ConsecutiveIds):
+        if not isinstance(market.ordering, ConsecutiveIds | LocalNumbers):
             engine = MessageEngine(market.ordering, quiet_ns=quiet_ns)
             if isinstance(market.ordering, SteadyState):
                 return StateFeed(listing, engine, records, self._shared, resubscribe, state=market.ordering)
@@ -248,6 +249,17 @@ class LiveService:
         resume_after = int(text) if text.isascii() and text.isdigit() else None
         resumed_ns = request.realtime.resume_after_time
         counters = self._shared.counters
+        if isinstance(market.ordering, LocalNumbers):
+            rules = replace(self._rules, fill_trades_max=0, hold_ns=0)
+            return NumberedFeed(
+                market.ordering,
+                LocalNumbering(resume_after, resumed_ns),
+                listing=listing,
+                engine=FeedEngine(resume_after=resume_after, resumed_ns=resumed_ns, rules=rules, count=counters.add),
+                records=records,
+                shared=self._shared,
+                watermark=LogWatermark(resume_after, resumed_ns),
+            )
         rules = replace(
             self._rules,
             fill_deadline_ns=self._rules.fill_deadline_ns + market.settling_ns,

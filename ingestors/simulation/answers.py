@@ -50,6 +50,7 @@ class RestRequest:
     parts: Mapping[str, str] = field(default_factory=dict)
     headers: Mapping[str, str] = field(default_factory=dict)
     faults: Sequence[HttpFault] = ()
+    body: bytes = b""
 
     @property
     def visible(self) -> Visible:
@@ -96,7 +97,7 @@ class RestShape(Protocol):
         """The exchange's name, also the first part of its base path."""
 
     def routes(self) -> Mapping[str, Handler]:
-        """Return the handlers by path below the base; ``{product}`` names a part."""
+        """Return the handlers by path below the base; ``{product}`` names a part, and ``POST /path`` a method."""
 
     def admit(self, call: RestRequest) -> RestResponse | None:
         """Count the call against the rate limits; return the refusal when they are exceeded."""

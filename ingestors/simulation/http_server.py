@@ -51,14 +51,15 @@ class ShapeApplication:
     def application(self) -> web.Application:
         """Return a new application to be mounted at ``/{name}``."""
         application = web.Application()
-        for path, handler in self._shape.routes().items():
-            application.router.add_get(path, self._serving(handler))
+        for route, handler in self._shape.routes().items():
+            method, _, path = route.rpartition(" ")
+            application.router.add_route(method or "GET", path, self._serving(handler))
         application.router.add_route("*", "/{unknown:.*}", self._serving(lambda _: self._shape.failure(404)))
         return application
 
     def _serving(self, handler: Handler) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
         async def serve(request: web.Request) -> web.StreamResponse:
-            call = self._call(request)
+            call = replace(self._call(request), body=await request.read())
             slow = call.fault(FaultKind.SLOW)
             if slow is not None:
                 await asyncio.sleep(slow.delay_ms / 1_000)

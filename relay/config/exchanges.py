@@ -13,6 +13,10 @@ _EXCHANGES = {
     "BINANCE": "ingestors.exchanges.binance",
     "KRAKEN": "ingestors.exchanges.kraken",
     "COINBASE": "ingestors.exchanges.coinbase",
+    "OKX": "ingestors.exchanges.okx",
+    "BYBIT": "ingestors.exchanges.bybit",
+    "DERIBIT": "ingestors.exchanges.deribit",
+    "HYPERLIQUID": "ingestors.exchanges.hyperliquid",
 }
 
 

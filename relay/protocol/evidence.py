@@ -16,7 +16,21 @@ from relay.protocol.ranges import Range
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["REACH_NS", "Run", "Span", "SpanSource", "joined", "proved", "runs_of", "spans_of", "unnumbered_in"]
+__all__ = [
+    "LOCAL_NUMBERS",
+    "REACH_NS",
+    "Run",
+    "Span",
+    "SpanSource",
+    "joined",
+    "proved",
+    "runs_of",
+    "spans_of",
+    "unnumbered_in",
+]
+
+LOCAL_NUMBERS = range(10**15, 10**16)
+"""Ids that a feed gives to trades without consecutive ones. They start at a time in microseconds."""
 
 REACH_NS = 32 * 86_400 * 10**9
 """How far outside a range its neighboring trades are looked for. A longer silence is unknown."""

@@ -9,19 +9,20 @@ import random
 import re
 from dataclasses import dataclass
 from decimal import Decimal
-from functools import cache
+from functools import cache, partial
 from itertools import count
 
 import aiohttp
 import pytest
 
 from ingestors.engine.feeds.values import BadTrade, Leave, Refused, Subscribed, Trades
-from ingestors.exchanges.definition import AdapterContext
+from ingestors.exchanges.definition import AdapterContext, LocalNumbers
 from ingestors.exchanges.registry import definition_of
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.stand_in import stand_ins
 from relay.config.exchanges import registered_exchanges
 from relay.protocol.ranges import Range
+from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import parse_iso_ns
 from tests.support.ingestors import MINUTE_NS, batches, bench, covered, history_request, no_jitter, rows
 from tests.support.live import listing
@@ -30,6 +31,7 @@ from tests.support.simulated import GENEROUS
 NOON = parse_iso_ns("2024-03-05T12:00:00Z")
 OTHER_APIS = {"coinbase-advanced": {"api": "advanced"}}
 """The settings that choose a stand-in which is not its exchange's default."""
+IN_MILLISECONDS = ("OKX", "BYBIT", "DERIBIT", "HYPERLIQUID")
 EVERY_API = pytest.mark.parametrize("api", stand_ins())
 
 
@@ -84,7 +86,10 @@ def open_api(api, simulation_url="http://127.0.0.1:1"):
     settings = {"simulation_url": simulation_url, "exchange": {name.lower(): OTHER_APIS.get(api, {})}}
     used = bench(name, **settings)
     context = AdapterContext(used.settings.config_of(name), used.clock.clock(), no_jitter, used.counters)
-    return used, definition_of(name).live["tick"](context, used.exchange.host), context.config
+    definition = definition_of(name)
+    segment = definition.segment_of(parse_ticker(f"{stand_ins()[api][1].symbols[0]}.{name}"))
+    host = used.exchange.segments.get(segment, used.exchange).host
+    return used, definition.of_segment(segment).live["tick"](context, host), context.config
 
 
 def fields(ticker, trade):
@@ -100,13 +105,15 @@ def trades_in(events):
     return {fields(event.ticker, trade) for event in events if isinstance(event, Trades) for trade in event.trades}
 
 
-def true_trades(ticker, source, first, last):
+def true_trades(ticker, source, first, last, *, is_local):
+    """Without consecutive ids, a trade that is not numbered yet has its time as its number."""
+    unit_ns = 10**6 if ticker.endswith(IN_MILLISECONDS) else 1_000
     prices, sizes = source.listing.price_decimals, source.listing.size_decimals
     return {
         (
             ticker,
-            one.trade_id,
-            one.time_ns // 1_000 * 1_000,
+            one.time_ns // 10**6 * 1_000 if is_local else one.trade_id,
+            one.time_ns // unit_ns * unit_ns,
             Decimal(one.price_units).scaleb(-prices),
             Decimal(one.size_units).scaleb(-sizes),
             one.taker_buy,
@@ -125,21 +132,27 @@ async def _record(api):
         market = await used.exchange.markets.find(ticker)
         protocol, path, requests = subscribed(side, [market])
         last = source.trades((end := source.position_at(NOON + 60 * MINUTE_NS)) - 1, end)
-        frames, events = [], []
+        frames, events, is_local = [], [], isinstance(side.ordering, LocalNumbers)
+        truth = partial(true_trades, ticker, source, last=last[0].trade_id, is_local=is_local)
         async with http.ws_connect(config.url(side.url_setting) + path) as socket, asyncio.timeout(60):
             for request in requests:
                 await socket.send_str(request.decode())
-            while last[0].trade_id not in {trade[1] for trade in trades_in(events)}:
+            while not truth(last[0].trade_id) <= trades_in(events):
                 frames.append((await socket.receive_str()).encode())
                 events += protocol.on_message(frames[-1], NOON)
                 now[0] = NOON + 60 * MINUTE_NS if Subscribed(ticker) in events else NOON
-        first = min(trade[1] for trade in trades_in(events))
-        pages = side.ordering.filler.fill(market, first=first, last=last[0].trade_id, after_time_ns=0)
-        filled = [fields(ticker, trade) async for page in pages for trade in page]
-        newest = await side.ordering.filler.newest(market)
+        first = last[0].trade_id + 1 - len(trades_in(events))
+        if is_local:
+            filled = [fields(ticker, trade) for trade in await side.ordering.recent(market)]
+            newest = await side.ordering.newest(market)
+        else:
+            pages = side.ordering.filler.fill(market, first=first, last=last[0].trade_id, after_time_ns=0)
+            filled = [fields(ticker, trade) async for page in pages for trade in page]
+            newest = await side.ordering.filler.newest(market)
         span = Range(NOON, NOON + 30 * MINUTE_NS)
         await used.run(history_request(ticker, span))
-    session = Session(side, [market], frames, true_trades(ticker, source, first, last[0].trade_id))
+        await used.exchange.close()
+    session = Session(side, [market], frames, truth(first))
     return session, filled, newest, span, batches(used.log)
 
 
@@ -205,7 +218,8 @@ def test_no_damaged_frame_raises_or_yields_a_number_that_is_not_above_zero(sessi
 @EVERY_API
 def test_a_gap_fill_gives_the_trades_of_the_socket_in_order(api):
     session, filled, newest, _, _ = simulated(api)
-    assert filled == sorted(session.trades)
+    is_local = isinstance(session.side.ordering, LocalNumbers)
+    assert filled == sorted(session.trades)[-len(filled) if is_local else 0 :]
     assert newest == filled[-1][1]
 
 

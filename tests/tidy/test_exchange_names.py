@@ -15,7 +15,7 @@ EXEMPT = {
         "ingestors/simulation/limits.py",
         "ingestors/simulation/socket_values.py",
     ),
-    "ccxt's ids": ("relay_client/ccxt/patch.py",),
+    "ccxt's ids": ("relay_client/ccxt/patch.py", "ingestors/exchanges/ccxt/contracts.py"),
     "aliases": ("released.py",),
 }
 EXAMPLE = re.compile(r"[A-Z*]\.[A-Z]+|(such as|for example|--exchange) [\w-]+")

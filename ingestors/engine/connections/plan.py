@@ -96,11 +96,7 @@ class ConnectionPlan:
             return
         self._watches[ticker] = TickerWatch(listing, active_ns=now_ns)
         for connection in self._connections.values():
-            if (
-                connection.successor is None
-                and connection.retire_ns is None
-                and len(connection.listings) < self._tickers_max
-            ):
+            if connection.has_room(self._tickers_max):
                 connection.put(listing)
                 return
         self._new_connection({ticker: listing}, due_ns=now_ns)

@@ -142,6 +142,10 @@ class ConnectionState:
         self._is_rejected = True
         self.window.reject(now_ns)
 
+    def has_room(self, tickers_max: int) -> bool:
+        """Return whether a market may be added."""
+        return self.successor is None and self.retire_ns is None and len(self.listings) < tickers_max
+
     def put(self, listing: Listing) -> None:
         """Take a market on."""
         self.listings[str(listing.ticker)] = listing

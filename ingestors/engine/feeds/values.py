@@ -47,6 +47,8 @@ class LiveTrade(msgspec.Struct, frozen=True, gc=False):
         taker_buy: which side took.
         received_ns: wall clock before parsing.
         sequence: the exchange's own sequence, when it sends one.
+        native_id: the exchange's id, if its ids do not count up. Until the feed numbers such a trade, ``number`` is
+            its time in microseconds.
     """
 
     number: int
@@ -58,6 +60,7 @@ class LiveTrade(msgspec.Struct, frozen=True, gc=False):
     taker_buy: bool
     received_ns: int
     sequence: int | None = None
+    native_id: str = ""
 
 
 class LostCause(Enum):

@@ -1,9 +1,12 @@
-"""Any other exchange through ccxt: history, symbols and statistics, but no live feed."""
+"""Any other exchange through ccxt: history, symbols, statistics and live trades of its spot markets."""
 
 from __future__ import annotations
 
-from ingestors.exchanges.ccxt.rest import open_ccxt
+from typing import cast
+
+from ingestors.exchanges.ccxt.rest import CcxtAdapter, open_ccxt
 from ingestors.exchanges.ccxt.settings import CcxtSettings
+from ingestors.exchanges.ccxt.stream import CcxtStream
 from ingestors.exchanges.definition import AdapterContext, ExchangeDefinition, RestSide
 
 __all__ = ["DEFINITION"]
@@ -14,4 +17,6 @@ def _open_rest(context: AdapterContext[CcxtSettings]) -> RestSide:
     return RestSide(adapter, adapter.gate)
 
 
-DEFINITION = ExchangeDefinition(CcxtSettings, _open_rest)
+DEFINITION = ExchangeDefinition(
+    CcxtSettings, _open_rest, open_stream=lambda context, adapter: CcxtStream(context, cast("CcxtAdapter", adapter))
+)

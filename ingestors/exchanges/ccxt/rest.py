@@ -117,11 +117,14 @@ class CcxtAdapter:
             ExchangeConfig(exchange, CcxtSettings()), system_clock(), random.randrange, Counters()
         )
         self.gate = guard(client, context)
-        self._client = client
+        self.client = self._client = client
         self._exchange = exchange
         self._rules = CONTRACT_RULES[client.id] if with_contracts else None
         self._settling_ns = context.config.settling.bars_seconds * NANOSECONDS
-        self._timeframes = spot_timeframes(client)
+        off_grid = context.config.own.off_grid_periods
+        self._timeframes = {
+            seconds: name for seconds, name in spot_timeframes(client).items() if seconds not in off_grid
+        }
         self._limits = context.config.own.with_known(exchange)
         self._served: set[int] = set()
         self._unserved: dict[tuple[str, int], Range] = {}
@@ -145,12 +148,12 @@ class CcxtAdapter:
     async def server_time_ns(self) -> int:
         """The local clock where the exchange offers none."""
         if self._client.has.get("fetchTime"):
-            return whole(await self._call("fetch_time")) * _MILLISECOND_NS
+            return whole(await self.call("fetch_time")) * _MILLISECOND_NS
         return whole(self._client.milliseconds()) * _MILLISECOND_NS
 
     async def markets(self) -> Listings:
         """Options are never listed."""
-        entries = list((await self._call("load_markets", True)).values())
+        entries = list((await self.call("load_markets", True)).values())
         entries = [entry for entry in entries if not entry.get("option")] if self._rules else entries
         return read_listings(entries, self._listing, name_key="symbol")
 
@@ -197,7 +200,7 @@ class CcxtAdapter:
                 raise ExchangeError(
                     CallOutcome(OutcomeKind.UNKNOWN, f"{self._exchange}: no 24 h statistics through ccxt")
                 )
-            entries: Mapping[str, Any] = await self._call("fetch_tickers", *arguments)
+            entries: Mapping[str, Any] = await self.call("fetch_tickers", *arguments)
             listed = ((symbol, entry) for symbol, entry in entries.items() if symbol in known)
             return read_statistics(listed, known, partial(read, time_ns=now_ns()))
 
@@ -236,8 +239,8 @@ class CcxtAdapter:
         since_ns = max(0, wanted.window.start_ns - period_ns)
         limit = min(wanted.rows_max + 1, (wanted.window.end_ns - since_ns) // period_ns)
         timeframe = self._timeframes[wanted.period_seconds]
-        await self._call("load_markets")
-        rows = await self._call("fetch_ohlcv", listing.native_symbol, timeframe, since_ns // _MILLISECOND_NS, limit)
+        await self.call("load_markets")
+        rows = await self.call("fetch_ohlcv", listing.native_symbol, timeframe, since_ns // _MILLISECOND_NS, limit)
         self._served.add(wanted.period_seconds)
         return read_bars(
             rows, partial(_bar, has_quote=bool(listing.segment)), start_ns=lambda row: from_unit(whole(row[0]), "ms")
@@ -269,7 +272,8 @@ class CcxtAdapter:
             found: int | None = end.value
             return found
 
-    async def _call(self, method: str, *arguments: object) -> Any:
+    async def call(self, method: str, *arguments: object) -> Any:
+        """Call a method of the client, with its errors classified."""
         try:
             return await getattr(self._client, method)(*arguments)
         except Exception as error:  # ccxt's own tree, known only once it is imported

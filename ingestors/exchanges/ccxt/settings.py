@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from collections.abc import Mapping
+from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field, PositiveInt
 
@@ -30,8 +31,15 @@ _Period = Annotated[str, AfterValidator(_check_period)]
 class CcxtSettings(ExchangeSettings):
     """Overrides what is known of the exchange."""
 
+    known: ClassVar[Mapping[str, object]] = {}
+    """What is known of an exchange that has a class of its own."""
+    off_grid_periods: ClassVar[frozenset[int]] = frozenset()
+    """Periods in seconds whose candles do not begin where ours do, so they are made of shorter ones."""
+
     base_url: str = Field("", pattern=r"^(https?://[^\s?#]+)?$")
     """Replaces scheme and host in every URL that ccxt asks; empty for ccxt's own."""
+    socket_url: str = Field("", pattern=r"^(wss?://[^\s?#]+)?$")
+    """The same for its WebSocket URLs."""
     page_rows: int | None = Field(None, ge=10, le=10_000)
     """Bars asked for in one request."""
     retention_days: dict[_Period, PositiveInt] | None = None
@@ -41,7 +49,8 @@ class CcxtSettings(ExchangeSettings):
 
     def with_known(self, exchange: str) -> CcxtSettings:
         """Return these settings, with what is known of the exchange where they say nothing."""
-        return _KNOWN.get(exchange, CcxtSettings()).model_copy(update=self.model_dump(exclude_none=True))
+        known = _KNOWN.get(exchange) or CcxtSettings.model_validate(self.known)
+        return known.model_copy(update=self.model_dump(exclude_none=True, include=set(CcxtSettings.model_fields)))
 
     def kept_seconds(self, period_seconds: int) -> int | None:
         """Return how far back bars of a period are served; None when no limit is known."""
@@ -54,7 +63,6 @@ class CcxtSettings(ExchangeSettings):
 
 # A request asks for one bar more than ``page_rows``.
 _KNOWN = {
-    "BYBIT": CcxtSettings(page_rows=999),
     "GATE": CcxtSettings(page_rows=999, depth_bars=10_000),
     "MEXC": CcxtSettings(page_rows=499, retention_days={"1m": 30, "5m": 360, "15m": 360, "30m": 360}),
 }

@@ -52,7 +52,7 @@ class ExchangeThread:
     async def _run(self) -> None:
         self._loop, self._ended = asyncio.get_running_loop(), asyncio.Event()
         async with SimulatedExchange(**self._arguments) as server:
-            self.url = server.url
+            self.server, self.url = server, server.url
             self._started.set()
             await self._ended.wait()
 

@@ -76,6 +76,11 @@ def check_expected(lake, path, stored_as=None):
         ("coinbase-advanced-btc-usd-2026", 0, None),
         pytest.param("coinbase-exchange-2021", 0, 107, marks=pytest.mark.soak),
         ("binance-spot-btcusdt-2024", 0, 19_904),
+        ("okx-2022", 0, 70),
+        ("bybit-linear-2026", 0, None),
+        ("bybit-spot-2026", 0, 11),
+        ("deribit-options-2021-07", 0, 0),
+        ("hyperliquid-btc-2025", 0, 32),
     ],
 )
 def test_a_capture_gives_its_expected_books(lake, recorded_data, name, checksums, trades):

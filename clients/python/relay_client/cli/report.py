@@ -110,6 +110,9 @@ def _percent(parts_per_million: int) -> str:
 
 def _rows(report: Completeness) -> list[tuple[str, str]]:
     ids = "none in the imported files" if report.first is None else f"{report.first} to {report.last}"
+    if report.evidence == "connection":
+        covered = _percent(report.covered_parts_per_million)
+        return [("evidence", "an unbroken connection"), ("stored", str(report.stored)), ("time covered", covered)]
     return [
         ("ids", ids if report.stored else "nothing stored"),
         ("expected", str(report.expected)),
@@ -133,7 +136,9 @@ def _details(report: Completeness, bars: Sequence[Disagreement]) -> list[str]:
             continue
         end = format_ns(gap.to_ns) if gap.to_ns else "now"
         ids = f"ids {gap.first if gap.first is not None else '?'} to {gap.last if gap.last is not None else '?'}"
-        lines.append(f"gap {gap.state} {gap.cause}: {format_ns(gap.from_ns)} to {end}, {ids}")
+        lines.append(
+            f"gap {gap.state} {gap.cause}: {format_ns(gap.from_ns)} to {end}" + f", {ids}" * (report.evidence == "ids")
+        )
     for bar in bars:
         values = "; ".join(f"{name} {made:f} from ticks, {kept:f} fetched" for name, (made, kept) in bar.values.items())
         lines.append(f"bar {format_period(bar.period_seconds)} {bar.start:%Y-%m-%dT%H:%M:%SZ} disagrees: {values}")

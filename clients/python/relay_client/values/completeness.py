@@ -63,6 +63,8 @@ class Completeness:
         missing_ranges: the rest of the range. Trades may have happened there that the table lacks.
         lost_ranges: ``missing_ranges`` without the time before the first recording, and without the last seconds of a
             range that ends now, which are still on their way to the table.
+        evidence: "ids" if the exchange's consecutive trade ids prove the time. "connection" if an unbroken connection
+            does, or the exchange's recent trades after a reconnect. Then only time is reported as missing, no count.
     """
 
     ticker: str
@@ -76,6 +78,7 @@ class Completeness:
     covered_ns: int
     missing_ranges: tuple[Range, ...] = ()
     lost_ranges: tuple[Range, ...] = ()
+    evidence: str = "ids"
 
     @property
     def missing_count(self) -> int:

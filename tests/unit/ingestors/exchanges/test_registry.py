@@ -21,7 +21,7 @@ def loaded(tmp_path, text):
 
 def test_the_default_exchanges_are_registered_and_ccxt_has_no_live_feed():
     assert all("tick" in definition_of(name).live for name in BUILT_IN_EXCHANGES)
-    assert not definition_of("OKX").live
+    assert not definition_of("MEXC").live
 
 
 @pytest.mark.parametrize("name", registered_exchanges())

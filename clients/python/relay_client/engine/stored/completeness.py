@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import pairwise
 
-from relay.protocol.evidence import Run, Span, joined, proved
+from relay.protocol.evidence import LOCAL_NUMBERS, Run, Span, joined, proved
 from relay.protocol.intervals import IntervalSet
 from relay.protocol.ranges import Range, subtract
 from relay_client.values.completeness import Completeness, KnownGap, MissingIds
@@ -71,6 +71,8 @@ def measure(
     touching = [gap for gap in gaps if times.present(gap.from_ns, _last_ns(gap, span))]
     first, last = (runs[0].first, runs[-1].last) if runs else (None, None)
     inside = [run for run in around if runs and run.last >= runs[0].first and run.first <= runs[-1].last]
+    stored = unnumbered + sum(run.last - run.first + 1 for run in runs)
+    is_local = any(run.first in LOCAL_NUMBERS for run in around)
     lost = list(unproved)
     began_ns = around[0].first_ns if around and not unnumbered else -1
     if lost and lost[0].start_ns == span.start_ns and lost[0].end_ns <= began_ns + 1:
@@ -82,13 +84,14 @@ def measure(
         span=span,
         first=first,
         last=last,
-        expected=unnumbered + (0 if first is None or last is None else last - first + 1),
-        stored=unnumbered + sum(run.last - run.first + 1 for run in runs),
-        missing=tuple(_missing(inside, touching)),
+        expected=stored if first is None or last is None or is_local else unnumbered + last - first + 1,
+        stored=stored,
+        missing=() if is_local else tuple(_missing(inside, touching)),
         gaps=tuple(touching),
         covered_ns=span.end_ns - span.start_ns - sum(part.end_ns - part.start_ns for part in unproved),
         missing_ranges=tuple(unproved),
         lost_ranges=tuple(lost),
+        evidence="connection" if is_local else "ids",
     )
 
 

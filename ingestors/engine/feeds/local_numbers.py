@@ -1,0 +1,117 @@
+"""Numbers the trades of an exchange whose ids do not count up (decision 0081).
+
+A run of numbers starts at its first trade's time in microseconds and rises by one for as long as no trade can have been
+missed. After an interruption it goes on only if the exchange's recent trades bridge the time; otherwise a new run
+starts, and the skipped numbers are a gap.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterable, Sequence
+from enum import Enum
+
+from msgspec.structs import replace
+
+from ingestors.engine.feeds.values import LiveTrade
+
+__all__ = ["Bridge", "LocalNumbering"]
+
+_REMEMBERED_MAX = 5_000
+"""More than any exchange repeats or returns as recent trades."""
+
+
+class Bridge(Enum):
+    """What a page of recent trades says about an interruption."""
+
+    COMPLETE = "complete"
+    BEHIND = "behind"
+    """It ends before the stream resumed. A later page may be complete."""
+    TOO_SHORT = "too short"
+    """It begins after the last numbered trade."""
+
+
+class LocalNumbering:
+    """State of one attempt. Trades are told apart by ``native_id``.
+
+    Args:
+        resume_after, resumed_ns: number and time of the last trade that earlier attempts settled.
+    """
+
+    def __init__(self, resume_after: int | None = None, resumed_ns: int = 0) -> None:
+        self._number, self._floor_ns = resume_after or 0, resumed_ns
+        self._last: LiveTrade | None = None
+        self._began_ns = 0
+        self._seen: OrderedDict[str, None] = OrderedDict()
+        self._held: list[LiveTrade] = []
+        self.is_interrupted = False
+
+    @property
+    def is_holding(self) -> bool:
+        """Whether live trades wait for :meth:`resume` or :meth:`restart`."""
+        return bool(self._held)
+
+    def on_live(self, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
+        """Return the new trades with their numbers, or hold them during an interruption."""
+        if not self.is_interrupted:
+            return self._numbered(trades)
+        self._held += [trade for trade in trades if trade.native_id not in self._seen]
+        return []
+
+    def on_repeated(self, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
+        """Take trades that a subscription begins with. Before a run, an earlier attempt may have published them."""
+        if (last := self._last) is None:
+            self._remember(trades)
+            return []
+        return [] if self.is_interrupted else self._numbered(one for one in trades if one.time_ns >= last.time_ns)
+
+    def interrupt(self) -> list[LiveTrade]:
+        """Trades may be missed from here on. Return those that still wait, as a run of their own."""
+        released = self.restart() if self._held else []
+        self.is_interrupted = self._last is not None
+        return released
+
+    def bridge(self, recent: Sequence[LiveTrade]) -> Bridge:
+        """Judge the exchange's newest trades, which are in their order and have no hole."""
+        ids = {trade.native_id for trade in recent}
+        if self._last is None or self._last.native_id not in ids:
+            is_behind = self._last is not None and (not recent or recent[-1].time_ns < self._last.time_ns)
+            return Bridge.BEHIND if is_behind else Bridge.TOO_SHORT
+        return Bridge.COMPLETE if not self._held or self._held[0].native_id in ids else Bridge.BEHIND
+
+    def resume(self, recent: Sequence[LiveTrade]) -> tuple[list[LiveTrade], list[LiveTrade]]:
+        """Go on with the run after a complete bridge. Return the missed trades, and those that were held."""
+        held, self._held, self.is_interrupted = self._held, [], False
+        last_ns, first = self._last.time_ns if self._last else 0, held[0] if held else None
+        ids = [trade.native_id for trade in recent]
+        until = ids.index(first.native_id) if first else len(recent)
+        # REST may order the trades of one time differently than the stream, so both edges go by time.
+        after = ids.index(self._last.native_id if self._last else "")
+        level_before = [one for one in recent[:after] if self._began_ns < one.time_ns == last_ns]
+        missed = [*level_before, *recent[after + 1 : until]]
+        level = [one for one in recent[until:] if first and one.time_ns == first.time_ns]
+        return self._numbered(missed), self._numbered([*held, *level])
+
+    def restart(self) -> list[LiveTrade]:
+        """End the run. Return the held trades as the start of the next."""
+        held, self._held, self.is_interrupted, self._last = self._held, [], False, None
+        return self._numbered(held)
+
+    def _numbered(self, trades: Iterable[LiveTrade]) -> list[LiveTrade]:
+        numbered = []
+        for trade in trades:
+            if trade.native_id in self._seen or (self._last is None and trade.time_ns <= self._floor_ns):
+                continue
+            # At least one number is skipped between runs: consecutive numbers prove that nothing is missing.
+            self._number = self._number + 1 if self._last else max(trade.time_ns // 1_000, self._number + 2)
+            self._began_ns = self._began_ns if self._last else trade.time_ns
+            self._last = replace(trade, number=self._number)
+            numbered.append(self._last)
+            self._remember((trade,))
+        return numbered
+
+    def _remember(self, trades: Iterable[LiveTrade]) -> None:
+        for trade in trades:
+            self._seen[trade.native_id] = None
+            if len(self._seen) > _REMEMBERED_MAX:
+                self._seen.popitem(last=False)

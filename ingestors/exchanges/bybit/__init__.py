@@ -1,0 +1,77 @@
+"""Bybit: spot, perpetuals and futures. Its trade ids do not count up, so trades get local numbers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+from typing import ClassVar
+
+from ingestors.engine.budget import BudgetLimits
+from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
+from ingestors.engine.outcomes import OutcomeKind
+from ingestors.exchanges.bybit.derivatives import BybitDerivatives, BybitLiquidations
+from ingestors.exchanges.bybit.recent import recent_trades
+from ingestors.exchanges.bybit.socket import BybitBooks, BybitProtocol, BybitQuotes, BybitTrades
+from ingestors.exchanges.ccxt.settings import CcxtSettings
+from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
+from ingestors.exchanges.definition import BookSync, ExchangeDefinition, LiveSide, LocalNumbers, Ordering
+from relay.protocol.tickers import Ticker
+
+__all__ = ["DEFINITION", "BybitSettings"]
+
+_ERRORS = {
+    "10006": OutcomeKind.THROTTLED,
+    "10018": OutcomeKind.THROTTLED,
+    "10000": OutcomeKind.TRANSIENT,
+    "10016": OutcomeKind.TRANSIENT,
+    "10001": OutcomeKind.BAD_SYMBOL,
+}
+
+
+class BybitSettings(CcxtSettings):
+    """Bybit's hosts. Markets and candles come through ccxt."""
+
+    simulated_paths: ClassVar[Mapping[str, str]] = {"socket_url": "/bybit-ws"}
+    # A request asks for one bar more.
+    known: ClassVar[Mapping[str, object]] = {"page_rows": 999}
+
+    trades_url: str = "https://api.bybit.com"
+    """REST URL for trades."""
+    socket_url: str = "wss://stream.bybit.com/v5/public"
+    """WebSocket URL, without the category."""
+
+
+_OPEN_REST = rest_through_ccxt(coded_errors(lambda body: body.get("retCode"), _ERRORS), BudgetLimits(1_800, 200))
+
+
+def _of_category(category: str) -> ExchangeDefinition[BybitSettings]:
+    def side(protocol: type[BybitProtocol], ordering: Ordering) -> LiveSide:
+        return LiveSide("socket_url", partial(protocol, category), ordering, f"json {protocol.topic}")
+
+    spot = ExchangeDefinition(
+        BybitSettings,
+        _OPEN_REST,
+        live={
+            "tick": lambda context, host: side(BybitTrades, LocalNumbers(partial(recent_trades, host, context.clock))),
+            "book": lambda _context, _host: side(BybitBooks, BookSync()),
+            "quote": lambda _context, _host: side(BybitQuotes, Rising),
+        },
+    )
+    if category == "spot":
+        return spot
+    live = {
+        **spot.live,
+        "derivative": lambda _context, _host: side(BybitDerivatives, Merged),
+        "liquidation": lambda _context, _host: side(BybitLiquidations, Distinct),
+    }
+    return replace(spot, live=live, busy_symbol="BTC/USDT:USDT" if category == "linear" else "BTC/USD:BTC")
+
+
+def _segment_of(ticker: Ticker) -> str:
+    return "" if not ticker.settle else "inverse" if ticker.settle_asset == ticker.base else "linear"
+
+
+DEFINITION = replace(
+    _of_category("spot"), segments={name: _of_category(name) for name in ("linear", "inverse")}, segment_of=_segment_of
+)

@@ -1,0 +1,53 @@
+"""Captured traffic of Bybit. The URL's last part is the category."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from datetime import datetime
+from urllib.parse import urlsplit
+
+from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
+from ingestors.engine.feeds.values import FeedEvent
+from ingestors.exchanges.bybit.derivatives import BybitDerivatives, BybitLiquidations
+from ingestors.exchanges.bybit.socket import BybitBooks, BybitQuotes, BybitTrades
+from ingestors.exchanges.capture import CapturedConnection
+from ingestors.exchanges.trade_parsing import head_text
+
+__all__ = ["CONNECTION"]
+
+_SYMBOL = re.compile(r"(\w+?)(USDT|USDC|USDE|USD|EUR|BTC|ETH|DAI|BRL|PERP)(?:-(\d\d[A-Z]{3}\d\d))?")
+_TOPICS = {
+    "publicTrade": ("tick", BybitTrades),
+    "orderbook.200": ("book", BybitBooks),
+    "orderbook.1": ("quote", BybitQuotes),
+    "tickers": ("derivative", BybitDerivatives),
+    "allLiquidation": ("liquidation", BybitLiquidations),
+}
+
+
+class _Bybit(CapturedConnection):
+    sequencers = {"quote": Rising, "derivative": Merged, "liquidation": Distinct}  # noqa: RUF012 - the base class declares it
+
+    @classmethod
+    def reads(cls, url: str) -> bool:
+        return _category(url) in ("spot", "linear", "inverse")
+
+    def ticker_of(self, symbol: str) -> str:
+        if (found := _SYMBOL.fullmatch(symbol)) is None:
+            raise ValueError(f"expected a symbol that ends with a known quote asset, got {symbol[:40]!r}")
+        base, quote, category = found[1], found[2].replace("PERP", "USDC"), _category(self.url)
+        expiry = f"-{datetime.strptime(found[3], '%d%b%y'):%y%m%d}" if found[3] else ""  # noqa: DTZ007
+        suffix = "" if category == "spot" else f":{base if category == 'inverse' else quote}{expiry}"
+        return f"{base}/{quote}{suffix}.BYBIT"
+
+    def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
+        topic, _, symbol = head_text(text, b"topic").rpartition(".")
+        return self.parsed(*_TOPICS[topic], [symbol], text, received_ns) if topic in _TOPICS else ()
+
+
+def _category(url: str) -> str:
+    return urlsplit(url).path.rpartition("/")[2]
+
+
+CONNECTION = _Bybit

@@ -1,0 +1,181 @@
+"""Bybit WebSocket v5: ``publicTrade`` and ``orderbook``. Spot, linear and inverse markets have a path each."""
+
+from __future__ import annotations
+
+import re
+from abc import abstractmethod
+from collections.abc import Sequence
+from typing import ClassVar
+
+import msgspec
+
+from ingestors.engine.feeds.values import (
+    BookChange,
+    FeedEvent,
+    LiveLimits,
+    Messages,
+    Refused,
+    RequestRejected,
+    Subscribed,
+    Trades,
+)
+from ingestors.engine.values import Listing
+from ingestors.exchanges.channels import ChannelProtocol, side_of
+from ingestors.exchanges.quotes import make_quote
+from ingestors.exchanges.trade_parsing import Scale, SequenceNumber, make_unnumbered, ticks_ns
+from relay.protocol.codes import ErrorCode
+from relay.protocol.periods import NANOSECONDS
+
+__all__ = ["BybitBooks", "BybitMessage", "BybitProtocol", "BybitQuotes", "BybitTrades"]
+
+_TOPICS_PER_MESSAGE = 10
+_NAMED_TOPIC = re.compile(r"(?:topic:|\[)[\w.]*\.([\w-]+)")
+
+
+class BybitMessage(msgspec.Struct, gc=False):
+    """Any message, with its data still as JSON."""
+
+    topic: str = ""
+    type: str = ""
+    ts: int = 0
+    cts: int = 0
+    data: msgspec.Raw = msgspec.Raw()
+    op: str = ""
+    req_id: str = ""
+    success: bool = False
+    ret_msg: str = ""
+
+
+class _Trade(msgspec.Struct, gc=False):
+    i: str
+    time: int = msgspec.field(name="T")
+    p: str
+    v: str
+    side: str = msgspec.field(name="S")
+    seq: SequenceNumber | None = None
+
+
+class _Book(msgspec.Struct, gc=False):
+    b: msgspec.Raw
+    a: msgspec.Raw
+    u: SequenceNumber
+
+
+class _Best(msgspec.Struct, gc=False):
+    b: list[tuple[msgspec.Raw, msgspec.Raw]]
+    a: list[tuple[msgspec.Raw, msgspec.Raw]]
+    u: SequenceNumber
+
+
+_MESSAGES = msgspec.json.Decoder(BybitMessage)
+_TRADES = msgspec.json.Decoder(list[_Trade])
+_BOOKS = msgspec.json.Decoder(_Book)
+_BEST = msgspec.json.Decoder(_Best)
+
+
+class BybitProtocol(ChannelProtocol):
+    """One topic for many markets of one category."""
+
+    limits = LiveLimits(
+        tickers_max=200,
+        messages_per_second_max=10,
+        connects_max=500,
+        connects_window_ns=300 * NANOSECONDS,
+        silence_ns=45 * NANOSECONDS,
+    )
+    ping, ping_ns = b'{"op":"ping"}', 20 * NANOSECONDS
+    symbol_pattern = re.compile(rb'"topic":"[\w.]*\.([^".]*)"')
+    topic: ClassVar[str]
+
+    def __init__(self, category: str = "spot") -> None:
+        super().__init__()
+        self._category = category
+        self._number = 0
+        self._asked: dict[str, Sequence[str]] = {}
+
+    def endpoint(self, listings: Sequence[Listing]) -> str:  # noqa: ARG002 - the port's signature
+        return f"/{self._category}"
+
+    def _requests(self, action: str, symbols: Sequence[str]) -> list[bytes]:
+        texts = []
+        for at in range(0, len(symbols), _TOPICS_PER_MESSAGE):
+            self._number += 1
+            page = symbols[at : at + _TOPICS_PER_MESSAGE]
+            if action == "subscribe":
+                self._asked[str(self._number)] = page
+            topics = [f"{self.topic}.{symbol}" for symbol in page]
+            texts.append(msgspec.json.encode({"req_id": str(self._number), "op": action, "args": topics}))
+        return texts
+
+    def _read(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
+        message = _MESSAGES.decode(data)
+        if not message.topic:
+            return self._acknowledged(message) if message.op == "subscribe" else ()
+        topic, _, symbol = message.topic.rpartition(".")
+        scale = self._scales.get(symbol) if topic == self.topic else None
+        return () if scale is None else self._events(scale, message, received_ns)
+
+    def _acknowledged(self, message: BybitMessage) -> Sequence[FeedEvent]:
+        asked = [self._scales[symbol] for symbol in self._asked.pop(message.req_id, ()) if symbol in self._scales]
+        if message.success:
+            return [Subscribed(scale.ticker) for scale in asked]
+        text, match = f"Bybit refused the subscription: {message.ret_msg}", _NAMED_TOPIC.search(message.ret_msg)
+        events: list[FeedEvent] = []
+        if match is not None and (named := self._scales.get(match[1])) is not None:
+            is_known = "already subscribed" in message.ret_msg
+            events = [Subscribed(named.ticker) if is_known else Refused(named.ticker, ErrorCode.UNKNOWN_SYMBOL, text)]
+        # One bad topic fails the whole request, so the others are asked for again.
+        return [*events, RequestRejected(text)] if len(asked) > len(events) else events
+
+    @abstractmethod
+    def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
+        """Read a message of the topic."""
+
+
+class BybitTrades(BybitProtocol):
+    """Every message has the type ``snapshot``, but none repeats a trade."""
+
+    topic = "publicTrade"
+
+    def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
+        trades = [
+            make_unnumbered(
+                scale,
+                row.i,
+                ticks_ns(row.time),
+                price=row.p,
+                amount=row.v,
+                taker_buy=side_of(row.side, "Buy", "Sell"),
+                received_ns=received_ns,
+                sequence=row.seq,
+            )
+            for row in _TRADES.decode(message.data)
+        ]
+        return (Trades(scale.ticker, trades),) if trades else ()
+
+
+class BybitBooks(BybitProtocol):
+    """200 levels. ``u`` counts the messages, and a snapshot may come at any time."""
+
+    topic = "orderbook.200"
+
+    def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
+        row, is_snapshot = _BOOKS.decode(message.data), message.type == "snapshot"
+        time_ns, previous = ticks_ns(message.cts or message.ts), None if is_snapshot else row.u - 1
+        return (
+            BookChange(scale.ticker, bytes(row.b), bytes(row.a), time_ns, received_ns, is_snapshot, row.u, previous),
+        )
+
+
+class BybitQuotes(BybitProtocol):
+    """Each message is a snapshot. An unchanged one is repeated after 3 s with the same ``u``."""
+
+    topic = "orderbook.1"
+
+    def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
+        if message.type != "snapshot":
+            raise ValueError(f"expected a snapshot of the best levels, got {message.type[:20]!r}")
+        row, time_ns = _BEST.decode(message.data), ticks_ns(message.cts or message.ts)
+        bid, ask = ((bytes(side[0][0]), bytes(side[0][1])) if side else None for side in (row.b, row.a))
+        quote = make_quote(scale, bid, ask, time_ns=time_ns, received_ns=received_ns, sequence=row.u)
+        return (Messages(scale.ticker, (quote,)),)

@@ -1,0 +1,109 @@
+"""Bybit REST below ``/v5/market``: rows come newest first, and errors have HTTP 200."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from decimal import Decimal
+
+from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
+from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, is_inverse, steps_of
+from ingestors.simulation.records import MarketSource, SimulatedListing
+from ingestors.simulation.trade_texts import order_id, sequence_of
+
+__all__ = ["BybitRest", "trade_id"]
+
+
+def trade_id(listing: SimulatedListing, number: int) -> str:
+    """Return a UUID for a contract's trade, and for spot a number that rises in uneven steps."""
+    return order_id(number, listing, role=0) if listing.settle else str(229 * 10**16 + sequence_of(number))
+
+
+class BybitRest(PlainRest):
+    """The shape."""
+
+    name = "bybit"
+
+    @staticmethod
+    def name_of(listing: SimulatedListing) -> str:
+        """Return ``category/symbol``, because a symbol names a spot market and a contract."""
+        category = "spot" if not listing.settle else "inverse" if is_inverse(listing) else "linear"
+        return f"{category}/{listing.base}{listing.quote}"
+
+    def routes(self) -> Mapping[str, Handler]:
+        """Return the handlers by path."""
+        return {
+            "/v5/market/time": lambda call: _answer(call, []),
+            "/v5/market/instruments-info": self._instruments,
+            "/v5/market/kline": self._bars,
+            "/v5/market/tickers": self._tickers,
+            "/v5/market/recent-trade": self._recent,
+        }
+
+    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
+        """Return ``{"retCode": …}``."""
+        usual = {0: 10001, 429: 10006}.get(status, 10016)
+        return json_answer(
+            {"retCode": code or usual, "retMsg": message or "Refused", "result": {}}, status=status or 200
+        )
+
+    def _of_category(self, call: RestRequest) -> dict[str, MarketSource]:
+        head = f"{call.parameters.get('category')}/"
+        return {name.removeprefix(head): one for name, one in self._listed(call).items() if name.startswith(head)}
+
+    def _asked(self, call: RestRequest) -> MarketSource:
+        return self._market(f"{call.parameters.get('category')}/{call.parameters.get('symbol')}", call)
+
+    def _instruments(self, call: RestRequest) -> RestResponse:
+        rows: list[object] = []
+        for symbol, source in self._of_category(call).items() if "status" not in call.parameters else ():
+            own, (price, amount) = source.listing, steps_of(source.listing)
+            row: dict[str, object] = {"symbol": symbol, "status": "Trading", "baseCoin": own.base}
+            row |= {"quoteCoin": own.quote, "priceFilter": {"tickSize": price}}
+            row["lotSizeFilter"] = {"qtyStep" if own.settle else "basePrecision": amount, "minOrderQty": amount}
+            if own.settle:
+                kind = "InversePerpetual" if is_inverse(own) else "LinearPerpetual"
+                row |= {"contractType": kind, "settleCoin": own.settle, "fundingInterval": 480}
+            rows.append(row)
+        return _answer(call, rows)
+
+    def _bars(self, call: RestRequest) -> RestResponse:
+        query, source = call.parameters, self._asked(call)
+        seconds = 86_400 if query.get("interval") == "D" else 60 * int(query.get("interval", 1))
+        span = int(query.get("start", 0)), int(query.get("end", call.now_ns // MS_NS)) + 1
+        limit = min(int(query.get("limit", 200)), 1_000)
+        rows = self._candles(source, call, seconds, span, limit, newest="end" in query or "start" not in query)
+        return _answer(call, [[str(row.start_ms), *row[1:6], _turnover(source, row)] for row in reversed(rows)])
+
+    def _tickers(self, call: RestRequest) -> RestResponse:
+        rows = []
+        for symbol, source in self._of_category(call).items():
+            day = self._day(source, call)
+            row = {"symbol": symbol, "lastPrice": day.close, "prevPrice24h": day.open, "highPrice24h": day.high}
+            row |= {"lowPrice24h": day.low, "volume24h": day.volume, "turnover24h": _turnover(source, day)}
+            # ccxt tells contracts from spot markets by this field.
+            rows.append(row | {"openInterestValue": "0"} if source.listing.settle else row)
+        return _answer(call, rows)
+
+    def _recent(self, call: RestRequest) -> RestResponse:
+        source = self._asked(call)
+        count = min(int(call.parameters.get("limit", 60)), 1_000 if source.listing.settle else 60)
+        rows = [
+            {"execId": trade_id(source.listing, one.number), "price": one.price, "size": one.amount}
+            | {
+                "side": "Buy" if one.taker_buy else "Sell",
+                "time": str(one.time_ms),
+                "seq": str(sequence_of(one.number)),
+            }
+            for one in reversed(self._trades(source, call, count))
+        ]
+        return _answer(call, rows)
+
+
+def _turnover(source: MarketSource, row: CandleTexts) -> str:
+    """Of an inverse contract it is in coins."""
+    return f"{Decimal(row.volume) / (Decimal(row.close) or 1):.8f}" if is_inverse(source.listing) else row.value
+
+
+def _answer(call: RestRequest, rows: object) -> RestResponse:
+    result = {"category": call.parameters.get("category", ""), "list": rows}
+    return json_answer({"retCode": 0, "retMsg": "OK", "result": result, "time": call.now_ns // MS_NS})

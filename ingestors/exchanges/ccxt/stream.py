@@ -1,0 +1,224 @@
+"""Live trades of any other exchange through ccxt's ``watch_trades``. ccxt owns the sockets and acknowledges nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import count
+from typing import Any
+
+from msgspec.structs import replace
+
+from ingestors.engine.feeds.values import (
+    BadTrade,
+    Connected,
+    Disconnected,
+    LiveTrade,
+    LostCause,
+    Refused,
+    SocketEvent,
+    Trades,
+)
+from ingestors.engine.outcomes import OutcomeKind
+from ingestors.engine.values import Listing
+from ingestors.exchanges.ccxt.errors import outcome_of
+from ingestors.exchanges.ccxt.rest import CcxtAdapter, keep_numbers_as_text
+from ingestors.exchanges.ccxt.settings import CcxtSettings
+from ingestors.exchanges.channels import side_of
+from ingestors.exchanges.definition import AdapterContext
+from ingestors.exchanges.network import trust_store
+from ingestors.exchanges.numbers import decode_json, whole
+from ingestors.exchanges.proxy import proxy_for
+from ingestors.exchanges.trade_parsing import BAD, Scale, make_unnumbered, ticks_ns
+from relay.errors import RelayError
+from relay.protocol.codes import ErrorCode
+
+__all__ = ["CcxtStream"]
+
+_ORIGIN = re.compile(r"^\w+://[^/?]*")
+_CACHED_TRADES = 10_000
+_RETRY_NS, _RETRY_MAX_NS = 250_000_000, 60_000_000_000
+_UNSUPPORTED = {"NotSupported", "AuthenticationError", "BadSymbol"}
+
+
+@dataclass
+class _Watch:
+    listing: Listing
+    consumer: Callable[[SocketEvent], None]
+    task: asyncio.Task[None] | None = None
+    is_up: bool = False
+    since_ns: int = 0
+    alive_ns: int = 0
+    fault: str = ""
+
+
+class CcxtStream:
+    """Implements :class:`~ingestors.exchanges.definition.TradeStream`. A ticker counts as up from its first trade."""
+
+    lanes = None
+
+    def __init__(self, context: AdapterContext[CcxtSettings], adapter: CcxtAdapter) -> None:
+        self._config, self._clock, self._adapter = context.config, context.clock, adapter
+        self._client: Any = None
+        self._opening = asyncio.Lock()
+        self._watches: dict[str, _Watch] = {}
+        self._anonymous = count()
+
+    def add(self, listing: Listing, consumer: Callable[[SocketEvent], None]) -> None:
+        watch = self._watches[str(listing.ticker)] = _Watch(listing, consumer)
+        watch.task = asyncio.get_running_loop().create_task(self._run(watch))
+
+    def remove(self, ticker: str) -> None:
+        """Not every exchange can unsubscribe, so its trades may keep coming until the connection ends."""
+        if (watch := self._watches.pop(ticker, None)) is not None and watch.task is not None:
+            watch.task.cancel()
+
+    def resubscribe(self, ticker: str) -> None:
+        """Do nothing: trades never ask for it."""
+
+    def alive_ns(self, ticker: str) -> int:
+        watch = self._watches.get(ticker)
+        return watch.alive_ns if watch and watch.is_up else 0
+
+    def lag_ns(self, ticker: str) -> int:  # noqa: ARG002 - the port's signature
+        return 0
+
+    def fault(self, ticker: str) -> str:
+        watch = self._watches.get(ticker)
+        return "" if watch is None or watch.is_up else watch.fault or "waiting for the first trade"
+
+    async def recent(self, listing: Listing) -> Sequence[LiveTrade]:
+        """Return the newest trades by REST; none if one of them is invalid."""
+        try:
+            return self._read(await self._adapter.call("fetch_trades", listing.native_symbol), listing)
+        except (*BAD, LookupError):
+            return []
+
+    async def close(self) -> None:
+        for ticker in list(self._watches):
+            self.remove(ticker)
+        if self._client is not None:
+            await self._client.close()
+
+    async def _run(self, watch: _Watch) -> None:
+        ticker, failures = str(watch.listing.ticker), 0
+        watch.since_ns = self._clock.wall_ns()
+        while True:
+            try:
+                client = await self._open()
+                self._deliver(watch, await client.watch_trades(watch.listing.native_symbol))
+            except asyncio.CancelledError:
+                # ccxt also cancels the waiters of a connection that it closes.
+                if watch.task is None or watch.task.cancelling():
+                    raise
+                self._lose(watch, "the connection was closed")
+            except Exception as error:  # noqa: BLE001 - ccxt's own tree, known only once it is imported
+                outcome = outcome_of(error, self._config.name)
+                text = outcome.message if outcome else f"{type(error).__name__}: {error}"
+                is_blocked = outcome is not None and outcome.kind is OutcomeKind.BLOCKED
+                if is_blocked or _UNSUPPORTED & {kind.__name__ for kind in type(error).__mro__}:
+                    code = outcome.code if outcome and is_blocked else ErrorCode.UNKNOWN_EXCHANGE
+                    watch.consumer(Refused(ticker, code, f"expected a live feed of {ticker}, got {text}"))
+                    return
+                self._lose(watch, text)
+            else:
+                failures = 0
+                continue
+            await self._clock.sleep_ns(min(_RETRY_NS << min(failures, 10), _RETRY_MAX_NS))
+            failures += 1
+
+    def _deliver(self, watch: _Watch, rows: Sequence[Mapping[str, Any]]) -> None:
+        ticker, watch.alive_ns = str(watch.listing.ticker), self._clock.wall_ns()
+        try:
+            trades = self._read(rows, watch.listing)
+        except (*BAD, LookupError) as error:
+            watch.fault = f"ccxt returned an invalid trade: {error}"
+            watch.consumer(BadTrade(ticker, watch.fault))
+            return
+        if len(rows) >= _CACHED_TRADES:
+            watch.consumer(BadTrade(ticker, f"ccxt keeps only {_CACHED_TRADES} trades for a slow reader"))
+        if not watch.is_up:
+            watch.is_up, watch.fault = True, ""
+            watch.consumer(Connected(ticker))
+        # Some exchanges begin with past trades, and ccxt does not mark them.
+        for is_past in (True, False):
+            if part := [one for one in trades if (one.time_ns < watch.since_ns) == is_past]:
+                watch.consumer(Trades(ticker, part, is_past))
+
+    def _lose(self, watch: _Watch, text: str) -> None:
+        watch.fault, watch.since_ns = text, self._clock.wall_ns()
+        if watch.is_up:
+            watch.is_up = False
+            watch.consumer(Disconnected(str(watch.listing.ticker), LostCause.DISCONNECT))
+
+    def _read(self, rows: Iterable[Mapping[str, Any]], listing: Listing) -> list[LiveTrade]:
+        """Ids may be absent or shared, so a trade is told apart by all of its fields."""
+        scale, received_ns, seen, trades = Scale.of(listing), self._clock.wall_ns(), Counter[str](), []
+        for row in rows:
+            trade = make_unnumbered(
+                scale,
+                str(row["id"] or f"#{next(self._anonymous)}"),
+                ticks_ns(whole(row["timestamp"])),
+                price=str(row["price"]),
+                amount=str(row["amount"]),
+                taker_buy=side_of(str(row["side"]), "buy", "sell"),
+                received_ns=received_ns,
+            )
+            seen[key := f"{trade.native_id} {trade.time_ns} {trade.price} {trade.amount}"] += 1
+            trades.append(replace(trade, native_id=f"{key} {seen[key]}"))
+        return sorted(trades, key=lambda trade: trade.time_ns)
+
+    async def _open(self) -> Any:
+        async with self._opening:
+            if self._client is None:
+                # The import takes seconds, and this loop carries other exchanges' trades.
+                module: Any = await asyncio.to_thread(importlib.import_module, "ccxt.pro")
+                rest = self._adapter.client
+                if rest.id not in module.exchanges:
+                    raise module.NotSupported(f"ccxt has no WebSocket client for {rest.id}")
+                await self._adapter.call("load_markets")
+                self._client = self._prepared(getattr(module, rest.id)({"options": {"tradesLimit": _CACHED_TRADES}}))
+        if self._client.markets is not self._adapter.client.markets:
+            self._client.set_markets_from_exchange(self._adapter.client)
+        return self._client
+
+    def _prepared(self, client: Any) -> Any:
+        """Keep numbers as text, and give the client our URLs, proxy, authorities and rate budget."""
+        kind, base_url = type(client), self._config.url("socket_url").rstrip("/")
+        keep_numbers_as_text(client)
+        client.options["defaultType"] = "spot"
+        client.fetch, client.ssl_context = self._adapter.client.fetch, trust_store()
+
+        def connection(url: str) -> Any:
+            if base_url and not url.startswith(base_url):
+                url = base_url + _ORIGIN.sub("", url)
+            socket = kind.client(client, url)
+            socket.proxy = proxy_for(url, self._config.proxy_url)
+
+            def on_frame(data: str | bytes) -> None:
+                data = data.decode() if socket.decompressBinary and isinstance(data, bytes) else data
+                is_json = isinstance(data, str) and data.startswith(("{", "["))
+                try:
+                    socket.on_message_callback(socket, decode_json(data) if is_json else data)
+                except (ValueError, RelayError) as error:
+                    for ticker, watch in list(self._watches.items()):
+                        watch.consumer(BadTrade(ticker, f"unreadable message: {error}"))
+
+            socket.handle_text_or_binary_message = on_frame
+            return socket
+
+        def ended(method: str) -> Callable[[Any, object], None]:
+            def on_end(socket: Any, reason: object) -> None:
+                # A ticker that is not waiting at this moment would be subscribed again without notice.
+                for watch in list(self._watches.values()):
+                    self._lose(watch, f"a connection ended: {reason}")
+                getattr(kind, method)(client, socket, reason)
+
+            return on_end
+
+        client.client, client.on_error, client.on_close = connection, ended("on_error"), ended("on_close")
+        return client

@@ -1,0 +1,34 @@
+"""The REST side of an exchange whose markets and candles come through ccxt, and whose sockets and fills are ours."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from ingestors.engine.budget import BudgetLimits
+from ingestors.engine.outcomes import HttpAnswer, OutcomeKind
+from ingestors.exchanges.ccxt.rest import open_ccxt
+from ingestors.exchanges.definition import AdapterContext, RestSide
+from ingestors.exchanges.http import Dialect
+
+__all__ = ["coded_errors", "rest_through_ccxt"]
+
+
+def rest_through_ccxt(dialect: Dialect, limits: BudgetLimits) -> Callable[[AdapterContext[Any]], RestSide]:
+    """Return ``open_rest``. The host at ``trades_url`` has a budget of its own, beside ccxt's."""
+
+    def open_rest(context: AdapterContext[Any]) -> RestSide:
+        adapter = open_ccxt(context.config.name, context, with_contracts=True)
+        return RestSide(adapter, adapter.gate, context.host("trades_url", dialect, limits))
+
+    return open_rest
+
+
+def coded_errors(code_of: Callable[[Mapping[str, Any]], object], kinds: Mapping[str, OutcomeKind]) -> Dialect:
+    """Return the dialect of an exchange whose bodies carry an error code, which is 0 or absent for success."""
+
+    def body_kind(answer: HttpAnswer) -> OutcomeKind | None:
+        code = str(code_of(answer.json) or 0) if isinstance(answer.json, dict) else "0"
+        return None if code == "0" else kinds.get(code, OutcomeKind.UNKNOWN if answer.status == 200 else None)
+
+    return Dialect(body_kind)

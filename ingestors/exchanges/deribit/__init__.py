@@ -1,0 +1,71 @@
+"""Deribit: perpetuals, futures and spot. Amounts of inverse contracts are in US dollars."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, ClassVar
+
+from ingestors.engine.budget import BudgetLimits
+from ingestors.engine.feeds.ordering import Distinct, Latest, Merged
+from ingestors.engine.outcomes import OutcomeKind
+from ingestors.exchanges.ccxt.settings import CcxtSettings
+from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
+from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide
+from ingestors.exchanges.deribit.derivatives import DeribitDerivatives, DeribitLiquidations
+from ingestors.exchanges.deribit.fills import DeribitFiller
+from ingestors.exchanges.deribit.socket import DeribitBooks, DeribitQuotes, DeribitTrades
+
+__all__ = ["DEFINITION", "DeribitSettings"]
+
+_ERRORS = {
+    "10028": OutcomeKind.THROTTLED,
+    "11051": OutcomeKind.MAINTENANCE,
+    "13028": OutcomeKind.TRANSIENT,
+    "13020": OutcomeKind.BAD_SYMBOL,
+    "-32602": OutcomeKind.BAD_INTERVAL,
+}
+
+
+class DeribitSettings(CcxtSettings):
+    """Deribit's hosts. Markets and candles come through ccxt."""
+
+    simulated_paths: ClassVar[Mapping[str, str]] = {"socket_url": "/deribit-ws/ws/api/v2"}
+    # Days begin at 08:00 UTC.
+    off_grid_periods: ClassVar[frozenset[int]] = frozenset({86_400})
+
+    trades_url: str = "https://www.deribit.com"
+    """REST URL for trades."""
+    socket_url: str = "wss://www.deribit.com/ws/api/v2"
+    """WebSocket URL."""
+
+
+def _error_code(body: Mapping[str, Any]) -> object:
+    return error.get("code") if isinstance(error := body.get("error"), dict) else None
+
+
+_SPOT = ExchangeDefinition(
+    DeribitSettings,
+    rest_through_ccxt(coded_errors(_error_code, _ERRORS), BudgetLimits(300, 10)),
+    live={
+        "tick": lambda context, host: LiveSide(
+            "socket_url", DeribitTrades, ConsecutiveIds(DeribitFiller(host, clock=context.clock))
+        ),
+        "book": lambda _context, _host: LiveSide("socket_url", DeribitBooks, BookSync(), "json book"),
+        "quote": lambda _context, _host: LiveSide("socket_url", DeribitQuotes, Latest, "json quote"),
+    },
+)
+_CONTRACTS = replace(
+    _SPOT,
+    live={
+        **_SPOT.live,
+        "derivative": lambda _context, _host: LiveSide("socket_url", DeribitDerivatives, Merged, "json ticker"),
+        "liquidation": lambda _context, _host: LiveSide("socket_url", DeribitLiquidations, Distinct, "json trades"),
+    },
+)
+DEFINITION = replace(
+    _CONTRACTS,
+    busy_symbol="BTC/USD:BTC",
+    segments={"spot": replace(_SPOT, busy_symbol="BTC/USDT")},
+    segment_of=lambda ticker: "" if ticker.settle else "spot",
+)

@@ -1,0 +1,184 @@
+"""Deribit's JSON-RPC subscriptions: ``trades``, ``book`` and ``quote``. Numbers are read by their digits."""
+
+from __future__ import annotations
+
+import re
+from abc import abstractmethod
+from collections.abc import Sequence
+from typing import ClassVar
+
+import msgspec
+
+from ingestors.engine.feeds.values import (
+    BookChange,
+    FeedEvent,
+    LiveLimits,
+    Messages,
+    RequestRejected,
+    Subscribed,
+    Trades,
+)
+from ingestors.exchanges.channels import ChannelProtocol, side_of
+from ingestors.exchanges.quotes import make_quote
+from ingestors.exchanges.trade_parsing import Scale, SequenceNumber, make_trade, ticks_ns
+from relay.protocol.periods import NANOSECONDS
+
+__all__ = ["DeribitBooks", "DeribitProtocol", "DeribitQuotes", "DeribitTrades"]
+
+_SYMBOLS_PER_MESSAGE = 100
+_NULL = msgspec.Raw(b"null")
+
+
+class _Notification(msgspec.Struct, gc=False):
+    channel: str = ""
+    data: msgspec.Raw = msgspec.Raw()
+
+
+class _Error(msgspec.Struct):
+    code: int = 0
+    message: str = ""
+
+
+class _Message(msgspec.Struct, gc=False):
+    params: _Notification | None = None
+    id: int | None = None
+    result: msgspec.Raw = msgspec.Raw()
+    error: _Error | None = None
+
+
+class _Trade(msgspec.Struct, gc=False):
+    trade_seq: int
+    timestamp: int
+    price: msgspec.Raw
+    amount: msgspec.Raw
+    direction: str
+
+
+class _Book(msgspec.Struct, gc=False):
+    timestamp: int
+    change_id: SequenceNumber
+    bids: msgspec.Raw
+    asks: msgspec.Raw
+    type: str
+    prev_change_id: SequenceNumber | None = None
+
+
+class _Quote(msgspec.Struct, gc=False):
+    timestamp: int
+    best_bid_price: msgspec.Raw = _NULL
+    best_bid_amount: msgspec.Raw = _NULL
+    best_ask_price: msgspec.Raw = _NULL
+    best_ask_amount: msgspec.Raw = _NULL
+
+
+_MESSAGES = msgspec.json.Decoder(_Message)
+_CHANNELS = msgspec.json.Decoder(list[str])
+_TRADES = msgspec.json.Decoder(list[_Trade])
+_BOOKS = msgspec.json.Decoder(_Book)
+_QUOTES = msgspec.json.Decoder(_Quote)
+
+
+class DeribitProtocol(ChannelProtocol):
+    """One channel for many markets. The interval ``raw`` needs a key, so updates come every 100 ms."""
+
+    limits = LiveLimits(
+        tickers_max=200,
+        messages_per_second_max=3,
+        connects_max=30,
+        connects_window_ns=60 * NANOSECONDS,
+        silence_ns=30 * NANOSECONDS,
+    )
+    ping, ping_ns = b'{"jsonrpc":"2.0","id":0,"method":"public/test","params":{}}', 10 * NANOSECONDS
+    symbol_pattern = re.compile(rb'"channel":"\w+\.([^".]*)[".]')
+    channel: ClassVar[str]
+    interval: ClassVar[str] = ".100ms"
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._number = 0
+        self._subscribing: set[int | None] = set()
+
+    def _requests(self, action: str, symbols: Sequence[str]) -> list[bytes]:
+        texts = []
+        for at in range(0, len(symbols), _SYMBOLS_PER_MESSAGE):
+            self._number += 1
+            if action == "subscribe":
+                self._subscribing.add(self._number)
+            channels = [f"{self.channel}.{symbol}{self.interval}" for symbol in symbols[at : at + _SYMBOLS_PER_MESSAGE]]
+            request = {"jsonrpc": "2.0", "id": self._number, "method": f"public/{action}"}
+            texts.append(msgspec.json.encode(request | {"params": {"channels": channels}}))
+        return texts
+
+    def _read(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
+        message = _MESSAGES.decode(data)
+        if message.params is not None:
+            scale = self._scale_of(message.params.channel)
+            return () if scale is None else self._events(scale, message.params.data, received_ns)
+        if message.error is not None:
+            self._subscribing.discard(message.id)
+            return (RequestRejected(f"Deribit refused a request: {message.error.code} {message.error.message}"),)
+        if message.id not in self._subscribing:
+            return ()
+        # The result leaves out the channels that do not exist.
+        scales = [self._scale_of(channel) for channel in _CHANNELS.decode(message.result)]
+        self._subscribing.discard(message.id)
+        return [Subscribed(scale.ticker) for scale in scales if scale is not None]
+
+    def _scale_of(self, channel: str) -> Scale | None:
+        name, _, rest = channel.partition(".")
+        return self._scales.get(rest.partition(".")[0]) if name == self.channel else None
+
+    @abstractmethod
+    def _events(self, scale: Scale, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
+        """Read a notification of the channel."""
+
+
+class DeribitTrades(DeribitProtocol):
+    """``trade_seq`` counts an instrument's trades; ``trade_id`` counts those of a whole currency."""
+
+    channel = "trades"
+
+    def _events(self, scale: Scale, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
+        trades = [
+            make_trade(
+                scale,
+                row.trade_seq,
+                ticks_ns(row.timestamp),
+                price=str(row.price, "ascii"),
+                amount=str(row.amount, "ascii"),
+                taker_buy=side_of(row.direction, "buy", "sell"),
+                received_ns=received_ns,
+            )
+            for row in _TRADES.decode(data)
+        ]
+        return (Trades(scale.ticker, trades),) if trades else ()
+
+
+class DeribitBooks(DeribitProtocol):
+    """The whole book."""
+
+    channel = "book"
+
+    def _events(self, scale: Scale, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
+        row = _BOOKS.decode(data)
+        is_snapshot = row.type == "snapshot"
+        if not is_snapshot and row.prev_change_id is None:
+            raise ValueError("expected prev_change_id in a change")
+        bids, asks, time_ns = bytes(row.bids), bytes(row.asks), ticks_ns(row.timestamp)
+        previous = None if is_snapshot else row.prev_change_id
+        return (BookChange(scale.ticker, bids, asks, time_ns, received_ns, is_snapshot, row.change_id, previous),)
+
+
+class DeribitQuotes(DeribitProtocol):
+    """An empty side has the price null or 0."""
+
+    channel, interval = "quote", ""
+
+    def _events(self, scale: Scale, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
+        row = _QUOTES.decode(data)
+        bid, ask = (
+            None if bytes(price) in (b"null", b"0", b"0.0") else (bytes(price), bytes(amount))
+            for price, amount in ((row.best_bid_price, row.best_bid_amount), (row.best_ask_price, row.best_ask_amount))
+        )
+        quote = make_quote(scale, bid, ask, time_ns=ticks_ns(row.timestamp), received_ns=received_ns)
+        return (Messages(scale.ticker, (quote,)),)

@@ -1,0 +1,113 @@
+"""Deribit's JSON-RPC methods by GET. Prices and amounts are bare JSON numbers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from decimal import Decimal
+
+import msgspec
+
+from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
+from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
+from ingestors.simulation.records import SimulatedListing
+from ingestors.simulation.trade_texts import sequence_of
+
+__all__ = ["DeribitRest", "trade_row"]
+
+_NEVER_MS = 32_503_708_800_000
+
+
+def trade_row(name: str, trade: TradeTexts) -> dict[str, object]:
+    """Return a trade as REST and the socket write it."""
+    row: dict[str, object] = {"trade_seq": trade.number, "trade_id": str(sequence_of(trade.number))}
+    row |= {"timestamp": trade.time_ms, "price": _bare(trade.price), "instrument_name": name}
+    row |= {"liquidation": "T"} if trade.is_liquidation and name.endswith("PERPETUAL") else {}
+    return row | {"direction": "buy" if trade.taker_buy else "sell", "amount": _bare(trade.amount)}
+
+
+class DeribitRest(PlainRest):
+    """The shape."""
+
+    name = "deribit"
+
+    @staticmethod
+    def name_of(listing: SimulatedListing) -> str:
+        """Return a market's ``instrument_name``."""
+        pair = listing.base if is_inverse(listing) else f"{listing.base}_{listing.quote}"
+        return f"{pair}-PERPETUAL" if listing.settle else pair
+
+    def routes(self) -> Mapping[str, Handler]:
+        """Return the handlers by path."""
+        currencies = [{"currency": code, "coin_type": code} for code in ("BTC", "ETH", "USDC", "USDT")]
+        methods: dict[str, Handler] = {
+            "get_time": lambda call: _answer(call.now_ns // MS_NS),
+            "get_currencies": lambda _: _answer(currencies),
+            "get_instruments": self._instruments,
+            "get_tradingview_chart_data": self._bars,
+            "get_book_summary_by_currency": self._summaries,
+            "get_last_trades_by_instrument": self._last_trades,
+        }
+        return {f"/api/v2/public/{name}": handler for name, handler in methods.items()}
+
+    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
+        """Return ``{"error": …}``."""
+        error = {"code": code or {0: 13020, 429: 10028}.get(status, 13028), "message": message or "refused"}
+        return json_answer({"jsonrpc": "2.0", "error": error}, status=status or 400)
+
+    def _instruments(self, call: RestRequest) -> RestResponse:
+        rows = []
+        for name, source in self._listed(call).items():
+            own, (price, amount) = source.listing, steps_of(source.listing)
+            row: dict[str, object] = {"instrument_name": name, "kind": "future" if own.settle else "spot"}
+            row |= {"base_currency": own.base, "counter_currency": own.quote, "is_active": True}
+            row |= {"tick_size": _bare(price), "min_trade_amount": _bare(amount), "contract_size": _bare(amount)}
+            row |= {"creation_timestamp": own.listed_ns // MS_NS, "expiration_timestamp": _NEVER_MS}
+            rows.append(
+                row | {"settlement_currency": own.settle, "settlement_period": "perpetual"} if own.settle else row
+            )
+        return _answer(rows)
+
+    def _bars(self, call: RestRequest) -> RestResponse:
+        query, source = call.parameters, self._market(call.parameters.get("instrument_name"), call)
+        if not query.get("resolution", "").isdecimal():
+            return self.failure(400, code=-32602, message="Invalid params")
+        span = int(query["start_timestamp"]), int(query["end_timestamp"]) + 1
+        rows = self._candles(source, call, 60 * int(query["resolution"]), span, 5_001, newest=True)
+        chart: dict[str, object] = {"status": "ok" if rows else "no_data", "ticks": [row.start_ms for row in rows]}
+        chart |= {name: [_bare(getattr(row, name)) for row in rows] for name in ("open", "high", "low", "close")}
+        volumes = [_volumes(source.listing, row) for row in rows]
+        return _answer(chart | {"volume": [one[0] for one in volumes], "cost": [one[1] for one in volumes]})
+
+    def _summaries(self, call: RestRequest) -> RestResponse:
+        rows = []
+        for name, source in self._listed(call).items():
+            if call.parameters.get("currency") == (source.listing.settle or source.listing.base):
+                day = self._day(source, call)
+                row: dict[str, object] = {"instrument_name": name, "creation_timestamp": day.start_ms}
+                row |= {"last": _bare(day.close), "high": _bare(day.high), "low": _bare(day.low)}
+                rows.append(row | dict(zip(("volume", "volume_usd"), _volumes(source.listing, day), strict=True)))
+        return _answer(rows)
+
+    def _last_trades(self, call: RestRequest) -> RestResponse:
+        query = call.parameters
+        source = self._market(name := query.get("instrument_name", ""), call)
+        count, visible = min(int(query.get("count", 10)), 1_000), source.position_at(call.visible.until_ns)
+        start = source.position_of(int(query["start_seq"])) if "start_seq" in query else max(0, visible - count)
+        end = min(start + count, visible)
+        trades = [trade_row(name, one) for one in self._trades(source, call, max(0, end - start), end)]
+        return _answer({"trades": trades if query.get("sorting") == "asc" else trades[::-1], "has_more": end < visible})
+
+
+def _volumes(listing: SimulatedListing, row: CandleTexts) -> tuple[msgspec.Raw, msgspec.Raw]:
+    """Return the volume in the base and in the quote asset."""
+    if is_inverse(listing):
+        return _bare(f"{Decimal(row.volume) / (Decimal(row.close) or 1):.8f}"), _bare(row.volume)
+    return _bare(row.volume), _bare(row.value)
+
+
+def _bare(text: str) -> msgspec.Raw:
+    return msgspec.Raw(text.encode())
+
+
+def _answer(result: object) -> RestResponse:
+    return json_answer({"jsonrpc": "2.0", "result": result})

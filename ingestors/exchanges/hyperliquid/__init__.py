@@ -1,0 +1,61 @@
+"""Hyperliquid: perpetuals and spot. Its trade ids are hashes, so trades get local numbers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+from typing import ClassVar
+
+from ingestors.engine.budget import BudgetLimits
+from ingestors.engine.feeds.ordering import Latest, Merged
+from ingestors.exchanges.ccxt.settings import CcxtSettings
+from ingestors.exchanges.ccxt.with_sockets import rest_through_ccxt
+from ingestors.exchanges.definition import BookSync, ExchangeDefinition, LiveSide, LocalNumbers
+from ingestors.exchanges.http import Dialect
+from ingestors.exchanges.hyperliquid.derivatives import HyperliquidDerivatives
+from ingestors.exchanges.hyperliquid.recent import recent_trades
+from ingestors.exchanges.hyperliquid.socket import HyperliquidBooks, HyperliquidQuotes, HyperliquidTrades
+
+__all__ = ["DEFINITION", "HyperliquidSettings"]
+
+
+class HyperliquidSettings(CcxtSettings):
+    """Hyperliquid's hosts. Markets and candles come through ccxt."""
+
+    simulated_paths: ClassVar[Mapping[str, str]] = {"socket_url": "/hyperliquid-ws"}
+    known: ClassVar[Mapping[str, object]] = {"page_rows": 4_000, "depth_bars": 5_000}
+
+    trades_url: str = "https://api.hyperliquid.xyz"
+    """REST URL for trades."""
+    socket_url: str = "wss://api.hyperliquid.xyz/ws"
+    """WebSocket URL."""
+
+
+_SPOT = ExchangeDefinition(
+    HyperliquidSettings,
+    # A third of the address's weight; the rest is left to ccxt's requests.
+    rest_through_ccxt(Dialect(lambda _: None), BudgetLimits(400, 200)),
+    live={
+        "tick": lambda context, host: LiveSide(
+            "socket_url", HyperliquidTrades, LocalNumbers(partial(recent_trades, host, context.clock)), "json trades"
+        ),
+        "book": lambda _context, _host: LiveSide("socket_url", HyperliquidBooks, BookSync(), "json l2Book"),
+        "quote": lambda _context, _host: LiveSide("socket_url", HyperliquidQuotes, Latest, "json bbo"),
+    },
+)
+_CONTRACTS = replace(
+    _SPOT,
+    live={
+        **_SPOT.live,
+        "derivative": lambda _context, _host: LiveSide(
+            "socket_url", HyperliquidDerivatives, Merged, "json activeAssetCtx"
+        ),
+    },
+)
+DEFINITION = replace(
+    _CONTRACTS,
+    busy_symbol="BTC/USDC:USDC",
+    segments={"spot": replace(_SPOT, busy_symbol="BTC/USDC")},
+    segment_of=lambda ticker: "" if ticker.settle else "spot",
+)

@@ -1,0 +1,37 @@
+"""Captured traffic of Hyperliquid."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from ingestors.engine.feeds.ordering import Latest, Merged
+from ingestors.engine.feeds.values import FeedEvent
+from ingestors.exchanges.capture import CapturedConnection
+from ingestors.exchanges.hyperliquid.derivatives import HyperliquidDerivatives
+from ingestors.exchanges.hyperliquid.socket import HyperliquidBooks, HyperliquidQuotes, HyperliquidTrades
+from ingestors.exchanges.trade_parsing import head_text
+
+__all__ = ["CONNECTION"]
+
+_CHANNELS = {
+    "trades": ("tick", HyperliquidTrades),
+    "l2Book": ("book", HyperliquidBooks),
+    "bbo": ("quote", HyperliquidQuotes),
+    "activeAssetCtx": ("derivative", HyperliquidDerivatives),
+}
+
+
+class _Hyperliquid(CapturedConnection):
+    sequencers = {"quote": Latest, "derivative": Merged}  # noqa: RUF012 - the base class declares it
+
+    def ticker_of(self, symbol: str) -> str:
+        if symbol.startswith("@") or ":" in symbol:
+            raise ValueError(f"expected a coin that names its market, got {symbol[:40]!r}")
+        return f"{symbol.upper()}{'' if '/' in symbol else '/USDC:USDC'}.HYPERLIQUID"
+
+    def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
+        found = _CHANNELS.get(head_text(text, b"channel"))
+        return self.parsed(*found, [head_text(text, b"coin")], text, received_ns) if found else ()
+
+
+CONNECTION = _Hyperliquid

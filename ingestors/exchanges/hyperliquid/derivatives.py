@@ -1,0 +1,54 @@
+"""Hyperliquid's subscription ``activeAssetCtx``. It has no public channel for liquidations."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+
+from ingestors.engine.feeds.values import FeedEvent, Messages
+from ingestors.exchanges.derivatives import make_derivative
+from ingestors.exchanges.hyperliquid.socket import HyperliquidProtocol
+
+__all__ = ["HyperliquidDerivatives"]
+
+_HOUR_SECONDS = 3_600
+_HOUR_NS = _HOUR_SECONDS * 10**9
+
+
+class _Context(msgspec.Struct, gc=False, rename="camel"):
+    mark_px: str
+    oracle_px: str
+    funding: str
+    open_interest: str
+
+
+class _Message(msgspec.Struct, gc=False):
+    coin: str
+    ctx: _Context
+
+
+_MESSAGES = msgspec.json.Decoder(_Message)
+
+
+class HyperliquidDerivatives(HyperliquidProtocol):
+    """Messages have no time, so that of their receipt is used. Funding is settled every hour."""
+
+    channel = "activeAssetCtx"
+
+    def _events(self, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
+        row = _MESSAGES.decode(data)
+        if (scale := self._scales.get(row.coin)) is None:
+            return ()
+        change = make_derivative(
+            scale.ticker,
+            time_ns=0,
+            received_ns=received_ns,
+            mark_price=row.ctx.mark_px,
+            index_price=row.ctx.oracle_px,
+            open_interest=row.ctx.open_interest,
+            funding_rate=row.ctx.funding,
+            funding_interval_seconds=_HOUR_SECONDS,
+            funding_time_ns=(received_ns // _HOUR_NS + 1) * _HOUR_NS,
+        )
+        return (Messages(scale.ticker, (change,)),)

@@ -1,0 +1,35 @@
+"""Hyperliquid's few newest trades by REST. Older ones cannot be fetched."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from ingestors.clock import Clock
+from ingestors.engine.feeds.values import LiveTrade
+from ingestors.engine.values import Listing
+from ingestors.exchanges.channels import side_of
+from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.numbers import as_list, whole
+from ingestors.exchanges.trade_paging import read_recent
+from ingestors.exchanges.trade_parsing import Scale, make_unnumbered, ticks_ns
+
+__all__ = ["recent_trades"]
+
+
+async def recent_trades(host: HostClient, clock: Clock, listing: Listing) -> Sequence[LiveTrade]:
+    """Return them oldest first."""
+    answer = await host.get("/info", weight=20, body={"type": "recentTrades", "coin": listing.socket_symbol})
+    return read_recent(as_list(answer.json, "trades"), _trade, listing=listing, received_ns=clock.wall_ns())
+
+
+def _trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
+    return make_unnumbered(
+        scale,
+        f"{row['time']}-{row['tid']}",
+        ticks_ns(whole(row["time"])),
+        price=str(row["px"]),
+        amount=str(row["sz"]),
+        taker_buy=side_of(str(row["side"]), "B", "A"),
+        received_ns=received_ns,
+    )

@@ -1,0 +1,177 @@
+"""Hyperliquid's subscriptions ``trades``, ``l2Book`` and ``bbo``."""
+
+from __future__ import annotations
+
+import re
+from abc import abstractmethod
+from collections.abc import Sequence
+from typing import ClassVar
+
+import msgspec
+
+from ingestors.engine.feeds.values import (
+    BookChange,
+    FeedEvent,
+    LiveLimits,
+    Messages,
+    RequestRejected,
+    Subscribed,
+    Trades,
+)
+from ingestors.exchanges.channels import ChannelProtocol, side_of
+from ingestors.exchanges.quotes import make_quote
+from ingestors.exchanges.trade_parsing import make_unnumbered, ticks_ns
+from relay.protocol.periods import NANOSECONDS
+
+__all__ = ["HyperliquidBooks", "HyperliquidProtocol", "HyperliquidQuotes", "HyperliquidTrades"]
+
+
+class _Message(msgspec.Struct, gc=False):
+    channel: str
+    data: msgspec.Raw = msgspec.Raw()
+
+
+class _Subscription(msgspec.Struct):
+    type: str
+    coin: str = ""
+
+
+class _Response(msgspec.Struct):
+    method: str
+    subscription: _Subscription
+
+
+class _Trade(msgspec.Struct, gc=False):
+    coin: str
+    side: str
+    px: str
+    sz: str
+    time: int
+    tid: int
+
+
+class _Book(msgspec.Struct, gc=False):
+    coin: str
+    time: int
+    levels: tuple[msgspec.Raw, msgspec.Raw]
+
+
+class _Level(msgspec.Struct, gc=False):
+    px: msgspec.Raw
+    sz: msgspec.Raw
+
+
+class _Best(msgspec.Struct, gc=False):
+    coin: str
+    time: int
+    bbo: tuple[_Level | None, _Level | None]
+
+
+_MESSAGES = msgspec.json.Decoder(_Message)
+_RESPONSES = msgspec.json.Decoder(_Response)
+_TRADES = msgspec.json.Decoder(list[_Trade])
+_BOOKS = msgspec.json.Decoder(_Book)
+_BEST = msgspec.json.Decoder(_Best)
+
+
+class HyperliquidProtocol(ChannelProtocol):
+    """One type of subscription for many markets. An address may have ten connections."""
+
+    limits = LiveLimits(
+        tickers_max=200,
+        # Of 2,000 a minute for all connections of all kinds.
+        messages_per_second_max=8,
+        is_rate_shared=True,
+        connects_max=7,
+        connects_window_ns=60 * NANOSECONDS,
+        silence_ns=45 * NANOSECONDS,
+        polls_per_minute=6,
+    )
+    ping, ping_ns = b'{"method":"ping"}', 20 * NANOSECONDS
+    symbol_pattern = re.compile(rb'"coin":"([^"]*)"')
+    channel: ClassVar[str]
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._just_subscribed: set[str] = set()
+
+    def _requests(self, action: str, symbols: Sequence[str]) -> list[bytes]:
+        subscriptions = ({"type": self.channel, "coin": symbol} for symbol in symbols)
+        return [msgspec.json.encode({"method": action, "subscription": one}) for one in subscriptions]
+
+    def _read(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
+        if data.startswith(b"Websocket connection established"):
+            return ()
+        message = _MESSAGES.decode(data)
+        if message.channel == self.channel:
+            return self._events(message.data, received_ns)
+        if message.channel == "error":
+            text = str(message.data, "utf-8")
+            return () if text.startswith('"Already') else (RequestRejected(f"Hyperliquid refused a request: {text}"),)
+        if message.channel != "subscriptionResponse":
+            return ()
+        response = _RESPONSES.decode(message.data)
+        scale = self._scales.get(response.subscription.coin)
+        if scale is None or (response.method, response.subscription.type) != ("subscribe", self.channel):
+            return ()
+        self._just_subscribed.add(response.subscription.coin)
+        return (Subscribed(scale.ticker),)
+
+    @abstractmethod
+    def _events(self, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
+        """Read a message of the channel."""
+
+
+class HyperliquidTrades(HyperliquidProtocol):
+    """The first message of a subscription repeats recent trades. ``tid`` is unique only together with the time."""
+
+    channel = "trades"
+
+    def _events(self, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
+        rows = _TRADES.decode(data)
+        if not rows or (scale := self._scales.get(coin := rows[0].coin)) is None:
+            return ()
+        if any(row.coin != coin for row in rows):
+            raise ValueError("expected the trades of one market in a message")
+        trades = [
+            make_unnumbered(
+                scale,
+                f"{row.time}-{row.tid}",
+                ticks_ns(row.time),
+                price=row.px,
+                amount=row.sz,
+                taker_buy=side_of(row.side, "B", "A"),
+                received_ns=received_ns,
+            )
+            for row in rows
+        ]
+        is_snapshot = coin in self._just_subscribed
+        self._just_subscribed.discard(coin)
+        return (Trades(scale.ticker, trades, is_snapshot),)
+
+
+class HyperliquidBooks(HyperliquidProtocol):
+    """Every message is a snapshot of 20 levels, and replaces the book."""
+
+    channel = "l2Book"
+
+    def _events(self, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
+        row = _BOOKS.decode(data)
+        if (scale := self._scales.get(row.coin)) is None:
+            return ()
+        bids, asks = map(bytes, row.levels)
+        return (BookChange(scale.ticker, bids, asks, ticks_ns(row.time), received_ns, True),)
+
+
+class HyperliquidQuotes(HyperliquidProtocol):
+    """An empty side is null."""
+
+    channel = "bbo"
+
+    def _events(self, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
+        row = _BEST.decode(data)
+        if (scale := self._scales.get(row.coin)) is None:
+            return ()
+        bid, ask = (None if level is None else (bytes(level.px), bytes(level.sz)) for level in row.bbo)
+        quote = make_quote(scale, bid, ask, time_ns=ticks_ns(row.time), received_ns=received_ns)
+        return (Messages(scale.ticker, (quote,)),)

@@ -1,0 +1,87 @@
+"""Hyperliquid REST: every query is a POST to ``/info``, and only the newest 5,000 candles exist."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
+from ingestors.simulation.channel_session import asked_object
+from ingestors.simulation.plain_rest import MS_NS, PlainRest, TradeTexts
+from ingestors.simulation.records import MarketSource, SimulatedListing
+from relay.protocol.periods import parse_period
+
+__all__ = ["HyperliquidRest", "trade_row"]
+
+_CANDLES_KEPT = 5_000
+_RECENT_TRADES = 10
+_MIX = 0x9E3779B97F4A7C15
+
+
+def trade_row(name: str, trade: TradeTexts) -> dict[str, object]:
+    """Return a trade as REST and the socket write it; its id is a hash of 50 bits."""
+    head: dict[str, object] = {"coin": name, "side": "B" if trade.taker_buy else "A", "px": trade.price}
+    return head | {"sz": trade.amount, "time": trade.time_ms, "tid": trade.number * _MIX % 2**50}
+
+
+class HyperliquidRest(PlainRest):
+    """The shape."""
+
+    name = "hyperliquid"
+
+    @staticmethod
+    def name_of(listing: SimulatedListing) -> str:
+        """Return a market's ``coin``."""
+        return listing.base if listing.settle else f"{listing.base}/{listing.quote}"
+
+    def routes(self) -> Mapping[str, Handler]:
+        """Return the handler."""
+        return {"POST /info": self._info}
+
+    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
+        """Return ``null``: errors have only a status."""
+        del code, message
+        return json_answer(None, status=status or 500)
+
+    def _info(self, call: RestRequest) -> RestResponse:
+        asked = asked_object(call.body)
+        match asked.get("type"):
+            case "exchangeStatus":
+                return json_answer({"specialStatuses": None, "time": call.now_ns // MS_NS})
+            case "metaAndAssetCtxs":
+                return json_answer(self._perpetuals(call))
+            case "spotMeta" | "spotMetaAndAssetCtxs" as query:
+                return json_answer(self._spot(call)[0] if query == "spotMeta" else self._spot(call))
+            case "candleSnapshot":
+                return json_answer(self._bars(asked["req"], call))
+            case "recentTrades":
+                trades = self._trades(self._market(asked.get("coin"), call), call, _RECENT_TRADES)
+                return json_answer([trade_row(asked["coin"], one) for one in reversed(trades)])
+        return self.failure(422)
+
+    def _context(self, source: MarketSource, call: RestRequest) -> dict[str, str]:
+        day = self._day(source, call)
+        prices = {"prevDayPx": day.open, "markPx": day.close, "midPx": day.close}
+        return prices | {"dayNtlVlm": day.value, "dayBaseVlm": day.volume}
+
+    def _perpetuals(self, call: RestRequest) -> list[object]:
+        listed = {name: one for name, one in self._listed(call).items() if one.listing.settle}
+        universe = [{"name": name, "szDecimals": one.listing.size_decimals} for name, one in listed.items()]
+        return [{"universe": universe}, [self._context(one, call) for one in listed.values()]]
+
+    def _spot(self, call: RestRequest) -> list[object]:
+        listed = {name: one for name, one in self._listed(call).items() if not one.listing.settle}
+        assets = {"USDC": 8} | {one.listing.base: one.listing.size_decimals for one in listed.values()}
+        tokens = [{"name": name, "szDecimals": size, "index": at} for at, (name, size) in enumerate(assets.items())]
+        universe = [
+            {"name": name, "tokens": [list(assets).index(one.listing.base), 0], "index": at}
+            for at, (name, one) in enumerate(listed.items())
+        ]
+        contexts = [self._context(one, call) | {"coin": name} for name, one in listed.items()]
+        return [{"tokens": tokens, "universe": universe}, contexts]
+
+    def _bars(self, asked: Mapping[str, Any], call: RestRequest) -> list[object]:
+        source, seconds = self._market(asked["coin"], call), parse_period(asked["interval"])
+        start_ms = max(int(asked["startTime"]), call.now_ns // MS_NS - _CANDLES_KEPT * seconds * 1_000)
+        rows = self._candles(source, call, seconds, (start_ms, int(asked["endTime"]) + 1), _CANDLES_KEPT, newest=False)
+        return [dict(zip("tohlcv", row[:6], strict=True)) for row in rows]

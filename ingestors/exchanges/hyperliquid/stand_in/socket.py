@@ -1,0 +1,63 @@
+"""Hyperliquid's subscriptions. Trades begin with recent ones, and every book message is a snapshot."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+
+from ingestors.exchanges.hyperliquid.stand_in.rest import trade_row
+from ingestors.simulation.books.stream import level_texts
+from ingestors.simulation.channel_session import ChannelSession, asked_object
+from ingestors.simulation.market_feed import MarketFeed
+from ingestors.simulation.plain_rest import MS_NS, StateTexts, TradeTexts
+from ingestors.simulation.records import BookStep
+from ingestors.simulation.socket_values import Moment, ToSend
+
+__all__ = ["HyperliquidSession"]
+
+_KINDS = {"trades": "tick", "l2Book": "book", "bbo": "quote", "activeAssetCtx": "derivative"}
+_LEVEL = '%s{"px":"%s","sz":"%s","n":1}'
+_REPEATED_TRADES = 30
+
+
+class HyperliquidSession(ChannelSession):
+    """One connection."""
+
+    depth = 20
+
+    def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
+        """Answer a method."""
+        asked = asked_object(text)
+        method, wanted = asked.get("method"), asked.get("subscription")
+        if method == "ping":
+            return [b'{"channel":"pong"}']
+        wanted = wanted if isinstance(wanted, dict) and method in ("subscribe", "unsubscribe") else {}
+        kind, feed = _KINDS.get(str(wanted.get("type"))), self._feed(wanted.get("coin"), moment)
+        if kind is None or feed is None:
+            return [msgspec.json.encode({"channel": "error", "data": "Invalid subscription"})]
+        first = self._follow(kind, feed, moment, is_on=method == "subscribe")
+        if kind == "tick" and method == "subscribe":
+            first += self.traded(feed, feed.newest(_REPEATED_TRADES), moment)
+        return [msgspec.json.encode({"channel": "subscriptionResponse", "data": asked}), *first]
+
+    def _trades(self, feed: MarketFeed, trades: Sequence[TradeTexts], moment: Moment) -> list[bytes]:  # noqa: ARG002
+        rows = [trade_row(feed.name, trade) for trade in trades]
+        return [msgspec.json.encode({"channel": "trades", "data": rows})]
+
+    def _state(self, name: str, state: StateTexts) -> list[bytes]:
+        context = {"markPx": state.price, "oraclePx": state.price, "funding": state.rate}
+        data = {"coin": name, "ctx": context | {"openInterest": state.open_interest}}
+        return [msgspec.json.encode({"channel": "activeAssetCtx", "data": data})]
+
+    def _book(self, name: str, sent: BookStep, view: BookStep) -> bytes:  # noqa: ARG002 - the base's signature
+        bids, asks = level_texts(view, _LEVEL)
+        return _message("l2Book", name, view, f'"levels":[[{bids}],[{asks}]]')
+
+    def _quote(self, name: str, best: BookStep) -> bytes:
+        bid, ask = level_texts(best, _LEVEL)
+        return _message("bbo", name, best, f'"bbo":[{bid or "null"},{ask or "null"}]')
+
+
+def _message(channel: str, name: str, step: BookStep, levels: str) -> bytes:
+    return f'{{"channel":"{channel}","data":{{"coin":"{name}","time":{step.time_ns // MS_NS},{levels}}}}}'.encode()

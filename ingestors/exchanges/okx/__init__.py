@@ -1,0 +1,72 @@
+"""OKX: spot, perpetuals and futures. Amounts of contracts count contracts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import ClassVar
+
+from ingestors.engine.budget import BudgetLimits
+from ingestors.engine.feeds.ordering import Distinct, Latest, Merged
+from ingestors.engine.outcomes import OutcomeKind
+from ingestors.exchanges.ccxt.settings import CcxtSettings
+from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
+from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide
+from ingestors.exchanges.okx.derivatives import OkxDerivatives, OkxLiquidations
+from ingestors.exchanges.okx.fills import OkxFiller
+from ingestors.exchanges.okx.socket import OkxBooks, OkxQuotes, OkxTrades
+
+__all__ = ["DEFINITION", "OkxSettings"]
+
+_ERRORS = {
+    "50011": OutcomeKind.THROTTLED,
+    "50001": OutcomeKind.MAINTENANCE,
+    "50004": OutcomeKind.TRANSIENT,
+    "50013": OutcomeKind.TRANSIENT,
+    "50026": OutcomeKind.TRANSIENT,
+    "51001": OutcomeKind.BAD_SYMBOL,
+}
+
+
+class OkxSettings(CcxtSettings):
+    """OKX's hosts. Markets and candles come through ccxt."""
+
+    simulated_paths: ClassVar[Mapping[str, str]] = {
+        "socket_url": "/okx-ws/public",
+        "trades_socket_url": "/okx-ws/business",
+    }
+
+    trades_url: str = "https://www.okx.com"
+    """REST URL for trades."""
+    socket_url: str = "wss://ws.okx.com:8443/ws/v5/public"
+    """WebSocket URL of all kinds but trades."""
+    trades_socket_url: str = "wss://ws.okx.com:8443/ws/v5/business"
+    """WebSocket URL of single trades."""
+
+
+_SPOT = ExchangeDefinition(
+    OkxSettings,
+    rest_through_ccxt(coded_errors(lambda body: body.get("code"), _ERRORS), BudgetLimits(480, 10)),
+    live={
+        "tick": lambda context, host: LiveSide(
+            "trades_socket_url", OkxTrades, ConsecutiveIds(OkxFiller(host, clock=context.clock))
+        ),
+        "book": lambda _context, _host: LiveSide("socket_url", OkxBooks, BookSync(), "json books"),
+        "quote": lambda _context, _host: LiveSide("socket_url", OkxQuotes, Latest, "json bbo-tbt"),
+    },
+)
+_CONTRACTS = replace(
+    _SPOT,
+    live={
+        **_SPOT.live,
+        "derivative": lambda _context, _host: LiveSide("socket_url", OkxDerivatives, Merged, "json mark-price"),
+        "liquidation": lambda _context, _host: LiveSide(
+            "socket_url", OkxLiquidations, Distinct, "json liquidation-orders"
+        ),
+    },
+)
+DEFINITION = replace(
+    _SPOT,
+    segments={"contracts": replace(_CONTRACTS, busy_symbol="BTC/USDT:USDT")},
+    segment_of=lambda ticker: "contracts" if ticker.settle else "",
+)

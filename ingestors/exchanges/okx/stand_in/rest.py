@@ -1,0 +1,109 @@
+"""OKX REST below ``/api/v5``: rows come newest first, and errors have HTTP 200."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from decimal import Decimal
+
+from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
+from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
+from ingestors.simulation.records import SimulatedListing
+from relay.protocol.periods import parse_period
+
+__all__ = ["OkxRest", "trade_row"]
+
+_LINEAR_SIZE, _INVERSE_SIZE = Decimal("0.01"), Decimal(100)
+
+
+def trade_row(name: str, trade: TradeTexts) -> dict[str, str]:
+    """Return a trade as REST and the socket write it."""
+    head = {"instId": name, "tradeId": str(trade.number), "px": trade.price, "sz": trade.amount}
+    return head | {"side": "buy" if trade.taker_buy else "sell", "ts": str(trade.time_ms)}
+
+
+class OkxRest(PlainRest):
+    """The shape. The model's amounts of a perpetual count contracts."""
+
+    name = "okx"
+
+    @staticmethod
+    def name_of(listing: SimulatedListing) -> str:
+        """Return a market's ``instId``."""
+        return f"{listing.base}-{listing.quote}{'-SWAP' if listing.settle else ''}"
+
+    def routes(self) -> Mapping[str, Handler]:
+        """Return the handlers by path."""
+        return {
+            "/api/v5/public/time": lambda call: _answer([{"ts": str(call.now_ns // MS_NS)}]),
+            "/api/v5/public/instruments": self._instruments,
+            "/api/v5/market/candles": self._bars,
+            "/api/v5/market/history-candles": self._bars,
+            "/api/v5/market/tickers": self._tickers,
+            "/api/v5/market/history-trades": self._past_trades,
+        }
+
+    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
+        """Return ``{"code": …}``."""
+        usual = {0: "51001", 429: "50011"}.get(status, "50001")
+        return json_answer({"code": str(code or usual), "msg": message or "Refused", "data": []}, status=status or 200)
+
+    def _of_type(self, call: RestRequest) -> list[str]:
+        wanted = call.parameters.get("instType")
+        return [
+            name for name, one in self._listed(call).items() if wanted == ("SWAP" if one.listing.settle else "SPOT")
+        ]
+
+    def _instruments(self, call: RestRequest) -> RestResponse:
+        rows = []
+        for name in self._of_type(call):
+            own = self._markets[name].listing
+            price, amount = steps_of(own)
+            row = {"instId": name, "instType": call.parameters["instType"], "state": "live", "tickSz": price}
+            row |= {"lotSz": amount, "minSz": amount, "listTime": str(own.listed_ns // MS_NS)}
+            if own.settle:
+                size, asset = (_INVERSE_SIZE, own.quote) if is_inverse(own) else (_LINEAR_SIZE, own.base)
+                row |= {"uly": f"{own.base}-{own.quote}", "settleCcy": own.settle, "baseCcy": "", "quoteCcy": ""}
+                row |= {"ctVal": str(size), "ctValCcy": asset, "ctMult": "1"}
+            else:
+                row |= {"baseCcy": own.base, "quoteCcy": own.quote}
+            rows.append(row)
+        return _answer(rows)
+
+    def _bars(self, call: RestRequest) -> RestResponse:
+        query, source = call.parameters, self._market(call.parameters.get("instId"), call)
+        seconds = parse_period(query.get("bar", "1m").removesuffix("utc").lower())
+        span = int(query.get("before", -1)) + 1, int(query.get("after", call.now_ns // MS_NS + 1))
+        rows = self._candles(source, call, seconds, span, min(int(query.get("limit", 100)), 300), newest=True)
+        return _answer([[str(row.start_ms), *row[1:6], *_volumes(source.listing, row), "1"] for row in reversed(rows)])
+
+    def _tickers(self, call: RestRequest) -> RestResponse:
+        rows = []
+        for name in self._of_type(call):
+            day = self._day(source := self._markets[name], call)
+            row = {"instId": name, "instType": call.parameters["instType"], "ts": str(day.start_ms), "last": day.close}
+            row |= {"open24h": day.open, "high24h": day.high, "low24h": day.low, "vol24h": day.volume}
+            rows.append(row | {"volCcy24h": _volumes(source.listing, day)[0]})
+        return _answer(rows)
+
+    def _past_trades(self, call: RestRequest) -> RestResponse:
+        query, end = call.parameters, None
+        source = self._market(name := query.get("instId", ""), call)
+        if "after" in query:
+            after = int(query["after"])
+            end = source.position_at(after * MS_NS) if query.get("type") == "2" else source.position_of(after)
+        trades = self._trades(source, call, min(int(query.get("limit", 100)), 100), end)
+        return _answer([trade_row(name, trade) for trade in reversed(trades)])
+
+
+def _volumes(listing: SimulatedListing, row: CandleTexts) -> tuple[str, str]:
+    """Return ``volCcy`` and ``volCcyQuote``."""
+    if not listing.settle:
+        return row.value, row.value
+    if not is_inverse(listing):
+        return f"{Decimal(row.volume) * _LINEAR_SIZE:f}", f"{Decimal(row.value) * _LINEAR_SIZE:f}"
+    dollars = Decimal(row.volume) * _INVERSE_SIZE
+    return f"{dollars / (Decimal(row.close) or 1):.8f}", f"{dollars:f}"
+
+
+def _answer(data: object) -> RestResponse:
+    return json_answer({"code": "0", "msg": "", "data": data})

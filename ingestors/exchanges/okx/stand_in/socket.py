@@ -1,0 +1,104 @@
+"""OKX WebSocket v5. Single trades are on the business path, everything else on the public one."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from ingestors.exchanges.okx.stand_in.rest import trade_row
+from ingestors.simulation.books.stream import level_texts
+from ingestors.simulation.channel_session import ChannelSession, asked_object
+from ingestors.simulation.market_feed import MarketFeed
+from ingestors.simulation.plain_rest import MS_NS, StateTexts, TradeTexts
+from ingestors.simulation.records import BookStep
+from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
+
+__all__ = ["OkxSession"]
+
+_KINDS = {"trades-all": "tick", "books": "book", "bbo-tbt": "quote", "mark-price": "derivative"}
+_WITH_MARK_PRICE = ("open-interest", "funding-rate", "index-tickers")
+_LEVEL = '%s["%s","%s","0","1"]'
+
+
+class OkxSession(ChannelSession):
+    """One connection."""
+
+    depth = 400
+
+    def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits, is_business: bool) -> None:
+        super().__init__(feeds, limits=limits)
+        self._is_business = is_business
+
+    def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
+        """Answer each argument of a request."""
+        if text == b"ping":
+            return [b"pong"]
+        asked = asked_object(text)
+        action, arguments = asked.get("op"), asked.get("args")
+        if action not in ("subscribe", "unsubscribe") or not isinstance(arguments, list):
+            return [_error("60012", "Invalid request")]
+        answers: list[ToSend] = []
+        for argument in (one if isinstance(one, dict) else {} for one in arguments):
+            channel, name = str(argument.get("channel")), argument.get("instId")
+            if channel in (*_WITH_MARK_PRICE, "liquidation-orders") and not self._is_business:
+                answers.append(msgspec.json.encode({"event": action, "arg": argument}))
+                swaps = [one for one in self._feeds.values() if one.source.listing.settle]
+                for swap in swaps if argument.get("instType") == "SWAP" else ():
+                    self._follow("liquidation", swap, moment, is_on=action == "subscribe")
+                continue
+            kind, feed = _KINDS.get(channel), self._feed(name, moment)
+            if kind is None or feed is None or (kind == "tick") != self._is_business:
+                answers.append(_error("60018", f"Wrong URL or channel:{channel},instId:{name} doesn't exist."))
+                continue
+            answers.append(msgspec.json.encode({"event": action, "arg": argument, "connId": "a4d3ae55"}))
+            answers += self._follow(kind, feed, moment, is_on=action == "subscribe")
+        return answers
+
+    def _trades(self, feed: MarketFeed, trades: Sequence[TradeTexts], moment: Moment) -> list[bytes]:  # noqa: ARG002
+        head = {"arg": {"channel": "trades-all", "instId": feed.name}}
+        rows = (trade_row(feed.name, trade) for trade in trades)
+        return [msgspec.json.encode(head | {"data": [row]}) for row in rows]
+
+    def notice(self, kind: str, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002 - the port's signature
+        """Announce an upgrade."""
+        notice = {"event": "notice", "code": "64008", "msg": "The connection will soon be closed."}
+        return [msgspec.json.encode(notice)] if kind == "shutdown" else ()
+
+    def _state(self, name: str, state: StateTexts) -> list[bytes]:
+        later_ms = state.settlement_ms + state.hours * 3_600_000
+        funding = {"fundingRate": state.rate, "fundingTime": str(state.settlement_ms), "nextFundingTime": str(later_ms)}
+        rows = (
+            ("mark-price", name, {"markPx": state.price}),
+            ("open-interest", name, {"oi": state.open_interest}),
+            ("funding-rate", name, funding),
+            ("index-tickers", name.removesuffix("-SWAP"), {"idxPx": state.price}),
+        )
+        return [
+            msgspec.json.encode(
+                {"arg": {"channel": channel, "instId": own}, "data": [row | {"ts": str(state.time_ms)}]}
+            )
+            for channel, own, row in rows
+        ]
+
+    def _liquidations(self, name: str, trades: Sequence[TradeTexts]) -> list[bytes]:
+        details = [trade_row(name, trade) | {"bkPx": trade.price} for trade in trades]
+        head = {"arg": {"channel": "liquidation-orders", "instType": "SWAP"}}
+        return [msgspec.json.encode(head | {"data": [{"instId": name, "details": details}]})]
+
+    def _book(self, name: str, sent: BookStep, view: BookStep) -> bytes:  # noqa: ARG002 - the base's signature
+        action, previous = ("snapshot", -1) if sent.is_snapshot else ("update", sent.previous)
+        return _message("books", name, sent, f'"action":"{action}",', f'"checksum":0,"prevSeqId":{previous},')
+
+    def _quote(self, name: str, best: BookStep) -> bytes:
+        return _message("bbo-tbt", name, best)
+
+
+def _message(channel: str, name: str, step: BookStep, action: str = "", link: str = "") -> bytes:
+    bids, asks = level_texts(step, _LEVEL, (-1, -1))
+    row = f'"asks":[{asks}],"bids":[{bids}],"ts":"{step.time_ns // MS_NS}",{link}"seqId":{step.sequence}'
+    return f'{{"arg":{{"channel":"{channel}","instId":"{name}"}},{action}"data":[{{{row}}}]}}'.encode()
+
+
+def _error(code: str, text: str) -> bytes:
+    return msgspec.json.encode({"event": "error", "code": code, "msg": text})

@@ -1,0 +1,143 @@
+"""The feed of trades without consecutive ids: numbers them, and bridges interruptions with the recent trades."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any
+
+import structlog
+
+from ingestors.engine.feeds.commands import FeedPhase
+from ingestors.engine.feeds.local_numbers import Bridge, LocalNumbering
+from ingestors.engine.feeds.values import (
+    BadTrade,
+    Connected,
+    Disconnected,
+    LatestTrade,
+    LiveTrade,
+    LostCause,
+    SocketEvent,
+    Stalled,
+    Trades,
+)
+from ingestors.engine.outcomes import ExchangeError
+from ingestors.exchanges.definition import LocalNumbers
+from ingestors.live.feed_runtime import FeedRuntime
+
+__all__ = ["NumberedFeed"]
+
+_LOG = structlog.get_logger(__name__)
+_SECOND_NS = 10**9
+_QUIET_NS = 2 * _SECOND_NS
+"""Without a live trade to aim at, the recent trades are fetched this long after the subscription, as REST lags."""
+_RETRY_NS = _SECOND_NS // 2
+_HOLD_MAX_NS = 5 * _SECOND_NS
+_PAUSE_NS = 2 * _SECOND_NS
+
+
+class NumberedFeed(FeedRuntime):
+    """Takes the arguments of :class:`FeedRuntime`. Its engine must be set to fill no gap."""
+
+    def __init__(self, ordering: LocalNumbers, numbering: LocalNumbering, **arguments: Any) -> None:
+        super().__init__(filler=None, **arguments)
+        self._ordering, self._numbering = ordering, numbering
+        self._fetch: asyncio.Task[None] | None = None
+        self._due_ns = self._held_ns = self._awake_ns = self._failures = 0
+        self._turned_ns = self._shared.monotonic_ns()
+        self._deferred: list[SocketEvent] = []
+
+    def on_event(self, event: SocketEvent) -> None:
+        if self._is_waking(self._shared.monotonic_ns()) or self._deferred:
+            self._deferred.append(event)
+        else:
+            self._take(event)
+
+    def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
+        # Deferred trades are not published yet, so the frames that carried them prove nothing.
+        super().on_alive(0 if self._deferred else wall_ns, lag_ns=lag_ns)
+
+    def on_timer(self, now_ns: int) -> None:
+        if self._is_waking(now_ns):
+            return
+        deferred, self._deferred = self._deferred, []
+        for event in deferred:
+            self._take(event)
+        if self._numbering.is_holding and now_ns - self._held_ns >= _HOLD_MAX_NS:
+            self._restart()
+        is_due = self._numbering.is_interrupted and self._engine.state is FeedPhase.UP and now_ns >= self._due_ns
+        if is_due and self._fetch is None:
+            self._fetch = asyncio.get_running_loop().create_task(self._fetch_recent())
+        super().on_timer(now_ns)
+
+    def stop(self) -> None:
+        self._cancel_fetch()
+        super().stop()
+
+    def _is_waking(self, now_ns: int) -> bool:
+        """Return whether the process was paused a moment ago.
+
+        Another attempt may have published the same trades under its own numbers since. The wait lets the lease end
+        this one first.
+        """
+        if now_ns - self._turned_ns > _PAUSE_NS:
+            self._awake_ns = now_ns + _SECOND_NS
+        self._turned_ns = now_ns
+        return now_ns < self._awake_ns
+
+    def _take(self, event: SocketEvent) -> None:
+        numbering, now_ns = self._numbering, self._shared.monotonic_ns()
+        if isinstance(event, Trades):
+            if not event.is_snapshot:
+                was_holding = numbering.is_holding
+                self._publish_trades(numbering.on_live(event.trades))
+                if numbering.is_holding and not was_holding:
+                    self._held_ns = self._due_ns = now_ns
+            elif not (numbering.is_interrupted and self._bridged(event.trades) is Bridge.COMPLETE):
+                self._publish_trades(numbering.on_repeated(event.trades))
+            return
+        if isinstance(event, Disconnected | Stalled | BadTrade):
+            self._cancel_fetch()
+            self._publish_trades(numbering.interrupt())
+        super().on_event(event)
+        if isinstance(event, BadTrade) and self._engine.state is FeedPhase.UP:
+            # No id shows what the message held.
+            super().on_event(Disconnected(event.ticker, LostCause.SEQUENCE))
+            super().on_event(Connected(event.ticker))
+        self._due_ns, self._failures = now_ns + _QUIET_NS, 0
+
+    async def _fetch_recent(self) -> None:
+        try:
+            bridge = self._bridged(await self._ordering.recent(self._listing))
+        except ExchangeError as error:
+            self._shared.counters.add("live.fills.failed")
+            _LOG.warning("recent_trades_failed", ticker=self._records.ticker, reason=str(error))
+            bridge = Bridge.BEHIND
+        self._fetch = None
+        if bridge is Bridge.TOO_SHORT:
+            self._restart()
+        self._due_ns = self._shared.monotonic_ns() + (_RETRY_NS << min(self._failures, 6))
+        self._failures += 1
+
+    def _bridged(self, recent: Sequence[LiveTrade]) -> Bridge:
+        if (bridge := self._numbering.bridge(recent)) is Bridge.COMPLETE:
+            self._cancel_fetch()
+            missed, held = self._numbering.resume(recent)
+            self._shared.counters.add("feed.backfilled", len(missed))
+            self._publish_trades(missed, is_past=True)
+            self._publish_trades(held)
+            super().on_event(LatestTrade(self._records.ticker, self._engine.last_number or 0, recent[-1].time_ns))
+        return bridge
+
+    def _restart(self) -> None:
+        self._cancel_fetch()
+        self._publish_trades(self._numbering.restart())
+
+    def _publish_trades(self, trades: Sequence[LiveTrade], *, is_past: bool = False) -> None:
+        if trades:
+            super().on_event(Trades(self._records.ticker, trades, is_past))
+
+    def _cancel_fetch(self) -> None:
+        fetch, self._fetch = self._fetch, None
+        if fetch is not None and fetch is not asyncio.current_task():
+            fetch.cancel()

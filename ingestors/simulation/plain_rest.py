@@ -1,0 +1,178 @@
+"""What the REST stand-ins share of exchanges that are asked through ccxt. They have no rate limit of their own."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse, bent
+from ingestors.simulation.candle_pages import newest_candles, oldest_candles
+from ingestors.simulation.contract_state import funding_hours, funding_rate, mark_price, next_funding_ns, open_interest
+from ingestors.simulation.day_window import day_window
+from ingestors.simulation.grids import FixedGrid
+from ingestors.simulation.limits import Limits
+from ingestors.simulation.market_feed import MarketFeed
+from ingestors.simulation.number_text import shortest_text
+from ingestors.simulation.records import MarketSource, SimulatedListing, SimulatedTrade
+
+__all__ = [
+    "MS_NS",
+    "CandleTexts",
+    "PlainRest",
+    "StateTexts",
+    "TradeTexts",
+    "feeds_by",
+    "is_inverse",
+    "state_of",
+    "steps_of",
+    "trade_texts",
+]
+
+MS_NS = 1_000_000
+
+
+class CandleTexts(NamedTuple):
+    """``value`` is the sum of price times volume."""
+
+    start_ms: int
+    open: str
+    high: str
+    low: str
+    close: str
+    volume: str
+    value: str
+
+
+class TradeTexts(NamedTuple):
+    """A trade as the exchanges write it."""
+
+    number: int
+    time_ms: int
+    price: str
+    amount: str
+    taker_buy: bool
+
+    @property
+    def is_liquidation(self) -> bool:
+        """Whether its taker was liquidated, if the market is a contract."""
+        return self.number % 20 == 0
+
+
+class StateTexts(NamedTuple):
+    """A perpetual's state; ``open_interest`` counts one side."""
+
+    time_ms: int
+    price: str
+    rate: str
+    hours: int
+    settlement_ms: int
+    open_interest: str
+
+
+def state_of(source: MarketSource, now_ns: int) -> StateTexts:
+    """Return the model's state."""
+    coming_ns = next_funding_ns(source, now_ns)
+    funding = funding_rate(source, coming_ns), funding_hours(source, now_ns), coming_ns // MS_NS
+    return StateTexts(now_ns // MS_NS, mark_price(source, now_ns), *funding, open_interest(source, now_ns))
+
+
+def is_inverse(listing: SimulatedListing) -> bool:
+    """Return whether a contract settles in its base asset."""
+    return listing.settle == listing.base
+
+
+def steps_of(listing: SimulatedListing) -> tuple[str, str]:
+    """Return the increments of price and amount."""
+    return shortest_text(1, listing.price_decimals), shortest_text(1, listing.size_decimals)
+
+
+def trade_texts(listing: SimulatedListing, trade: SimulatedTrade) -> TradeTexts:
+    """Return a trade's fields."""
+    price = shortest_text(trade.price_units, listing.price_decimals)
+    amount = shortest_text(trade.size_units, listing.size_decimals)
+    return TradeTexts(trade.trade_id, trade.time_ns // MS_NS, price, amount, trade.taker_buy)
+
+
+def feeds_by(
+    name_of: Callable[[SimulatedListing], str],
+) -> Callable[[Mapping[str, MarketSource]], dict[str, MarketFeed]]:
+    """Return a stand-in's ``feeds``."""
+    return lambda markets: {name_of(one.listing): MarketFeed(name_of(one.listing), one) for one in markets.values()}
+
+
+class PlainRest(ABC):
+    """Base of a :class:`~ingestors.simulation.answers.RestShape`."""
+
+    @staticmethod
+    @abstractmethod
+    def name_of(listing: SimulatedListing) -> str:
+        """Return the exchange's name of a market."""
+
+    def __init__(self, markets: Mapping[str, MarketSource], *, limits: Limits) -> None:
+        del limits
+        self._markets = {self.name_of(source.listing): source for source in markets.values()}
+
+    def admit(self, call: RestRequest) -> RestResponse | None:  # noqa: ARG002 - the port's signature
+        """Admit every call."""
+        return None
+
+    def headers(self) -> Mapping[str, str]:
+        """Return no header of its own."""
+        return {}
+
+    @abstractmethod
+    def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
+        """Return an error; the status 0 stands for an unknown market."""
+
+    def _listed(self, call: RestRequest) -> dict[str, MarketSource]:
+        return {name: one for name, one in self._markets.items() if one.listing.listed_ns <= call.now_ns}
+
+    def _market(self, name: object, call: RestRequest) -> MarketSource:
+        if (source := self._listed(call).get(str(name))) is None:
+            raise RefusedCall(self.failure(0))
+        return source
+
+    def _candles(
+        self,
+        source: MarketSource,
+        call: RestRequest,
+        seconds: int,
+        span_ms: tuple[int, int],
+        limit: int,
+        *,
+        newest: bool,
+    ) -> list[CandleTexts]:
+        """Return the oldest or newest candles that start in a half-open span, ascending."""
+        page, own = newest_candles if newest else oldest_candles, source.listing
+        start_ns, end_ns = span_ms[0] * MS_NS, span_ms[1] * MS_NS
+        rows = page(
+            source, FixedGrid(seconds), start_ns=start_ns, end_ns=end_ns, limit=limit, visible=call.visible, flat=True
+        )
+        return [
+            _texts(
+                own,
+                row.start_ns,
+                (row.open_units, row.high_units, row.low_units, row.close_units),
+                row.volume_units,
+                row.quote_units or 0,
+            )
+            for row in bent(rows, call)
+        ]
+
+    def _day(self, source: MarketSource, call: RestRequest) -> CandleTexts:
+        day = day_window(source, now_ns=call.now_ns)
+        prices = day.open_units, day.high_units, day.low_units, day.last_units
+        return _texts(source.listing, call.now_ns, prices, day.volume_units, day.quote_units)
+
+    def _trades(self, source: MarketSource, call: RestRequest, count: int, end: int | None = None) -> list[TradeTexts]:
+        """Return the newest visible trades before a position, ascending."""
+        visible = source.position_at(call.visible.until_ns)
+        end = visible if end is None else min(end, visible)
+        return [trade_texts(source.listing, one) for one in bent(source.trades(max(0, end - count), end), call)]
+
+
+def _texts(own: SimulatedListing, start_ns: int, prices: tuple[int, ...], volume: int, value: int) -> CandleTexts:
+    first, high, low, last = (shortest_text(price, own.price_decimals) for price in prices)
+    volumes = shortest_text(volume, own.size_decimals), shortest_text(value, own.quote_decimals)
+    return CandleTexts(start_ns // MS_NS, first, high, low, last, *volumes)
