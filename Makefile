@@ -11,7 +11,7 @@ SOURCES := $(wildcard proto/relay/protocol/v1/*.proto) proto/hatch_build.py pypr
 # uv installs no bytecode. Without a cache, every process would compile its imports again, which takes seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: up down test quick docs dist accelerator tunnel install-test check format wheel bench soak fuzz compose-test lock jars clean help
+.PHONY: up down test quick docs site dist accelerator tunnel install-test check format wheel bench soak fuzz compose-test lock jars clean help
 
 help:            ## show these targets
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -38,8 +38,12 @@ tunnel: $(READY) ## build relay-tunnel, which the event log needs for its TLS po
 	@cd accelerator/tunnel && cargo build --release --locked --target-dir target
 	@install accelerator/tunnel/target/release/relay-tunnel $(BIN)
 
-docs: $(READY)   ## regenerate docs/settings.md and docs/commands.md
+docs: $(READY)   ## regenerate the reference pages in docs/
 	@$(BIN)/python docs/generate.py
+
+site: $(READY)   ## build the manual as a searchable site in build/site
+	@rm -rf build/manual && mkdir -p build/manual && git ls-files '*.md' 'docs/*.png' examples | tar -cT - | tar -xC build/manual
+	@$(BIN)/uv tool run -q --python $(BIN)/python --from mkdocs==1.6.1 --with mkdocs-material==9.6.20 mkdocs build -q -f docs/mkdocs.yml
 
 dist: $(READY)   ## build all wheels into dist/ (the accelerator's where Rust is installed)
 	@rm -f $(DIST)/market_relay*.whl $(DIST)/relay_accel-*.whl

@@ -1,4 +1,4 @@
-"""Writes ``settings.md`` and ``commands.md`` from the settings models and the commands. Run it with ``make docs``."""
+"""Writes the reference pages from the source. Run it with ``make docs``."""
 
 from __future__ import annotations
 
@@ -10,6 +10,9 @@ from pathlib import Path
 import click
 from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
+from reference_api import api_page, errors_page
+from reference_data import data_page, support_page
+from reference_metrics import metrics_page
 
 from relay.cli.main import root
 from relay.config.known import APPLICATIONS
@@ -25,9 +28,16 @@ and maps are JSON. `relay config APPLICATION` shows the values in effect."""
 
 def pages() -> dict[str, str]:
     """Return the text of each generated page by file name."""
-    settings = ["# Settings", _NOTICE, _SETTINGS_HEAD, *_applications()]
-    commands = ["# Commands", _NOTICE, *_commands(root, "relay", None)]
-    return {"settings.md": "\n\n".join(settings) + "\n", "commands.md": "\n\n".join(commands) + "\n"}
+    made = {
+        "settings.md": ("Settings", [_SETTINGS_HEAD, *_applications()]),
+        "commands.md": ("Commands", _commands(root, "relay", None)),
+        "api.md": ("API reference", api_page()),
+        "data.md": ("Fields and units", data_page()),
+        "support.md": ("What each exchange offers", support_page()),
+        "errors.md": ("Errors", errors_page()),
+        "metrics.md": ("Metrics", metrics_page()),
+    }
+    return {name: "\n\n".join([f"# {title}", _NOTICE, *body]) + "\n" for name, (title, body) in made.items()}
 
 
 def _applications() -> Iterator[str]:
@@ -49,7 +59,12 @@ def _rows(model: type[BaseModel], key_prefix: str, variable_prefix: str) -> Iter
         value = to_jsonable_python(sorted(default) if isinstance(default, frozenset) else default)
         shown = "required" if field.is_required() else f"`{json.dumps(value)}`"
         meaning = " ".join((field.description or "").split()).replace("``", "`").replace("|", "\\|")
-        yield f"| `{key}`<br>`{variable}` | {shown} | {meaning[:1].upper()}{meaning[1:].removesuffix('.')} |"
+        yield f"| `{key}`<br>`{variable}` | {shown} | {_sentence(meaning)} |"
+
+
+def _sentence(text: str) -> str:
+    """Capitalize the first word, unless it is code or a URL."""
+    return (text[:1].upper() + text[1:] if text.partition(" ")[0].rstrip(",;:").isalpha() else text).removesuffix(".")
 
 
 def _commands(command: click.Command, name: str, parent: click.Context | None) -> Iterator[str]:

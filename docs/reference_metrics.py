@@ -5,12 +5,17 @@ from __future__ import annotations
 import ast
 import re
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 __all__ = ["counters", "metrics_page"]
 
 _ROOT = Path(__file__).resolve().parents[1]
 _PACKAGES = ("relay", "ingestors", "spark_jobs", "clients/python/relay_client")
+_HEAD = """\
+`relay stat` prints every counter, and each process serves its own at `/status` and `/metrics`. In Prometheus,
+`live.ticks` is `market_live_ticks`. A counter appears when it is first used, and starts at zero with its process.
+`*` stands for a name, such as that of an exchange, a job or a reason. [Operations](operations.md) has the alarms."""
 _CALL = re.compile(r"counters\.(add|set)$|\b_count$")
 
 
@@ -34,3 +39,25 @@ def _named(tree: ast.AST) -> Iterator[tuple[str, bool]]:
                 name = "".join(str(part.value) if isinstance(part, ast.Constant) else "*" for part in parts)
                 if name.strip("*.") and (call[1] or "." in name):
                     yield name, call[1] == "set"
+
+
+def metrics_page() -> list[str]:
+    """Return the page's paragraphs.
+
+    Raises:
+        LookupError: a counter has no meaning in ``metrics.toml``, or a meaning has no counter.
+    """
+    groups = tomllib.loads(Path(__file__).with_name("metrics.toml").read_text(encoding="utf-8"))
+    left, page = counters(), [_HEAD]
+    for title, group in groups.items():
+        rows, packages = [], tuple(group.pop("packages"))
+        for pattern, meaning in group.items():
+            names = sorted(name for name in left if fnmatchcase(name, pattern) and left[name][1].startswith(packages))
+            if not names:
+                raise LookupError(f"expected a counter like {pattern} in {', '.join(packages)}; edit docs/metrics.toml")
+            shown = ", ".join(f"`{name}`{' (gauge)' * left.pop(name)[0]}" for name in names)
+            rows.append(f"| {shown} | {meaning} |")
+        page += [f"## {title}", "\n".join(["| name | meaning |", "|---|---|", *rows])]
+    if left:
+        raise LookupError(f"expected a meaning in docs/metrics.toml for {', '.join(left)}")
+    return page

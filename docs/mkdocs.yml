@@ -1,0 +1,60 @@
+# `make site` copies the Markdown files to build/manual, because the manual links to pages outside docs/.
+site_name: Market Relay
+docs_dir: ../build/manual
+site_dir: ../build/site
+use_directory_urls: false
+theme:
+  name: material
+  font: false
+  features: [navigation.sections, content.code.copy, search.highlight]
+markdown_extensions: [tables, pymdownx.superfences, {toc: {permalink: true, toc_depth: 2}}]
+validation:
+  nav: {omitted_files: ignore}
+  links: {unrecognized_links: ignore}
+nav:
+  - Start:
+      - README.md
+      - docs/tutorial.md
+      - docs/install.md
+  - Market data:
+      - docs/history.md
+      - docs/live.md
+      - docs/books.md
+      - docs/recordings.md
+      - docs/triggers.md
+      - docs/events.md
+      - docs/exchanges.md
+  - Other tools:
+      - docs/web.md
+      - docs/files.md
+      - docs/export.md
+      - docs/ccxt.md
+  - Running a server:
+      - docs/operations.md
+      - docs/containers.md
+      - docs/deployment.md
+      - docs/security.md
+      - docs/cluster.md
+      - docs/reader.md
+      - docs/sizing.md
+      - docs/performance.md
+  - Reference:
+      - docs/api.md
+      - docs/data.md
+      - docs/support.md
+      - docs/commands.md
+      - docs/settings.md
+      - docs/errors.md
+      - docs/metrics.md
+      - CHANGELOG.md
+  - Messaging library:
+      - accelerator/README.md
+      - docs/eventlog.md
+      - docs/pubsub.md
+      - docs/udp.md
+      - docs/archive.md
+  - Internals:
+      - docs/architecture.md
+      - proto/spec/README.md
+      - docs/decisions/README.md
+      - CONTRIBUTING.md

@@ -1,0 +1,84 @@
+"""Writes ``data.md`` from the tables' schemas and ``fields.toml``, and ``support.md`` from the exchange registry."""
+
+from __future__ import annotations
+
+import random
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+
+from ingestors.clock import system_clock
+from ingestors.exchanges.definition import AdapterContext, ConsecutiveIds, ExchangeDefinition, LocalNumbers
+from ingestors.exchanges.registry import definition_of
+from ingestors.settings import IngestorSettings
+from relay.config.exchanges import registered_exchanges
+from relay.observability import Counters
+from relay.protocol.kinds.registry import KINDS
+from relay.tables.schema import TABLE_COLUMNS
+
+__all__ = ["data_page", "support_page"]
+
+_FACTS = tomllib.loads(Path(__file__).with_name("fields.toml").read_text(encoding="utf-8"))
+_DATA_HEAD = """\
+The columns of the tables in the namespace `market`, which [SQL](export.md) and `to_arrow()` return. The SDK's objects
+have [similar attributes](api.md).
+
+- Times are UTC. A column that ends in `_ns` counts nanoseconds since 1970; a timestamp has microseconds.
+- Prices are in the quote asset, and exact.
+- Amounts and volumes are as the exchange sends them: the base asset for spot, and the market's unit for a contract.
+- Null means unknown, never zero."""
+_SUPPORT_HEAD = """\
+No adapter was run against its live exchange; [`relay doctor --live`](exchanges.md#check-the-exchanges) does that from
+your network. "Recorded" means that tests read real traffic of that kind, and "stand-in" that they use only our own
+model of the exchange's documents. Every exchange has the history of candles. Only trades can be repaired."""
+_SHOWN_KINDS = [name for name, kind in KINDS.items() if not kind.published_by]
+
+
+def data_page() -> Iterator[str]:
+    """Yield the page's paragraphs.
+
+    Raises:
+        KeyError: ``fields.toml`` lacks a column or a kind's table.
+    """
+    yield _DATA_HEAD
+    for table in dict.fromkeys([*_FACTS["tables"], *(kind.storage.table for kind in KINDS.values())]):
+        own = _FACTS["tables"][table]
+        rows = (
+            f"| `{field.name}` | {_type_name(field.type)} | {own.get(field.name) or _FACTS['columns'][field.name]} |"
+            for field in TABLE_COLUMNS[table]
+        )
+        yield from (f"## {table}", own["about"], "\n".join(["| column | type | meaning |", "|---|---|---|", *rows]))
+
+
+def support_page() -> Iterator[str]:
+    """Yield the page's paragraphs."""
+    yield _SUPPORT_HEAD
+    head = ["exchange", *_SHOWN_KINDS, "missed trades", "past trades"]
+    rows = [
+        _support(name, segment, part)
+        for name in registered_exchanges()
+        for segment, part in {"": definition_of(name), **definition_of(name).segments}.items()
+    ]
+    other = ["any other, through ccxt", "stand-in", *["no"] * (len(_SHOWN_KINDS) - 1), "from the recent ones", "no"]
+    yield "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows, other))
+
+
+def _support(name: str, segment: str, part: ExchangeDefinition[Any]) -> list[str]:
+    label = f"{name} {segment or _FACTS['main_segments'].get(name, '')}".strip()
+    context = AdapterContext(IngestorSettings().config_of(name), system_clock(), random.randrange, Counters())
+    # Opening the sides sends nothing, so they need no HTTP client.
+    host: Any = object()
+    ordering, recorded = part.live["tick"](context, host).ordering, _FACTS["recorded"].get(label, ())
+    repair = {ConsecutiveIds: "by id", LocalNumbers: "from the recent ones"}[type(ordering)]
+    kinds = ["no" if kind not in part.live else "recorded" if kind in recorded else "stand-in" for kind in _SHOWN_KINDS]
+    has_past = part.open_past is not None or part.past_side(context, host) is not None
+    return [label, *kinds, repair, "yes" if has_past else "no"]
+
+
+def _type_name(kind: pa.DataType) -> str:
+    if pa.types.is_list(kind):
+        return f"list of {_type_name(kind.value_type)}"
+    return "timestamp" if pa.types.is_timestamp(kind) else str(kind).replace("decimal128", "decimal")
