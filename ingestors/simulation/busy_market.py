@@ -90,9 +90,13 @@ class BusyMarket(ModelledMarket):
         is_traded = np.diff(self._trades.first)[shapes] > 0
         minutes, at = minutes[is_traded], np.searchsorted(known.start_ns, shapes[is_traded])
         opens = self._opens(minutes)
+        first, high, low, last = (opens + offsets[at] for offsets in (known.open, known.high, known.low, known.close))
         return MinuteColumns(
             minutes * MINUTE_NS,
-            *(opens + offsets[at] for offsets in (known.open, known.high, known.low, known.close)),
+            first,
+            high,
+            low,
+            last,
             known.volume[at],
             opens * known.volume[at] + known.quote[at],
             known.trades[at],
