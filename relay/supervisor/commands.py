@@ -25,13 +25,13 @@ from relay.access.folder import KeysFolder
 from relay.config import load_settings
 from relay.errors import RetryableError, SettingsError
 from relay.observability.console import table_console
+from relay.observability.disk import disk_state, folder_sizes
 from relay.protocol.periods import align_down_ns
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import format_ns, parse_iso_ns
 from relay.recordings.options import ReadOptions, read_options
 from relay.supervisor.children import get_json
 from relay.supervisor.data_folder import killed_parts, read_state
-from relay.supervisor.disk import disk_state, folder_sizes
 from relay.supervisor.keys import status_token
 from relay.supervisor.own_command import own_command
 from relay.supervisor.plan import RELAY

@@ -13,11 +13,11 @@ from pathlib import Path
 import tomlkit
 
 from relay.errors import RelayError, RetryableError, SettingsError
+from relay.observability.disk import SAMPLE_EVERY_S, disk_state, note_free_space
 from relay.protocol.codes import ErrorCode
 from relay.supervisor.children import Child, is_ready, stop_all
 from relay.supervisor.data_folder import DataFolder
 from relay.supervisor.data_source import claim_source
-from relay.supervisor.disk import SAMPLE_EVERY_S, disk_state, note_free_space
 from relay.supervisor.event_log import choose_event_log
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java

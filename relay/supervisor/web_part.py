@@ -37,6 +37,7 @@ def web_part(
     environment = {
         "RELAY_CONFIG": str(config_file),
         "RELAY_WEB_STATUS_URLS": json.dumps(urls),
+        "RELAY_WEB_DATA_FOLDER": str(settings.data_folder.resolve()),
         "RELAY_WEB_EXCHANGES": json.dumps(settings.exchanges),
     }
     if not settings.live:

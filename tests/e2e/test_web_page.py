@@ -1,6 +1,7 @@
 """The web page in headless Chromium, against the running platform."""
 
 import csv
+import re
 import time
 from decimal import Decimal
 
@@ -114,6 +115,57 @@ def test_a_live_bar_moves_firings_are_marked_and_ticks_are_served(page, platform
     expect(page.locator("#trigger-list")).not_to_contain_text("123456.5")
 
 
+def test_a_contract_shows_its_book_its_funding_its_alerts_and_stored_depth(page, platform):
+    ticker = "BTC/USDT:USDT.BINANCE"
+    with platform.client() as client:
+        alert = client.triggers.register(when(ticker).crosses("1234.5"))
+        page.goto(f"/markets?ticker={ticker}&heat=true&log=true")
+        expect(page.locator("#ladder tr")).to_have_count(21)
+        with client.books(ticker, depth=10) as books:
+
+            def is_the_sdks():
+                book = next(iter(books))
+                recent.append([[level.price, level.amount] for level in (*book.asks[::-1], *book.bids)])
+                cells = page.locator("#ladder tr:not(.spread) td").all_inner_texts()
+                numbers = [Decimal(text.replace(",", "")) for text in cells]
+                return [numbers[at : at + 2] for at in range(0, len(numbers), 2)] in recent
+
+            recent = []
+            wait_until(is_the_sdks, what="the ladder to equal a book of the SDK", deadline_s=240)
+        with client.subscribe(f"{ticker}|derivative") as states:
+            rate = next(one.funding_rate for one in states if getattr(one, "funding_rate", None) is not None)
+        expect(page.locator("#contract")).to_contain_text(f"{float(rate) * 100:.4f}%")
+        until(page, lambda: of_chart(page, "candles.priceLines().map(l => l.options().price)") == [1234.5], "the alert")
+        client.triggers.cancel(alert)
+        columns = "import('/static/markets.js').then(({heat}) => [...heat.columns])"
+        until(page, lambda: page.evaluate(columns), "a stored book at the start of a bar")
+        start, levels = page.evaluate(columns)[0]
+        book = client.book(ticker, at=start, unit="s", depth=100)
+    assert sorted(levels) == sorted([float(one.price), float(one.amount)] for one in (*book.bids, *book.asks))
+
+
+def test_a_day_of_the_calendar_is_fetched_and_a_recording_is_started_and_stopped(page, platform):
+    ticker = "POL/USDT.BINANCE"
+    with platform.client() as client:
+        client.history(ticker, start="2024-10-01", end="2024-10-02T12:00Z", period="2h")
+        page.goto("/data?tickers=pol/&day=2024-10-03")
+        expect(page.get_by_role("button", name="2h bars, 2024-10-01: 100% complete")).to_be_visible()
+        page.get_by_role("button", name="2h bars, 2024-10-02: 50% complete").click()
+        page.get_by_role("button", name="Fetch what is missing").click()
+        expect(page.get_by_role("button", name="2h bars, 2024-10-02: 100% complete")).to_be_visible()
+        with page.expect_download() as download:
+            page.locator("#range-csv").click()
+        bars = client.history(ticker, start="2024-10-02", end="2024-10-03", period="2h", fetch=False)
+        rows = csv.DictReader(download.value.path().read_text().splitlines())
+        assert [Decimal(row["close"]) for row in rows] == [bar.close for bar in bars]
+        page.get_by_label("Market or pattern").fill(ticker.lower())
+        page.get_by_role("button", name="Start recording").click()
+        expect(page.locator("#recording-list")).to_contain_text(ticker)
+        assert [one.kinds for one in client.recordings.list() if one.name == ticker] == [("tick",)]
+        page.get_by_role("button", name=f"Stop {ticker}").click()
+        expect(page.locator("#recording-list")).not_to_contain_text(ticker)
+
+
 def test_user_events_are_listed_as_text(page, platform):
     markup = "<img src=x><b>filled</b>"
     with UserEvents(
@@ -158,7 +210,9 @@ def test_every_view_fits_a_phone_and_keeps_the_theme(page):
     page.goto("/system")
     page.get_by_role("button", name="Dark theme").click()
     expect(page.locator("#verdict")).to_have_text("All processes are ready")
-    for view, text in (("system", "market-tick"), ("triggers", "Create alert"), (f"markets?ticker={LIVE}", "ETH/USDT")):
+    expect(page.locator("#graphs strong")).to_have_text([re.compile(r"\d")] * 3 + [re.compile(".")])
+    views = {"system": "market-tick", "triggers": "Create alert", "data": "Recordings", "reference": "GET /api/history"}
+    for view, text in (views | {f"markets?ticker={LIVE}": "ETH/USDT"}).items():
         page.goto(f"/{view}")
         expect(page.locator("main:visible")).to_contain_text(text)
         assert page.evaluate("document.documentElement.scrollWidth") == 360

@@ -5,8 +5,8 @@ import pytest
 from relay.access.audit import AuditLog
 from relay.config import load_settings
 from relay.errors import StorageError
+from relay.observability.disk import DiskState, disk_state, folder_sizes, note_free_space
 from relay.supervisor.children import Child
-from relay.supervisor.disk import DiskState, disk_state, folder_sizes, note_free_space
 from relay.supervisor.part import Part
 from spark_jobs.runtime.settings import JobSettings
 

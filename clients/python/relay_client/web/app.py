@@ -21,6 +21,7 @@ from relay.access.admin import Admin
 from relay.access.folder import KeysFolder
 from relay.errors import RelayError
 from relay_client.async_client import AsyncClient
+from relay_client.web.data_routes import data_routes
 from relay_client.web.guard import Guard
 from relay_client.web.hub import Hub
 from relay_client.web.logins import Logins
@@ -65,7 +66,7 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
     async def system() -> SystemReport:
         """Health of the processes, age of data, slots and consumer lag."""
         CALLER.get().require_permission("read_servers")
-        return await read_system(http, settings.status_urls)
+        return await read_system(http, settings.status_urls, settings.data_folder)
 
     app = FastAPI(
         title="Market Relay",
@@ -83,6 +84,7 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
     # The guard checks the token; this only declares it in the OpenAPI document.
     api = APIRouter(dependencies=[Depends(HTTPBearer(auto_error=False))] if logins.is_required else [])
     api.include_router(market_routes(client, settings))
+    api.include_router(data_routes(client))
     api.include_router(trigger_routes(client))
     api.add_api_route("/system", system, tags=["system"])
     if keys is not None:
@@ -91,7 +93,7 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
     for router in (api, stream_routes(Hub(client, settings.topics_max), logins), sessions):
         app.include_router(router, prefix="/api")
     app.add_route("/health", lambda _: Response('{"ready": true}', media_type="application/json"))
-    for view in ("/", "/markets", "/triggers", "/system"):
+    for view in ("/", "/markets", "/data", "/triggers", "/system", "/reference"):
         app.add_route(view, lambda _: FileResponse(_STATIC / "index.html"))
     app.mount("/static", StaticFiles(directory=_STATIC))
     app.add_middleware(Ranges)

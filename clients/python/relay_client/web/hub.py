@@ -19,7 +19,14 @@ from relay_client.web.problems import ApiError, api_error
 __all__ = ["Hub"]
 
 Subscriber = Callable[[Update], None]
-_RETAINED = {"state_changed": "state", "error": "state", "lagging": "lag", "caught_up": "lag", "bar": "bar"}
+_RETAINED = {
+    "state_changed": "state",
+    "error": "state",
+    "lagging": "lag",
+    "caught_up": "lag",
+    "bar": "bar",
+    "derivative": "value",
+}
 """Kinds whose newest message a later subscriber receives first, and the slot that each occupies."""
 _YIELD_EVERY = 100
 

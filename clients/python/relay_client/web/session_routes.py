@@ -54,9 +54,14 @@ def session_routes(logins: Logins, check_password: PasswordCheck, settings: WebS
 
     @router.get("/session", include_in_schema=False)
     async def session(request: Request) -> dict[str, Any]:
-        admitted = logins.caller(request) is not None
+        caller = logins.caller(request)
+        admitted = caller is not None
         return {
             "admitted": admitted,
+            "user": caller.name if caller and logins.keys else "",
+            "roles": sorted(caller.user.roles) if caller else (),
+            "tickers": caller.user.tickers if caller else (),
+            "reads_servers": caller is not None and caller.is_permitted("read_servers"),
             "has_login": logins.is_required,
             "has_users": logins.keys is not None,
             "exchanges": settings.exchanges if admitted else (),

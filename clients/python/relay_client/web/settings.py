@@ -43,6 +43,7 @@ class WebSettings(PartSettings):
     status_urls: dict[str, _StatusUrl] = Field(
         default_factory=dict, description="for the system view: each process's status URL or tcp://HOST:PORT, by name"
     )
+    data_folder: Path | None = Field(None, description="for the system view: the folder whose disk is shown")
     rows_max: int = Field(1_000_000, ge=1, description="most rows in an Arrow or Parquet response")
     text_rows_max: int = Field(100_000, ge=1, description="most rows in a JSON or CSV response")
     requests_max: int = Field(16, ge=1, description="most concurrent requests to one API endpoint")

@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
 from typing import Any, Literal
 from urllib.parse import urlsplit
 
 import httpx
 from pydantic import BaseModel
 
+from relay.observability.disk import DiskState, disk_state
+
 __all__ = ["SystemReport", "read_system", "summarize"]
 
 _TIMEOUT_S = 3.0
+_FAILURES_MAX = 100
 
 
 class ProcessHealth(BaseModel):
@@ -41,6 +47,12 @@ class ConsumerLag(BaseModel):
     is_running: bool
 
 
+class FeedFailure(BaseModel):
+    feed: str
+    state: str
+    reason: str
+
+
 class SystemReport(BaseModel):
     """Totals are null while no process reports them."""
 
@@ -51,11 +63,20 @@ class SystemReport(BaseModel):
     busy_slots: int | None
     unfinished_requests: int | None
     queued_jobs: int | None
+    messages: int | None = None
+    """Published since the gateways started."""
+    rows: int | None = None
+    """Archived since the jobs started."""
+    disk: DiskState | None = None
+    failures: list[FeedFailure] = []
 
 
-async def read_system(http: httpx.AsyncClient, urls: Mapping[str, str]) -> SystemReport:
+async def read_system(http: httpx.AsyncClient, urls: Mapping[str, str], folder: Path | None = None) -> SystemReport:
     pages = await asyncio.gather(*(_status(http, url) for url in urls.values()))
-    return summarize(dict(zip(urls, pages, strict=True)))
+    report = summarize(dict(zip(urls, pages, strict=True)))
+    with suppress(OSError):
+        report.disk = await asyncio.to_thread(disk_state, folder, time.time()) if folder else None
+    return report
 
 
 def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
@@ -64,12 +85,26 @@ def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
     feeds: dict[str, list[Mapping[str, Any]]] = {name: [] for page in answers for name in page.get("feeds", ())}
     for page in answers:
         for ticker, feed in page.get("tickers", {}).items():
-            feeds.setdefault(ticker.rpartition(".")[2], []).append(feed)
+            feeds.setdefault(ticker.partition("|")[0].rpartition(".")[2], []).append(feed)
     lag = [
         ConsumerLag(topic=topic, job=job, records=records, is_running=query["running"])
         for page in answers
         for job, query in page.get("queries", {}).items()
         for topic, records in query.get("lag", {}).items()
+    ]
+
+    archived = [
+        value
+        for page in answers
+        if "queries" in page
+        for name, value in page.get("counters", {}).items()
+        if name.count(".") == 1 and name.endswith(".rows")
+    ]
+    failures = [
+        FeedFailure(feed=name, state=feed["state"], reason=feed.get("reason", ""))
+        for page in answers
+        for name, feed in page.get("tickers", {}).items()
+        if feed["state"] != "UP"
     ]
 
     def total(name: str) -> int | None:
@@ -85,6 +120,9 @@ def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
         busy_slots=total("jobs.running"),
         unfinished_requests=total("manager.jobs.unfinished"),
         queued_jobs=total("manager.jobs.queued"),
+        messages=total("published.forwarded"),
+        rows=sum(archived) if archived else None,
+        failures=failures[:_FAILURES_MAX],
     )
 
 

@@ -1,14 +1,17 @@
 """Endpoints for triggers, their firings, and user events."""
 
+from collections.abc import Iterator
 from datetime import datetime, timedelta
 from typing import Literal
 from uuid import UUID
 
 from fastapi import APIRouter
 from fastapi.responses import JSONResponse, Response
+from google.protobuf.message import Message
 from pydantic import BaseModel, ConfigDict, Field
 
 from relay.access.table import Role
+from relay.protocol.v1.trigger_pb2 import ThresholdCondition
 from relay_client.async_client import AsyncClient
 from relay_client.cli.pattern_text import pattern_text
 from relay_client.common.arguments import checked_ticker
@@ -36,7 +39,7 @@ class PriceAlert(BaseModel):
 
 
 class TriggerSummary(BaseModel):
-    """A registered trigger; `pattern` describes it in words."""
+    """A registered trigger; `pattern` describes it in words, and `levels` are its prices by ticker."""
 
     trigger_id: str
     pattern: str
@@ -44,6 +47,7 @@ class TriggerSummary(BaseModel):
     one_shot: bool
     cooldown_ms: int
     expires_at: datetime | None
+    levels: list[tuple[str, str]]
 
 
 class EventSummary(BaseModel):
@@ -109,5 +113,14 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
 
 
 def _summary(trigger: Trigger) -> TriggerSummary:
-    values = {name: getattr(trigger, name) for name in TriggerSummary.model_fields}
-    return TriggerSummary(**values | {"pattern": pattern_text(trigger.pattern())})
+    values = {name: getattr(trigger, name) for name in TriggerSummary.model_fields if name != "levels"}
+    pattern = trigger.pattern()
+    return TriggerSummary(**values | {"pattern": pattern_text(pattern), "levels": list(_levels(pattern))})
+
+
+def _levels(message: Message) -> Iterator[tuple[str, str]]:
+    if isinstance(message, ThresholdCondition):
+        yield message.ticker, message.price
+    for field, value in message.ListFields():
+        for inner in () if field.message_type is None else (value,) if isinstance(value, Message) else value:
+            yield from _levels(inner)

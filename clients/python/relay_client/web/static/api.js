@@ -16,7 +16,8 @@ export async function send(method, path, body) {
 /**
  * @typedef {{history: Bars, repaired: TimeRange[], symbols: {rows: Market[]}, triggers: Trigger[], firings: Firing[],
  *   statistics: {generated_at: string, rows: Statistics[]}, system: SystemReport, session: Session,
- *   ticks: {rows: Tick[]}, events: UserEvent[]}} Answers
+ *   ticks: {rows: Tick[]}, events: UserEvent[], inventory: Calendar, recordings: Recording[],
+ *   "book-samples": {rows: Record<string, string | boolean | null>[]}}} Answers
  */
 
 /** @template {keyof Answers} P @param {P} path @param {Record<string, string>} query @returns {Promise<Answers[P]>} */

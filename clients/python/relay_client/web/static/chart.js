@@ -1,6 +1,7 @@
 // Draws a series as candles and volume. Floats position the candles; the line of values shows the exact strings.
 import { byId } from "./dom.js";
-import { withPreferences } from "./location.js";
+import { parameter, withPreferences } from "./location.js";
+import { grouped } from "./numbers.js";
 import { iso, local, now, seconds } from "./time.js";
 import * as charts from "./vendor/lightweight-charts.js";
 
@@ -10,11 +11,17 @@ const stamp = (time) => /** @type {charts.UTCTimestamp} */ (time);
 /** @param {string} name */
 const color = (name) => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
 
+/** Returns an opaque colour between two of the form #rrggbb. @param {string} one @param {string} other */
+const halfway = (one, other) =>
+  `rgb(${[1, 3, 5].map((at) => (parseInt(one.slice(at, at + 2), 16) + parseInt(other.slice(at, at + 2), 16)) >> 1)})`;
+
 export class Chart {
   /** Start of the bar under the crosshair. @type {number | undefined} */
   #selected;
   /** @type {Firing[]} */
   firings = [];
+  /** @type {Map<string, charts.IPriceLine>} */
+  #alerts = new Map();
 
   /** @param {import("./series.js").Series} series */
   constructor(series) {
@@ -25,6 +32,7 @@ export class Chart {
     this.candles.priceScale().applyOptions({ scaleMargins: { top: 0.06, bottom: 0.22 } });
     const unlabelled = { priceScaleId: "", lastValueVisible: false, priceLineVisible: false };
     this.volume = this.api.addSeries(charts.HistogramSeries, unlabelled);
+    this.buys = this.api.addSeries(charts.HistogramSeries, unlabelled);
     this.volume.priceScale().applyOptions({ scaleMargins: { top: 0.84, bottom: 0 } });
     this.markers = charts.createSeriesMarkers(this.candles);
     this.api.subscribeCrosshairMove(({ time }) => this.#select(/** @type {number | undefined} */ (time)));
@@ -39,6 +47,8 @@ export class Chart {
 
   draw() {
     const [up, down, muted, accent] = ["up", "down", "muted", "accent"].map(color);
+    const panel = color("panel");
+    const mixed = (/** @type {string} */ tone) => halfway(tone, panel);
     let precision = 0;
     const points = this.series.buckets.map(({ time: start, bar }) => {
       const time = stamp(start);
@@ -48,9 +58,13 @@ export class Chart {
       const tone = bar.incomplete ? muted : close < open ? down : up;
       precision = Math.min(12, Math.max(precision, bar.close.split(".")[1]?.length ?? 0));
       const candle = { time, open, high, low, close, color: tone, wickColor: tone };
-      return { candle, volume: { time, value: Number(bar.volume), color: `${tone}66` } };
+      // The takers' buying covers the lower part of the column, which leaves their selling above it.
+      const buys = bar.buy_volume ? { time, value: Number(bar.buy_volume), color: mixed(up) } : undefined;
+      return { candle, buys, volume: { time, value: Number(bar.volume), color: mixed(buys ? down : tone) } };
     });
-    this.candles.applyOptions({ priceFormat: { type: "price", precision, minMove: Number(`1e-${precision}`) } });
+    const formatter = (/** @type {number} */ price) => grouped(price.toFixed(precision));
+    this.candles.applyOptions({ priceFormat: { type: "custom", formatter, minMove: Number(`1e-${precision}`) } });
+    this.buys.setData(points.flatMap((point) => point.buys ?? []));
     this.volume.setData(points.map((point) => point.volume));
     this.candles.setData(points.map((point) => point.candle));
     const fired = new Set(this.firings.map((firing) => this.series.align(seconds(firing.fired_at))));
@@ -59,6 +73,19 @@ export class Chart {
       marked.map(({ time }) => ({ time: stamp(time), position: "aboveBar", shape: "arrowDown", color: accent })),
     );
     this.#select(this.#selected);
+  }
+
+  /** @param {string[]} prices */
+  showAlerts(prices) {
+    for (const [price, line] of this.#alerts) {
+      if (prices.includes(price)) continue;
+      this.candles.removePriceLine(line);
+      this.#alerts.delete(price);
+    }
+    for (const price of new Set(prices)) {
+      const options = { price: Number(price), color: color("accent"), lineStyle: charts.LineStyle.Dashed, title: "alert" };
+      if (!this.#alerts.has(price)) this.#alerts.set(price, this.candles.createPriceLine(options));
+    }
   }
 
   #style() {
@@ -71,7 +98,7 @@ export class Chart {
     this.api.applyOptions({
       layout: { background: { color: color("panel") }, textColor: color("muted") },
       grid: { vertLines: { visible: false }, horzLines: { color: line } },
-      rightPriceScale: { borderColor: line, minimumWidth: 70 },
+      rightPriceScale: { borderColor: line, minimumWidth: 70, mode: parameter("log") ? 1 : 0 },
       timeScale: { borderColor: line, tickMarkFormatter, tickMarkMaxCharacterLength: 11, allowBoldLabels: false },
       localization: { locale: "en-US", timeFormatter: (/** @type {number} */ time) => this.label(time) },
     });
@@ -85,6 +112,7 @@ export class Chart {
     if (!bucket) return;
     const { bar } = bucket;
     const values = bar ? [`O ${bar.open}`, `H ${bar.high}`, `L ${bar.low}`, `C ${bar.close}`, `V ${bar.volume ?? "–"}`] : [];
+    if (bar?.buy_volume) values.push(`bought ${bar.buy_volume}`);
     const note = bar?.incomplete ? ", some trades not recorded" : !bar && bucket.fetched ? ", no trades" : "";
     const parts = [this.label(bucket.time), ...values, this.series.state(bucket, now()) + note];
     byId("values").textContent = parts.map((part) => part.replace(" ", "\u00a0")).join(" · ");

@@ -1,10 +1,14 @@
 // The live feed of a market: its state, the last price and the trade tape.
 import { get, OFFLINE, subscribe } from "./api.js";
-import { byId, fillTable, notify, toned } from "./dom.js";
+import { showBook } from "./book.js";
+import { byId, element, fillTable, notify, toned } from "./dom.js";
 import { withPreferences } from "./location.js";
+import { column } from "./numbers.js";
 import { local, seconds } from "./time.js";
 
 const TAPE_ROWS = 40;
+/** A trade is emphasized from this many times the median amount of the tape. */
+const LARGE = 8;
 /** The badge and the explanation of each state. @type {Record<string, [string, string]>} */
 const STATES = {
   UP: ["Live", ""],
@@ -37,16 +41,30 @@ export function showFeed(ticker, period, onBar, onInterruption) {
   /** @type {Tick[]} */
   let tape = [];
   let state = STATES.CONNECTING;
+  const [prices, amounts] = [column(), column()];
 
   function drawTape() {
     tape = [...new Map(tape.map((tick) => [tick.trade_id, tick])).values()];
     // Backfilled trades arrive after newer ones.
     tape = tape.sort((a, b) => seconds(a.time) - seconds(b.time)).slice(-TAPE_ROWS);
-    const rows = tape.toReversed().map(({ time, price, amount, taker_buy }) => [
-      local(seconds(time)).slice(11), toned(taker_buy ? "buy" : "sell", taker_buy), price, amount,
-    ]);
+    const newest = tape.toReversed();
+    const [shownPrices, shownAmounts] = [prices(newest.map(({ price }) => price)), amounts(newest.map(({ amount }) => amount))];
+    const median = tape.map(({ amount }) => Number(amount)).sort((a, b) => a - b)[tape.length >> 1];
+    const rows = newest.map(({ time, amount, taker_buy, is_liquidation }, at) => {
+      const side = is_liquidation ? `${taker_buy ? "short" : "long"} liq.` : taker_buy ? "buy" : "sell";
+      const size = Number(amount) >= LARGE * median ? element("strong", {}, toned(shownAmounts[at], taker_buy)) : shownAmounts[at];
+      return [local(seconds(time)).slice(11), toned(side, taker_buy), shownPrices[at], size];
+    });
     fillTable("tape", rows, "Waiting for the next trade…");
-    byId("price").textContent = tape.at(-1)?.price ?? "";
+    const price = shownPrices[newest.findIndex((one) => !one.is_liquidation)] ?? "";
+    // The list of markets shows the same price, not its own from the last statistics.
+    for (const place of document.querySelectorAll(price ? "#price, .live-price" : "#price")) place.textContent = price;
+  }
+
+  /** @param {Liquidation} liquidation */
+  function onLiquidation({ time, price, amount, position_side }) {
+    tape.push({ trade_id: `${time} ${price} ${amount}`, time, price, amount, taker_buy: position_side === "short", is_liquidation: true });
+    drawTape();
   }
 
   /** @param {Update} update */
@@ -72,5 +90,6 @@ export function showFeed(ticker, period, onBar, onInterruption) {
     tape = rows.slice(-TAPE_ROWS).concat(tape);
     drawTape();
   }, () => {});
+  showBook(ticker, onLiquidation);
   subscribe([ticker, `${ticker}|ohlc:${period}`], onUpdates, () => showState("Disconnected", OFFLINE));
 }

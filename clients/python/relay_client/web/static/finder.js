@@ -2,9 +2,14 @@
 import { get } from "./api.js";
 import { attempt, byId, element, field, fillFigures, fillTable, link, poll, toned } from "./dom.js";
 import { parameter, remember, urlWith, withPreferences } from "./location.js";
+import { grouped } from "./numbers.js";
 import { local, seconds } from "./time.js";
 
 const ROWS_MAX = 100;
+
+/** Whether a ticker matches one of a user's patterns. @param {string[]} patterns @param {string} ticker */
+export const mayUse = (patterns, ticker) =>
+  patterns.some((one) => new RegExp(`^${one.replace(/[^\w*]/g, "\\$&").replaceAll("*", ".*")}$`).test(ticker));
 
 /** @param {Statistics | undefined} row */
 function change(row) {
@@ -12,8 +17,8 @@ function change(row) {
   return Number.isNaN(percent) ? "–" : toned(`${percent > 0 ? "+" : ""}${percent.toFixed(2)}%`, percent >= 0);
 }
 
-/** @param {string} ticker @param {string[]} exchanges */
-export function showFinder(ticker, exchanges) {
+/** @param {string} ticker @param {Session} session */
+export function showFinder(ticker, { exchanges, tickers }) {
   const [search, exchange, own] = [field("search"), field("exchange"), ticker.replace(/.*\./, "")];
   /** @type {Map<string, Statistics & {at: number}>} */
   const statistics = new Map();
@@ -23,17 +28,24 @@ export function showFinder(ticker, exchanges) {
   exchange.append(...exchanges.map((name) => element("option", {}, name)));
   exchange.value = exchanges.includes(own) ? own : exchanges[0];
   search.value = parameter("q");
+  field("contracts").checked = ticker.includes(":");
+
+  /** @param {string} name */
+  function lastOf(name) {
+    const last = grouped(statistics.get(name)?.last);
+    return name === ticker ? element("span", { class: "live-price" }, byId("price").textContent || last) : last;
+  }
 
   function draw() {
     const row = statistics.get(ticker);
-    const range = { "24 h change": change(row), "24 h high": row?.high, "24 h low": row?.low };
-    fillFigures("statistics", { ...range, "24 h volume": row?.volume, "As of": row && local(row.at).slice(0, 16) });
+    const range = { "24 h change": change(row), "24 h high": grouped(row?.high), "24 h low": grouped(row?.low) };
+    fillFigures("statistics", { ...range, "24 h volume": grouped(row?.volume), "As of": row && local(row.at).slice(0, 16) });
     if (!markets) return;
     /** @param {Market} market */
     const turnover = (market) => Number(statistics.get(market.ticker)?.usd_volume ?? 0);
     const rows = markets.toSorted((a, b) => turnover(b) - turnover(a)).slice(0, ROWS_MAX).map((market) => [
       link(market.ticker.replace(/\.[^.]*$/, ""), urlWith({ ticker: market.ticker }), market.ticker === ticker),
-      market.status === "ACTIVE" ? (statistics.get(market.ticker)?.last ?? "–") : market.status.toLowerCase(),
+      market.status === "ACTIVE" ? lastOf(market.ticker) : market.status.toLowerCase(),
       change(statistics.get(market.ticker)),
     ]);
     if (markets.length > ROWS_MAX) rows.push([`Search to see ${markets.length - ROWS_MAX} more`]);
@@ -41,14 +53,17 @@ export function showFinder(ticker, exchanges) {
   }
 
   async function find() {
-    const query = { text: search.value.trim(), exchange: exchange.value, limit: "10000" };
+    const query = { text: search.value.trim(), exchange: exchange.value, limit: "10000", contracts: `${field("contracts").checked}` };
     const { rows } = await get("symbols", query);
-    if (query.text === search.value.trim() && query.exchange === exchange.value) markets = rows;
+    if (query.text === search.value.trim() && query.exchange === exchange.value) {
+      markets = rows.filter((one) => one.ticker.includes(":") === field("contracts").checked && mayUse(tickers, one.ticker));
+    }
     draw();
   }
 
   async function loadStatistics() {
-    const { rows, generated_at } = await get("statistics", { exchange: exchange.value });
+    if (!tickers.includes("*") && !tickers.includes(`*.${exchange.value}`)) return;
+    const { rows, generated_at } = await get("statistics", { exchange: exchange.value, contracts: `${field("contracts").checked}` });
     for (const row of rows) statistics.set(row.ticker, { ...row, at: seconds(generated_at) });
     draw();
   }
@@ -58,7 +73,7 @@ export function showFinder(ticker, exchanges) {
     typing = setTimeout(() => {
       remember({ q: search.value });
       attempt("symbols", find);
-      if (event.target === exchange) attempt("statistics", loadStatistics);
+      if (event.target !== search) attempt("statistics", loadStatistics);
     }, 200);
   });
   withPreferences(draw);

@@ -42,8 +42,18 @@ async function start() {
   byId("user-label").hidden = !session.has_users;
   if (session.has_users) byId("token-label").textContent = "Password, or a token without a user";
   byId("logout").hidden = !(session.has_login && session.admitted);
-  byId(session.admitted ? view : "login").hidden = false;
-  if (session.admitted) (await import(`./${view}.js`)).show(session);
+  byId("who").textContent = session.user;
+  /** @type {Record<string, boolean>} */
+  const allowed = {
+    markets: session.roles.includes("read"),
+    data: session.roles.includes("read"),
+    triggers: session.roles.includes("triggers"),
+    system: session.reads_servers,
+    reference: true,
+  };
+  for (const anchor of byId("views").querySelectorAll("a")) anchor.hidden = !allowed[anchor.pathname.slice(1)];
+  byId(!session.admitted ? "login" : allowed[view] ? view : "denied").hidden = false;
+  if (session.admitted && allowed[view]) (await import(`./${view}.js`)).show(session);
 }
 
 if (!(await attempt("session", start))) setTimeout(() => location.reload(), 5000);

@@ -3,7 +3,8 @@ import { get } from "./api.js";
 import { Chart } from "./chart.js";
 import { attempt, byId, field, link, onSubmit, patch, poll } from "./dom.js";
 import { showFeed } from "./feed.js";
-import { showFinder } from "./finder.js";
+import { mayUse, showFinder } from "./finder.js";
+import { HeatMap } from "./heat.js";
 import { Loader } from "./loader.js";
 import { parameter, remember, urlWith, withPreferences } from "./location.js";
 import { Series } from "./series.js";
@@ -13,20 +14,28 @@ import { iso, now, seconds } from "./time.js";
 const PERIODS = ["1m", "5m", "15m", "1h", "4h", "1d", "1w"];
 /** @type {Record<string, number>} */
 const UNIT_SECONDS = { "": 1, s: 1, m: 60, h: 3600, d: 86_400, w: 604_800 };
+/** @type {Record<string, string>} */
+const USUAL_QUOTES = { KRAKEN: "USD", COINBASE: "USD", DERIBIT: "USD:BTC", HYPERLIQUID: "USDC:USDC" };
 const PRELOAD_BARS = 20;
 
 /** @type {Chart} */
 export let chart;
+/** @type {HeatMap} */
+export let heat;
 
 /** @param {Session} session */
-export function show({ exchanges }) {
-  const ticker = parameter("ticker").trim().toUpperCase() || `BTC/${exchanges[0] === "BINANCE" ? "USDT" : "USD"}.${exchanges[0]}`;
+export function show(session) {
+  const { exchanges, roles, tickers } = session;
+  const usual = exchanges.map((name) => `BTC/${USUAL_QUOTES[name] ?? "USDT"}.${name}`);
+  const own = [...usual, ...tickers].find((one) => !one.includes("*") && mayUse(tickers, one));
+  const ticker = parameter("ticker").trim().toUpperCase() || (own ?? usual[0]);
   const series = new Series(periodSeconds(parameter("period")));
   const end = seconds(parameter("end")) < now() ? seconds(parameter("end")) : Infinity;
   const loader = new Loader(ticker, series, end, draw);
   const strip = () => drawStrip(chart, (run) => attempt("fetch", () => loader.fetch(run.from, run.to)));
   let hasFeed = false;
   chart = new Chart(series);
+  heat = new HeatMap(chart, ticker);
 
   function draw() {
     const { buckets, period } = series;
@@ -43,7 +52,7 @@ export function show({ exchanges }) {
       byId(format).setAttribute("href", `/api/history?${new URLSearchParams({ ...loaded, format, fetch: "false" })}`);
     }
     // A browser cannot read why a WebSocket was refused, so the first read has to validate the ticker.
-    if (!hasFeed) showFeed(ticker, period, onBar, () => loader.invalidate());
+    if (!hasFeed && roles.includes("subscribe")) showFeed(ticker, period, onBar, () => loader.invalidate());
     hasFeed = true;
   }
 
@@ -58,7 +67,9 @@ export function show({ exchanges }) {
   byId("ticker").textContent = ticker;
   remember({ ticker });
   showControls(series.period, end);
-  showFinder(ticker, exchanges);
+  if (!roles.includes("submit")) field("auto").checked = !(field("auto").disabled = true);
+  for (const id of ["feed", "book", "trades"]) byId(id).hidden = !roles.includes("subscribe");
+  showFinder(ticker, session);
   withPreferences(strip);
   chart.scale.subscribeSizeChange(strip);
   chart.scale.subscribeVisibleLogicalRangeChange((view) => {
@@ -69,8 +80,12 @@ export function show({ exchanges }) {
     byId("placeholder").textContent = "The bars could not be loaded.";
     throw error;
   }));
+  poll("depth", 2, () => heat.refresh(field("heat").checked));
+  if (!roles.includes("triggers")) return;
   poll("firings", 3, async () => {
-    chart.firings = await get("firings", { ticker });
+    const [firings, triggers] = await Promise.all([get("firings", { ticker }), get("triggers")]);
+    chart.firings = firings;
+    chart.showAlerts(triggers.flatMap(({ levels }) => levels.filter(([name]) => name === ticker).map(([, price]) => price)));
     chart.draw();
   });
 }
@@ -90,6 +105,11 @@ function showControls(period, end) {
   byId("latest").hidden = end === Infinity;
   field("date").value = iso(Math.min(end - 1, now())).slice(0, 10);
   onSubmit("go", async () => location.assign(urlWith({ end: iso(seconds(field("date").value) + 86_400) })));
+  for (const id of ["log", "heat"]) {
+    field(id).checked = Boolean(parameter(id));
+    field(id).onchange = () => remember({ [id]: field(id).checked ? "true" : "" });
+  }
+  field("heat").disabled = period > 3600;
   field("auto").checked = parameter("fetch") !== "false";
   field("auto").onchange = () => remember({ fetch: field("auto").checked ? "" : "false" });
 }

@@ -2,31 +2,52 @@
 interface TimeRange { start: string; end: string }
 interface Bar {
   start: string; open: string; high: string; low: string; close: string; volume: string | null;
-  is_final: boolean; incomplete: boolean; revision: number;
+  buy_volume?: string | null; is_final: boolean; incomplete: boolean; revision: number;
 }
 interface Bars { warning: string; coverage: TimeRange[]; provisional: TimeRange[]; rows: Bar[] }
-interface Tick { trade_id: string; time: string; price: string; amount: string; taker_buy: boolean }
+interface Tick { trade_id: string; time: string; price: string; amount: string; taker_buy: boolean; is_liquidation?: boolean }
+type Level = [price: string, amount: string];
+interface Book { bids: Level[]; asks: Level[] }
+interface DerivativeTicker {
+  mark_price: string | null; index_price: string | null; funding_rate: string | null; open_interest: string | null;
+  funding_interval_seconds: number | null; funding_time: string | null;
+}
+interface Liquidation { time: string; price: string; amount: string; position_side: string }
+interface StoredSeries { ticker: string; kind: string; period_seconds: number; start: string; end: string; rows: number; days: number[] }
+interface Calendar { first_day: string; count: number; rows: number; size_bytes: number; series: StoredSeries[] }
+interface Recording { name: string; kinds: string[]; periods: number[]; markets: number; problems: string[] }
 interface Market { ticker: string; status: string }
 interface Statistics {
   ticker: string; base: string; last: string | null; change_percent: string | null; high: string | null;
   low: string | null; volume: string | null; usd_volume: string | null;
 }
-interface Trigger { trigger_id: string; pattern: string; one_shot: boolean; cooldown_ms: number; expires_at: string | null }
+interface Trigger {
+  trigger_id: string; pattern: string; one_shot: boolean; cooldown_ms: number; expires_at: string | null; levels: [string, string][];
+}
 interface Firing { trigger_id: string; ticker: string; fired_at: string; is_late: boolean; matched: { price: string | null }[] }
 interface UserEvent { time: string; type: string; acknowledged: boolean; payload: string }
-interface Session { admitted: boolean; has_login: boolean; has_users: boolean; exchanges: string[]; label: string }
+interface Session {
+  admitted: boolean; has_login: boolean; has_users: boolean; exchanges: string[]; label: string;
+  user: string; roles: string[]; tickers: string[]; reads_servers: boolean;
+}
 interface SystemReport {
   processes: { name: string; health: string; role: string; error: string }[];
   exchanges: { name: string; tickers: number; down: number; lagging: number; open_gaps: number; data_age_ms: number | null; reasons: string[] }[];
   lag: { topic: string; job: string; records: number; is_running: boolean }[];
   free_slots: number | null; busy_slots: number | null; unfinished_requests: number | null; queued_jobs: number | null;
+  messages: number | null; rows: number | null; failures: { feed: string; state: string; reason: string }[];
+  disk: { free_bytes: number; total_bytes: number; growth_bytes_per_day: number | null; days_left: number | null } | null;
 }
 type Update =
   | ({ type: "bar" } & Bar)
   | ({ type: "tick" } & Tick)
-  | { type: "state_changed"; state: string; text: string }
+  | ({ type: "book" } & Book)
+  | ({ type: "derivative" } & DerivativeTicker)
+  | ({ type: "liquidation" } & Liquidation)
+  | { type: "book_unavailable"; reason: string }
+  | { type: "state_changed"; topic: string; state: string; text: string }
   | { type: "lagging"; age_ms: number }
-  | { type: "error"; message: string }
+  | { type: "error"; topic: string; message: string }
   | { type: "caught_up" | "conflated" | "gap" | "loss" };
 
 // Times are seconds since the epoch.

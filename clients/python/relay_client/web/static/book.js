@@ -1,0 +1,80 @@
+// The live order book as a ladder and a depth chart, and a contract's state.
+import { OFFLINE, subscribe } from "./api.js";
+import { byId, element, fillFigures, patch } from "./dom.js";
+import { column, decimalsOf, grouped } from "./numbers.js";
+import { area } from "./plot.js";
+import { local, seconds } from "./time.js";
+
+const LADDER_LEVELS = 10;
+
+/** @param {string} ticker @param {(liquidation: Liquidation) => void} onLiquidation */
+export function showBook(ticker, onLiquidation) {
+  const [prices, amounts, depthTopic] = [column(), column(), `${ticker}|depth:100:1000`];
+
+  /** @param {string} reason */
+  function clear(reason) {
+    patch(byId("ladder"), [element("tr", {}, element("td", { class: "empty", colspan: "2" }, reason))]);
+    byId("depth").replaceChildren();
+    byId("depth-range").textContent = "";
+  }
+
+  /** @param {Book} book */
+  function draw({ bids, asks }) {
+    const levels = [...asks.slice(0, LADDER_LEVELS).reverse(), ...bids.slice(0, LADDER_LEVELS)];
+    const [shownPrices, shownAmounts] = [prices(levels.map(([price]) => price)), amounts(levels.map(([, amount]) => amount))];
+    const [largest, askRows] = [Math.max(...levels.map(([, amount]) => Number(amount))), Math.min(asks.length, LADDER_LEVELS)];
+    const rows = levels.map(([, amount], at) => element(
+      "tr",
+      { class: at < askRows ? "ask" : "bid", style: `--share:${Math.round((100 * Number(amount)) / largest)}%` },
+      element("td", { class: at < askRows ? "down" : "up" }, shownPrices[at]),
+      element("td", {}, shownAmounts[at]),
+    ));
+    const hasBoth = bids.length && asks.length;
+    const spread = hasBoth ? (Number(asks[0][0]) - Number(bids[0][0])).toFixed(decimalsOf(shownPrices[0])) : null;
+    rows.splice(askRows, 0, element("tr", { class: "muted spread" }, element("td", {}, "Spread"), element("td", {}, grouped(spread))));
+    patch(byId("ladder"), rows);
+    if (hasBoth) drawDepth(bids, asks);
+    else byId("depth").replaceChildren();
+  }
+
+  /** @param {Update} update */
+  function apply(update) {
+    if (update.type === "book") draw(update);
+    else if (update.type === "derivative") drawState(update);
+    else if (update.type === "liquidation") onLiquidation(update);
+    else if (update.type === "book_unavailable") clear(`Unavailable: ${update.reason}`);
+    else if (update.type === "error" && update.topic === depthTopic) clear(update.message);
+    else if (update.type === "state_changed" && update.topic === depthTopic && update.state !== "UP") clear(update.text || "Connecting…");
+  }
+
+  clear("Waiting for the book…");
+  const contract = ticker.includes(":") ? [`${ticker}|derivative`, `${ticker}|liquidation`] : [];
+  subscribe([depthTopic, ...contract], (updates) => updates.forEach(apply), () => clear(OFFLINE));
+}
+
+/** @param {Level[]} bids @param {Level[]} asks */
+function drawDepth(bids, asks) {
+  const [low, high] = [bids[bids.length - 1][0], asks[asks.length - 1][0]];
+  const sums = [bids, asks].map((side) => {
+    let sum = 0;
+    return side.flatMap(([price, amount]) => [[Number(price), sum], [Number(price), (sum += Number(amount))]]);
+  });
+  const [top, width] = [Math.max(...sums.flat().map(([, sum]) => sum)), Number(high) - Number(low) || 1];
+  byId("depth").replaceChildren(
+    ...sums.map((side, at) => area(side.map(([price, sum]) => [(price - Number(low)) / width, sum / top]), at ? "down" : "up")),
+  );
+  byId("depth-range").textContent = `${grouped(low)} to ${grouped(high)}`;
+}
+
+/** @param {DerivativeTicker} state */
+function drawState({ mark_price, index_price, funding_rate, funding_interval_seconds, funding_time, open_interest }) {
+  const interval = funding_interval_seconds ? ` / ${funding_interval_seconds / 3600} h` : "";
+  byId("contract").hidden = false;
+  fillFigures("contract", {
+    Mark: grouped(mark_price),
+    Index: grouped(index_price),
+    Funding: funding_rate && `${(Number(funding_rate) * 100).toFixed(4)}%${interval}`,
+    "Next funding": funding_time && local(seconds(funding_time)).slice(11, 16),
+    "Open interest": grouped(open_interest),
+  });
+}
