@@ -34,7 +34,7 @@ def test_imported_bars_settle_no_sooner_than_fetched_ones(name):
 def test_with_a_simulation_no_url_leads_anywhere_else(name, left_over):
     pytest.importorskip("ccxt")
     keys = [key for key in definition_of(name).settings.model_fields if key.endswith("_url")]
-    table = dict.fromkeys(keys, left_over) if left_over else {}
+    table = {key: left_over.replace("http", "ws") if "socket" in key else left_over for key in keys if left_over}
     config = IngestorSettings(simulation_url="http://simulation:8080", exchange={name.lower(): table}).config_of(name)
     assert keys
     for key in keys:
