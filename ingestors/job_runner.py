@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ingestors.funding_fetch import fetch_funding
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
@@ -52,7 +53,7 @@ T = TypeVar("T")
 _Type = work_pb2.DataRequest
 _SEGMENT_SECONDS = 5
 _RUNNING_SHARED_NS = 1_000_000_000
-_TOPICS = {_Type.SYMBOLS: SYMBOL_TOPIC, _Type.STATISTICS: TICKER_STATS_TOPIC, _Type.TRADES: PAST_TOPIC}
+_TOPICS = {_Type.SYMBOLS: SYMBOL_TOPIC, _Type.STATISTICS: TICKER_STATS_TOPIC, _Type.TRADES: PAST_TOPIC, _Type.FUNDING: PAST_TOPIC}
 
 
 class BannedError(RelayError):
@@ -127,6 +128,11 @@ class JobRunner:
                 fetch = (await asyncio.to_thread(import_module, "ingestors.trades_fetch")).TradesFetch
                 result: JobResult = await fetch(exchange, request, attempt, ask=self._call, clock=self._clock).run()
                 return result
+            if request.type == _Type.FUNDING:
+                try:
+                    return await fetch_funding(exchange, request, attempt, ask=self._call, now_ns=self._clock.wall_ns())
+                except PeerError as error:
+                    return _failed(error)
             if request.type == _Type.RUNNING_BAR:
                 return await self._shared_running_bar(exchange, request)
             return await self._history(exchange, request, attempt)

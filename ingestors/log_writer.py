@@ -13,7 +13,7 @@ from relay.eventlog import EventLog
 from relay.observability import Counters
 from relay.protocol.envelope import encode_record
 from relay.protocol.ranges import Range, from_wire, union
-from relay.protocol.v1 import market_pb2
+from relay.protocol.v1 import contract_pb2, market_pb2
 
 __all__ = ["LOG_WAIT_NS", "AttemptLog", "Progress"]
 
@@ -79,6 +79,11 @@ class AttemptLog:
         await self._start(self._write_trades(trades))
         if trades.is_last:
             await self.settle()
+
+    async def emit_funding(self, funding: contract_pb2.PastFunding) -> None:
+        """Append fetched settlements, and wait: the coverage in the last record relies on those before it."""
+        await self._start(self._write(funding.ticker, funding))
+        await self.settle()
 
     async def emit_market(self, market: market_pb2.Market) -> None:
         """Append a market record, keyed by its ticker."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from relay.protocol.contracts import AmountUnit
 from collections.abc import Sequence
 from decimal import Decimal
 from functools import partial
@@ -99,7 +100,7 @@ class RunningBar:
         trades = await self._ask(partial(self._fill, first[0], last, first[1]))
         if len(trades) < last - first[0] + 1:
             raise PeerError("the exchange did not send all trades of the running bar", code=ErrorCode.NO_DATA)
-        return [_bar_of(trade) for trade in trades if trade.time_ns < self._bucket.end_ns]
+        return [_bar_of(trade, self._listing.unit) for trade in trades if trade.time_ns < self._bucket.end_ns]
 
     @property
     def _source(self) -> PastTradeSource:
@@ -113,10 +114,10 @@ class RunningBar:
         return [trade async for page in pages for trade in page]
 
 
-def _bar_of(trade: LiveTrade) -> FetchedBar:
+def _bar_of(trade: LiveTrade, unit: AmountUnit) -> FetchedBar:
     price, amount = from_scaled(trade.price, trade.price_decimals), from_scaled(trade.amount, trade.amount_decimals)
     sides = (amount, Decimal(0)) if trade.taker_buy else (Decimal(0), amount)
-    quote, number = EXACT.multiply(price, amount), str(trade.number)
+    quote, number = unit.quote_amount(amount, price), str(trade.number)
     return FetchedBar(
         trade.time_ns, price, price, price, price, amount, quote, *sides, 1, BarOrigin.TICKS, number, number
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from relay.protocol.scaled import plain_text
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from functools import partial
@@ -188,6 +189,8 @@ class TradesFetch:
         record.ticker, record.job_id, record.attempt = request.ticker, request.job_id, request.attempt
         record.batch_index, record.fetched_at = self._records, self._clock.wall_ns()
         self._records, self._rows = self._records + 1, self._rows + len(record.taker_buys)
+        if record.taker_buys and not (unit := self._listing.unit).is_base:
+            record.contract_size, record.is_inverse = plain_text(unit.size), unit.is_inverse
         await self._log.emit_trades(record)
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
+from relay.protocol.ranges import Range
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from ingestors.engine.history.trades_reader import TradesWanted
 from ingestors.engine.history.values import BarsWanted
@@ -11,7 +13,7 @@ from ingestors.engine.markets.day_statistics import StatisticsPage
 from ingestors.engine.values import BarsPage, Capabilities, Listing, TradesPage
 from ingestors.exchanges.market_list import Listings
 
-__all__ = ["ExchangeAdapter", "StatisticsCall"]
+__all__ = ["ExchangeAdapter", "FundingSource", "StatisticsCall"]
 
 StatisticsCall = Callable[[], Awaitable[StatisticsPage | Sequence["StatisticsCall"]]]
 """One request for 24 h statistics, retried by itself. It returns rows, or the requests to make in its place."""
@@ -54,3 +56,15 @@ class ExchangeAdapter(Protocol):
 
     async def close(self) -> None:
         """Close connections."""
+
+
+@runtime_checkable
+class FundingSource(Protocol):
+    """What an adapter with perpetuals adds."""
+
+    @property
+    def funding_window_ns(self) -> int:
+        """The longest range whose settlements fit one answer, even if they are hourly."""
+
+    async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[tuple[int, Decimal]]:
+        """Return the time and the rate of each settlement in a range."""

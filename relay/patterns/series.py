@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from fractions import Fraction
+from relay.protocol.scaled import decimals_needed, stored_number
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import QUOTE
+from relay.protocol.kinds.registry import DERIVATIVE, QUOTE
 from relay.protocol.topics import feed_name
 
 __all__ = ["SERIES", "SERIES_TOPICS", "Series", "feed_of", "series_name", "split_series"]
@@ -30,12 +32,25 @@ def _of_quote(value: Callable[[int, int, int], _Value]) -> Series:
     return Series(QUOTE, read)
 
 
+def _of_derivative(name: str) -> Series:
+    def read(state: Any) -> _Value:
+        try:
+            number = stored_number(getattr(state, name))
+        except ValueError:
+            return None
+        decimals = decimals_needed((number,))
+        return int(Fraction(number) * 10**decimals), decimals
+
+    return Series(DERIVATIVE, read)
+
+
 SERIES: Mapping[str, Series] = {
     "mid": _of_quote(lambda bid, ask, decimals: (5 * (bid + ask), decimals + 1)),
     "spread": _of_quote(lambda bid, ask, decimals: (ask - bid, decimals)),
     "spread_bps": _of_quote(
         lambda bid, ask, _: ((ask - bid) * 20_000 * 10**_RATIO_DECIMALS // (bid + ask), _RATIO_DECIMALS)
     ),
+    **{name: _of_derivative(name) for name in ("mark_price", "index_price", "funding_rate", "open_interest")},
 }
 SERIES_TOPICS = tuple(dict.fromkeys(one.kind.log_topic for one in SERIES.values()))
 

@@ -9,7 +9,7 @@ from types import MappingProxyType
 from google.protobuf.message import Message
 
 from relay.protocol.kinds.registry import KINDS
-from relay.protocol.v1 import market_pb2, read_pb2, recording_pb2, request_pb2, trigger_pb2, user_event_pb2, work_pb2
+from relay.protocol.v1 import contract_pb2, market_pb2, read_pb2, recording_pb2, request_pb2, trigger_pb2, user_event_pb2, work_pb2
 
 __all__ = [
     "RETIRED_IDS",
@@ -38,6 +38,7 @@ class MessageType(IntEnum):
     GAP = KINDS["gap"].type_id
     TICKER_24H = 0x0E
     PAST_TRADES = 0x2B
+    PAST_FUNDING = 0x2C
     SUBMIT_HISTORICAL_REQUEST = 0x10
     SUBMIT_RESPONSE = 0x11
     HISTORY_READY = 0x12
@@ -118,6 +119,7 @@ _CLASSES: Mapping[int, type[Message]] = MappingProxyType(
         _T.OHLC_BATCH: market_pb2.OHLCBatch,
         _T.TICKER_24H: market_pb2.Ticker24h,
         _T.PAST_TRADES: market_pb2.PastTrades,
+        _T.PAST_FUNDING: contract_pb2.PastFunding,
         _T.SUBMIT_HISTORICAL_REQUEST: request_pb2.SubmitHistoricalRequest,
         _T.SUBMIT_RESPONSE: request_pb2.SubmitResponse,
         _T.HISTORY_READY: request_pb2.HistoryReadyNotification,
@@ -183,7 +185,7 @@ _IDS: Mapping[Channel, tuple[int, ...]] = MappingProxyType(
         Channel.WORK_TO_BROKER: (_T.WORKER_READY, _T.WORK_COMPLETE, _T.WORK_HEARTBEAT, _T.WORK_REJECT),
         Channel.READER_REQUEST: (_T.READ_REQUEST, _T.READ_MORE),
         Channel.READER_REPLY: (_T.READ_PART,),
-        Channel.EVENT_LOG: (*_LOG_AND_MARKET, _T.OHLC_BATCH, _T.PAST_TRADES, _T.DATA_REQUEST, _T.CEP_TRIGGER_REQUEST),
+        Channel.EVENT_LOG: (*_LOG_AND_MARKET, _T.OHLC_BATCH, _T.PAST_TRADES, _T.PAST_FUNDING, _T.DATA_REQUEST, _T.CEP_TRIGGER_REQUEST),
     }
 )
 _USER_EVENTS: Mapping[int, type[Message]] = MappingProxyType(

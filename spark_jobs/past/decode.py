@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
+from relay.protocol.contracts import AmountUnit
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
@@ -12,7 +14,7 @@ from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.evidence import Span, SpanSource
 from relay.protocol.ranges import Range, from_wire, union
-from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS
+from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, stored_number
 from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1 import market_pb2
 from relay.tables.spans import span_row
@@ -54,6 +56,7 @@ def read_fetched(record: RawRecord) -> Fetched:
         "times from 1985 until the fetch": count and not TICK_TIME_NS_MIN <= times.min() <= times.max() <= latest_ns,
         "ranges that end before the fetch": any(not one.start <= one.end <= latest_ns for one in claims),
         f"at most {STORED_DECIMALS} decimals": max(message.price_decimals, message.amount_decimals) > STORED_DECIMALS,
+        "a contract size above zero": message.contract_size and stored_number(message.contract_size) <= 0,
         "ids below 10^18": max(numbers) + count > _NUMBER_MAX,
         "counts in 31 bits": max(message.attempt, message.batch_index, message.total_rows >> 32) >= 2**31,
         "a fetch before 2100": message.fetched_at > TIME_NS_MAX,
@@ -67,8 +70,7 @@ def rows_of(fetched: Fetched) -> pa.Table:
     """Return the trades as a feed would have stored them after a gap."""
     record, message = fetched
     times, prices, amounts = (np.frombuffer(one, "<i8") for one in (message.times, message.prices, message.amounts))
-    count, quote_decimals = len(times), message.price_decimals + message.amount_decimals
-    lacks_quote = (prices > INT64_MAX // amounts) | (quote_decimals > STORED_DECIMALS)
+    count, (quotes, quote_decimals, lacks_quote) = len(times), _quotes(message, prices, amounts)
 
     def same(value: object, kind: pa.DataType) -> pa.Array:
         return pa.repeat(pa.scalar(value, kind), count)
@@ -82,8 +84,8 @@ def rows_of(fetched: Fetched) -> pa.Table:
             "price_decimals": np.full(count, message.price_decimals),
             "amount": amounts,
             "amount_decimals": np.full(count, message.amount_decimals),
-            "quote_amount": pa.array(prices * amounts, mask=lacks_quote),
-            "quote_decimals": np.full(count, quote_decimals),
+            "quote_amount": pa.array(quotes, mask=lacks_quote),
+            "quote_decimals": quote_decimals,
             "taker_buy": np.frombuffer(message.taker_buys, np.uint8) != 0,
             "backfill": same(True, pa.bool_()),
             "received_ns": same(message.fetched_at, pa.int64()),
@@ -92,6 +94,21 @@ def rows_of(fetched: Fetched) -> pa.Table:
             "log_offset": same(record.offset, pa.int64()),
         }
     )
+
+
+def _quotes(message: market_pb2.PastTrades, prices: Any, amounts: Any) -> tuple[Any, Any, Any]:
+    """Return the units and the decimals of the quote amounts, and which of them do not fit."""
+    if not message.contract_size:
+        decimals = message.price_decimals + message.amount_decimals
+        lacking = (prices > INT64_MAX // amounts) | (decimals > STORED_DECIMALS)
+        return prices * amounts, np.full(len(prices), decimals), lacking
+    unit = AmountUnit(Decimal(message.contract_size), message.is_inverse)
+    quotes = [
+        unit.scaled_quote(price, message.price_decimals, amount, message.amount_decimals)
+        for price, amount in zip(prices.tolist(), amounts.tolist(), strict=True)
+    ]
+    units = np.array([min(one, INT64_MAX) for one, _ in quotes], np.int64)
+    return units, np.array([places for _, places in quotes], np.int64), units == INT64_MAX
 
 
 def span_rows(message: market_pb2.PastTrades) -> list[dict[str, Any]]:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from relay.protocol.kinds.registry import FUNDING
+from relay.tables.spans import spans_table
 from collections.abc import Mapping, Sequence
 
 import pyarrow as pa
@@ -56,7 +59,15 @@ class PastJob(StreamJob[PastParameters, PastResult]):
         if any(part.files for part in files):
             TICK_WRITERS.note(files)
             counters.add(f"{PAST}.rows", self._tables.commit_series(TICKS_TABLE, files))
-        if len(spans := table(SPANS_TABLE, "spans")):
+        settled = [one for result in results for one in result.funding]
+        if rows := [one.rows for one in settled if len(one.rows)]:
+            # They are few, so the driver writes them.
+            name, fetched_ns = FUNDING.storage.table, min(one.fetched_ns for one in settled)
+            writer = replace(self._tables.series_writer(name), highest={}, fetched_ns=fetched_ns)
+            if (written := writer.write(pa.concat_tables(rows))).files:
+                self._tables.commit_series(name, [written])
+        own = spans_table(row for one in settled for row in one.spans)
+        if len(spans := pa.concat_tables([table(SPANS_TABLE, "spans"), own])):
             self._tables.merge_spans(spans)
         coverage = table(COVERAGE_TABLE, "coverage")
         self._sink.append(COVERAGE_TABLE, coverage, end)

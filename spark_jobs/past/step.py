@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from spark_jobs.past.funding import Settlements, read_funding
+from relay.protocol.v1.contract_pb2 import PastFunding
+from relay.protocol.envelope import decode_record
+from relay.protocol.registry import MessageType
 from collections import defaultdict
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -41,13 +45,17 @@ class PastResult(NamedTuple):
     spans: list[dict[str, Any]]
     coverage: list[dict[str, Any]]
     quarantine: list[dict[str, Any]]
+    funding: list[Settlements]
 
 
 def past_step(state: bytes, parameters: PastParameters, records: pa.Table) -> tuple[bytes, PastResult]:
     """Write the trades that the table lacks. A shard has all records of its tickers."""
-    result, attempts = PastResult([], [], [], []), defaultdict[tuple[str, str, int], list[Fetched]](list)
+    result, attempts = PastResult([], [], [], [], []), defaultdict[tuple[str, str, int], list[Fetched]](list)
     for record in records_of(in_log_order(records)):
         try:
+            if (value := record.value or b"")[1:2] == bytes([MessageType.PAST_FUNDING]):
+                result.funding.append(read_funding(record, cast("PastFunding", decode_record(value)[1])))
+                continue
             fetched = read_fetched(record)
         except (ValueError, PeerError) as error:
             reason = error.reason if isinstance(error, EnvelopeError) else RejectReason.INVALID_FIELD

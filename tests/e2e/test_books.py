@@ -1,5 +1,6 @@
 """Order books and quotes through the whole platform: each book that is shown equals the simulated exchange's."""
 
+from relay.errors import RelayError
 import asyncio
 import json
 import time
@@ -290,3 +291,18 @@ def test_a_perpetual_is_live_stored_and_replayed_in_every_kind(platform):
 
 def is_stored(read, value, span):
     return value in list(read(value.ticker, **span))
+
+
+def test_each_settlement_is_stored_at_its_own_time_with_its_interval(platform):
+    span = {"start": "2024-12-31T00:00:00Z", "end": "2025-01-01T12:00:00Z"}
+    with platform.client() as client:
+        found = client.funding(PERPETUAL, **span, timeout=180)
+        hours = [(one.time_ns // 3_600 // SECOND_NS % 24, one.interval_seconds // 3_600) for one in found]
+        assert (hours, found.status) == ([(0, 8), (8, 8), (16, 8), (0, 8), (4, 4), (8, 4)], "OK")
+        assert list(client.funding(PERPETUAL, **span, fetch=False)) == list(found)
+        wider = client.funding(PERPETUAL, start="2024-12-30T00:00:00Z", end=span["end"], timeout=180)
+        assert (list(wider)[3:], wider.status) == (list(found), "OK")
+        with client.replay(f"{PERPETUAL}|funding", **span) as replayed:
+            assert list(replayed) == list(found)
+        with pytest.raises(RelayError, match="expected a perpetual"):
+            client.funding(BINANCE, **span, timeout=180)

@@ -14,6 +14,7 @@
 from relay.protocol.kinds.book.value import BookUpdate, Level
 from relay.protocol.kinds.derivative.value import DerivativeTicker
 from relay.protocol.kinds.kind import Record
+from relay.protocol.kinds.funding.value import Funding
 from relay.protocol.kinds.liquidation.value import Liquidation
 from relay.protocol.kinds.quote.value import Quote
 from relay.tables.port import StoredSeries
@@ -130,6 +131,7 @@ __all__ = [
     "Priority",
     "Progress",
     "Quote",
+    "Funding",
     "Record",
     "Recording",
     "RecordingProblem",

@@ -241,6 +241,21 @@ class Subject:
         """The spread in basis points of the mid price."""
         return self.series("spread_bps")
 
+    @property
+    def mark_price(self) -> SeriesSubject:
+        """A contract's mark price."""
+        return self.series("mark_price")
+
+    @property
+    def funding_rate(self) -> SeriesSubject:
+        """A perpetual's expected rate for the coming settlement."""
+        return self.series("funding_rate")
+
+    @property
+    def open_interest(self) -> SeriesSubject:
+        """A contract's open interest, in its unit of amount."""
+        return self.series("open_interest")
+
     def series(self, name: str) -> SeriesSubject:
         """Return a series by its name."""
         return SeriesSubject(self.ticker, checked_text("series", name))
@@ -327,7 +342,7 @@ class Subject:
 
 @dataclass(frozen=True, slots=True)
 class SeriesSubject:
-    """A ticker's mid price or spread. It crosses levels as a price does, but never across a gap in its feed."""
+    """A series such as the mid price. It crosses levels as a price does, but never across a gap in its feed."""
 
     ticker: str
     name: str

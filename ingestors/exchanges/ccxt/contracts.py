@@ -28,12 +28,14 @@ class _Rules(NamedTuple):
         types: ccxt's names of the market lists to load.
         linear, inverse: the columns of amount and quote volume in the exchange's own candle.
         tickers: the parameters of each ``fetch_tickers`` call for contracts; none if it is asked by currency.
+        funding_rows: in one answer of the funding history.
     """
 
     types: tuple[str, ...]
     linear: tuple[int, int] | None
     inverse: tuple[int, int] | None
     tickers: tuple[Mapping[str, str], ...]
+    funding_rows: int = 100
 
 
 CONTRACT_RULES = {
@@ -43,9 +45,10 @@ CONTRACT_RULES = {
         (5, 6),
         (5, 5),
         tuple({"type": "swap", "subType": name} for name in ("linear", "inverse")),
+        200,
     ),
-    "deribit": _Rules((), (5, 6), (6, 6), ()),
-    "hyperliquid": _Rules(("spot", "swap"), None, None, ({"type": "swap"},)),
+    "deribit": _Rules((), (5, 6), (6, 6), (), 720),
+    "hyperliquid": _Rules(("spot", "swap"), None, None, ({"type": "swap"},), 500),
 }
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
 import importlib
 import importlib.util
 import random
@@ -213,6 +214,22 @@ class CcxtAdapter:
         currencies = sorted({one.ticker.settle_asset or "" for one in listings.values()} - {""})
         asked = [{"type": "spot"}, *self._rules.tickers] if self._rules.tickers else [{"code": c} for c in currencies]
         return [partial(fetch, None, dict(params)) for params in asked]
+
+    @property
+    def funding_window_ns(self) -> int:
+        """See :class:`~ingestors.exchanges.port.FundingSource`."""
+        return ((self._rules.funding_rows if self._rules else _PAGE_ROWS_MAX) - 2) * 3_600 * NANOSECONDS
+
+    async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[tuple[int, Decimal]]:
+        """Deribit pays continuously, so its rate is that of the hour, not ccxt's of eight hours."""
+        since_ms, until_ms = within.start_ns // _MILLISECOND_NS - 1, within.end_ns // _MILLISECOND_NS + 1
+        end = {"after" if self._client.id == "okx" else "until": until_ms}
+        rows_max = self._rules.funding_rows if self._rules else _PAGE_ROWS_MAX
+        rows = await self._call("fetch_funding_rate_history", listing.native_symbol, since_ms, rows_max, end)
+        return [
+            (from_unit(whole(row["timestamp"]), "ms"), number(row["info"].get("interest_1h", row["fundingRate"])))
+            for row in rows
+        ]
 
     async def close(self) -> None:
         await self._client.close()

@@ -43,6 +43,7 @@ class JobKind(StrEnum):
     TRADES = "trades"
     TRADES_COST = "trades_cost"
     RUNNING_BAR = "running_bar"
+    FUNDING = "funding"
 
 
 class JobState(StrEnum):

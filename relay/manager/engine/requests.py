@@ -37,10 +37,11 @@ _KINDS = {
     _Submit.TRADES: JobKind.TRADES,
     _Submit.TRADES_COST: JobKind.TRADES_COST,
     _Submit.RUNNING_BAR: JobKind.RUNNING_BAR,
+    _Submit.FUNDING: JobKind.FUNDING,
 }
 _ANSWER_NS = 60 * NANOSECONDS
 """Nobody waits longer for a running bar."""
-_OF_TRADES = (JobKind.TRADES, JobKind.TRADES_COST)
+_WITHOUT_PERIOD = (JobKind.TRADES, JobKind.TRADES_COST, JobKind.FUNDING)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,14 +78,14 @@ def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, n
         raise PeerError(f"expected a request type from 0 to {len(_KINDS) - 1}, got {message.type}")
     if kind is not JobKind.HISTORICAL and message.HasField("limit"):
         raise PeerError("expected a limit only in a request for bars", code=ErrorCode.INVALID_LIMIT)
-    if kind in _OF_TRADES and message.period_seconds:
+    if kind in _WITHOUT_PERIOD and message.period_seconds:
         raise PeerError("expected no period in a request for trades", code=ErrorCode.INVALID_PERIOD)
     request = HistoryRequest(
         request_id=message.request_id,
         job_id=job_id,
         client_id=client_id,
         ticker=str(parse_ticker(message.ticker)),
-        period_seconds=0 if kind in _OF_TRADES else check_period(message.period_seconds),
+        period_seconds=0 if kind in _WITHOUT_PERIOD else check_period(message.period_seconds),
         start_ns=check_time_ns(message.start_time, what="start_time"),
         end_ns=check_time_ns(message.end_time, what="end_time"),
         limit=message.limit if message.HasField("limit") else None,
@@ -138,7 +139,7 @@ def check_admission(request: HistoryRequest, *, exchanges: Collection[str], rule
 
 def charged_rows(request: HistoryRequest, *, now_ns: int) -> int:
     """Return the rows that a request counts as. Trades are not known yet, so each second of them counts as one."""
-    if request.kind in (JobKind.TRADES_COST, JobKind.RUNNING_BAR):
+    if request.kind in (JobKind.TRADES_COST, JobKind.RUNNING_BAR, JobKind.FUNDING):
         return 1
     fetch = fetch_range(request, now_ns=now_ns)
     rows = bar_count(fetch.start_ns, fetch.end_ns, request.period_seconds or 1)
@@ -154,7 +155,7 @@ def wanted_range(request: HistoryRequest) -> Range:
 
 def fetch_range(request: HistoryRequest, *, now_ns: int) -> Range:
     """Return the whole bars to fetch: ends on the grid, clipped to bars that are closed now."""
-    if request.kind in _OF_TRADES:
+    if request.kind in _WITHOUT_PERIOD:
         return Range(request.start_ns, max(request.start_ns, min(request.end_ns, now_ns)))
     if request.kind is JobKind.RUNNING_BAR:
         start_ns = align_down_ns(request.start_ns, request.period_seconds)

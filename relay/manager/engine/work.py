@@ -29,6 +29,7 @@ _TYPES = {
     JobKind.TRADES: work_pb2.DataRequest.TRADES,
     JobKind.TRADES_COST: work_pb2.DataRequest.TRADES_COST,
     JobKind.RUNNING_BAR: work_pb2.DataRequest.RUNNING_BAR,
+    JobKind.FUNDING: work_pb2.DataRequest.FUNDING,
 }
 _EXCHANGE = re.compile(r"[A-Z0-9_]+", re.ASCII)
 _NAME_BYTES_MAX = 128

@@ -14,7 +14,7 @@ from relay.protocol.kinds.kind import Kind
 __all__ = [
     "BOOK",
     "DERIVATIVE",
-    "GAP",
+    "FUNDING", "GAP",
     "KINDS",
     "LIQUIDATION",
     "LOG_TOPICS",
@@ -31,6 +31,7 @@ _PACKAGES = {
     "quote": "relay.protocol.kinds.quote",
     "derivative": "relay.protocol.kinds.derivative",
     "liquidation": "relay.protocol.kinds.liquidation",
+    "funding": "relay.protocol.kinds.funding",
 }
 _RESERVED = ("ohlc", "market", "heartbeat", "state", "depth", "snapshot", "ticker24h", "trigger")
 _COMMON_FIELDS = {"ticker", "timestamp", "received_at", "number", "stamp"}
@@ -65,7 +66,7 @@ def check_kinds(kinds: Iterable[Kind]) -> Mapping[str, Kind]:
 
 KINDS = check_kinds(import_module(package).KIND for package in with_plugins("relay.kinds", _PACKAGES).values())
 TICK, GAP, BOOK, QUOTE = (KINDS[name] for name in ("tick", "gap", "book", "quote"))
-DERIVATIVE, LIQUIDATION = KINDS["derivative"], KINDS["liquidation"]
+DERIVATIVE, LIQUIDATION, FUNDING = (KINDS[name] for name in ("derivative", "liquidation", "funding"))
 LOG_TOPICS = tuple(dict.fromkeys(kind.log_topic for kind in KINDS.values()))
 
 

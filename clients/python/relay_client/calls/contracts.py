@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from relay.protocol.kinds.funding.value import Funding
+from relay_client.history.funding import read_funding
+from relay_client.history.past_trades import span_of
 from functools import partial
 
 from relay.protocol.kinds.derivative.value import DerivativeTicker
@@ -21,6 +24,22 @@ class ContractCalls:
     """The part of :class:`~relay_client.Client` for perpetuals and futures."""
 
     _context: ClientContext
+
+    def funding(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        limit: int | None = None,
+        fetch: bool = True,
+        timeout: float | None = None,
+    ) -> StoredRecords[Funding]:
+        """Return a perpetual's funding settlements. What is not stored is fetched first, unless ``fetch`` is false."""
+        span = span_of(start, end, last, unit)
+        return run(read_funding(self._context, ticker, span, limit=limit, fetch=fetch, timeout_s=timeout))
 
     def derivative_tickers(
         self,
@@ -57,6 +76,22 @@ class AsyncContractCalls:
     """The part of :class:`~relay_client.AsyncClient` for perpetuals and futures."""
 
     _context: ClientContext
+
+    async def funding(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        limit: int | None = None,
+        fetch: bool = True,
+        timeout: float | None = None,
+    ) -> StoredRecords[Funding]:
+        """Return a perpetual's funding settlements. What is not stored is fetched first, unless ``fetch`` is false."""
+        span = span_of(start, end, last, unit)
+        return await run_async(read_funding(self._context, ticker, span, limit=limit, fetch=fetch, timeout_s=timeout))
 
     async def derivative_tickers(
         self,

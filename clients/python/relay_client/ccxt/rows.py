@@ -52,6 +52,8 @@ def market_row(market: Symbol) -> dict[str, Any]:
         "contract": is_contract,
         "linear": market.settle == market.quote if is_contract else None,
         "inverse": market.settle == market.base if is_contract else None,
+        "contractSize": number(market.contract_size or ""),
+        "expiry": market.expires_at_ns and market.expires_at_ns // 10**6,
         "precision": {"amount": number(market.amount_increment), "price": number(market.price_increment)},
         "limits": {name: {"min": number(text), "max": None} for name, text in minima.items()},
         "info": {},

@@ -56,7 +56,7 @@ class Source:
             if call == "check":
                 return {"result": now_ns // MS}
             if call == "markets":
-                return {"result": list(map(market_row, self._client.symbols(exchange=exchange, limit=_MARKETS_MAX)))}
+                return {"result": list(map(market_row, self._client.symbols(exchange=exchange, contracts=True, limit=_MARKETS_MAX)))}
             calls: dict[str, Any] = {
                 "candles": self._candles,
                 "trades": self._trades,
@@ -186,8 +186,14 @@ class Source:
                 self._feeds.changed.wait(_POLL_S)
             return feed.news[-1][1]
 
-    def _funding(self, _: int, **__: Any) -> list[Any]:
-        raise PeerError("the relay has no funding history", code=ErrorCode.NOT_IMPLEMENTED)
+    def _funding(self, now_ns: int, ticker: str, since: int | None, until: int | None, limit: int) -> list[Any]:
+        end_ns, length_ns = now_ns if until is None else min(now_ns, (until + 1) * MS), (limit + 1) * _DAY_NS // 3
+        start_ns = max(TIME_NS_MIN, end_ns - length_ns if since is None else since * MS)
+        if start_ns >= end_ns:
+            return []
+        found = self._client.funding(ticker, start=start_ns, end=min(end_ns, start_ns + length_ns), unit="ns")
+        rows = [[one.time_ns // MS, float(one.rate)] for one in found]
+        return rows[-limit:] if since is None else rows[:limit]
 
     def _watch(self, now_ns: int, cursors: dict[str, int | None]) -> dict[str, Any]:
         """Return the rows after its cursor of the first topic that has any; after a second, only the cursors."""

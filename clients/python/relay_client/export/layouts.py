@@ -56,6 +56,6 @@ def freqtrade_rows(rows: pa.RecordBatch) -> pa.RecordBatch:
             "side": pc.if_else(rows["taker_buy"], "buy", "sell"),
             "price": price,
             "amount": amount,
-            "cost": pc.multiply(price, amount),
+            "cost": pc.coalesce(floats("quote_amount"), pc.multiply(price, amount)),
         }
     )

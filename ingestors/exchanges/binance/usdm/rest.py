@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
+from relay.protocol.ranges import Range
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
@@ -17,7 +19,7 @@ from ingestors.exchanges.binance.rest import BinanceAdapter, Endpoints
 from ingestors.exchanges.derivatives import make_derivative
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
-from ingestors.exchanges.numbers import as_list, as_object, whole
+from ingestors.exchanges.numbers import as_list, as_object, number, whole
 from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import ticks_ns
 from relay.errors import PeerError
@@ -57,6 +59,19 @@ class UsdmAdapter(BinanceAdapter):
         self._learn_limits(info.get("rateLimits") or [])
         entries = as_list(info.get("symbols"), "symbols")
         return await asyncio.to_thread(read_listings, entries, self._listing, name_key="symbol")
+
+    @property
+    def funding_window_ns(self) -> int:
+        """See :class:`~ingestors.exchanges.port.FundingSource`."""
+        return (_PAGE_ROWS_MAX - 1) * _HOUR_SECONDS * NANOSECONDS
+
+    async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[tuple[int, Decimal]]:
+        """The endpoint allows 100 requests a minute, which the weight stands for."""
+        bounds = {"startTime": within.start_ns // _MILLISECOND_NS, "endTime": within.end_ns // _MILLISECOND_NS}
+        query: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": _PAGE_ROWS_MAX, **bounds}
+        answer = await self._host.get("/fapi/v1/fundingRate", query, weight=24)
+        rows = [as_object(row, "a settlement") for row in as_list(answer.json, "fundingRate")]
+        return [(whole(row.get("fundingTime")) * _MILLISECOND_NS, number(row.get("fundingRate"))) for row in rows]
 
     def _listing(self, entry: Mapping[str, Any]) -> Listing | None:
         listing, (_, _, date) = super()._listing(entry), str(entry["symbol"]).partition("_")

@@ -18,7 +18,7 @@ from relay.tables.markets import market_of_row, row_of_market
 from relay_client import Symbol
 
 pytest.importorskip("ccxt")
-MS = 1_750_000_020_000
+MS, RATE = 1_750_000_020_000, "-0.0000012345678901234567"
 
 
 def okx(url, body):
@@ -146,3 +146,34 @@ def test_a_quote_amount_that_is_too_long_is_rounded_rather_than_left_out():
 def test_only_a_pattern_with_a_colon_selects_contracts():
     assert not matches_market("BTC/USDT:USDT.BINANCE", "*.BINANCE")
     assert matches_market("BTC/USDT:USDT.BINANCE", "*:USDT.BINANCE")
+
+
+@pytest.mark.parametrize(
+    ("answer", "ticker", "history"),
+    [
+        (okx, "BTC/USDT:USDT.OKX", {"code": "0", "data": [{"instId": "BTC-USDT-SWAP", "fundingTime": str(MS), "fundingRate": "1", "realizedRate": RATE}]}),
+        (bybit, "BTC/USD:BTC.BYBIT", {"retCode": 0, "result": {"list": [{"symbol": "BTCUSD", "fundingRateTimestamp": str(MS), "fundingRate": RATE}]}}),
+        (deribit, "BTC/USD:BTC.DERIBIT", {"result": [{"timestamp": MS, "interest_8h": "1", "interest_1h": RATE}]}),
+        (hyperliquid, "KPEPE/USDC:USDC.HYPERLIQUID", [{"coin": "kPEPE", "time": MS, "fundingRate": RATE}]),
+    ],
+)
+def test_funding_history_has_the_rate_that_was_paid_and_is_asked_for_with_both_bounds(answer, ticker, history):
+    asked = []
+
+    async def fetch(url, method="GET", headers=None, body=None):
+        if "funding" not in f"{url}{body}":
+            return answer(url, body or "")
+        asked.append(f"{url}{body}")
+        return history
+
+    async def run():
+        adapter = open_ccxt(answer.__name__.upper(), with_contracts=True)
+        adapter._client.fetch, adapter._client.enableRateLimit = fetch, False
+        try:
+            within = Range(MS * 10**6, (MS + 9_000_000) * 10**6)
+            return await adapter.fetch_funding_page((await adapter.markets())[ticker], within)
+        finally:
+            await adapter.close()
+
+    assert asyncio.run(run()) == [(MS * 10**6, Decimal(RATE))]
+    assert str(MS + 9_000_001) in asked[0]

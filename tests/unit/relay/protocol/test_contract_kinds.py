@@ -1,5 +1,11 @@
 """Derivative tickers and liquidations: whole states, repeats, and exact numbers through their tables."""
 
+import struct
+from types import SimpleNamespace
+from ingestors.engine.history.funding import settlements_of
+from relay.protocol.ranges import Range
+from relay.protocol.v1.market_pb2 import PastTrades
+from spark_jobs.past.decode import Fetched, rows_of
 from decimal import Decimal
 
 import pytest
@@ -58,3 +64,18 @@ def test_a_liquidation_comes_back_with_the_side_of_its_position():
 def test_an_invalid_price_is_refused(text):
     with pytest.raises(ValueError, match="expected"):
         change(0, mark_price=text)
+
+
+def test_funding_covers_neither_the_time_before_its_first_settlement_nor_a_hole():
+    hour_ns = 3_600 * 10**9
+    rates = {NOW + hours * hour_ns + late_ns: "0.1" for hours, late_ns in ((8, 0), (16, 5 * 10**6), (32, 0), (33, 0))}
+    found, covered = settlements_of(rates, Range(NOW, NOW + 99 * hour_ns), settled_ns=NOW + 50 * hour_ns)
+    assert [one.interval_seconds // 3_600 for one in found] == [0, 8, 0, 1]
+    assert [((one.start_ns - NOW) // hour_ns, (one.end_ns - NOW) // hour_ns) for one in covered] == [(8, 16), (32, 34)]
+
+
+def test_fetched_trades_of_an_inverse_contract_have_their_quote_amount():
+    columns = {name: struct.pack("<q", one) for name, one in (("times", NOW), ("prices", 50_000), ("amounts", 3))}
+    terms = {"contract_size": "100", "is_inverse": True}
+    message = PastTrades(ticker=T, fetched_at=NOW, taker_buys=b"1", **columns, **terms)
+    assert rows_of(Fetched(SimpleNamespace(partition=0, offset=0), message))["quote_amount"].to_pylist() == [300]

@@ -1,0 +1,46 @@
+"""Which settlements a fetch has found, with their intervals, and which time they prove."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from itertools import pairwise
+
+from relay.protocol.kinds.funding.value import settlement_number
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, intersect, union
+from relay.protocol.v1.contract_pb2 import Funding
+
+__all__ = ["INTERVAL_MAX_NS", "settlements_of"]
+
+_MINUTE_NS = 60 * NANOSECONDS
+INTERVAL_MAX_NS = 12 * 60 * _MINUTE_NS
+"""The longest usual interval is eight hours, so a longer time means that a settlement is missing."""
+
+
+def settlements_of(rates: Mapping[int, str], within: Range, *, settled_ns: int) -> tuple[list[Funding], list[Range]]:
+    """Return the settlements of a range, and the parts of it that are covered.
+
+    Time is covered between two settlements, and for one interval after the newest. Before the first, an exchange may
+    just have dropped its history.
+
+    Args:
+        rates: by time, including those within :data:`INTERVAL_MAX_NS` of the range.
+        settled_ns: the exchange shows every settlement before this time.
+    """
+    times = sorted(rates)
+    lengths = {late: late - early for early, late in pairwise(times) if late - early <= INTERVAL_MAX_NS}
+    covered = [Range(time_ns - length_ns, time_ns + 1) for time_ns, length_ns in lengths.items()]
+    if times and times[-1] < settled_ns:
+        covered.append(Range(times[-1], min(settled_ns, times[-1] + lengths.get(times[-1], 1))))
+    found = [
+        Funding(
+            timestamp=time_ns,
+            number=settlement_number(time_ns),
+            rate=rates[time_ns],
+            # Settlements are stamped a few milliseconds late.
+            interval_seconds=(lengths.get(time_ns, 0) + _MINUTE_NS // 2) // _MINUTE_NS * 60 or None,
+        )
+        for time_ns in times
+        if within.start_ns <= time_ns < within.end_ns
+    ]
+    return found, list(intersect(within, union(covered)))

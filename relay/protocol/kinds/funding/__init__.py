@@ -1,0 +1,7 @@
+"""Funding settlements. They are fetched like candles, and have no live feed."""
+
+from relay.protocol.kinds.funding.value import Funding
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.v1 import contract_pb2
+
+KIND = Kind("funding", 0x35, contract_pb2.Funding, "market-quote", __name__, is_repaired=False, value=Funding)
