@@ -40,7 +40,10 @@ async def fetch_funding(
         text = f"expected a perpetual such as BTC/USDT:USDT.BINANCE, got {request.ticker}, which has no funding"
         raise PeerError(text, code=ErrorCode.NOT_IMPLEMENTED)
     server_ns = await ask(partial(exchange.server_time_ns, enough_ns=within.end_ns + INTERVAL_MAX_NS))
-    start_ns, end_ns = max(_EARLIEST_NS, within.start_ns - INTERVAL_MAX_NS), min(server_ns, within.end_ns + INTERVAL_MAX_NS)
+    start_ns, end_ns = (
+        max(_EARLIEST_NS, within.start_ns - INTERVAL_MAX_NS),
+        min(server_ns, within.end_ns + INTERVAL_MAX_NS),
+    )
     rates: dict[int, str] = {}
     while start_ns < end_ns:
         window = Range(max(start_ns, end_ns - source.funding_window_ns), end_ns)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from ingestors.funding_fetch import fetch_funding
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
@@ -34,9 +33,11 @@ from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.values import Listing
 from ingestors.exchanges.archives import ArchivedBars
 from ingestors.exchanges.exchange import Exchange
+from ingestors.funding_fetch import fetch_funding
 from ingestors.log_writer import AttemptLog, Progress
 from ingestors.running_bar import RunningBar
-from ingestors.statistics_fetch import Retrying, fetch_statistics
+from ingestors.segments import ask_segments
+from ingestors.statistics_fetch import fetch_statistics
 from relay.errors import PeerError, RelayError
 from relay.eventlog import HISTORY_TOPIC, PAST_TOPIC, SYMBOL_TOPIC, TICKER_STATS_TOPIC, EventLog
 from relay.observability import Counters
@@ -51,9 +52,13 @@ __all__ = ["BannedError", "JobRunner"]
 _LOG = structlog.get_logger(__name__)
 T = TypeVar("T")
 _Type = work_pb2.DataRequest
-_SEGMENT_SECONDS = 5
 _RUNNING_SHARED_NS = 1_000_000_000
-_TOPICS = {_Type.SYMBOLS: SYMBOL_TOPIC, _Type.STATISTICS: TICKER_STATS_TOPIC, _Type.TRADES: PAST_TOPIC, _Type.FUNDING: PAST_TOPIC}
+_TOPICS = {
+    _Type.SYMBOLS: SYMBOL_TOPIC,
+    _Type.STATISTICS: TICKER_STATS_TOPIC,
+    _Type.TRADES: PAST_TOPIC,
+    _Type.FUNDING: PAST_TOPIC,
+}
 
 
 class BannedError(RelayError):
@@ -119,23 +124,7 @@ class JobRunner:
             notify=notify,
         )
         try:
-            if request.type == work_pb2.DataRequest.SYMBOLS:
-                return await self._symbols(exchange, attempt, listing_id=f"{request.job_id}:{request.attempt}")
-            if request.type == work_pb2.DataRequest.STATISTICS:
-                return await self._statistics(exchange, attempt)
-            if request.type in (_Type.TRADES, _Type.TRADES_COST):
-                # NumPy is loaded on a thread, because this loop carries the live ticks.
-                fetch = (await asyncio.to_thread(import_module, "ingestors.trades_fetch")).TradesFetch
-                result: JobResult = await fetch(exchange, request, attempt, ask=self._call, clock=self._clock).run()
-                return result
-            if request.type == _Type.FUNDING:
-                try:
-                    return await fetch_funding(exchange, request, attempt, ask=self._call, now_ns=self._clock.wall_ns())
-                except PeerError as error:
-                    return _failed(error)
-            if request.type == _Type.RUNNING_BAR:
-                return await self._shared_running_bar(exchange, request)
-            return await self._history(exchange, request, attempt)
+            return await self._run(exchange, request, attempt)
         except BannedError as error:
             if exchange.adapter is whole.adapter:
                 raise
@@ -144,9 +133,31 @@ class JobRunner:
         finally:
             await attempt.abandon()
 
+    async def _run(self, exchange: Exchange, request: work_pb2.DataRequest, attempt: AttemptLog) -> JobResult:
+        if request.type == work_pb2.DataRequest.SYMBOLS:
+            return await self._symbols(exchange, attempt, listing_id=f"{request.job_id}:{request.attempt}")
+        if request.type == work_pb2.DataRequest.STATISTICS:
+            return await self._statistics(exchange, attempt)
+        if request.type in (_Type.TRADES, _Type.TRADES_COST):
+            # NumPy is loaded on a thread, because this loop carries the live ticks.
+            fetch = (await asyncio.to_thread(import_module, "ingestors.trades_fetch")).TradesFetch
+            result: JobResult = await fetch(exchange, request, attempt, ask=self._call, clock=self._clock).run()
+            return result
+        if request.type == _Type.FUNDING:
+            return await self._funding(exchange, request, attempt)
+        if request.type == _Type.RUNNING_BAR:
+            return await self._shared_running_bar(exchange, request)
+        return await self._history(exchange, request, attempt)
+
+    async def _funding(self, exchange: Exchange, request: work_pb2.DataRequest, attempt: AttemptLog) -> JobResult:
+        try:
+            return await fetch_funding(exchange, request, attempt, ask=self._call, now_ns=self._clock.wall_ns())
+        except PeerError as error:
+            return _failed(error)
+
     async def _symbols(self, exchange: Exchange, attempt: AttemptLog, *, listing_id: str) -> JobResult:
         try:
-            lists, notices = await self._of_segments(exchange, lambda one, ask: ask(one.markets.all))
+            lists, notices = await ask_segments(exchange, self._call, lambda one, ask: ask(one.markets.all))
         except RelayError as error:
             return _failed(error)
         count = sum(len(listings) for _, listings in lists)
@@ -160,23 +171,9 @@ class JobRunner:
         self._counters.set(f"{exchange.name.lower()}.symbols.left_out", sum(len(one.left_out) for _, one in lists))
         return JobResult(True, count, message="; ".join(filter(None, [*(one.notice for _, one in lists), *notices])))
 
-    async def _of_segments(
-        self, exchange: Exchange, fetch: Callable[[Exchange, Retrying], Awaitable[T]]
-    ) -> tuple[list[tuple[Exchange, T]], list[str]]:
-        """Ask each host of an exchange. The others get one short try, so that they never hold up the main one."""
-        found, notices = [(exchange, await fetch(exchange, self._call))], []
-        for name, segment in exchange.separate_segments.items():
-            try:
-                if segment.is_listed:
-                    found.append((segment, await asyncio.wait_for(fetch(segment, _once), _SEGMENT_SECONDS)))
-            except (RelayError, TimeoutError) as error:
-                notices.append(f"the segment {name} was left out: {str(error) or 'no answer'}")
-                _LOG.warning("segment_left_out", exchange=exchange.name, reason=notices[-1])
-        return found, notices
-
     async def _statistics(self, exchange: Exchange, attempt: AttemptLog) -> JobResult:
         try:
-            pages, _ = await self._of_segments(exchange, partial(fetch_statistics, now_ns=self._clock.wall_ns))
+            pages, _ = await ask_segments(exchange, self._call, partial(fetch_statistics, now_ns=self._clock.wall_ns))
         except RelayError as error:
             return _failed(error)
         rows, bad_count = [row for _, (own, _) in pages for row in own], sum(bad for _, (_, bad) in pages)
@@ -371,10 +368,6 @@ class JobRunner:
             quarantined=counts.quarantined,
             holes=counts.gaps,
         )
-
-
-def _once(ask: Callable[[], Awaitable[T]]) -> Awaitable[T]:
-    return ask()
 
 
 def _failed(error: RelayError) -> JobResult:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from relay.protocol.contracts import AmountUnit
 from collections.abc import Sequence
 from decimal import Decimal
 from functools import partial
@@ -12,12 +11,13 @@ from ingestors.engine.history.plan import divisor_period
 from ingestors.engine.history.rollup import merge_bars
 from ingestors.engine.history.rows import place_rows
 from ingestors.engine.history.values import BarsWanted
-from ingestors.engine.values import EXACT, BarOrigin, FetchedBar, Listing
+from ingestors.engine.values import BarOrigin, FetchedBar, Listing
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.trade_paging import PastTradeSource
 from ingestors.statistics_fetch import Retrying
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.contracts import AmountUnit
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, format_period
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import from_scaled

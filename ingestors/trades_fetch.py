@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from relay.protocol.scaled import plain_text
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from functools import partial
@@ -21,6 +20,7 @@ from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, from_wire, subtract
+from relay.protocol.scaled import plain_text
 from relay.protocol.times import format_ns
 from relay.protocol.v1 import market_pb2, work_pb2
 

@@ -17,13 +17,15 @@ from ingestors.engine.outcomes import CallOutcome, ExchangeError
 from ingestors.engine.values import Fidelity, Listing, ListingStatus
 from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LiveSide, LocalNumbers
 from ingestors.exchanges.exchange import open_exchange
-from ingestors.exchanges.registry import definition_of
+from ingestors.exchanges.registry import definition_of, segment_of
 from ingestors.live.markets import open_live
 from ingestors.settings import IngestorSettings
 from relay.observability import Counters
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["Examination"]
+
+_OF_CONTRACTS = ("derivative", "liquidation")
 
 
 class Examination:
@@ -33,16 +35,32 @@ class Examination:
         SettingsError: no adapter serves the name, or its settings do not fit together.
     """
 
-    def __init__(self, name: str, settings: IngestorSettings, found: Findings, capture: Capture, clock: Clock) -> None:
+    def __init__(
+        self,
+        name: str,
+        settings: IngestorSettings,
+        found: Findings,
+        capture: Capture,
+        clock: Clock,
+        *,
+        segment: str = "",
+    ) -> None:
         self._name, self._settings, self._found, self._capture, self._clock = name, settings, found, capture, clock
-        self._config, self._definition, self._counters = settings.config_of(name), definition_of(name), Counters()
+        self._config, self._definition, self._counters = (
+            settings.config_of(name),
+            definition_of(name).of_segment(segment),
+            Counters(),
+        )
         self._exchange = open_exchange(name, settings, clock=clock, jitter=random.randrange, counters=self._counters)
+        self._segment, self._whole = segment, self._exchange
+        self._exchange = self._exchange.segments.get(segment, self._exchange)
         context, host = AdapterContext(self._config, clock, random.randrange, self._counters), self._exchange.host
         self._sides = {kind: open_side(context, host) for kind, open_side in self._definition.live.items() if host}
         if self._exchange.gate is not None:
             self._exchange.gate.on_answer = self._on_answer
         self._answers = self._answered_bytes = self._offset_ns = 0
         self._listing: Listing | None = None
+        self._perpetual: Listing | None = None
         self._failure: CallOutcome | None = None
         self._route = Route("")
         self._traced_ns = (0, 0)
@@ -56,7 +74,7 @@ class Examination:
             routes = (found.check(f"{kind} route", self._socket_route(side)) for kind, side in self._sides.items())
             await asyncio.gather(self._with_rest(listen_ns), *routes)
         finally:
-            await self._exchange.close()
+            await self._whole.close()
 
     async def _with_rest(self, listen_ns: int) -> None:
         found = self._found
@@ -66,7 +84,10 @@ class Examination:
             return
         await found.check("clock", self._check_clock())
         if (listing := self._listing) is not None:
-            streams = (self._stream(kind, side, listing, listen_ns) for kind, side in self._sides.items())
+            streams = (
+                self._stream(kind, side, self._perpetual or listing if kind in _OF_CONTRACTS else listing, listen_ns)
+                for kind, side in self._sides.items()
+            )
             await asyncio.gather(self._history(listing), *streams)
 
     def _on_answer(self, url: str, body: bytes) -> None:
@@ -85,6 +106,14 @@ class Examination:
         text += f"; {listings.notice or 'none left out'}"
         active = {ticker: one for ticker, one in listings.items() if one.status is ListingStatus.ACTIVE}
         busy = f"{self._definition.busy_symbol}.{self._name}"
+        perpetuals = [
+            one
+            for ticker, one in active.items()
+            if one.ticker.settle and not one.expires_ns and segment_of(ticker) == self._segment
+        ]
+        self._perpetual = min(
+            perpetuals, key=lambda one: (str(one.ticker) != busy, one.ticker.base != "BTC"), default=None
+        )
         if busy in active:
             self._listing = active[busy]
             return ok(f"{text}; {busy} is there")
@@ -135,6 +164,8 @@ class Examination:
         )
         ids = next((side.ordering for side in self._sides.values() if isinstance(side.ordering, ConsecutiveIds)), None)
         await found.check("bars", checks.bars())
+        if self._perpetual is not None:
+            await found.check("funding", checks.funding(self._perpetual))
         if ids is not None or capabilities.trades_by_time:
             await found.check("minute", checks.minute(ids.filler if ids else None))
         if capabilities.fidelity is Fidelity.LOWER:
@@ -147,7 +178,7 @@ class Examination:
         opening = partial(open_live, clock=self._clock, counters=self._counters, jitter=random.randrange)
 
         async def listen() -> Verdict:
-            market = opening(self._name, self._settings, self._exchange, kind=kind, tap=heard.tap)
+            market = opening(self._name, self._settings, self._whole, kind=kind, segment=self._segment, tap=heard.tap)
             await heard.listen(market.connections, listing, duration_ns=listen_ns)
             return judge_stream(heard, side.ordering, offset_ns=self._offset_ns)
 

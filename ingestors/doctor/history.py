@@ -13,6 +13,7 @@ from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import EXACT, FetchedBar, Listing, Trade
 from ingestors.exchanges.exchange import Exchange
+from ingestors.exchanges.port import FundingSource
 from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.statistics_fetch import fetch_statistics
 from relay.protocol.periods import NANOSECONDS, align_down_ns
@@ -68,6 +69,16 @@ class HistoryChecks:
         if age_seconds > self._exchange.settling.bars_seconds:
             return warning(text, "the exchange's candles are late; if that lasts, raise ingestor.bar_settling_seconds")
         return ok(text)
+
+    async def funding(self, perpetual: Listing) -> Verdict:
+        """The settlements of the last two days."""
+        if not isinstance(source := self._adapter, FundingSource):
+            return ok("the exchange has no funding history")
+        within = Range(self._now_ns - 2 * 86_400 * NANOSECONDS, self._now_ns)
+        page = await source.fetch_funding_page(perpetual, within)
+        if not (times := [time_ns for time_ns, _ in page if within.start_ns <= time_ns < within.end_ns]):
+            return wrong(f"expected settlements of {perpetual.ticker} in the last two days, got none")
+        return ok(f"{len(times)} settlements of {perpetual.ticker}; the newest is of {format_ns(max(times))}")
 
     async def oldest(self) -> Verdict:
         """The oldest bar, and the range before it."""

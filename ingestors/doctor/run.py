@@ -17,6 +17,7 @@ from ingestors.clock import Clock, system_clock
 from ingestors.doctor.capture import Capture
 from ingestors.doctor.examination import Examination
 from ingestors.doctor.findings import Finding, Findings, wrong
+from ingestors.exchanges.registry import definition_of
 from ingestors.settings import IngestorSettings
 from relay.config import load_settings
 from relay.errors import SettingsError
@@ -38,7 +39,7 @@ def check_exchanges(config: Path | None, record: Path | None, up_exchanges: Sequ
     own = settings.exchanges if "exchanges" in settings.model_fields_set or not up_exchanges else ()
     # The findings say all that the adapters would log, and standard output may have to be JSON.
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
-    return uvloop.run(examine(settings, list(dict.fromkeys((*up_exchanges, *own))), record=record))
+    return uvloop.run(examine(settings, list(dict.fromkeys((*up_exchanges, *own))), record=record, with_segments=True))
 
 
 async def examine(
@@ -49,8 +50,13 @@ async def examine(
     clock: Clock | None = None,
     listen_ns: int = _LISTEN_NS,
     deadline_seconds: float = _DEADLINE_SECONDS,
+    with_segments: bool = False,
 ) -> list[Finding]:
-    """Return the findings of some exchanges, and keep their traffic in ``record``."""
+    """Return the findings of some exchanges, and keep their traffic in ``record``.
+
+    A segment's findings are named ``EXCHANGE:segment``, and are at worst warnings: many users are blocked from
+    contracts and need none.
+    """
     deadline, capture = asyncio.get_running_loop().time() + deadline_seconds, Capture()
     found, examinations = {name: Findings(name, deadline=deadline) for name in names}, []
     # Opened first, so that a wrong path costs no minute.
@@ -58,6 +64,12 @@ async def examine(
         for name in names:
             try:
                 examinations.append(Examination(name, settings, found[name], capture, clock or system_clock()))
+                for segment, part in definition_of(name).segments.items() if with_segments else ():
+                    if part.is_listed(settings.config_of(name)):
+                        own = found[f"{name}:{segment}"] = Findings(f"{name}:{segment}", deadline=deadline)
+                        examinations.append(
+                            Examination(name, settings, own, capture, clock or system_clock(), segment=segment)
+                        )
             except SettingsError as error:
                 found[name].add("settings", wrong(str(error), "correct the settings"))
         secrets = _secrets(settings, names)
@@ -66,7 +78,10 @@ async def examine(
         finally:
             if file is not None:
                 capture.write(file, secrets)
-    return [_masked(finding, secrets) for one in found.values() for finding in one.all()]
+    findings = [_masked(finding, secrets) for one in found.values() for finding in one.all()]
+    return [
+        one._replace(state="warning") if one.state == "wrong" and one.exchange not in names else one for one in findings
+    ]
 
 
 def _create(record: Path) -> BinaryIO:

@@ -11,7 +11,7 @@ from ingestors.clock import Clock
 from ingestors.doctor.findings import REPORT, Verdict, ok, unknown, warning, wrong
 from ingestors.doctor.listener import Listener
 from ingestors.engine.feeds.books import BookEngine
-from ingestors.engine.feeds.ordering import OutOfSequence, Sequencer
+from ingestors.engine.feeds.ordering import Distinct, OutOfSequence, Sequencer
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import BadTrade, BookChange, LiveTrade, Messages, Trades
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
@@ -60,6 +60,8 @@ def judge_stream(heard: Listener, ordering: Ordering, *, offset_ns: int) -> Verd
     if disorder:
         return wrong(disorder)
     text = f"acknowledged after {heard.confirmed_after_ns / NANOSECONDS:.2f} s"
+    if not times and ordering is Distinct:
+        return ok(f"{text}; such events are rare, and none came")
     if not times:
         return unknown(f"{text}, but nothing came", "run again when the market is busier")
     return _judge_times(f"{text}; {len(times)} {what}", times, offset_ns)

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from decimal import Decimal
-from relay.protocol.ranges import Range
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from decimal import Decimal
 from typing import Protocol, runtime_checkable
 
 from ingestors.engine.history.trades_reader import TradesWanted
@@ -12,6 +11,7 @@ from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import StatisticsPage
 from ingestors.engine.values import BarsPage, Capabilities, Listing, TradesPage
 from ingestors.exchanges.market_list import Listings
+from relay.protocol.ranges import Range
 
 __all__ = ["ExchangeAdapter", "FundingSource", "StatisticsCall"]
 

@@ -9,7 +9,16 @@ from types import MappingProxyType
 from google.protobuf.message import Message
 
 from relay.protocol.kinds.registry import KINDS
-from relay.protocol.v1 import contract_pb2, market_pb2, read_pb2, recording_pb2, request_pb2, trigger_pb2, user_event_pb2, work_pb2
+from relay.protocol.v1 import (
+    contract_pb2,
+    market_pb2,
+    read_pb2,
+    recording_pb2,
+    request_pb2,
+    trigger_pb2,
+    user_event_pb2,
+    work_pb2,
+)
 
 __all__ = [
     "RETIRED_IDS",
@@ -185,7 +194,14 @@ _IDS: Mapping[Channel, tuple[int, ...]] = MappingProxyType(
         Channel.WORK_TO_BROKER: (_T.WORKER_READY, _T.WORK_COMPLETE, _T.WORK_HEARTBEAT, _T.WORK_REJECT),
         Channel.READER_REQUEST: (_T.READ_REQUEST, _T.READ_MORE),
         Channel.READER_REPLY: (_T.READ_PART,),
-        Channel.EVENT_LOG: (*_LOG_AND_MARKET, _T.OHLC_BATCH, _T.PAST_TRADES, _T.PAST_FUNDING, _T.DATA_REQUEST, _T.CEP_TRIGGER_REQUEST),
+        Channel.EVENT_LOG: (
+            *_LOG_AND_MARKET,
+            _T.OHLC_BATCH,
+            _T.PAST_TRADES,
+            _T.PAST_FUNDING,
+            _T.DATA_REQUEST,
+            _T.CEP_TRIGGER_REQUEST,
+        ),
     }
 )
 _USER_EVENTS: Mapping[int, type[Message]] = MappingProxyType(

@@ -1,4 +1,4 @@
-"""Reads Tardis's CSV files of order books and quotes into numbered messages."""
+"""Reads Tardis's CSV files of order books, quotes, derivative tickers and liquidations into numbered messages."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import re
 import zlib
 from collections import Counter
 from collections.abc import Callable, Iterator
+from decimal import Decimal
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -19,35 +20,50 @@ from pyarrow import csv
 from relay.errors import SettingsError
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import PriceLevels
-from relay.protocol.kinds.registry import BOOK, QUOTE
+from relay.protocol.kinds.derivative.value import DERIVATIVE_NUMBERS
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import BOOK, DERIVATIVE, LIQUIDATION, QUOTE
+from relay.protocol.scaled import plain_text, stored_number
 from relay.protocol.tickers import ASSET_ALIASES, Ticker
 from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
 from relay.protocol.v1.book_pb2 import Quote
 
-__all__ = ["TardisBooks", "tardis_layout"]
+__all__ = ["TARDIS_HEAD", "TardisBooks", "first_lines", "tardis_layout"]
 
-_HEAD = ["exchange", "symbol", "timestamp", "local_timestamp"]
+TARDIS_HEAD = ["exchange", "symbol", "timestamp", "local_timestamp"]
 _LAYOUTS = {
     "is_snapshot,side,price,amount": "incremental_book_L2",
     "ask_amount,ask_price,bid_price,bid_amount": "quotes",
+    "funding_timestamp,funding_rate,predicted_funding_rate,open_interest,last_price,index_price,mark_price": (
+        "derivative_ticker"
+    ),
 }
 _LEVEL = re.compile(r"(asks|bids)\[[0-9]+\]\.(price|amount)")
 _UPDATE_ROWS_MAX = 1_000_000
 
 
-def _header(path: Path) -> list[str]:
+def first_lines(path: Path) -> tuple[str, str]:
+    """Return a file's header and first row; both are empty if it cannot be read."""
     try:
         with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
-            return file.readline(2**20).decode("utf-8-sig", "replace").strip().split(",")
+            header, row = (file.readline(2**20).decode("utf-8-sig", "replace").strip() for _ in range(2))
     except (OSError, EOFError, zlib.error):
-        return []
+        return "", ""
+    return header, row
+
+
+def _header(path: Path) -> list[str]:
+    return first_lines(path)[0].split(",")
 
 
 def tardis_layout(path: Path) -> str:
-    """Return Tardis's name for a file of books or quotes; empty for any other file."""
+    """Return Tardis's name for a file that this module reads; empty for any other file."""
     names = _header(path)
-    if names[:4] != _HEAD:
+    if names[:4] != TARDIS_HEAD:
         return ""
+    # Trades have the same columns.
+    if names[4:] == ["id", "side", "price", "amount"] and "liquidation" in f"{path.parent.name}/{path.name}".lower():
+        return "liquidations"
     is_snapshots = len(names) > 4 and len(names) % 4 == 0 and all(map(_LEVEL.fullmatch, names[4:]))
     return "book_snapshot" if is_snapshots else _LAYOUTS.get(",".join(names[4:]), "")
 
@@ -63,7 +79,7 @@ class TardisBooks:
     def __init__(self, ticker: Ticker, symbol: str, store: Callable[[str, bytes], None]) -> None:
         self._ticker, self._symbol, self._is_named, self._store = ticker, symbol, bool(symbol), store
         self._journal = BookJournal(str(ticker), store=lambda body: store(BOOK.name, body))
-        self._quote_number, self._follows_delta = 0, False
+        self._number, self._follows_delta = 0, False
         self.counts: Counter[str] = Counter()
 
     def read(self, path: Path) -> None:
@@ -73,13 +89,19 @@ class TardisBooks:
             SettingsError: it is damaged, or of another market.
         """
         layout, received_ns = tardis_layout(path), 0
-        read = {"incremental_book_L2": self._increments, "book_snapshot": self._snapshots, "quotes": self._quotes}[
-            layout
-        ]
+        read = {
+            "incremental_book_L2": self._increments,
+            "book_snapshot": self._snapshots,
+            "quotes": self._quotes,
+            "derivative_ticker": self._states,
+            "liquidations": self._liquidations,
+        }[layout]
+        if layout in ("derivative_ticker", "liquidations") and not self._ticker.settle:
+            raise SettingsError(f"{path}: expected a contract such as BTC/USDT:USDT.BINANCE, got {self._ticker}")
         try:
             for rows in self._batches(path):
-                if layout == "quotes" and not received_ns:
-                    self._quote_number = max(self._quote_number + 1, rows["timestamp"][0].as_py())
+                if "book" not in layout and not received_ns:
+                    self._number = max(self._number + 1, rows["timestamp"][0].as_py())
                 for received_ns in read(rows):  # noqa: B007 - for the error
                     pass
         except (ValueError, OSError, pa.ArrowException) as error:
@@ -89,7 +111,7 @@ class TardisBooks:
 
     def _batches(self, path: Path) -> Iterator[pa.Table]:
         """Yield the market's rows. Those of one ``local_timestamp`` stay together."""
-        types = dict.fromkeys(_header(path), pa.string()) | dict.fromkeys(_HEAD[2:], pa.int64())
+        types = dict.fromkeys(_header(path), pa.string()) | dict.fromkeys(TARDIS_HEAD[2:], pa.int64())
         options = csv.ConvertOptions(column_types=types | {"is_snapshot": pa.bool_()}, null_values=[])
         waiting = None
         with csv.open_csv(path, csv.ReadOptions(block_size=4 << 20), convert_options=options) as batches:
@@ -114,7 +136,7 @@ class TardisBooks:
             found = ", ".join(dict.fromkeys([self._symbol, *symbols[:5]]))
             raise ValueError(f"expected rows of {self._ticker}, found {found}; name the market with --symbol")
         rows = rows.filter(pc.equal(rows["symbol"], self._symbol))
-        for name in _HEAD[2:]:
+        for name in TARDIS_HEAD[2:]:
             times = rows[name].to_numpy()
             if len(wrong := times[(times < TIME_NS_MIN // 1000) | (times > TIME_NS_MAX // 1000)]):
                 raise ValueError(f"expected a {name} in microseconds from 1985 to 2100, got {wrong[0]}")
@@ -146,7 +168,7 @@ class TardisBooks:
             yield received_ns
 
     def _snapshots(self, rows: pa.Table) -> Iterator[int]:
-        depths = range((rows.num_columns - len(_HEAD)) // 4)
+        depths = range((rows.num_columns - len(TARDIS_HEAD)) // 4)
         sides = (
             _arrays(rows, [(f"{side}[{at}].price", f"{side}[{at}].amount") for at in depths])
             for side in ("bids", "asks")
@@ -160,11 +182,38 @@ class TardisBooks:
         quote = Quote(ticker=str(self._ticker))
         for bid, ask, quote.timestamp, quote.received_at in zip(*sides, *_times(rows), strict=True):
             (levels := PriceLevels(0, 0)).apply_json(bid, ask, 0)
-            quote.number = self._quote_number = self._quote_number + 1
+            quote.number = self._number = self._number + 1
             quote.price_decimals, quote.amount_decimals = levels.decimals
             quote.bid_price, quote.bid_amount, quote.ask_price, quote.ask_amount = levels.best()
             self._store(QUOTE.name, quote.SerializeToString())
             yield quote.received_at
+
+    def _states(self, rows: pa.Table) -> Iterator[int]:
+        for row in rows.to_pylist():
+            numbers = {name: _checked(row[name]) for name in DERIVATIVE_NUMBERS if row[name]}
+            if row["exchange"] == "bybit" and row["open_interest"]:
+                # Bybit counts both sides.
+                numbers["open_interest"] = plain_text(stored_number(row["open_interest"]) / 2)
+            if not 0 <= (funding_ns := int(row["funding_timestamp"] or 0) * 1000) <= TIME_NS_MAX:
+                raise ValueError(f"expected a funding_timestamp in microseconds, got {row['funding_timestamp'][:40]}")
+            yield self._add(DERIVATIVE, row, funding_time=funding_ns or None, **numbers)
+
+    def _liquidations(self, rows: pa.Table) -> Iterator[int]:
+        for row in rows.to_pylist():
+            if row["side"] not in ("buy", "sell"):
+                raise ValueError(f"expected the side buy or sell, got {row['side'][:40]!r}")
+            # Bybit sent one a second until 25 February 2025.
+            is_old_bybit = row["exchange"] == "bybit" and row["timestamp"] < 1_740_528_000 * 10**6
+            is_sample = row["exchange"].startswith(("binance", "okex")) or is_old_bybit
+            numbers = {name: _checked(row[name]) for name in ("price", "amount")}
+            yield self._add(LIQUIDATION, row, is_long=row["side"] == "sell", is_sample=is_sample, **numbers)
+
+    def _add(self, kind: Kind, row: dict[str, Any], **own: object) -> int:
+        self._number += 1
+        times = {"timestamp": row["timestamp"] * 1000, "received_at": row["local_timestamp"] * 1000}
+        message = kind.message(ticker=str(self._ticker), number=self._number, **times, **own)
+        self._store(kind.name, message.SerializeToString())
+        return int(times["received_at"])
 
     def _replace(self, bids: bytes, asks: bytes | None, time_ns: int, received_ns: int) -> None:
         (levels := PriceLevels(0, 0)).apply_json(bids, asks, 0)
@@ -172,8 +221,13 @@ class TardisBooks:
         self.counts["book snapshots"] += 1
 
 
+def _checked(text: str) -> str:
+    stored_number(text)
+    return plain_text(Decimal(text))
+
+
 def _times(rows: pa.Table) -> list[list[int]]:
-    return [(rows[name].to_numpy() * 1000).tolist() for name in _HEAD[2:]]
+    return [(rows[name].to_numpy() * 1000).tolist() for name in TARDIS_HEAD[2:]]
 
 
 def _arrays(rows: pa.Table, columns: list[tuple[str, str]]) -> Any:

@@ -55,6 +55,7 @@ class VolumeUnit:
         self._name = header[plan.positions[self._role]] if header and self._role in plan.positions else ""
         self._is_stated = bool(stated) or self._role in plan.stated
         self._size, self._is_quote = _parsed(stated, ticker)
+        self._stated, self._is_inverse = stated, ticker.settle_asset == ticker.base
         names = set(map(normal_name, header))
         self._is_yahoo = is_yahoo or ticker.exchange == "YAHOO" or bool(names & {"adjclose", "stocksplits"})
         is_plain = normal_name(self._name) in ("volume", "vol") and "quote_volume" not in plan.positions
@@ -73,6 +74,9 @@ class VolumeUnit:
         role, quote = self._role, f"quote_{self._role}"
         if role not in rows:
             return rows
+        exchange = self._ticker.exchange
+        if self._ticker.settle and (exchange == "OKX" or (self._is_inverse and exchange in ("BYBIT", "DERIBIT"))):
+            return self._as_contracts(rows)
         if not self._is_stated:
             self._check(rows)
         parts = [name for name in (role, "buy_volume", "sell_volume") if name in rows]
@@ -85,6 +89,26 @@ class VolumeUnit:
             self._note("amounts are the quote amount divided by the price, rounded to 18 decimals")
             rows[role] = _narrow(pc.divide(_wide(counted), _wide(rows["price"])))
         return rows | {quote: counted}
+
+    def _as_contracts(self, rows: _Rows) -> _Rows:
+        """The feeds of these markets count contracts, so a file's amounts stay, and their size gives the quote."""
+        role, ticker, is_okx = self._role, self._ticker, self._ticker.exchange == "OKX"
+        if is_okx and not self._stated and f"quote_{role}" in rows:
+            return rows
+        is_fitting = self._stated[:1].isdigit() if is_okx else self._size == 1
+        if not is_fitting or (self._stated and self._is_quote != self._is_inverse):
+            size = "1" if not is_okx else "100" if self._is_inverse else "0.01"
+            raise SettingsError(
+                f"expected the {role} of {ticker} in contracts, as the exchange sends it, and their size, such as "
+                f"--volume-unit {size}{ticker.quote if self._is_inverse else ticker.base}; "
+                "`relay symbols --contracts --json` shows it"
+            )
+        sized = _narrow(pc.multiply(_wide(rows[role]), self._size))
+        if self._is_inverse:
+            return rows | {f"quote_{role}": sized}
+        if role == "amount":
+            return rows | {"quote_amount": _narrow(pc.multiply(_wide(sized), _wide(rows["price"])))}
+        return rows
 
     def _check(self, rows: _Rows) -> None:
         role = self._role

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from decimal import Decimal
-from relay.protocol.contracts import AmountUnit
 from collections.abc import Sequence
+from decimal import Decimal
 from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
 
 from relay.protocol.codes import RejectReason
+from relay.protocol.contracts import AmountUnit
 from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.evidence import Span, SpanSource
 from relay.protocol.ranges import Range, from_wire, union

@@ -33,7 +33,10 @@ def read_funding(record: RawRecord, message: PastFunding) -> Settlements:
         ValueError, PeerError: what is wrong with it.
     """
     check_ticker(message.ticker, record.key or b"")
-    times = [*(one.timestamp for one in message.settlements), *(n for one in message.covered for n in (one.start, one.end - 1))]
+    times = [
+        *(one.timestamp for one in message.settlements),
+        *(n for one in message.covered for n in (one.start, one.end - 1)),
+    ]
     if not all(TIME_NS_MIN <= time_ns <= message.fetched_at < TIME_NS_MAX for time_ns in times):
         raise ValueError("expected times from 1985 until the fetch")
     for one in message.settlements:
@@ -41,7 +44,13 @@ def read_funding(record: RawRecord, message: PastFunding) -> Settlements:
     count = len(message.settlements)
     rows = FUNDING.storage.series_table(list(message.settlements), [record.partition] * count, [record.offset] * count)
     spans = [
-        span_row(message.ticker, Span(one.start, one.end), source=SpanSource.FETCH, origin=f"{message.origin}/{index}", kind=FUNDING.name)
+        span_row(
+            message.ticker,
+            Span(one.start, one.end),
+            source=SpanSource.FETCH,
+            origin=f"{message.origin}/{index}",
+            kind=FUNDING.name,
+        )
         for index, one in enumerate(message.covered)
     ]
     return Settlements(rows, spans, message.fetched_at)

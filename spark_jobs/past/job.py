@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from relay.protocol.kinds.registry import FUNDING
-from relay.tables.spans import spans_table
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 import pyarrow as pa
 
 from relay.eventlog import PAST_TOPIC, LogIdentity
+from relay.protocol.kinds.registry import FUNDING
 from relay.protocol.topics import outcome_topic
 from relay.protocol.v1 import request_pb2
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, QUARANTINE_TABLE, SPANS_TABLE, TABLE_COLUMNS, TICKS_TABLE
+from relay.tables.spans import spans_table
 from relay.tables.writer import IcebergTables
 from spark_jobs.archive.turns import TICK_WRITERS
 from spark_jobs.past.step import PastParameters, PastResult, past_step

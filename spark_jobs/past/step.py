@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-from spark_jobs.past.funding import Settlements, read_funding
-from relay.protocol.v1.contract_pb2 import PastFunding
-from relay.protocol.envelope import decode_record
-from relay.protocol.registry import MessageType
 from collections import defaultdict
 from dataclasses import replace
 from typing import Any, NamedTuple, cast
@@ -15,11 +11,14 @@ import pyarrow.compute as pc
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode, RejectReason
-from relay.protocol.envelope import EnvelopeError
+from relay.protocol.envelope import EnvelopeError, decode_record
+from relay.protocol.registry import MessageType
 from relay.protocol.scaled import INT64_MAX
+from relay.protocol.v1.contract_pb2 import PastFunding
 from relay.tables.other_ids import has_other_ids
 from relay.tables.series_files import SeriesFiles, SeriesFileWriter
 from spark_jobs.past.decode import Fetched, coverage_of, read_fetched, rows_of, span_rows
+from spark_jobs.past.funding import Settlements, read_funding
 from spark_jobs.runtime.records import in_log_order, quarantine_row, records_of
 
 __all__ = ["PastParameters", "PastResult", "past_step"]

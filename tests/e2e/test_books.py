@@ -1,6 +1,5 @@
 """Order books and quotes through the whole platform: each book that is shown equals the simulated exchange's."""
 
-from relay.errors import RelayError
 import asyncio
 import json
 import time
@@ -12,6 +11,7 @@ import httpx
 import pytest
 import zmq
 
+from relay.errors import RelayError
 from relay.protocol.times import format_ns
 from relay.protocol.v1.book_pb2 import BookUpdate as Message
 from relay_client import (

@@ -13,8 +13,8 @@
 
 from relay.protocol.kinds.book.value import BookUpdate, Level
 from relay.protocol.kinds.derivative.value import DerivativeTicker
-from relay.protocol.kinds.kind import Record
 from relay.protocol.kinds.funding.value import Funding
+from relay.protocol.kinds.kind import Record
 from relay.protocol.kinds.liquidation.value import Liquidation
 from relay.protocol.kinds.quote.value import Quote
 from relay.tables.port import StoredSeries
@@ -111,6 +111,7 @@ __all__ = [
     "FeedEvent",
     "FeedItem",
     "FeedState",
+    "Funding",
     "Gap",
     "Histories",
     "History",
@@ -131,7 +132,6 @@ __all__ = [
     "Priority",
     "Progress",
     "Quote",
-    "Funding",
     "Record",
     "Recording",
     "RecordingProblem",

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from decimal import Decimal
 import importlib
 import importlib.util
 import random
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
+from decimal import Decimal
 from functools import partial
 from pathlib import Path
 from typing import Any

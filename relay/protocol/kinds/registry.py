@@ -14,7 +14,8 @@ from relay.protocol.kinds.kind import Kind
 __all__ = [
     "BOOK",
     "DERIVATIVE",
-    "FUNDING", "GAP",
+    "FUNDING",
+    "GAP",
     "KINDS",
     "LIQUIDATION",
     "LOG_TOPICS",

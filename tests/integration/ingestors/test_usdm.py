@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from ingestors.captures import read_captures
+from ingestors.doctor.run import examine
 from ingestors.engine.feeds.messages import MessageEngine
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import BadTrade, Connected, Messages
@@ -16,6 +17,7 @@ from ingestors.exchanges.definition import SteadyState
 from ingestors.exchanges.derivatives import make_derivative
 from ingestors.live.feed import FeedDependencies
 from ingestors.live.state_feed import StateFeed
+from ingestors.settings import IngestorSettings
 from ingestors.simulation.captures import load_captures
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.server import SimulatedExchange
@@ -143,3 +145,18 @@ def test_a_futures_host_that_refuses_leaves_spot_alone(status):
     assert (listed.success, contract.success, spot.rows) == (True, False, 24)
     assert "the segment usdm was left out" in listed.message
     assert {market.segment for market in markets(log)} == {""}
+
+
+def test_the_doctor_checks_the_contracts_too():
+    async def run():
+        async with SimulatedExchange(limits=GENEROUS) as server:
+            server.drive("binance-usdm", "BTC/USDT:USDT", 50)
+            settings = IngestorSettings(simulation_url=server.url)
+            return await examine(
+                settings, ["BINANCE"], listen_ns=2 * SECOND_NS, deadline_seconds=300, with_segments=True
+            )
+
+    found = {one.name: one for one in asyncio.run(run()) if one.exchange == "BINANCE:usdm"}
+    streams = {f"{kind} stream" for kind in ("tick", "book", "quote", "derivative", "liquidation")}
+    assert streams | {"bars", "minute", "funding", "tick refetch", "book snapshot"} <= found.keys()
+    assert not [one for one in found.values() if one.state != "ok" and "route" not in one.name]

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from relay.protocol.kinds.funding.value import Funding
-from relay_client.history.funding import read_funding
-from relay_client.history.past_trades import span_of
 from functools import partial
 
 from relay.protocol.kinds.derivative.value import DerivativeTicker
+from relay.protocol.kinds.funding.value import Funding
 from relay.protocol.kinds.liquidation.value import Liquidation
 from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION
 from relay.protocol.times import TimeUnit
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
+from relay_client.history.funding import read_funding
+from relay_client.history.past_trades import span_of
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.tick_flows import read_records
 

@@ -56,7 +56,11 @@ class Source:
             if call == "check":
                 return {"result": now_ns // MS}
             if call == "markets":
-                return {"result": list(map(market_row, self._client.symbols(exchange=exchange, contracts=True, limit=_MARKETS_MAX)))}
+                return {
+                    "result": list(
+                        map(market_row, self._client.symbols(exchange=exchange, contracts=True, limit=_MARKETS_MAX))
+                    )
+                }
             calls: dict[str, Any] = {
                 "candles": self._candles,
                 "trades": self._trades,

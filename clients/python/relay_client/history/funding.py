@@ -62,7 +62,9 @@ def _fetch(context: ClientContext, ticker: str, span: Range, *, timeout_s: float
             raise error_for(end.error_code, f"{ticker}: {end.error_message}")
     # The job ends when the log has the settlements. Their spans reach the tables after them.
     origins = {end.error_message for end in ends} - {""}
-    while origins and origins - (yield from context.read(partial(_origins, ticker=ticker, span=span), timeout_s=timeout_s)):
+    while origins and origins - (
+        yield from context.read(partial(_origins, ticker=ticker, span=span), timeout_s=timeout_s)
+    ):
         if not deadline.left_s():
             text = f"the funding of {ticker} was fetched, but is not stored yet; is the job for ticks running?"
             raise RetryableError(text, code=ErrorCode.TIMEOUT)

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from decimal import Decimal
-from relay.protocol.ranges import Range
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
+from decimal import Decimal
 from typing import Any
 
 from ingestors.clock import Clock
@@ -25,6 +24,7 @@ from ingestors.exchanges.trade_parsing import ticks_ns
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
 from relay.protocol.v1.contract_pb2 import DerivativeTicker
 

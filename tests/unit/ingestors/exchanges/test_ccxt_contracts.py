@@ -151,8 +151,22 @@ def test_only_a_pattern_with_a_colon_selects_contracts():
 @pytest.mark.parametrize(
     ("answer", "ticker", "history"),
     [
-        (okx, "BTC/USDT:USDT.OKX", {"code": "0", "data": [{"instId": "BTC-USDT-SWAP", "fundingTime": str(MS), "fundingRate": "1", "realizedRate": RATE}]}),
-        (bybit, "BTC/USD:BTC.BYBIT", {"retCode": 0, "result": {"list": [{"symbol": "BTCUSD", "fundingRateTimestamp": str(MS), "fundingRate": RATE}]}}),
+        (
+            okx,
+            "BTC/USDT:USDT.OKX",
+            {
+                "code": "0",
+                "data": [{"instId": "BTC-USDT-SWAP", "fundingTime": str(MS), "fundingRate": "1", "realizedRate": RATE}],
+            },
+        ),
+        (
+            bybit,
+            "BTC/USD:BTC.BYBIT",
+            {
+                "retCode": 0,
+                "result": {"list": [{"symbol": "BTCUSD", "fundingRateTimestamp": str(MS), "fundingRate": RATE}]},
+            },
+        ),
         (deribit, "BTC/USD:BTC.DERIBIT", {"result": [{"timestamp": MS, "interest_8h": "1", "interest_1h": RATE}]}),
         (hyperliquid, "KPEPE/USDC:USDC.HYPERLIQUID", [{"coin": "kPEPE", "time": MS, "fundingRate": RATE}]),
     ],

@@ -1,19 +1,19 @@
 """Derivative tickers and liquidations: whole states, repeats, and exact numbers through their tables."""
 
 import struct
-from types import SimpleNamespace
-from ingestors.engine.history.funding import settlements_of
-from relay.protocol.ranges import Range
-from relay.protocol.v1.market_pb2 import PastTrades
-from spark_jobs.past.decode import Fetched, rows_of
 from decimal import Decimal
+from types import SimpleNamespace
 
 import pytest
 
 from ingestors.engine.feeds.ordering import Distinct, Merged
+from ingestors.engine.history.funding import settlements_of
 from ingestors.exchanges.derivatives import make_derivative, make_liquidation
 from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION
+from relay.protocol.ranges import Range
+from relay.protocol.v1.market_pb2 import PastTrades
 from relay_client.history.stored_records import records_of
+from spark_jobs.past.decode import Fetched, rows_of
 
 T, NOW = "BTC/USD:BTC.DERIBIT", 1_750_000_000 * 10**9
 

@@ -1,13 +1,12 @@
 """Triggers on the mid price and the spread."""
 
-from relay.protocol.v1 import contract_pb2
 import pytest
 
 from relay.patterns.compile import PatternError, compile_pattern
 from relay.protocol.envelope import encode_record
 from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.record_batch import record_batch
-from relay.protocol.v1 import book_pb2, market_pb2
+from relay.protocol.v1 import book_pb2, contract_pb2, market_pb2
 from relay_client.pattern_builder import when
 from tests.unit.spark_jobs.triggers.job_world import BTC, IDS, JobWorld, at
 

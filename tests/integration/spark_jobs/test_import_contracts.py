@@ -1,0 +1,67 @@
+"""Files of contracts: their units, their kinds, and the mix-ups that are refused."""
+
+from decimal import Decimal
+
+import pytest
+
+from relay.errors import SettingsError
+from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION, TICK
+from tests.integration.spark_jobs.test_import_books import HEAD, T0_US, Lake
+
+PERPETUAL, TRADES = "BTC/USDT:USDT.BINANCE", f"{HEAD},id,side,price,amount"
+STATES = f"{HEAD},funding_timestamp,funding_rate,predicted_funding_rate,open_interest,last_price,index_price,mark_price"
+
+
+@pytest.fixture
+def lake(tmp_path):
+    return Lake(tmp_path)
+
+
+def written(lake, name, header, market, *rows):
+    lines = [f"{market},{T0_US + at},{T0_US + at},{row}" for at, row in enumerate(rows)]
+    (path := lake.folder / name).write_text("\n".join([header, *lines, ""]))
+    return path
+
+
+def values(lake, kind, ticker, *names):
+    return [tuple(row.values()) for row in lake.rows(kind, ticker).select(names).to_pylist()]
+
+
+def test_derivative_tickers_and_liquidations_are_stored_once(lake):
+    market = "binance-futures,BTCUSDT"
+    states = written(lake, "a.csv", STATES, market, ",,,,,,100", f"{T0_US + 9},-1e-05,,7.5,1,99,101")
+    closed = written(lake, "b_liquidations.csv", TRADES, market, ",sell,100,2", ",buy,101,3")
+    for outcome in ("new", "equal"):
+        assert {one["outcome"] for one in lake.load(states, closed, "--ticker", PERPETUAL)["series"]} == {outcome}
+    found = values(lake, DERIVATIVE, PERPETUAL, "mark_price", "funding_rate", "open_interest", "funding_time_ns")
+    assert found == [(100, None, None, None), (101, Decimal("-0.00001"), Decimal("7.5"), (T0_US + 9) * 1000)]
+    found = values(lake, LIQUIDATION, PERPETUAL, "amount", "position_side", "is_sample")
+    assert found == [(2, "long", True), (3, "short", True)]
+
+
+@pytest.mark.parametrize(
+    ("market", "ticker", "options", "quote"),
+    [
+        ("okex-swap,BTC-USDT-SWAP", "BTC/USDT:USDT.OKX", ["--volume-unit", "0.01BTC"], 15_000),
+        ("okex-swap,BTC-USD-SWAP", "BTC/USD:BTC.OKX", ["--volume-unit", "100USD"], 3_000),
+        ("deribit,BTC-PERPETUAL", "BTC/USD:BTC.DERIBIT", [], 30),
+    ],
+)
+def test_amounts_stay_in_contracts_and_get_their_quote_amount(lake, market, ticker, options, quote):
+    path = written(lake, "a.csv", TRADES, market, "1,buy,50000,30")
+    lake.load(path, "--ticker", ticker, "--symbol", market.partition(",")[2], *options)
+    assert values(lake, TICK, ticker, "amount", "quote_amount") == [(30, quote)]
+
+
+@pytest.mark.parametrize(
+    ("market", "ticker", "advice"),
+    [
+        ("binance-futures,BTCUSDT", "BTC/USDT.BINANCE", PERPETUAL),
+        ("binance-futures,BTCUSDT", PERPETUAL, "id=none"),
+        ("okex-swap,BTC-USDT-SWAP", "BTC/USDT:USDT.OKX", "--volume-unit 0.01BTC"),
+    ],
+)
+def test_a_file_that_would_be_misread_is_refused(lake, market, ticker, advice):
+    path = written(lake, "a.csv", TRADES, market, "1,buy,50000,30")
+    with pytest.raises(SettingsError, match=advice):
+        lake.load(path, "--ticker", ticker, "--symbol", market.partition(",")[2])
