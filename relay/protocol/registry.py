@@ -47,7 +47,7 @@ class MessageType(IntEnum):
     GAP = KINDS["gap"].type_id
     TICKER_24H = 0x0E
     PAST_TRADES = 0x2B
-    PAST_FUNDING = 0x2C
+    PAST_FUNDING = 0x2F
     SUBMIT_HISTORICAL_REQUEST = 0x10
     SUBMIT_RESPONSE = 0x11
     HISTORY_READY = 0x12

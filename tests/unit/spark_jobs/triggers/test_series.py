@@ -1,5 +1,7 @@
 """Triggers on the mid price and the spread."""
 
+import uuid
+
 import pytest
 
 from relay.patterns.compile import PatternError, compile_pattern
@@ -70,7 +72,7 @@ def test_a_series_needs_the_quotes_feed_and_a_known_name():
 
 def test_funding_crosses_zero_and_mark_price_and_open_interest_their_levels(world):
     world.define(when(BTC).funding_rate.crosses_below(0)).define(when(BTC).mark_price.crosses_above("100.5"), IDS[1])
-    world.define(when(BTC).open_interest.crosses("1000"), IDS[2]).turn()
+    world.define(when(BTC).open_interest.crosses("1000"), third := str(uuid.UUID(int=99))).turn()
     states = [("0.0001", "100", None), ("-0.0000000000000012345678", "100.5", "999"), ("-0.1", "101", "1e4")]
     for number, (rate, mark, interest) in enumerate(states, 1):
         numbers = {"funding_rate": rate, "mark_price": mark, "open_interest": interest}
@@ -80,5 +82,5 @@ def test_funding_crosses_zero_and_mark_price_and_open_interest_their_levels(worl
     heartbeat = market_pb2.Heartbeat(source="INGESTOR", ticker=BTC, **reached)
     world.turn().start().log.append(QUOTE.log_topic, key=BTC.encode(), value=encode_record(heartbeat))
     world.turn()
-    assert [world.seconds(one) for one in IDS[:3]] == [[2], [3], [3]]
+    assert [world.seconds(one) for one in (*IDS, third)] == [[2], [3], [3]]
     assert world.fired()[0].matched[0].price == "-0.000000000000001235"
