@@ -20,6 +20,7 @@ nav:
       - docs/history.md
       - docs/live.md
       - docs/books.md
+      - docs/contracts.md
       - docs/recordings.md
       - docs/triggers.md
       - docs/events.md

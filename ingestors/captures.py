@@ -22,6 +22,7 @@ from ingestors.exchanges.trade_parsing import BAD, UNREADABLE
 from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
 from relay.protocol.books.journal import BookJournal
+from relay.protocol.contracts import AmountUnit
 from relay.protocol.kinds.registry import BOOK, QUOTE
 from relay.protocol.scaled import from_scaled
 from relay.recordings.captures import CapturedTick, CaptureOptions, CaptureSink, exchange_of
@@ -67,6 +68,7 @@ class _Reader:
         self._books: dict[str, tuple[BookEngine, BookQuotes]] = {}
         self._series: dict[tuple[str, str], MessageEngine] = {}
         self._native_ids: OrderedDict[tuple[str, str], None] = OrderedDict()
+        self._units: dict[str, AmountUnit] = {}
         self._received_ns = 0
 
     def take(self, line: bytes) -> None:
@@ -102,6 +104,7 @@ class _Reader:
         kind = import_module(module).CONNECTION if package and find_spec(module) else None
         if kind is not None and kind.reads(url):
             self._connection = kind(url, self._options, self._names.setdefault(name, {}))
+            self._connection.units = self._units
         else:
             self._sink.on_count("", f"connections to {url.partition('?')[0][:100]} that no adapter reads")
 
@@ -115,7 +118,7 @@ class _Reader:
                         continue
                     numbers = from_scaled(one.price, one.price_decimals), from_scaled(one.amount, one.amount_decimals)
                     number = one.number if connection.has_trade_ids and not one.native_id else None
-                    self._sink.on_tick(event.ticker, CapturedTick(number, one.time_ns, *numbers, one.taker_buy))
+                    self._on_tick(connection, event.ticker, CapturedTick(number, one.time_ns, *numbers, one.taker_buy))
             case Messages():
                 self._on_messages(connection, kind, event)
             case BadTrade(ticker, text):
@@ -123,6 +126,14 @@ class _Reader:
                 self._interrupt(kind, ticker, text)
             case Leave(_, text):
                 self._interrupt(kind, "", text)
+
+    def _on_tick(self, connection: CapturedConnection, ticker: str, tick: CapturedTick) -> None:
+        if not connection.needs_unit(ticker):
+            self._sink.on_tick(ticker, tick)
+        elif (unit := self._units.get(ticker)) is not None:
+            self._sink.on_tick(ticker, tick._replace(quote_amount=unit.quote_amount(tick.amount, tick.price)))
+        else:
+            self._sink.on_count(ticker, "trades skipped, because no market list states the contract's size")
 
     def _is_new(self, ticker: str, native_id: str) -> bool:
         """Such trades are stored without an id, so the ones that a new connection repeats are dropped here."""

@@ -11,6 +11,7 @@ from ingestors.engine.connections.commands import LiveProtocol
 from ingestors.engine.feeds.ordering import Sequencer
 from ingestors.engine.feeds.values import FeedEvent
 from ingestors.engine.values import Listing
+from relay.protocol.contracts import AmountUnit
 from relay.protocol.tickers import parse_ticker
 from relay.recordings.captures import CaptureOptions
 
@@ -28,6 +29,7 @@ class CapturedConnection(ABC):
         has_quotes_from_books: the exchange has no channel for quotes.
         sequencers: of the kinds that come as ``Messages``.
         has_trade_ids: false once a trade has come without one.
+        units: by ticker, as the capture's market lists state them.
     """
 
     is_fetched: ClassVar[bool] = False
@@ -36,6 +38,7 @@ class CapturedConnection(ABC):
 
     def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
         self.url, self.options, self.names, self.has_trade_ids = url, options, names, True
+        self.units: dict[str, AmountUnit] = {}
         self._protocols: dict[object, LiveProtocol] = {}
         self._subscribed: set[tuple[object, str]] = set()
 
@@ -43,6 +46,10 @@ class CapturedConnection(ABC):
     def reads(cls, url: str) -> bool:  # noqa: ARG003
         """Return whether it knows the messages of a connection to this exchange."""
         return True
+
+    def needs_unit(self, ticker: str) -> bool:  # noqa: ARG002
+        """Return whether only a market list tells what a ticker's amounts count."""
+        return False
 
     @abstractmethod
     def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import zlib
+from collections.abc import Iterator
 
 from ingestors.simulation.number_text import fixed_text
 from ingestors.simulation.records import MarketSource
 
-__all__ = ["funding_hours", "funding_rate", "mark_price", "next_funding_ns", "open_interest"]
+__all__ = ["funding_hours", "funding_rate", "mark_price", "next_funding_ns", "open_interest", "settlements"]
 
 _HOUR_NS = 3_600 * 10**9
 _SHORTENED_NS = 1_735_689_600 * 10**9
@@ -28,6 +29,17 @@ def next_funding_ns(source: MarketSource, time_ns: int) -> int:
 def funding_rate(source: MarketSource, settlement_ns: int) -> str:
     """Return the rate of a settlement, between -0.01% and 0.03%."""
     return fixed_text(zlib.crc32(f"{source.listing.symbol} {settlement_ns}".encode()) % 40_000 - 10_000, 8)
+
+
+def settlements(
+    source: MarketSource, span_ms: tuple[int, int], *, now_ns: int, is_hourly: bool = False
+) -> Iterator[tuple[int, str]]:
+    """Yield the time in milliseconds and the rate of each settlement between two times, inclusive."""
+    time_ns, end_ns = max(span_ms[0] * 10**6, source.listing.listed_ns) - 1, min(span_ms[1] * 10**6, now_ns)
+    while (
+        time_ns := (time_ns // _HOUR_NS + 1) * _HOUR_NS if is_hourly else next_funding_ns(source, time_ns)
+    ) <= end_ns:
+        yield time_ns // 10**6, funding_rate(source, time_ns)
 
 
 def mark_price(source: MarketSource, time_ns: int) -> str:

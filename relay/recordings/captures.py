@@ -32,13 +32,14 @@ class CaptureOptions(NamedTuple):
 
 
 class CapturedTick(NamedTuple):
-    """A trade; ``number`` is None if the exchange has sent no id."""
+    """A trade; ``number`` is None if the exchange has sent no id. Only OKX's contracts need ``quote_amount``."""
 
     number: int | None
     time_ns: int
     price: Decimal
     amount: Decimal
     taker_buy: bool
+    quote_amount: Decimal | None = None
 
 
 class CaptureSink(Protocol):

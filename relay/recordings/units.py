@@ -74,8 +74,9 @@ class VolumeUnit:
         role, quote = self._role, f"quote_{self._role}"
         if role not in rows:
             return rows
-        exchange = self._ticker.exchange
-        if self._ticker.settle and (exchange == "OKX" or (self._is_inverse and exchange in ("BYBIT", "DERIBIT"))):
+        exchange, settle = self._ticker.exchange, self._ticker.settle
+        is_future = settle is not None and settle.count("-") < 2
+        if is_future and (exchange == "OKX" or (self._is_inverse and exchange in ("BYBIT", "DERIBIT"))):
             return self._as_contracts(rows)
         if not self._is_stated:
             self._check(rows)

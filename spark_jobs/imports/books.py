@@ -99,11 +99,15 @@ class _Staging:
         if ticker not in self.trades:
             (folder := self._folder / f"trades-{len(self.trades)}").mkdir()
             self.trades[ticker] = folder / f"{self._name}.csv"
-            self.trades[ticker].write_text("time,price,amount,side" + ",id" * (ticks[0].number is not None) + "\n")
+            more = ",quote_amount" * (ticks[0].quote_amount is not None) + ",id" * (ticks[0].number is not None)
+            self.trades[ticker].write_text(f"time,price,amount,side{more}\n")
         with self.trades[ticker].open("a") as file:
-            for number, time_ns, price, amount, taker_buy in ticks:
+            for number, time_ns, price, amount, taker_buy, quote in ticks:
                 cells = format_ns(time_ns), plain_text(price), plain_text(amount), "buy" if taker_buy else "sell"
-                file.write(",".join(cells) + ("\n" if number is None else f",{number}\n"))
+                file.write(
+                    ",".join(cells if quote is None else (*cells, plain_text(quote)))
+                    + ("\n" if number is None else f",{number}\n")
+                )
 
 
 def import_books(request: BooksRequest, tables: TableSettings | None) -> BooksReport:

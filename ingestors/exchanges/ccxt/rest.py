@@ -225,7 +225,7 @@ class CcxtAdapter:
         since_ms, until_ms = within.start_ns // _MILLISECOND_NS - 1, within.end_ns // _MILLISECOND_NS + 1
         end = {"after" if self._client.id == "okx" else "until": until_ms}
         rows_max = self._rules.funding_rows if self._rules else _PAGE_ROWS_MAX
-        rows = await self._call("fetch_funding_rate_history", listing.native_symbol, since_ms, rows_max, end)
+        rows = await self.call("fetch_funding_rate_history", listing.native_symbol, since_ms, rows_max, end)
         return [
             (from_unit(whole(row["timestamp"]), "ms"), number(row["info"].get("interest_1h", row["fundingRate"])))
             for row in rows

@@ -3,6 +3,7 @@
 import asyncio
 import gzip
 import json
+import time
 from types import SimpleNamespace
 
 import pytest
@@ -22,12 +23,16 @@ from ingestors.simulation.captures import load_captures
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.server import SimulatedExchange
 from relay.observability import Counters
+from relay.protocol.kinds.registry import FUNDING
 from relay.protocol.ranges import Range
 from relay.protocol.stamps import Stamper
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.contract_pb2 import DerivativeTicker
 from relay.protocol.v1.work_pb2 import DataRequest
 from relay.recordings.captures import CaptureOptions
+from relay.tables.reader import open_tables
+from relay_client.history.tick_flows import read_measured
+from tests.integration.spark_jobs.test_past_trades import Lake
 from tests.support.ingestors import bench, history_request, markets
 from tests.support.live import listing
 from tests.support.simulated import GENEROUS
@@ -160,3 +165,35 @@ def test_the_doctor_checks_the_contracts_too():
     streams = {f"{kind} stream" for kind in ("tick", "book", "quote", "derivative", "liquidation")}
     assert streams | {"bars", "minute", "funding", "tick refetch", "book snapshot"} <= found.keys()
     assert not [one for one in found.values() if one.state != "ok" and "route" not in one.name]
+
+
+@pytest.mark.parametrize(
+    ("ticker", "hours"),
+    [
+        (TICKER, 8),
+        ("BTC/USDT:USDT.OKX", 8),
+        ("BTC/USD:BTC.BYBIT", 8),
+        ("BTC/USD:BTC.DERIBIT", 1),
+        ("BTC/USDC:USDC.HYPERLIQUID", 1),
+    ],
+)
+def test_funding_is_paged_without_a_hole_and_stored_once(tmp_path, ticker, hours):
+    day_ns, lake = 86_400 * SECOND_NS, Lake(tmp_path)
+    end_ns = (time.time_ns() // day_ns - 1) * day_ns
+    span = Range(end_ns - 45 * day_ns, end_ns)
+
+    async def run():
+        async with SimulatedExchange(limits=GENEROUS) as server:
+            used = bench(ticker.rpartition(".")[2], simulation_url=server.url, log=lake.log)
+            try:
+                requests = [lake.request(ticker, span, DataRequest.FUNDING) for _ in range(2)]
+                return [await used.runner.run(one, lambda *_: None) for one in requests]
+            finally:
+                await used.exchange.close()
+
+    results = asyncio.run(run())
+    assert [one.rows for one in results] == 2 * [45 * 24 // hours], results
+    lake.past.turn()
+    report, rows = read_measured(open_tables(lake.settings.tables()), FUNDING, ticker, span, now_ns=time.time_ns())
+    assert rows["time_ns"].to_pylist() == list(range(span.start_ns, end_ns, hours * 3_600 * SECOND_NS))
+    assert (set(rows["interval_seconds"].to_pylist()), report.is_complete) == ({hours * 3_600}, True)

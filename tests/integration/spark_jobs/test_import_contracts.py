@@ -65,3 +65,10 @@ def test_a_file_that_would_be_misread_is_refused(lake, market, ticker, advice):
     path = written(lake, "a.csv", TRADES, market, "1,buy,50000,30")
     with pytest.raises(SettingsError, match=advice):
         lake.load(path, "--ticker", ticker, "--symbol", market.partition(",")[2])
+
+
+def test_a_captures_market_list_gives_its_contracts_their_size(lake, recorded_data):
+    lake.load(recorded_data / "books" / "okx-2022.gz")
+    found = values(lake, TICK, "UNI/USD:UNI.OKX", "amount", "quote_amount")
+    assert found
+    assert all(quote == 10 * amount for amount, quote in found)

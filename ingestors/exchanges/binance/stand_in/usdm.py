@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from itertools import islice
 
 import msgspec
 
 from ingestors.exchanges.binance.stand_in.books import book_event
 from ingestors.exchanges.binance.stand_in.parameters import bounds_of, check_known, integer_of, refused, symbol_of
-from ingestors.exchanges.binance.stand_in.payloads import PLACES, native_name, symbol_entry
+from ingestors.exchanges.binance.stand_in.payloads import PLACES, symbol_entry
 from ingestors.exchanges.binance.stand_in.rest import BinanceRest
 from ingestors.exchanges.binance.stand_in.socket import BinanceSession
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
 from ingestors.simulation.books.stream import BookStream
-from ingestors.simulation.contract_state import funding_hours, funding_rate, mark_price, next_funding_ns, open_interest
+from ingestors.simulation.contract_state import (
+    funding_hours,
+    funding_rate,
+    mark_price,
+    next_funding_ns,
+    open_interest,
+    settlements,
+)
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.number_text import fixed_text
 from ingestors.simulation.records import BookStep, SimulatedTrade
@@ -78,13 +85,9 @@ class UsdmRest(BinanceRest):
     def _funding_rates(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "startTime", "endTime", "limit")
         source, bounds = self._market(symbol_of(call), call), bounds_of(call)
-        end_ns, limit = min(call.now_ns, bounds.end_ns or call.now_ns), min(integer_of(call, "limit") or 100, 1_000)
-        rows: list[dict[str, Any]] = []
-        time_ns = max(bounds.start_ns or 0, source.listing.listed_ns) - 1
-        while len(rows) < limit and (time_ns := next_funding_ns(source, time_ns)) <= end_ns:
-            rate, name = funding_rate(source, time_ns), native_name(source.listing.symbol)
-            rows.append({"symbol": name, "fundingTime": time_ns // _MILLISECOND_NS, "fundingRate": rate})
-        return json_answer(rows)
+        span = (bounds.start_ns or 0) // _MILLISECOND_NS, (bounds.end_ns or call.now_ns) // _MILLISECOND_NS
+        found = islice(settlements(source, span, now_ns=call.now_ns), min(integer_of(call, "limit") or 100, 1_000))
+        return json_answer([{"symbol": symbol_of(call), "fundingTime": at, "fundingRate": rate} for at, rate in found])
 
 
 class UsdmSession(BinanceSession):

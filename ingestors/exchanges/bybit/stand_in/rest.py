@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from decimal import Decimal
 
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
+from ingestors.simulation.contract_state import settlements
 from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, is_inverse, steps_of
 from ingestors.simulation.records import MarketSource, SimulatedListing
 from ingestors.simulation.trade_texts import order_id, sequence_of
@@ -37,6 +38,7 @@ class BybitRest(PlainRest):
             "/v5/market/kline": self._bars,
             "/v5/market/tickers": self._tickers,
             "/v5/market/recent-trade": self._recent,
+            "/v5/market/funding/history": self._funding,
         }
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
@@ -83,6 +85,15 @@ class BybitRest(PlainRest):
             # ccxt tells contracts from spot markets by this field.
             rows.append(row | {"openInterestValue": "0"} if source.listing.settle else row)
         return _answer(call, rows)
+
+    def _funding(self, call: RestRequest) -> RestResponse:
+        query = call.parameters
+        span = int(query.get("startTime", 0)), int(query.get("endTime", call.now_ns))
+        rows = [
+            {"symbol": query["symbol"], "fundingRate": rate, "fundingRateTimestamp": str(time_ms)}
+            for time_ms, rate in settlements(self._asked(call), span, now_ns=call.now_ns)
+        ]
+        return _answer(call, rows[::-1][: min(int(query.get("limit", 200)), 200)])
 
     def _recent(self, call: RestRequest) -> RestResponse:
         source = self._asked(call)

@@ -8,6 +8,7 @@ from decimal import Decimal
 import msgspec
 
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
+from ingestors.simulation.contract_state import settlements
 from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
 from ingestors.simulation.records import SimulatedListing
 from ingestors.simulation.trade_texts import sequence_of
@@ -46,6 +47,7 @@ class DeribitRest(PlainRest):
             "get_tradingview_chart_data": self._bars,
             "get_book_summary_by_currency": self._summaries,
             "get_last_trades_by_instrument": self._last_trades,
+            "get_funding_rate_history": self._funding,
         }
         return {f"/api/v2/public/{name}": handler for name, handler in methods.items()}
 
@@ -87,6 +89,15 @@ class DeribitRest(PlainRest):
                 row |= {"last": _bare(day.close), "high": _bare(day.high), "low": _bare(day.low)}
                 rows.append(row | dict(zip(("volume", "volume_usd"), _volumes(source.listing, day), strict=True)))
         return _answer(rows)
+
+    def _funding(self, call: RestRequest) -> RestResponse:
+        query, source = call.parameters, self._market(call.parameters.get("instrument_name"), call)
+        span = int(query["start_timestamp"]), int(query["end_timestamp"])
+        rows = [
+            {"timestamp": time_ms, "interest_1h": _bare(rate), "interest_8h": _bare(f"{8 * Decimal(rate):f}")}
+            for time_ms, rate in settlements(source, span, now_ns=call.now_ns, is_hourly=True)
+        ]
+        return _answer(rows[-744:])
 
     def _last_trades(self, call: RestRequest) -> RestResponse:
         query = call.parameters

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import islice
 from typing import Any
 
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
 from ingestors.simulation.channel_session import asked_object
+from ingestors.simulation.contract_state import settlements
 from ingestors.simulation.plain_rest import MS_NS, PlainRest, TradeTexts
 from ingestors.simulation.records import MarketSource, SimulatedListing
 from relay.protocol.periods import parse_period
@@ -43,7 +45,7 @@ class HyperliquidRest(PlainRest):
         del code, message
         return json_answer(None, status=status or 500)
 
-    def _info(self, call: RestRequest) -> RestResponse:
+    def _info(self, call: RestRequest) -> RestResponse:  # noqa: PLR0911 - one for each query
         asked = asked_object(call.body)
         match asked.get("type"):
             case "exchangeStatus":
@@ -54,10 +56,17 @@ class HyperliquidRest(PlainRest):
                 return json_answer(self._spot(call)[0] if query == "spotMeta" else self._spot(call))
             case "candleSnapshot":
                 return json_answer(self._bars(asked["req"], call))
+            case "fundingHistory":
+                return json_answer(self._funding(asked, call))
             case "recentTrades":
                 trades = self._trades(self._market(asked.get("coin"), call), call, _RECENT_TRADES)
                 return json_answer([trade_row(asked["coin"], one) for one in reversed(trades)])
         return self.failure(422)
+
+    def _funding(self, asked: Mapping[str, Any], call: RestRequest) -> list[object]:
+        span = int(asked["startTime"]), int(asked.get("endTime", call.now_ns))
+        found = settlements(self._market(asked["coin"], call), span, now_ns=call.now_ns, is_hourly=True)
+        return [{"coin": asked["coin"], "fundingRate": rate, "time": time_ms} for time_ms, rate in islice(found, 500)]
 
     def _context(self, source: MarketSource, call: RestRequest) -> dict[str, str]:
         day = self._day(source, call)

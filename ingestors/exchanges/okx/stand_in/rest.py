@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from decimal import Decimal
 
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
+from ingestors.simulation.contract_state import settlements
 from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
 from ingestors.simulation.records import SimulatedListing
 from relay.protocol.periods import parse_period
@@ -40,6 +41,7 @@ class OkxRest(PlainRest):
             "/api/v5/market/history-candles": self._bars,
             "/api/v5/market/tickers": self._tickers,
             "/api/v5/market/history-trades": self._past_trades,
+            "/api/v5/public/funding-rate-history": self._funding,
         }
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
@@ -84,6 +86,16 @@ class OkxRest(PlainRest):
             row |= {"open24h": day.open, "high24h": day.high, "low24h": day.low, "vol24h": day.volume}
             rows.append(row | {"volCcy24h": _volumes(source.listing, day)[0]})
         return _answer(rows)
+
+    def _funding(self, call: RestRequest) -> RestResponse:
+        query, source = call.parameters, self._market(call.parameters.get("instId"), call)
+        kept_ms = call.now_ns // MS_NS - 90 * 86_400_000
+        span = max(kept_ms, int(query.get("before", 0)) + 1), int(query.get("after", call.now_ns)) - 1
+        rows = [
+            {"instId": query["instId"], "fundingTime": str(time_ms), "fundingRate": rate, "realizedRate": rate}
+            for time_ms, rate in settlements(source, span, now_ns=call.now_ns)
+        ]
+        return _answer(rows[::-1][: int(query.get("limit", 400))])
 
     def _past_trades(self, call: RestRequest) -> RestResponse:
         query, end = call.parameters, None
