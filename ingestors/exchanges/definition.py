@@ -120,7 +120,8 @@ class BookSync(NamedTuple):
     fetch: Callable[[Listing], Awaitable[BookChange]] | None = None
 
 
-class SteadyState(NamedTuple):
+@dataclass(frozen=True)
+class SteadyState:
     """The ordering ``Merged``, for a channel that sends every few seconds: its silence is a fault.
 
     Attributes:
