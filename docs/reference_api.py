@@ -26,18 +26,19 @@ _OURS = ("relay_client", "relay.")
 def api_page() -> Iterator[str]:
     """Yield the page's paragraphs."""
     yield "Everything that `relay_client` exports. `help()` shows the same texts."
+    described: dict[object, str] = {}
     for name in [*_FIRST, *sorted(set(relay_client.__all__) - set(_FIRST), key=str.lower)]:
         value = getattr(relay_client, name)
         yield f"## {name}"
         if inspect.isclass(value):
-            yield from _class(name, value)
+            yield from _class(name, value, described)
         elif inspect.isfunction(value):
             yield from _function(name, value)
         elif arguments := getattr(value, "__args__", ()):
             names = (getattr(one, "__name__", one) for one in arguments)
             yield f"One of {', '.join(f'`{one}`' for one in names)}."
         else:
-            yield f"A constant. {_text(type(value))}"
+            yield _text(type(value))
 
 
 def errors_page() -> Iterator[str]:
@@ -67,7 +68,7 @@ def _member_texts(kind: type[enum.Enum]) -> dict[str, str]:
     return {name: texts[name] for name in kind.__members__}
 
 
-def _class(name: str, kind: type) -> Iterator[str]:
+def _class(name: str, kind: type, described: dict[object, str]) -> Iterator[str]:
     if issubclass(kind, enum.Enum):
         yield f"{_text(kind)}\n\nValues: {', '.join(f'`{member}`' for member in kind.__members__)}."
         return
@@ -89,8 +90,12 @@ def _class(name: str, kind: type) -> Iterator[str]:
         yield "\n".join(
             f"- `{key}`: {' '.join(_text(value).split())}".removesuffix(": ") for key, value in properties.items()
         )
-    for key, value in sorted(members.items()):
-        if inspect.isfunction(value):
+    methods = {key: value for key, value in sorted(members.items()) if inspect.isfunction(value)}
+    if shared := [f"[{key}](#{described[value]})" for key, value in methods.items() if value in described]:
+        yield f"It also has {', '.join(shared)}."
+    for key, value in methods.items():
+        if value not in described:
+            described[value] = f"{name.lower()}{key}"
             yield f"### {name}.{key}"
             twin = getattr(relay_client.Client, key, None) if name == "AsyncClient" else None
             yield _signature(key, value)

@@ -57,7 +57,7 @@ def read_tables(config_file: Path) -> dict[str, dict[str, object]]:
         raise SettingsError(f"the settings file {config_file} cannot be read: {error.strerror}") from error
     except UnicodeDecodeError as error:
         raise SettingsError(
-            f"expected a TOML file in UTF-8 at {config_file}, but byte {error.start} is none; save it as UTF-8"
+            f"expected a TOML file in UTF-8 at {config_file}, but byte {error.start} is invalid; save it as UTF-8"
         ) from error
     except ValueError as error:
         raise SettingsError(f"expected a TOML file at {config_file}: {error}") from error

@@ -224,7 +224,7 @@ class AsyncClient(
         return self._context.session.counters.snapshot()
 
     async def close(self) -> None:
-        """Close sockets and end the thread; harmless when repeated."""
+        """Close the sockets and stop the thread. Safe to repeat."""
         await asyncio.to_thread(self._finalizer)
 
     async def __aenter__(self) -> AsyncClient:

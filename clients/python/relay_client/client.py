@@ -49,12 +49,12 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
     invalid argument, and ``RetryableError`` while a service is unavailable.
 
     Args:
-        host: of the relay; else ``RELAY_CLIENT_HOST``, the file, 127.0.0.1.
-        request_port, subscribe_port: of the relay; else as above, 5559 and 5558.
+        host: the relay's. Defaults to ``RELAY_CLIENT_HOST``, then the settings file, then 127.0.0.1.
+        request_port, subscribe_port: the relay's; 5559 and 5558 by default.
         transport: for market data. ``auto`` tries shared memory, then UDP multicast, then ``tcp``. ``shm`` and ``udp``
             end subscriptions with an error if unavailable. ``Subscription.transport`` says which is in use.
-        idle: waiting for shared memory: ``sleep``, or ``spin``, which is quicker and keeps a processor busy.
-        encoding: of what comes by shared memory: ``protobuf`` or ``sbe``; the same values either way.
+        idle: how to wait on shared memory: ``sleep``, or ``spin``, which is quicker and keeps a processor busy.
+        encoding: ``protobuf`` or ``sbe``, for shared memory. Both give the same values.
         settings: everything else; read from environment and file when left out.
         config_file: TOML file with a table ``[client]``; else the one named by ``RELAY_CONFIG``.
         key: key file, for a relay with keys; else ``RELAY_CLIENT_KEY`` or ``~/.config/market-relay/client.key``.
@@ -221,10 +221,10 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         timeout: float | None = None,
         warmup: int | None = None,
     ) -> Subscription:
-        """Subscribe live data; history first where ``start`` is given.
+        """Subscribe to live data. With ``start`` or ``warmup``, past data comes first.
 
         Iterating yields data; losses, repairs, gaps and states come by :meth:`Subscription.events`. Each trade comes
-        once. What was lost on the way is replayed (``tick.repaired``); what cannot be had is reported as a ``Loss``.
+        once. Lost trades are repaired from the log (``tick.repaired``), or reported as a ``Loss``.
 
         Args:
             topics: one or many of ``TICKER`` (its ticks), ``TICKER|tick``, ``TICKER|ohlc:1m``, ``TICKER|gap``,
@@ -238,7 +238,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
             buffer_max: items that wait for a slow reader.
             policy: for a full buffer: ``drop_oldest`` or ``drop_newest``, with an ``Overrun`` event, or ``raise``.
             conflate: keep only the newest tick or bar of each topic; nothing is repaired then.
-            repair: ask for replays of what was lost.
+            repair: fetch lost messages from the log.
             timeout: seconds for the check that the tickers are known; else ``request_timeout_seconds``.
 
         Raises:
@@ -273,7 +273,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         return self._context.session.counters.snapshot()
 
     def close(self) -> None:
-        """Close sockets and end the thread; harmless when repeated."""
+        """Close the sockets and stop the thread. Safe to repeat."""
         self._finalizer()
 
     def __enter__(self) -> Client:

@@ -133,16 +133,16 @@ class PatternBuilder:
     skips_past_last: bool = False
 
     def then(self, condition: PatternBuilder, *, within: Duration | None = None) -> PatternBuilder:
-        """Add an event that comes later; whatever lies between is passed over (FOLLOWED_BY).
+        """Add an event that follows later, with any others in between (FOLLOWED_BY).
 
         Args:
             condition: the event.
-            within: it comes less than this after the event before.
+            within: the longest time after the previous event, exclusive.
         """
         return self._joined("then", condition, _Step.FOLLOWED_BY, within)
 
     def then_next(self, condition: PatternBuilder, *, within: Duration | None = None) -> PatternBuilder:
-        """Add an event that is the very next of all events the pattern looks at (NEXT); arguments as of ``then``."""
+        """Add an event that follows directly, among the pattern's events (NEXT); see ``then``."""
         return self._joined("then_next", condition, _Step.NEXT, within)
 
     def then_not(self, condition: PatternBuilder, *, within: Duration | None = None) -> PatternBuilder:
@@ -168,7 +168,7 @@ class PatternBuilder:
 
         Args:
             n: how often.
-            of_last: among so many last events of its ticker (or bars of its period).
+            of_last: within this many of the ticker's latest events or bars.
             in_last: inside this time. At least one of the two is needed.
         """
         repeat = trigger_pb2.RepeatCondition(
@@ -367,12 +367,12 @@ class SeriesSubject:
 
 
 def when(ticker: str) -> Subject:
-    """Return a ticker, to say a condition about: ``when("BTC/USDT.BINANCE").crosses_above("50000")``."""
+    """Begin a condition on a ticker: ``when("BTC/USDT.BINANCE").crosses_above("50000")``."""
     return Subject(checked_text("when", ticker))
 
 
 def n_of(n: int, *conditions: PatternBuilder, in_last: Duration) -> PatternBuilder:
-    """Return a condition that holds when n different ones of some conditions have matched inside a time."""
+    """Return a condition that holds when n of the given conditions have matched within a time."""
     message = trigger_pb2.NOfMCondition(
         n=checked_count("n", n),
         conditions=[_leaf("n_of", condition) for condition in conditions],

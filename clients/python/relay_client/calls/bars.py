@@ -83,7 +83,7 @@ class BarCalls:
         last_bars: int | None = None,
         running: bool = False,
     ) -> History | Histories:
-        """Return bars: what the tables hold, and what is missing there fetched first.
+        """Return bars, after fetching those that are not stored yet.
 
         Args:
             ticker: ``BASE/QUOTE.EXCHANGE``, or a list of them, which gives a mapping of histories.
@@ -146,7 +146,7 @@ class BarCalls:
     def wait(
         self, request: str | Request, *, timeout: float | None = None, on_progress: OnProgress | None = None
     ) -> Outcome:
-        """Return how a request ended; ERROR is an outcome here, see :meth:`Outcome.raise_for_status`.
+        """Wait for a request's outcome. ERROR is returned, not raised; see :meth:`Outcome.raise_for_status`.
 
         ``request`` is an id or the result of :meth:`submit`. The other arguments are those of :meth:`history`.
 
@@ -163,7 +163,7 @@ class BarCalls:
         timeout: float | None = None,
         on_progress: OnProgress | None = None,
     ) -> list[Outcome]:
-        """Return how requests ended, in their order, once all have; see :meth:`wait`."""
+        """Wait for several requests, and return their outcomes in order; see :meth:`wait`."""
         ids = [id_of(request) for request in items("requests", requests)]
         return run(wait_for_requests(self._context, ids, timeout_s=timeout, on_progress=on_progress))
 

@@ -184,7 +184,7 @@ class StoredCalls:
             topics: one or many of ``TICKER``, ``TICKER|tick``, ``TICKER|ohlc:SECONDS``; merged by the time at which
                 each item was known (a bar at its end).
             start, end: exchange times; an end left out is now.
-            speed: seconds of market time in a second; as fast as it goes without.
+            speed: seconds of market time per second; unlimited by default.
             numbers: ``decimal``, or ``scaled`` integers with their decimals.
             timeout: seconds for each read.
             fetch: first ask the exchanges for the ticks that are missing.

@@ -66,7 +66,7 @@ def whole(name: str, value: Any, *, low: int, high: int, code: str = ErrorCode.I
     if isinstance(value, SupportsIndex) and not isinstance(value, bool):
         try:
             number = operator.index(value)
-        except Exception:  # noqa: BLE001 - whatever a foreign number does, it is none
+        except Exception:  # noqa: BLE001 - a foreign number type may raise anything
             number = low - 1
         if low <= number <= high:
             return number
@@ -84,7 +84,7 @@ def seconds(name: str, value: Any, default: float) -> float:
     if value is not True and value is not False and isinstance(value, Real):
         try:
             number = value.__float__()
-        except Exception:  # noqa: BLE001 - whatever a foreign number does, it is none
+        except Exception:  # noqa: BLE001 - a foreign number type may raise anything
             number = math.inf
         if 0 <= number <= TIMEOUT_SECONDS_MAX:
             return number

@@ -80,7 +80,7 @@ class Lake:
 
         Raises:
             SettingsError: nobody says where the tables are, or the address is of no known kind.
-            RetryableError: catalog or store are away.
+            RetryableError: the catalog or the object store is unavailable.
         """
         where = reader_endpoints(reply, self._settings) or table_settings(reply, self._settings)
         tables = self._take(where)

@@ -157,7 +157,7 @@ def _of_integer(value: object, unit: TimeUnit | None, what: str) -> int:
     try:
         number = operator.index(value)
     except Exception as error:
-        raise _refused(f"{what}: expected an integer, got a {type(value).__name__} that is none") from error
+        raise _refused(f"{what}: expected an integer, got an invalid {type(value).__name__}") from error
     return from_unit(number, unit)
 
 

@@ -132,7 +132,7 @@ class Session:
 
     @property
     def encoding(self) -> str:
-        """In which form ticks, bars and gaps come now: ``protobuf`` or ``sbe``."""
+        """The current encoding of ticks, bars and gaps: ``protobuf`` or ``sbe``."""
         return self._engine.route.encoding
 
     def ask(self, message: Message, *, timeout_s: float) -> Pending[Message]:

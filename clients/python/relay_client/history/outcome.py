@@ -17,7 +17,7 @@ __all__ = ["Outcome", "Progress", "Request", "RequestStatus", "id_of"]
 
 
 class RequestStatus(StrEnum):
-    """State of a request; all but PENDING are ends."""
+    """The state of a request. All but PENDING are final."""
 
     OK = "OK"
     NOT_FOUND = "NOT_FOUND"
@@ -32,9 +32,9 @@ class Request:
     """A submitted request.
 
     Attributes:
-        request_id: key of everything that is asked about it.
+        request_id: identifies it in later calls.
         was_known: it had been submitted before with the same id.
-        topic: where its end is published.
+        topic: where its outcome is published.
     """
 
     request_id: str
@@ -49,10 +49,10 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """State or end of a request.
+    """The state or result of a request.
 
     Attributes:
-        missing: what of its range was not delivered.
+        missing: the parts of its range that were not delivered.
         provisional: what was delivered within the exchange's settling time, and will be fetched again.
         snapshot_id: of the table ``namespace.table``, at which the rows are visible; 0 when there are none.
     """
@@ -97,7 +97,7 @@ class Outcome:
 
     @property
     def error(self) -> RelayError | None:
-        """The error that ERROR and TIMEOUT stand for; other ends are results."""
+        """The exception for ERROR and TIMEOUT; otherwise None."""
         if self.status not in (RequestStatus.ERROR, RequestStatus.TIMEOUT):
             return None
         code = self.error_code or ("TIMEOUT" if self.status is RequestStatus.TIMEOUT else "INTERNAL")
@@ -109,7 +109,7 @@ class Outcome:
         """Raise the error that this outcome stands for, else return it.
 
         Raises:
-            RelayError: of the branch that its code belongs to.
+            RelayError: the subclass that belongs to its code.
         """
         if self.error is not None:
             raise self.error

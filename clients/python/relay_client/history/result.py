@@ -36,11 +36,11 @@ class History(Tabular):
     Attributes:
         query: what was asked.
         status: OK; NOT_FOUND without any bar; PARTIAL when something that could have been fetched is missing.
-        coverage: ranges of the question that have been fetched; a covered minute without a bar had no trade.
+        coverage: the ranges that have been fetched; a covered minute without a bar had no trade.
         missing: ranges that have not: bars that are open or in the future, and what could not be fetched.
-        warning: why something is missing; empty when all is well.
-        snapshot_id: of ``market.ohlc``, at which the bars were read; 0 without a table.
-        requests: ends of the requests that were needed; empty when everything was there.
+        warning: why something is missing, or empty.
+        snapshot_id: the snapshot of ``market.ohlc`` that was read; 0 without a table.
+        requests: outcomes of the fetches; empty if everything was stored.
         provisional: ranges that were fetched within the exchange's settling time. Their bars are included but may
             still change or appear; they are in neither ``coverage`` nor ``missing``.
         rows_changed: after ``refresh=True``, how many bars are new or have different values.
@@ -92,15 +92,14 @@ class History(Tabular):
         return [_bar(row) for row in self._bars.slice(max(0, len(self) - count)).to_pylist()]
 
     def rolled_up(self, period: str | int, *, origin: Origin | None = None) -> History:
-        """Return bars of a longer period that these bars cover whole, with what is missing for others.
+        """Return bars of a longer period. One that these bars cover only in part is reported as missing.
 
-        A bucket is made by time, never by counting bars; a covered stretch without a bar had no trade. A session of an
-        exchange that follows daylight saving time is no fixed grid and cannot be asked for.
+        Bars are grouped by time, not by count. Sessions that follow daylight saving time are not supported.
 
         Args:
             period: a multiple of this history's period (``1d`` out of ``1h``).
-            origin: where its grid lies: so much later than the usual one (``5h``: days begin at 05:00 UTC; weeks
-                usually on Monday); less than the period, a multiple of this history's period.
+            origin: shifts the grid; with ``5h``, days begin at 05:00 UTC. A multiple of this history's period, and
+                shorter than the new one.
 
         Raises:
             SettingsError: INVALID_PERIOD: period or origin are not allowed.

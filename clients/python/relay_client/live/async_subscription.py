@@ -67,7 +67,7 @@ class AsyncSubscription:
 
     @property
     def transport(self) -> str:
-        """By which way data come now; see :attr:`relay_client.Subscription.transport`."""
+        """The current transport; see :attr:`relay_client.Subscription.transport`."""
         return self._core.transport
 
     @property
@@ -77,7 +77,7 @@ class AsyncSubscription:
 
     @property
     def encoding(self) -> str:
-        """In which form data come now; see :attr:`relay_client.Subscription.encoding`."""
+        """The current encoding; see :attr:`relay_client.Subscription.encoding`."""
         return self._core.encoding
 
     def __await__(self) -> Generator[Any, None, AsyncSubscription]:
@@ -100,7 +100,7 @@ class AsyncSubscription:
         return Items(self._next_unsorted)
 
     def events(self) -> list[FeedEvent]:
-        """Return the events met by iterating since the last call; the newest 10,000 are kept."""
+        """Return the events that iteration has passed since the last call; the newest 10,000 are kept."""
         return self._core.events()
 
     def batches(
@@ -152,7 +152,7 @@ class AsyncSubscription:
         self._core.add(plan, await self._check(plan, timeout))
 
     def remove(self, topics: TopicsLike) -> None:
-        """End topics; what of them is buffered still comes."""
+        """Unsubscribe from topics. Buffered items are still delivered."""
         self._core.remove(topics)
 
     def counters(self) -> Mapping[str, int]:

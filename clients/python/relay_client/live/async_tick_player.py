@@ -42,7 +42,7 @@ class AsyncTickPlayer:
         topics: of ticks and bars.
         ticks: reads the ticks of a ticker, or the records of ``TICKER|kind``.
         bars: reads the bars of a ticker and period (seconds).
-        speed: seconds of market time in a second; None for as fast as it goes.
+        speed: seconds of market time in a second; None for unlimited.
 
     Raises:
         SettingsError: an argument is wrong, or a topic holds nothing that is stored.
@@ -131,7 +131,7 @@ class AsyncTickPlayer:
         return Items(self._next_unsorted)
 
     def events(self) -> list[FeedEvent]:
-        """Return the events met by iterating since the last call."""
+        """Return the events that iteration has passed since the last call."""
         return self._playback.events() if self._playback else []
 
     def batches(

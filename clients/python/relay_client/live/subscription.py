@@ -73,7 +73,7 @@ class Subscription:
 
     @property
     def transport(self) -> str:
-        """By which way data come now: ``shm`` (the relay's shared memory, on its host), ``udp`` or ``tcp``.
+        """The current transport: ``shm`` (the relay's shared memory, on its host), ``udp`` or ``tcp``.
 
         It begins as ``tcp``; shared memory takes over, and back, while it runs, and nothing is lost by that.
         """
@@ -86,7 +86,7 @@ class Subscription:
 
     @property
     def encoding(self) -> str:
-        """In which form ticks, bars and gaps come now: ``sbe`` or ``protobuf``, with the same values either way.
+        """The current encoding of ticks, bars and gaps: ``sbe`` or ``protobuf``, with the same values either way.
 
         ``sbe`` where the client was opened with it, data come by ``shm``, and the relay announces it.
         """
@@ -138,7 +138,7 @@ class Subscription:
             yield from unsorted
 
     def events(self) -> list[FeedEvent]:
-        """Return the events met by iterating since the last call; the newest 10,000 are kept."""
+        """Return the events that iteration has passed since the last call; the newest 10,000 are kept."""
         return self._core.events()
 
     def on(
@@ -148,14 +148,13 @@ class Subscription:
         on_event: Callable[[FeedEvent], object] | None = None,
         direct: bool = False,
     ) -> Subscription:
-        """Have each item of data passed to a callback, in a thread of the subscription's own.
+        """Pass each item to a callback, in a separate thread.
 
         Args:
             callback: its errors are logged and become :class:`CallbackFailed` events; the subscription continues.
             on_event: called with each event, in the same thread.
-            direct: in the client's own thread instead, without a buffer: quickest, but all of the client stands still
-                until the callback returns. It must neither wait nor call the client or its subscriptions. What has come
-                already is passed on by this call.
+            direct: use the client's receiving thread, without a buffer. That is fastest, but blocks the whole client,
+                so the callback must neither wait nor call the client. Buffered items are delivered during this call.
 
         Returns:
             The subscription itself.
@@ -187,8 +186,8 @@ class Subscription:
         """Yield ticks as Arrow record batches, each as soon as it is full or its time is over; never an empty one.
 
         Args:
-            max_rows: at most so many ticks each.
-            max_seconds: at most so long after its first tick.
+            max_rows: the most rows in a batch.
+            max_seconds: how long a batch may wait after its first row.
             kind: the data kind to yield instead of ticks; items of other kinds are skipped.
         """
         from relay_client.live.batches import batches
@@ -236,14 +235,14 @@ class Subscription:
         self._core.add(plan, self._check(plan, timeout))
 
     def remove(self, topics: TopicsLike) -> None:
-        """End topics; what of them is buffered still comes. Harmless for topics that are not subscribed."""
+        """Unsubscribe from topics, if they are subscribed. Buffered items are still delivered."""
         self._core.remove(topics)
 
     def counters(self) -> Mapping[str, int]:
         """Return what was counted over all topics.
 
-        That is received, repeated, repaired, history, late, lost, overrun, conflated, and lapped: how often the relay
-        has overtaken this client in shared memory (what was missed by it is repaired, or lost).
+        That is received, repeated, repaired, history, late, lost, overrun, conflated, and lapped: how often this client
+            fell a whole buffer behind in shared memory.
         """
         return self._core.counters()
 

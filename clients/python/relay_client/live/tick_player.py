@@ -34,7 +34,7 @@ def stored_topics(topics: TopicsLike) -> list[MarketTopic]:
     """Return topics of what is stored.
 
     Raises:
-        SettingsError: a topic holds nothing that is stored, or is none.
+        SettingsError: a topic is invalid, or has no stored form.
     """
     found = []
     for topic in topics_of(topics):
@@ -58,7 +58,7 @@ def open_player(
         topics: of ticks and bars.
         ticks: reads the ticks of a ticker, or the records of ``TICKER|kind``.
         bars: reads the bars of a ticker and period (seconds).
-        speed: seconds of market time in a second; None for as fast as it goes.
+        speed: seconds of market time in a second; None for unlimited.
 
     Raises:
         SettingsError: an argument is wrong, or a topic holds nothing that is stored.
@@ -84,7 +84,7 @@ class Pace:
     """How fast stored items are played.
 
     Args:
-        speed: seconds of market time in a second; None for as fast as it goes.
+        speed: seconds of market time in a second; None for unlimited.
 
     Raises:
         SettingsError: the speed is not above 0, or not finite.
@@ -193,7 +193,7 @@ class TickPlayer:
             yield item
 
     def events(self) -> list[FeedEvent]:
-        """Return the events met by iterating since the last call."""
+        """Return the events that iteration has passed since the last call."""
         return self._playback.events()
 
     def batches(

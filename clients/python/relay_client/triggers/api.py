@@ -64,7 +64,7 @@ class _Reading:
         self._finalizer = weakref.finalize(self, stream.close)
 
     def losses(self) -> list[TriggerLoss | Overrun]:
-        """Return what may be missing, as met by iterating since the last call; see :meth:`Triggers.events`."""
+        """Return the losses that iteration has passed since the last call; see :meth:`Triggers.events`."""
         found = list(self._losses)
         self._losses.clear()
         return found
@@ -103,7 +103,7 @@ class TriggerEvents(_Reading):
         return self._chunk.popleft()
 
     def close(self) -> None:
-        """End it; harmless when repeated. The triggers go on."""
+        """Stop listening. The triggers stay registered. Safe to repeat."""
         self._finalizer()
 
     def __enter__(self) -> TriggerEvents:
@@ -130,7 +130,7 @@ class AsyncTriggerEvents(_Reading):
         return self._chunk.popleft()
 
     async def close(self) -> None:
-        """End it; harmless when repeated. The triggers go on."""
+        """Stop listening. The triggers stay registered. Safe to repeat."""
         self._finalizer()
 
     async def __aenter__(self) -> AsyncTriggerEvents:
@@ -165,9 +165,9 @@ class Triggers:
 
         Args:
             pattern: made with :func:`relay_client.when`, or a Pattern message.
-            cooldown: a match that completes less than this after a firing does not fire: ``5m`` or a timedelta.
-            one_shot: over after its first firing.
-            expires: end of its life by exchange time; a timedelta counts from now.
+            cooldown: the least time between two events, such as ``5m``.
+            one_shot: cancel it after its first event.
+            expires: when it ends, in exchange time; a timedelta counts from now.
             unit: of ``expires`` as an integer.
             trigger_id: lower-case UUID text, such as ``str(uuid.uuid5(uuid.NAMESPACE_URL, "my-program/btc"))``, so that
                 a program that starts again registers the same trigger, not a second one.
@@ -180,7 +180,7 @@ class Triggers:
             PatternError: INVALID_PATTERN, with place and reason.
             PeerError: UNKNOWN_EXCHANGE, UNKNOWN_SYMBOL; REQUEST_CONFLICT: the id is that of another trigger;
                 OVERLOADED: there are too many.
-            RetryableError: relay or manager are away; it may be registered all the same, see the text.
+            RetryableError: the gateway or the manager is unavailable. The trigger may have been registered.
         """
         request = new_registration(
             pattern, cooldown=cooldown, one_shot=one_shot, expires=expires, unit=unit, trigger_id=trigger_id
@@ -189,11 +189,11 @@ class Triggers:
         return run(register(self._context, request, listen=flag("listen", listen), timeout_s=timeout))
 
     def cancel(self, trigger: str | Trigger, *, timeout: float | None = None) -> bool:
-        """Cancel a trigger, whoever registered it; return False when there is none of that id.
+        """Cancel a trigger; return False if no trigger has that id.
 
         Raises:
-            SettingsError: the id is none.
-            RetryableError: relay or manager are away.
+            SettingsError: the id is invalid.
+            RetryableError: the gateway or the manager is unavailable.
         """
         return run(cancel(self._context, id_of(trigger), timeout_s=timeout))
 
@@ -201,7 +201,7 @@ class Triggers:
         """Return the active triggers, ascending by id: all of them, or those that name a client as their owner.
 
         Raises:
-            RetryableError: relay or manager are away.
+            RetryableError: the gateway or the manager is unavailable.
         """
         return run(definitions(self._context, client_id, timeout_s=timeout))
 

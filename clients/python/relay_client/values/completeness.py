@@ -31,7 +31,7 @@ class KnownGap:
 
     @property
     def is_before_all(self) -> bool:
-        """Whether it is no loss but the time before anything was recorded of the ticker."""
+        """Whether it only stands for the time before the ticker was first recorded."""
         return self.first is None and self.cause == "DISCONNECT"
 
 

@@ -44,7 +44,7 @@ class FeedState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """Messages of a topic that were published and could not be had.
+    """Published messages that this client missed and could not repair.
 
     Attributes:
         count: how many; 0 if unknown, as for bars after a disconnect or a change of publisher.
@@ -66,7 +66,7 @@ class Loss:
 
 @dataclass(frozen=True, slots=True)
 class Repaired:
-    """So many lost messages of a topic have come, all by replay or late; its ticks are flagged ``repaired``."""
+    """Lost messages have arrived after all. The ticks among them are flagged ``repaired``."""
 
     topic: str
     count: int
@@ -77,7 +77,7 @@ class Gap:
     """Trades that the ingestor has missed, or in a replay, a range that is not stored in full.
 
     Attributes:
-        state: OPEN (being fetched), FILLED (came, flagged ``backfill``), UNFILLABLE (will never come).
+        state: OPEN (being fetched), FILLED (delivered as ``backfill``) or UNFILLABLE (lost for good).
         cause: DISCONNECT, SEQUENCE, SILENCE, DROPPED; NOT_STORED in a replay.
         from_trade_id, to_trade_id: inclusive; an empty end is not known yet, an empty start is "from the beginning".
         from_ns, to_ns: exchange times around it.
@@ -125,7 +125,7 @@ class BookUnavailable:
     """A ticker's book is not known to equal the exchange's, until its next ``Book`` or snapshot.
 
     Attributes:
-        time_ns: exchange time of the last update that was; 0 if there has been none.
+        time_ns: exchange time of the last valid update; 0 if there was none.
     """
 
     ticker: str
@@ -164,7 +164,7 @@ class Skipped:
 
 @dataclass(frozen=True, slots=True)
 class Overrun:
-    """The subscription's own buffer was full: so many items were dropped, because the user is slower than the feed."""
+    """Items were dropped from the subscription's full buffer, because the program reads too slowly."""
 
     count: int
 

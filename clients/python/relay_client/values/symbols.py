@@ -29,8 +29,8 @@ class Symbol:
             known from imported files alone.
         history_start_ns: the first bar known; None when unknown.
         alias_of: ticker whose book it shares.
-        updated_at_ns: when the exchange last listed it so, or ceased to.
-        valid_from_ns: since when all but ``history_start_ns`` is so, as far as is known; None when nothing is.
+        updated_at_ns: when the exchange last listed it, or delisted it.
+        valid_from_ns: since when these values are known to hold, except ``history_start_ns``.
         contract_size, contract_asset: of a contract: one unit of amount, in trades, books and bars, is so much of
             this asset. It is the quote asset if ``is_inverse``, else the base asset.
         expires_at_ns: of a dated contract.
@@ -102,7 +102,7 @@ class Symbol:
 
 @dataclass(frozen=True, slots=True)
 class SymbolState:
-    """What a market was in [valid_from_ns, valid_to_ns); None as the end: still so.
+    """A market's listing during [valid_from_ns, valid_to_ns). The current one has no end.
 
     An alias (``symbol.alias_of``) and a delisting (``symbol.status``) hold for this range.
     """

@@ -19,7 +19,7 @@ __all__ = ["Origin", "Tick", "TickRun", "bar_of"]
 
 
 class Origin(StrEnum):
-    """How a tick came: published live, by a replay after a loss, or as history before the live ones."""
+    """Where a tick came from: the live feed, a repair, or the history before the live ticks."""
 
     LIVE = "live"
     REPAIR = "repair"
@@ -30,7 +30,7 @@ class Tick:
     """One trade of a ticker; immutable. Times are nanoseconds since the epoch (UTC).
 
     ``price``, ``amount`` and ``quote_amount`` are Decimals, or integers in units of ``10^-decimals`` for a subscription
-    with ``numbers="scaled"``. Conversion happens at access: a tick that is only counted costs none.
+    with ``numbers="scaled"``. They are converted when they are read.
     """
 
     __slots__ = ("_is_scaled", "_message", "origin")
@@ -45,7 +45,7 @@ class Tick:
 
     @property
     def trade_id(self) -> str:
-        """The exchange's own id."""
+        """The exchange's id, or a local number where its ids do not count up."""
         return self._message.trade_id
 
     @property
@@ -66,13 +66,13 @@ class Tick:
 
     @property
     def amount(self) -> Decimal | int:
-        """Amount of the base asset, exact."""
+        """Exact amount: of the base asset, or in a contract's unit."""
         message = self._message
         return message.amount if self._is_scaled else from_scaled(message.amount, message.amount_decimals)
 
     @property
     def quote_amount(self) -> Decimal | int | None:
-        """Amount of the quote asset as sent, or exact; None when it is neither."""
+        """The trade's value in the quote asset; None if it does not fit 64 bits."""
         message = self._message
         if not message.HasField("quote_amount"):
             return None
@@ -95,17 +95,17 @@ class Tick:
 
     @property
     def backfill(self) -> bool:
-        """Whether the ingestor fetched it after a gap; later than its neighbours, then."""
+        """Whether the ingestor fetched it after a gap, so that it may arrive out of order."""
         return self._message.backfill
 
     @property
     def repaired(self) -> bool:
-        """Whether it was lost on the way and came by a replay; later than its neighbours, then."""
+        """Whether it was lost and repaired from the log, so that it may arrive out of order."""
         return self.origin is Origin.REPAIR
 
     @property
     def received_ns(self) -> int:
-        """When the ingestor's socket gave it, before parsing."""
+        """When the ingestor received it."""
         return self._message.received_at
 
     @property

@@ -25,13 +25,13 @@ _SPAN_NS = 120_000_000_000
 
 @dataclass(frozen=True, slots=True)
 class MatchedEvent:
-    """One event of a match. What it is: a tick has ``trade_id``, a bar ``period_seconds``, a silence neither.
+    """One event of a match. A tick has ``trade_id``, a bar ``period_seconds``, a silence neither.
 
     Attributes:
         step: number of the step that it matched, from 0.
-        time_ns: exchange time; of a bar its end.
-        price: of a bar its close; None where there is none.
-        volume: of a tick its amount; None where it is not known.
+        time_ns: exchange time, or a bar's end.
+        price: a tick's price or a bar's close; otherwise None.
+        volume: a tick's amount or a bar's volume; None if unknown.
         series: such as ``mid``, if ``price`` is the value of one.
     """
 
@@ -59,7 +59,7 @@ class TriggerEvent:
         fired_at_ns: exchange time of what completed the match.
         ticker: of the last matched event.
         matched: the events, in order.
-        is_replayed: it came out of the log, not at once.
+        is_replayed: it was read from the log, not received live.
         is_late: it lies in a gap of the feed, or was held back until that gap was closed. The market has moved on.
     """
 
@@ -81,7 +81,7 @@ class TriggerEvent:
         """Return the value of a message.
 
         Raises:
-            ArithmeticError: a number is none.
+            ArithmeticError: a number is invalid.
         """
         return cls(
             trigger_id=message.trigger_id,
@@ -96,7 +96,7 @@ class TriggerEvent:
 
 @dataclass(frozen=True, slots=True)
 class TriggerLoss:
-    """Firings of a trigger since a time may be missing: the log could not be asked for them; ``text`` says why."""
+    """A trigger's events since some time may be missing, because the log could not be read; see ``text``."""
 
     trigger_id: str
     since_ns: int
