@@ -200,11 +200,11 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         return ask()
 
     def symbol_history(self, ticker: str, *, timeout: float | None = None) -> list[SymbolState]:
-        """Return what a market was and when; see :func:`relay_client.market_flows.read_symbol_history`."""
+        """Return how a market's listing has changed over time."""
         return run(read_symbol_history(self._context, ticker, timeout_s=timeout))
 
     def statistics(self, exchange: str, *, contracts: bool = False, timeout: float | None = None) -> ExchangeStatistics:
-        """Return an exchange's 24 h statistics; see :func:`relay_client.market_flows.read_statistics`."""
+        """Return the 24 h statistics of an exchange's spot markets, and on request of its contracts."""
         return run(read_statistics(self._context, exchange, contracts=contracts, timeout_s=timeout))
 
     def subscribe(

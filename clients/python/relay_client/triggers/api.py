@@ -213,7 +213,7 @@ class Triggers:
         unit: TimeUnit | None = None,
         buffer_max: int = BUFFER_MAX,
     ) -> TriggerEvents:
-        """Return the firings of triggers, from :meth:`register` on or, for others, from now on; each once.
+        """Return each event of some triggers once: since this client registered them, or else from now.
 
         Firings are in the log before they are published. What is lost on the way (a reconnect, a relay or manager that
         starts again, a jump of the stamps) is asked for from there and comes later, ``is_replayed``. A firing whose
