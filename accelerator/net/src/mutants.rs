@@ -28,6 +28,7 @@ thread_local! {
 
 impl Mutant {
     #[inline]
+    #[cfg_attr(not(feature = "mutants"), allow(clippy::unused_self))]
     pub(crate) fn is_on(self) -> bool {
         #[cfg(feature = "mutants")]
         if ACTIVE.get() == Some(self) {

@@ -155,11 +155,11 @@ async def test_statistics_are_those_of_spot_markets_where_ccxt_defaults_to_perpe
         return {"retCode": 0, "result": {"category": category, "list": found}, "time": NOW * 1_000}
 
     async with stand_in(bybit) as server:
-        used = through_ccxt("BYBIT", server.url)
-        await used.run(work_pb2.DataRequest(job_id="j", attempt=1, ticker="BYBIT", type="STATISTICS"))
+        used = through_ccxt("BYBITEU", server.url)
+        await used.run(work_pb2.DataRequest(job_id="j", attempt=1, ticker="BYBITEU", type="STATISTICS"))
     [record] = used.log.read(TICKER_STATS_TOPIC, partition=0, limit=10)
     assert [(row.ticker, row.last_price) for row in decode_record(record.value)[1].tickers] == [
-        ("BTC/USDT.BYBIT", "100")
+        ("BTC/USDT.BYBITEU", "100")
     ]
     assert all("category=spot" in path for path in server.asked if "category" in path)
 

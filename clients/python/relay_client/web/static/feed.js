@@ -7,6 +7,7 @@ import { column } from "./numbers.js";
 import { local, seconds } from "./time.js";
 
 const TAPE_ROWS = 40;
+const TAPE_MS = 250;
 /** A trade is emphasized from this many times the median amount of the tape. */
 const LARGE = 8;
 /** The badge and the explanation of each state. @type {Record<string, [string, string]>} */
@@ -32,7 +33,7 @@ function describe(state, text) {
 /** @param {string} label @param {string} explanation */
 function showState(label, explanation) {
   byId("feed").textContent = label;
-  byId("feed").className = `badge end ${explanation ? "down" : label === "Live" ? "up" : ""}`;
+  byId("feed").className = `badge ${explanation ? "down" : label === "Live" ? "up" : ""}`;
   notify("feed", explanation);
 }
 
@@ -41,6 +42,7 @@ export function showFeed(ticker, period, onBar, onInterruption) {
   /** @type {Tick[]} */
   let tape = [];
   let state = STATES.CONNECTING;
+  let isDue = false;
   const [prices, amounts] = [column(), column()];
 
   function drawTape() {
@@ -81,7 +83,12 @@ export function showFeed(ticker, period, onBar, onInterruption) {
   /** @param {Update[]} updates */
   function onUpdates(updates) {
     updates.forEach(apply);
-    if (updates.length) drawTape();
+    if (!updates.length || isDue) return;
+    isDue = true;
+    setTimeout(() => {
+      isDue = false;
+      drawTape();
+    }, TAPE_MS);
   }
 
   withPreferences(drawTape);
