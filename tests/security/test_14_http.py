@@ -74,15 +74,14 @@ def test_status_needs_its_host_and_a_token_and_outlasts_slow_clients(relay):
 
 def test_every_endpoint_needs_a_login_and_a_right(web, root, new_user):
     nobody, span = new_user("nobody", roles=[]), {"ticker": BTC, "last": "1h"}
-    arguments = {"/api/statistics": {"exchange": "BINANCE"}} | dict.fromkeys(
-        ("/api/history", "/api/ticks", "/api/repaired"), span
-    )
-    arguments["/api/records"] = span | {"kind": "tick"}
+    known = span | {"exchange": "BINANCE", "kind": "tick"}
     for path, methods in web.get("/api/openapi.json", headers=root).json()["paths"].items():
         for method in methods if path != "/api/login" else ():
             assert web.request(method, path).status_code == 401, path
         if "get" in methods and path not in ("/api/users", "/api/events", "/api/stream"):
-            assert web.get(path, params=arguments.get(path), headers=nobody).status_code == 403, path
+            asked = {one["name"] for one in methods["get"].get("parameters", ())}
+            arguments = {name: value for name, value in known.items() if name in asked}
+            assert web.get(path, params=arguments, headers=nobody).status_code == 403, path
     assert web.get("/api/system", headers=root).json()["processes"][0]["health"] == "ready"
 
 
@@ -93,6 +92,9 @@ def test_tickers_triggers_and_quotas_are_the_users_own(web, root, new_user):
         web.get(f"/api/{path}", params=span, headers=anna).status_code for path in ("history", "ticks", "repaired")
     } == {403}
     assert web.post("/api/fetch", json=span, headers=anna).status_code == 403
+    assert web.post("/api/fetch-ticks", json=span, headers=anna).status_code == 403
+    assert web.post("/api/recordings", json={"name": ETH}, headers=anna).status_code == 403
+    assert web.delete("/api/recordings", params={"name": ETH}, headers=anna).status_code == 403
     answers = [web.post("/api/triggers", json={"ticker": one, "price": "1"}, headers=anna) for one in (BTC, ETH, ETH)]
     assert [answer.status_code for answer in answers] == [403, 201, 429]
     assert [len(web.get("/api/triggers", headers=who).json()) for who in (anna, ben)] == [1, 0]
@@ -171,3 +173,21 @@ def test_the_page_logs_in_with_a_password_and_out_again(web):
         expect(page.locator("#verdict")).to_have_text("All processes are ready")
         page.locator("#logout").click()
         expect(page.locator("#login")).to_be_visible()
+
+
+def test_the_page_names_its_user_and_asks_for_nothing_that_is_denied(web, new_user):
+    new_user("reader", roles=["read"], tickers=[ETH])
+    with chromium() as browser:
+        page, denied = browser.new_page(), []
+        page.on("response", lambda response: response.status == 403 and denied.append(response.url))
+        page.goto(f"{web.base_url}/system")
+        page.get_by_label("User", exact=True).fill("reader")
+        page.get_by_label("Password").fill(PASSWORD)
+        page.keyboard.press("Enter")
+        expect(page.locator("#denied")).to_be_visible()
+        expect(page.locator("#who")).to_have_text("reader")
+        expect(page.locator("#views a:visible")).to_have_text(["Markets", "Data"])
+        for view, asked in (("markets", "**/api/history*"), ("data", "**/api/inventory*")):
+            with page.expect_response(asked):
+                page.goto(f"{web.base_url}/{view}")
+    assert denied == []
