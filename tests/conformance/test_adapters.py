@@ -107,7 +107,7 @@ def trades_in(events):
 
 def true_trades(ticker, source, first, last, *, is_local):
     """Without consecutive ids, a trade that is not numbered yet has its time as its number."""
-    unit_ns = 10**6 if ticker.endswith(IN_MILLISECONDS) else 1_000
+    unit_ns = 10**6 if ticker.endswith(IN_MILLISECONDS) or ":" in ticker else 1_000
     prices, sizes = source.listing.price_decimals, source.listing.size_decimals
     return {
         (
@@ -129,7 +129,7 @@ async def _record(api):
         used, side, config = open_api(api, server.url)
         symbol = stand_ins()[api][1].symbols[0]
         ticker, source = f"{symbol}.{config.name}", server.markets(api)[symbol]
-        market = await used.exchange.markets.find(ticker)
+        market = await used.exchange.of(ticker).markets.find(ticker)
         protocol, path, requests = subscribed(side, [market])
         last = source.trades((end := source.position_at(NOON + 60 * MINUTE_NS)) - 1, end)
         frames, events, is_local = [], [], isinstance(side.ordering, LocalNumbers)
