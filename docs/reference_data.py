@@ -73,7 +73,9 @@ def _support(name: str, segment: str, part: ExchangeDefinition[Any]) -> list[str
     host: Any = object()
     ordering, recorded = part.live["tick"](context, host).ordering, _FACTS["recorded"].get(label, ())
     repair = {ConsecutiveIds: "by id", LocalNumbers: "from the recent ones"}[type(ordering)]
-    kinds = ["no" if kind not in part.live else "recorded" if kind in recorded else "stand-in" for kind in _SHOWN_KINDS]
+    # Funding is history, which every segment with perpetuals has.
+    served = {*part.live, *["funding"] * ("derivative" in part.live)}
+    kinds = ["no" if kind not in served else "recorded" if kind in recorded else "stand-in" for kind in _SHOWN_KINDS]
     has_past = part.open_past is not None or part.past_side(context, host) is not None
     return [label, *kinds, repair, "yes" if has_past else "no"]
 

@@ -1,12 +1,9 @@
-"""Builds patterns of triggers.
-
-::
+"""Builds patterns of triggers::
 
     from relay_client.pattern_builder import CLOSE, OPEN, VOLUME, n_of, when
 
     BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 
-    when(BTC).crosses_above("50000")
     when(BTC).crosses_above("50000").then(when(ETH).falls("2.5", in_last="10m")).within("5m")
     when(BTC).bar("1m", CLOSE.above(OPEN), VOLUME.at_least("100")).times(3, of_last=5)
     when(BTC).falls("5", in_last="1h").then_not(when(BTC).rises("1", in_last="5m"), within="15m")
@@ -257,7 +254,7 @@ class Subject:
         return self.series("open_interest")
 
     def series(self, name: str) -> SeriesSubject:
-        """Return a series by its name."""
+        """Return a series by its name, such as ``index_price``."""
         return SeriesSubject(self.ticker, checked_text("series", name))
 
     def rises(self, percent: Number, *, in_last: Duration, from_first: bool = False) -> PatternBuilder:

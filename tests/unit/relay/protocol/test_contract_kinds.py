@@ -2,6 +2,7 @@
 
 import struct
 from decimal import Decimal
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -12,6 +13,7 @@ from ingestors.exchanges.derivatives import make_derivative, make_liquidation
 from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION
 from relay.protocol.ranges import Range
 from relay.protocol.v1.market_pb2 import PastTrades
+from relay_client.ccxt.source import Source
 from relay_client.history.stored_records import records_of
 from spark_jobs.past.decode import Fetched, rows_of
 
@@ -79,3 +81,17 @@ def test_fetched_trades_of_an_inverse_contract_have_their_quote_amount():
     terms = {"contract_size": "100", "is_inverse": True}
     message = PastTrades(ticker=T, fetched_at=NOW, taker_buys=b"1", **columns, **terms)
     assert rows_of(Fetched(SimpleNamespace(partition=0, offset=0), message))["quote_amount"].to_pylist() == [300]
+
+
+def test_ccxt_gets_the_first_settlements_since_a_time_or_else_the_newest():
+    hour_ns = 3_600 * 10**9
+
+    def funding(ticker, *, start, end, unit):
+        times = range(NOW - 99 * hour_ns, NOW, hour_ns)
+        return [SimpleNamespace(time_ns=one, rate=Decimal("0.5")) for one in times if start <= one < end]
+
+    read = partial(
+        Source._funding, SimpleNamespace(_client=SimpleNamespace(funding=funding)), NOW, T, until=None, limit=2
+    )
+    assert read(since=None) == [[(NOW - hours * hour_ns) // 10**6, 0.5] for hours in (2, 1)]
+    assert [at for at, _ in read(since=(NOW - 9 * hour_ns) // 10**6)] == [(NOW - n * hour_ns) // 10**6 for n in (9, 8)]
