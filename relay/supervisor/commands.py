@@ -48,7 +48,13 @@ from relay.supervisor.supervise import Supervisor
 
 __all__ = ["down", "status", "up"]
 
-_FIRST_TICKER = "BTC/USDT.BINANCE"
+_EXAMPLE_MARKETS = {
+    "KRAKEN": "BTC/USD",
+    "COINBASE": "BTC/USD",
+    "DERIBIT": "BTC/USD:BTC",
+    "HYPERLIQUID": "BTC/USDC:USDC",
+}
+"""Bitcoin's market where it is not BTC/USDT."""
 _DATA = click.option("--data", "data_folder", type=click.Path(path_type=Path), help="Data folder.  [default: .data]")
 _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [up]).")
 
@@ -207,9 +213,13 @@ def _check_replay(settings: UpSettings) -> None:
         raise SettingsError("--live and --replay cannot be combined")
 
 
+def _example_tickers(settings: UpSettings) -> list[str]:
+    return [f"{_EXAMPLE_MARKETS.get(name, 'BTC/USDT')}.{name}" for name in settings.exchanges[:2]]
+
+
 def _first_request(settings: UpSettings, supervisor: Supervisor, report: Any) -> int:
     """Ask for history by the client's own command: the supervisor only starts processes."""
-    ticker = settings.replay_ticker or _FIRST_TICKER
+    ticker = settings.replay_ticker or _example_tickers(settings)[0]
     command = [*RELAY, "history", ticker, *_first_range(settings)]
     report(f"first request: relay {' '.join(command[3:])}")
     environment = {**os.environ, "RELAY_CONFIG": str(supervisor.config_file)}
@@ -264,11 +274,12 @@ def _access_lines(settings: UpSettings) -> list[str]:
 def _print_next_steps(settings: UpSettings, console: Console) -> None:
     data = "" if settings.data_folder == Path(".data") else f" --data {shlex.quote(str(settings.data_folder))}"
     relay = own_command()
+    tickers = _example_tickers(settings)
     commands = [
-        "history ETH/USDT.BINANCE --last 6h --period 5m",
-        "history BTC/USD.KRAKEN --last 1d --period 15m --output bars.parquet",
-        "watch BTC/USDT.BINANCE BTC/USD.KRAKEN",
-        "symbols --exchange COINBASE",
+        f"history {tickers[0]} --last 6h --period 5m",
+        f"history {tickers[-1]} --last 1d --period 15m --output bars.parquet",
+        f"watch {' '.join(tickers)}",
+        f"symbols --exchange {settings.exchanges[-1]}",
     ]
     if settings.replay_file is not None:
         commands = [

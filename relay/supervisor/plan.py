@@ -135,6 +135,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
         },
         "manager": {
             "log_level": settings.log_level,
+            "exchanges": list(settings.exchanges),
             "request_endpoint": at(ports.manager_request),
             "work_endpoint": at(ports.work),
             "notification_endpoint": at(ports.notification),

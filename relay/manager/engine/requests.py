@@ -29,7 +29,7 @@ __all__ = [
     "wanted_range",
 ]
 
-ADD_EXCHANGE = "add others to the setting ingestor.exchanges (up.exchanges for relay up --live)"
+ADD_EXCHANGE = "add others to the setting ingestor.exchanges (for relay up: RELAY_UP_EXCHANGES)"
 REQUEST_ROWS_MAX = 1_000_000
 _Submit = request_pb2.SubmitHistoricalRequest
 _KINDS = {

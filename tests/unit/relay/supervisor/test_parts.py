@@ -40,6 +40,13 @@ def test_the_settings_that_the_supervisor_writes_are_those_that_the_parts_know(t
     assert settings.status_address == "127.0.0.1"
 
 
+def test_the_manager_accepts_only_the_exchanges_that_are_served(tmp_path):
+    file = tmp_path / "relay.toml"
+    settings = UpSettings(data_folder=tmp_path, exchanges=("BINANCE", "OKX"))
+    file.write_text(tomlkit.dumps(part_settings(settings, jars=tmp_path, archive=tmp_path)))
+    assert load_settings(ManagerSettings, config_file=file).exchanges == {"BINANCE", "OKX"}
+
+
 def test_an_unknown_key_and_a_misspelt_variable_are_refused_by_name(tmp_path, monkeypatch):
     file = tmp_path / "relay.toml"
     file.write_text('[gateway]\nrequest_endpont = "tcp://127.0.0.1:1"\n')
