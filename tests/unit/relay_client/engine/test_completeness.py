@@ -123,6 +123,12 @@ def test_only_the_time_before_the_first_recording_and_the_last_seconds_are_no_lo
     assert not judged(gaps=[began]).is_lossless
 
 
+def test_the_last_seconds_are_no_loss_when_the_range_ended_a_moment_ago():
+    found = judged([Run(3, 5, 100, 900)], neighbors=[trade(2, -1)], now_ns=SPAN.end_ns + 10**9)
+    assert (found.is_lossless, found.missing_ranges) == (True, (Range(900, 1_000),))
+    assert not judged([Run(3, 5, 100, 900)], neighbors=[trade(2, -1)], now_ns=SPAN.end_ns + 30 * 10**9).is_lossless
+
+
 def test_time_that_is_still_to_come_is_not_measured():
     assert [past_of(SPAN, now) for now in (700, 1_500, -5)] == [Range(0, 700), SPAN, Range(0, 0)]
     report = judged([Run(3, 4, 0, 525)], neighbors=[trade(2, -1)], now_ns=700)

@@ -77,7 +77,8 @@ def measure(
     began_ns = around[0].first_ns if around and not unnumbered else -1
     if lost and lost[0].start_ns == span.start_ns and lost[0].end_ns <= began_ns + 1:
         del lost[0]
-    if lost and lost[-1].end_ns == now_ns and lost[-1].start_ns >= now_ns - _PENDING_NS:
+    # A range that was asked to end now has ended a moment before it is measured.
+    if lost and lost[-1].end_ns == span.end_ns and lost[-1].start_ns >= now_ns - _PENDING_NS:
         del lost[-1]
     return Completeness(
         ticker=ticker,
