@@ -48,7 +48,7 @@ def list_(
 ) -> None:
     """Show range, rows, size and completeness of what is stored.
 
-    TICKERS is a ticker or a pattern with *. Provisional bars count as a hole; --json lists the holes.
+    TICKERS is a ticker or a pattern with *. Provisional bars are no hole; --json lists the holes.
     """
     with open_client(**options) as client:
         found = client.inventory(tickers, kind=kind, since=since, timeout=timeout)
