@@ -6,7 +6,7 @@ import gzip
 import re
 import zlib
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
@@ -34,7 +34,7 @@ _NATIVE_IDS_MAX = 1_000_000
 _LINE_BYTES_MAX = 256 * 2**20
 
 
-def read_captures(paths: list[Path], options: CaptureOptions, sink: CaptureSink) -> None:
+def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureSink) -> None:
     """Pass on the trades, books and quotes of captures. Connections that no adapter reads are counted.
 
     Raises:

@@ -55,7 +55,7 @@ class CaptureSink(Protocol):
         """Count something for the report; the ticker is empty if it is not known."""
 
 
-ReadCapture = Callable[[list[Path], CaptureOptions, CaptureSink], None]
+ReadCapture = Callable[[Iterable[Path], CaptureOptions, CaptureSink], None]
 
 
 def is_capture(path: Path) -> bool:
@@ -78,7 +78,7 @@ def exchange_of(url: str, names: Iterable[str]) -> str:
     return next((name for name in names if (name == fragment if fragment else name in address)), "")
 
 
-def read_captures(paths: list[Path], options: CaptureOptions, sink: CaptureSink) -> None:
+def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureSink) -> None:
     """Pass on what the adapters read in captures. They lie above both callers, so an entry point names them."""
     read: ReadCapture = entry_points(group="relay.readers")["captures"].load()
     read(paths, options, sink)

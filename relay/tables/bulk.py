@@ -11,7 +11,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyiceberg.catalog.noop import NoopCatalog
 from pyiceberg.exceptions import CommitFailedException
-from pyiceberg.expressions import BooleanExpression
+from pyiceberg.expressions import And, BooleanExpression
+from pyiceberg.expressions.parser import parse
 from pyiceberg.io import FileIO, load_file_io
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import DataScan, Table
@@ -21,7 +22,14 @@ from relay.errors import RetryableError
 from relay.protocol.ranges import Range
 from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, storage_errors
 from relay.tables.data_files import write_files
-from relay.tables.filters import bars_filter, stated_spans_filter, ticks_filter, trade_numbers_filter, union
+from relay.tables.filters import (
+    bars_filter,
+    stated_spans_filter,
+    tickers_filter,
+    ticks_filter,
+    trade_numbers_filter,
+    union,
+)
 from relay.tables.schema import NAMESPACE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
 from relay.tables.series_snapshot import SeriesSnapshot
 from relay.tables.transaction import LeanTransaction
@@ -65,6 +73,13 @@ class SeriesView:
         with storage_errors(f"reading market.{self.name}"):
             rows = DataScan(self.metadata, self._io(), union([self.matching([span]), *more])).to_arrow()
         return fitted(rows, TABLE_COLUMNS[self.name])
+
+    def times_of(self, first: int, last: int) -> pa.ChunkedArray:
+        """Return the times of a data kind's rows with a number between two bounds."""
+        number = SERIES_TABLES[self.name].number
+        own = And(tickers_filter([self.ticker]), parse(f"{number} >= {first} AND {number} <= {last}"))
+        with storage_errors(f"reading market.{self.name}"):
+            return DataScan(self.metadata, self._io(), own, ("time_ns",)).to_arrow()["time_ns"]
 
     def snapshot(self) -> SeriesSnapshot:
         """Return the reader of a data kind's table at this version."""

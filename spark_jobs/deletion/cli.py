@@ -109,6 +109,11 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
         if not plan:
             what = f"imported from a file named {deletion.imported_from}" if deletion.imported_from else "stored"
             text = f"nothing that matches is {what}; `relay data list` shows what is"
+            if deletion.imported_from:
+                text += (
+                    ". --undo covers files of bars and trades; for captures and for files of books, quotes and other "
+                    "kinds, run `relay data delete TICKER --kind KIND --start TIME --end TIME`"
+                )
             raise PeerError(text, code=ErrorCode.NO_DATA)
         if len(tickers) > 1:
             raise SettingsError(f"files of this name were imported as {', '.join(tickers)}; choose one with --ticker")

@@ -23,7 +23,7 @@ from relay.tables.bulk import BulkWriter
 from relay.tables.folder_source import FolderSource
 from spark_jobs.imports.job import ImportRequest, run_import
 from spark_jobs.imports.report import ImportReport
-from spark_jobs.imports.series import StagedSeries
+from spark_jobs.imports.series import StagedSeries, without_overlaps
 from spark_jobs.imports.simulation import SimulatedTicker
 
 __all__ = ["BooksReport", "BooksRequest", "import_books"]
@@ -69,15 +69,28 @@ class _Staging:
 
     def __init__(self, folder: Path, name: str) -> None:
         self._folder, self._name = folder, name
-        self.series: dict[tuple[str, str], StagedSeries] = {}
+        self.series: list[StagedSeries] = []
+        self._open: dict[tuple[str, str], StagedSeries] = {}
         self.trades: dict[str, Path] = {}
         self.counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self._ticks: dict[str, list[CapturedTick]] = {}
 
+    def each_file(self, paths: Sequence[Path]) -> Iterator[Path]:
+        """Yield each path once. The rows that follow it become series of their own."""
+        for path in {one.resolve(): one for one in paths}.values():
+            self._open = {}
+            yield path
+            for series in self._open.values():
+                try:
+                    series.flush()
+                except ValueError as error:
+                    raise SettingsError(f"{path}: {error}; nothing was stored") from error
+
     def on_row(self, ticker: str, kind: str, body: bytes) -> None:
-        if (series := self.series.get((ticker, kind))) is None:
+        if (series := self._open.get((ticker, kind))) is None:
             series = StagedSeries(ticker, KINDS[kind], self._folder / f"series-{len(self.series)}")
-            self.series[ticker, kind] = series
+            self._open[ticker, kind] = series
+            self.series.append(series)
         series.add(body)
 
     def on_tick(self, ticker: str, tick: CapturedTick) -> None:
@@ -89,8 +102,7 @@ class _Staging:
         self.counts[ticker][name] += 1
 
     def flush(self) -> None:
-        for series in self.series.values():
-            series.flush()
+        self.series = without_overlaps(self.series)
         for ticker in list(self._ticks):
             self._write_ticks(ticker)
 
@@ -111,7 +123,7 @@ class _Staging:
 
 
 def import_books(request: BooksRequest, tables: TableSettings | None) -> BooksReport:
-    """Import files, or with no ``tables`` only check them. Each ticker and kind is one commit.
+    """Import files, or with no ``tables`` only check them. Each ticker and kind of a file is one commit.
 
     Raises:
         SettingsError: a file cannot be read, or other books or quotes are stored in its time. Nothing is stored then.
@@ -127,7 +139,7 @@ def import_books(request: BooksRequest, tables: TableSettings | None) -> BooksRe
         checked = {ticker: run_import(one, None) for ticker, one in trades.items()}
         writer = None if tables is None else BulkWriter(tables)
         if writer is not None and tables is not None:
-            _prepare(writer, tables, list(staging.series.values()), replace=request.replace)
+            _prepare(writer, tables, staging.series, replace=request.replace)
         for ticker, one in trades.items():
             found = checked[ticker] if tables is None else run_import(one, tables)
             file, counts = (
@@ -135,7 +147,7 @@ def import_books(request: BooksRequest, tables: TableSettings | None) -> BooksRe
                 ", ".join(f"{count:,} {name}" for name, count in found.counts.items() if count),
             )
             report.series.append(_row(ticker, TICK.name, file.rows, (file.first_ns, file.last_ns), counts))
-        for series in staging.series.values():
+        for series in staging.series:
             outcome = "checked" if writer is None else series.store(writer, replace=request.replace)
             times = series.span.start_ns, series.span.end_ns - 1
             report.series.append(_row(series.ticker, series.kind.name, series.rows, times, outcome))
@@ -145,16 +157,13 @@ def import_books(request: BooksRequest, tables: TableSettings | None) -> BooksRe
 
 def _read(request: BooksRequest, staging: _Staging) -> None:
     if (ticker := request.ticker) is None:
-        read_captures(list(request.paths), request.capture, staging)
+        read_captures(staging.each_file(request.paths), request.capture, staging)
     else:
         reader = TardisBooks(ticker, request.symbol, partial(staging.on_row, str(ticker)))
-        for path in request.paths:
+        for path in staging.each_file(request.paths):
             reader.read(path)
         staging.counts |= {str(ticker): reader.counts} if reader.counts else {}
-    try:
-        staging.flush()
-    except ValueError as error:
-        raise SettingsError(f"{request.paths[0]}: {error}; nothing was stored") from error
+    staging.flush()
     if not staging.series and not staging.trades:
         found = "; ".join(f"{name}: {count}" for counts in staging.counts.values() for name, count in counts.items())
         raise SettingsError(

@@ -28,7 +28,7 @@ _SPARK_FROM_ROWS = 1_000_000
 @click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
 @click.option("--replace", is_flag=True, help="Overwrite stored rows that differ from the files.")
 @click.option("--complete", is_flag=True, help="State that no bar or trade is missing inside a file.")
-@click.option("--undo", is_flag=True, help="Delete the rows that were imported from files of these names.")
+@click.option("--undo", is_flag=True, help="Delete the bars and trades that came from files of these names.")
 @click.option("--yes", is_flag=True, help="With --undo, do not ask.")
 @click.option("--skip-off-grid", is_flag=True, help="Skip bars that do not start on their period's UTC grid.")
 @click.option("--skip-bad-rows", is_flag=True, help="Skip rows that cannot be stored; their time stays uncovered.")

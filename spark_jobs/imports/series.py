@@ -11,11 +11,12 @@ import pyarrow.compute as pc
 
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range, describe
-from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
+from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN, format_ns
 from relay.tables.bulk import BulkWriter, DataFile, SeriesView
 
-__all__ = ["StagedSeries"]
+__all__ = ["StagedSeries", "without_overlaps"]
 
 _WAITING_MAX, _WAITING_BYTES_MAX = 4_096, 2**20
 _FILE_BYTES = 128 * 2**20
@@ -35,6 +36,7 @@ class StagedSeries:
         self._parts: list[Path] = []
         self._waiting_bytes = self.rows = 0
         self.span = Range(TIME_NS_MAX, 0)
+        self._numbers = self._received = Range(2**63, 0)
         folder.mkdir()
 
     def add(self, body: bytes) -> None:
@@ -54,27 +56,53 @@ class StagedSeries:
         if not TIME_NS_MIN <= times["min"] <= times["max"] < TIME_NS_MAX:
             raise ValueError(f"expected times from 1985 to 2100, got {times['min']} to {times['max']} ns")
         self.rows += len(rows)
-        self.span = Range(min(self.span.start_ns, times["min"]), max(self.span.end_ns, times["max"] + 1))
+        self._widen(*(_range_of(rows[name]) for name in ("time_ns", "number", "received_ns")))
         self._parts.append(self._folder / str(len(self._parts)))
         options = pa.ipc.IpcWriteOptions(compression="lz4")
         with pa.ipc.new_stream(str(self._parts[-1]), rows.schema, options=options) as writer:
             writer.write_table(rows)
 
+    def absorb(self, other: StagedSeries) -> None:
+        """Take over the rows of another file.
+
+        Raises:
+            SettingsError: both were recorded at the same time. Only books can be told apart then, by their runs.
+        """
+        own, others = self._received, other._received
+        both = Range(max(own.start_ns, others.start_ns), min(own.end_ns, others.end_ns))
+        if both and self.kind is not BOOK:
+            raise SettingsError(
+                f"expected files that follow one another, found {self.kind.storage.table} of {self.ticker} in two of "
+                f"them in {describe([both])}, which would be doubled; import one of them. Nothing was stored"
+            )
+        self._parts += other._parts
+        self.rows += other.rows
+        self._widen(other.span, other._numbers, others)
+
     def outcome(self, view: SeriesView, *, replace: bool) -> str:
         """Return what storing it does: "new", "equal" or "replaced".
 
         Raises:
-            SettingsError: other rows are stored in its time, and ``replace`` is off.
+            SettingsError: other rows are in its time and ``replace`` is off, or rows that stay have its numbers.
         """
         count, digest = _digest(self._stored(view))
-        if not count or (count, digest) == _digest(self._staged()):
-            return "equal" if count else "new"
-        if not replace:
+        if count and (count, digest) == _digest(self._staged()):
+            return "equal"
+        if count and not replace:
             raise SettingsError(
                 f"expected no other {self.kind.storage.table} of {self.ticker} in {describe([self.span])}, found "
                 f"{count} stored rows; pass --replace to overwrite them. Nothing was stored"
             )
-        return "replaced"
+        # The rest of a run that is cut would seem to continue the new rows, and give books that never existed.
+        times = view.times_of(self._numbers.start_ns, self._numbers.end_ns)
+        if len(times := times.filter(pc.greater_equal(times, self.span.end_ns))):
+            raise SettingsError(
+                f"the stored {self.kind.storage.table} of {self.ticker} go on after the file's end, and would be "
+                f"mistaken for its continuation; first run `relay data delete {self.ticker} --kind {self.kind.name} "
+                f"--start {format_ns(self.span.start_ns)} --end {format_ns(_range_of(times).end_ns)}`. "
+                "Nothing was stored"
+            )
+        return "replaced" if count else "new"
 
     def store(self, writer: BulkWriter, *, replace: bool) -> str:
         """Store it in one commit; return the :meth:`outcome`."""
@@ -93,6 +121,12 @@ class StagedSeries:
             raise RetryableError(f"the platform is writing {self.ticker} in the files' range; try again later")
         return outcome
 
+    def _widen(self, *ranges: Range) -> None:
+        self.span, self._numbers, self._received = (
+            Range(min(own.start_ns, other.start_ns), max(own.end_ns, other.end_ns))
+            for own, other in zip((self.span, self._numbers, self._received), ranges, strict=True)
+        )
+
     def _staged(self) -> Iterator[pa.Table]:
         for part in self._parts:
             with pa.OSFile(str(part)) as file:
@@ -104,6 +138,23 @@ class StagedSeries:
             rows, end_ns = snapshot.page(self.ticker, left, 16_384)
             left = Range(end_ns, left.end_ns)
             yield rows
+
+
+def without_overlaps(staged: Iterable[StagedSeries]) -> list[StagedSeries]:
+    """Join the series of files that overlap. The others stay apart, so that rows stored between them are left alone."""
+    kept: list[StagedSeries] = []
+    for one in sorted(staged, key=lambda one: (one.ticker, one.kind.name, one.span.start_ns)):
+        last = kept[-1] if kept else None
+        if last and (last.ticker, last.kind) == (one.ticker, one.kind) and one.span.start_ns < last.span.end_ns:
+            last.absorb(one)
+        else:
+            kept.append(one)
+    return kept
+
+
+def _range_of(column: pa.ChunkedArray) -> Range:
+    found = pc.min_max(column).as_py()
+    return Range(found["min"], found["max"] + 1)
 
 
 def _digest(tables: Iterable[pa.Table]) -> tuple[int, int]:

@@ -176,7 +176,8 @@ def sampled(stretches: Iterable[Stretch], times: Iterable[int]) -> Iterator[Book
 
 def _followed(page: BookPage, following: int | None) -> list[Stretch]:
     """Return the stretches of a page by time, without overlaps. ``following`` continues the page before."""
-    cuts = [0, *(np.flatnonzero(np.diff(page.numbers) != 1) + 1).tolist(), len(page.numbers)]
+    ends = (np.diff(page.numbers) != 1) | pc.equal(page.rows["kind"], "INVALID").to_numpy()[:-1]
+    cuts = [0, *(np.flatnonzero(ends) + 1).tolist(), len(page.numbers)]
     runs = (_stretch(page, start, end, following) for start, end in pairwise(cuts))
     kept: list[Stretch] = []
     for run in sorted(filter(None, runs), key=lambda run: (not run.is_continued, run.first_ns)):

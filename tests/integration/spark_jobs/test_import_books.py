@@ -9,11 +9,13 @@ import pytest
 import tomlkit
 from click.testing import CliRunner
 
-from relay.errors import SettingsError
+from relay.errors import PeerError, SettingsError
 from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.ranges import Range
+from relay.protocol.times import format_ns
 from relay.tables.reader import open_tables
 from spark_jobs import cli
+from spark_jobs.deletion.cli import command as delete_command
 from spark_jobs.imports.cli import command
 from tests.support.books import expected_books, levels_of, stored_books
 from tests.support.lake import lake_in
@@ -154,6 +156,56 @@ def test_a_second_import_changes_nothing_and_other_rows_need_replace(lake):
     count = len(lake.rows(BOOK, BTC))
     assert lake.increments(changed, "--replace")["series"][0]["outcome"] == "replaced"
     assert (len(lake.rows(BOOK, BTC)), lake.books(BTC, [(T0_US + 20 * 10**6) * 1_000])[0].bids[0].amount) == (count, 2)
+
+
+def day_file(lake, name, first, layout="is_snapshot,side,price,amount", rests=("true,bid,5,1", "false,bid,6,1")):
+    lines = [f"binance,BTCUSDT,{(at := T0_US + (first + 2 * n) * 10**6)},{at},{rest}" for n, rest in enumerate(rests)]
+    (path := lake.folder / f"{name}.csv").write_text("\n".join([f"{HEAD},{layout}", *lines]))
+    return path
+
+
+def test_rows_between_two_files_stay_and_a_longer_list_adds_only_its_new_files(lake):
+    first, second, third, fourth = (day_file(lake, at, at) for at in (0, 10, 20, 30))
+    lake.load(second, "--ticker", BTC)
+    lake.load(first, third, "--ticker", BTC, "--replace")
+    report = lake.load(first, second, third, fourth, "--ticker", BTC)
+    assert [one["outcome"] for one in report["series"]] == ["equal", "equal", "equal", "new"]
+    assert lake.bids(2, 5, 10, 12, 22, 32) == [[6, 5], None, [5], [6, 5], [6, 5], [6, 5]]
+
+
+def test_quotes_of_overlapping_files_are_not_doubled(lake):
+    quotes = "ask_amount,ask_price,bid_price,bid_amount", ["1,9,8,1", "1,9,8,2", "1,9,8,3"]
+    first, second = day_file(lake, "a", 0, *quotes), day_file(lake, "b", 2, *quotes)
+    with pytest.raises(SettingsError, match="doubled"):
+        lake.load(first, second, "--ticker", BTC)
+    lake.load(first, first, "--ticker", BTC)
+    assert len(lake.rows(QUOTE, BTC)) == 3
+
+
+def test_the_rest_of_a_replaced_run_never_continues_the_new_rows(lake):
+    lake.increments([(0, 0, "true,bid,1,1"), *((at, at, f"false,bid,{at + 1},1") for at in range(1, 5))])
+    shorter = [(0, 0, "true,bid,1,1"), (2, 2, "false,bid,9,1")]
+    with pytest.raises(SettingsError, match="relay data delete") as refusal:
+        lake.increments(shorter, "--replace")
+    assert lake.bids(4) == [[5, 4, 3, 2, 1]]
+    advice = str(refusal.value).split("`")[1].split()[3:]
+    assert delete(lake, delete_command, *advice).exit_code == 0
+    lake.increments(shorter)
+    assert lake.bids(2, 3, 4) == [[9, 1], None, None]
+
+
+def delete(lake, group, *arguments):
+    arguments = [*map(str, arguments), "--yes", "--config", str(lake.folder / "relay.toml")]
+    return CliRunner().invoke(group, arguments, catch_exceptions=False)
+
+
+def test_a_deleted_update_leaves_a_gap_up_to_the_next_whole_book_and_undo_points_to_it(lake):
+    lake.increments(ROWS)
+    with pytest.raises(PeerError, match="relay data delete"):
+        delete(lake, command, "--undo", "book.csv")
+    start, end = (format_ns((T0_US + at * 10**6) * 1_000) for at in (2, 3))
+    assert delete(lake, delete_command, BTC, "--kind", "book", "--start", start, "--end", end).exit_code == 0
+    assert lake.bids(1, 1.5, 2, 5, 8.5) == [[10], None, None, None, [7.5]]
 
 
 @pytest.mark.parametrize(
