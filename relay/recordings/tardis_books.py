@@ -40,6 +40,7 @@ _LAYOUTS = {
 }
 _LEVEL = re.compile(r"(asks|bids)\[[0-9]+\]\.(price|amount)")
 _UPDATE_ROWS_MAX = 1_000_000
+_CLOCK_STEP_MAX_US = 1_000_000
 
 
 def first_lines(path: Path) -> tuple[str, str]:
@@ -119,6 +120,9 @@ class TardisBooks:
                 rows = self._own(pa.table(batch))
                 rows = rows if waiting is None else pa.concat_tables([waiting, rows])
                 times = rows["local_timestamp"].to_numpy()
+                if len(back := np.flatnonzero(np.diff(times) < -_CLOCK_STEP_MAX_US)):
+                    before, after = times[back[0] : back[0] + 2]
+                    raise ValueError(f"expected rows in the order of local_timestamp, found {after} after {before}")
                 end = int(np.flatnonzero(np.diff(times, prepend=-1))[-1]) if len(times) else 0
                 if len(waiting := rows.slice(end)) > _UPDATE_ROWS_MAX:
                     raise ValueError(f"expected at most {_UPDATE_ROWS_MAX} rows with one local_timestamp")

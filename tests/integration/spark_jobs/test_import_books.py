@@ -214,6 +214,7 @@ def test_a_deleted_update_leaves_a_gap_up_to_the_next_whole_book_and_undo_points
         ((21, 21, "false,bid,x,1"), "BTCUSDT", "after the local_timestamp"),
         ((21, 21, "false,up,1,1"), "BTCUSDT", "known side"),
         ((21, 21, "maybe,bid,1,1"), "BTCUSDT", "maybe"),
+        ((10, 10, "false,bid,1,1"), "BTCUSDT", "in the order of local_timestamp"),
         ((21, 21, "false,bid"), "BTCUSDT", "columns"),
         ((10**10, 21, "false,bid,1,1"), "BTCUSDT", "1985 to 2100"),
         (ROWS[-1], "ETHUSDT", "--symbol"),
