@@ -67,6 +67,7 @@ class _Best(msgspec.Struct, gc=False):
     bbo: tuple[_Level | None, _Level | None]
 
 
+_LATE_MAX_MS = 30_000
 _MESSAGES = msgspec.json.Decoder(_Message)
 _RESPONSES = msgspec.json.Decoder(_Response)
 _TRADES = msgspec.json.Decoder(list[_Trade])
@@ -155,10 +156,18 @@ class HyperliquidBooks(HyperliquidProtocol):
 
     channel = "l2Book"
 
+    def __init__(self) -> None:
+        super().__init__()
+        self._newest_ms: dict[str, int] = {}
+
     def _events(self, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
         row = _BOOKS.decode(data)
         if (scale := self._scales.get(row.coin)) is None:
             return ()
+        # Only the time shows that a snapshot is late. A longer step back means that the newer time was wrong.
+        if 0 < self._newest_ms.get(row.coin, 0) - row.time <= _LATE_MAX_MS:
+            return ()
+        self._newest_ms[row.coin] = row.time
         bids, asks = map(bytes, row.levels)
         return (BookChange(scale.ticker, bids, asks, ticks_ns(row.time), received_ns, True),)
 

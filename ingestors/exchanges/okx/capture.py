@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+import zlib
+from collections.abc import Iterable, Sequence
+from itertools import zip_longest
 
 import msgspec
 
 from ingestors.engine.feeds.ordering import Latest
-from ingestors.engine.feeds.values import FeedEvent
+from ingestors.engine.feeds.values import BookChange, FeedEvent
 from ingestors.exchanges.capture import CapturedConnection
-from ingestors.exchanges.okx.socket import OkxBooks, OkxQuotes, OkxTrades
-from ingestors.exchanges.trade_parsing import head_text
+from ingestors.exchanges.okx.socket import OkxBooks, OkxMessage, OkxQuotes, OkxTrades
+from ingestors.exchanges.trade_parsing import Scale, head_text
+from relay.protocol.books.levels import PriceLevels
 from relay.protocol.contracts import AmountUnit, is_contract
-from relay.protocol.scaled import parse_number
+from relay.protocol.scaled import from_scaled, parse_number, plain_text
 
 __all__ = ["CONNECTION"]
 
@@ -24,8 +27,33 @@ class _OldTrades(OkxTrades):
     channel = "trades"
 
 
+class _Checked(msgspec.Struct):
+    checksum: int = 0
+
+
+_CHECKED = msgspec.json.Decoder(list[_Checked])
+
+
 class _AnyBooks(OkxBooks):
+    """Without ``seqId``, only the checksum shows a lost update."""
+
     needs_sequence = False
+
+    def _events(self, scale: Scale, message: OkxMessage, received_ns: int) -> Sequence[FeedEvent]:
+        changes = super()._events(scale, message, received_ns)
+        for change, row in zip(changes, _CHECKED.decode(message.data), strict=True):
+            if isinstance(change, BookChange) and change.sequence is None:
+                change.verify, change.checksum = _agrees, row.checksum
+        return changes
+
+
+def _agrees(levels: PriceLevels, checksum: int) -> bool:
+    """The signed CRC-32 of the best 25 bids and asks in turn, written without trailing zeros."""
+    pairs = zip_longest(levels.side(False, 0, 25), levels.side(True, 0, 25))
+    numbers = (
+        one for pair in pairs for level in filter(None, pair) for one in map(from_scaled, level, levels.decimals)
+    )
+    return zlib.crc32(":".join(map(plain_text, numbers)).encode()) == checksum % 2**32
 
 
 _CHANNELS = {

@@ -78,7 +78,7 @@ def check_expected(lake, path, stored_as=None):
         ("coinbase-advanced-btc-usd-2026", 0, None),
         pytest.param("coinbase-exchange-2021", 0, 107, marks=pytest.mark.soak),
         ("binance-spot-btcusdt-2024", 0, 19_904),
-        ("okx-2022", 0, 70),
+        ("okx-2022", 191, 70),
         ("bybit-linear-2026", 0, None),
         ("bybit-spot-2026", 0, 11),
         ("deribit-options-2021-07", 0, 0),
@@ -112,6 +112,27 @@ def test_an_altered_capture_has_a_gap_from_its_wrong_checksum_on(lake, recorded_
         time_ns for _, time_ns, *_ in expected_books(recorded_data / "books" / "kraken-v2-btcusd-2023.expected.json")
     ]
     assert [book is not None for book in lake.books("BTC/USD.KRAKEN", times)] == [True, True, False, False, False]
+
+
+def test_a_lost_update_in_an_okx_capture_without_sequence_numbers_fails_its_checksum(lake, recorded_data):
+    lines = gzip.decompress((recorded_data / "books" / "okx-2022.gz").read_bytes()).splitlines(True)
+    lines.remove(next(line for line in lines if b'"instId":"BTC-USDT"},"action":"update"' in line))
+    (path := lake.folder / "altered.gz").write_bytes(gzip.compress(b"".join(lines)))
+    counts = lake.load(path, "--dry-run")["counts"]["BTC/USDT.OKX"]
+    assert any("checksum" in name and "lost" in name for name in counts)
+
+
+def test_a_late_snapshot_does_not_replace_a_newer_one_and_no_level_outlives_its_snapshot(lake):
+    def line(second, price):
+        levels = [[{"px": str(price), "sz": "1", "n": 1}], [{"px": "99", "sz": "1", "n": 1}]]
+        data = {"coin": "BTC", "time": T0_US // 1_000 + second * 1_000, "levels": levels}
+        return f"{T0_US // 10**6 + 9}: " + json.dumps({"channel": "l2Book", "data": data}, separators=(",", ":"))
+
+    lines = [f"wss://api.hyperliquid.xyz/ws <-> {T0_US // 10**6}", line(0, 5), line(2, 7), line(1, 6), line(4, 4)]
+    (path := lake.folder / "late.gz").write_bytes(gzip.compress("\n".join(lines).encode()))
+    [ticker] = lake.load(path)["counts"]
+    books = lake.books(ticker, [T0_US * 1_000 + second * 10**9 for second in (0, 3, 4)])
+    assert [[level.price for level in book.bids] for book in books] == [[5], [7], [4]]
 
 
 def test_tardis_files_give_their_expected_books_and_quotes(lake, recorded_data):
