@@ -1,4 +1,4 @@
-"""Keeps a file of contracts from being stored as a spot market, or with other ids than the market's feed has."""
+"""Files of contracts: what their amounts count, and which of them must not be stored under a ticker."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from relay.errors import SettingsError
 from relay.protocol.tickers import Ticker
 from relay.recordings.tardis_books import TARDIS_HEAD, first_lines
 
-__all__ = ["check_binance_trades", "check_tardis_market"]
+__all__ = ["check_tardis_market", "check_trades_header", "counts_contracts", "has_own_size"]
 
 _CONTRACT_VENUES = {
     "BINANCE": r"binance-(futures|delivery),",
@@ -40,7 +40,7 @@ def check_tardis_market(path: Path, ticker: Ticker) -> None:
         raise SettingsError(f"{path}: {_is_of_contracts(ticker)}")
 
 
-def check_binance_trades(header: Sequence[str], ticker: Ticker, *, has_ids: bool) -> None:
+def check_trades_header(header: Sequence[str], ticker: Ticker, *, has_ids: bool) -> None:
     """Refuse the trades of Binance's futures archive for a spot ticker, and single trades' ids for a contract."""
     if ticker.exchange != "BINANCE":
         return
@@ -51,6 +51,18 @@ def check_binance_trades(header: Sequence[str], ticker: Ticker, *, has_ids: bool
             f"expected aggregated trades, whose ids {ticker} has, found single trades; import the aggTrades file, or "
             "store these without their ids: --columns id=none"
         )
+
+
+def counts_contracts(ticker: Ticker) -> bool:
+    """Return whether a market's feed counts something else than the base asset."""
+    is_inverse = ticker.settle_asset == ticker.base and ticker.exchange in ("BYBIT", "DERIBIT")
+    # An option's suffix also has its strike and its type.
+    return ticker.settle is not None and ticker.settle.count("-") < 2 and (is_inverse or has_own_size(ticker))
+
+
+def has_own_size(ticker: Ticker) -> bool:
+    """Return whether each contract of the exchange has a size of its own, instead of one unit of the quote asset."""
+    return ticker.exchange == "OKX"
 
 
 def _is_of_contracts(ticker: Ticker) -> str:

@@ -26,7 +26,7 @@ from relay.recordings.bad_rows import BAD_ROWS, BadRows, BadRowsError
 from relay.recordings.clock_changes import Turns, find_turns
 from relay.recordings.columns import ColumnPlan, candidate_plans
 from relay.recordings.containers import open_raw_table
-from relay.recordings.contracts import check_binance_trades
+from relay.recordings.contracts import check_trades_header
 from relay.recordings.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
 from relay.recordings.layouts import REQUIRED, SIDES
 from relay.recordings.numbers import cleaned, decimal_mark
@@ -161,7 +161,7 @@ class RecordedFile:
         self._drop_zero_columns(first.columns)
         self._end_period = self._period_of_ends(head) if self.plan.kind == "bars" else 0
         is_yahoo = "symbol" in self.source.facts and "text" in self.source.container
-        check_binance_trades(self.source.header or (), self._ticker, has_ids="id" in self.plan.positions)
+        check_trades_header(self.source.header or (), self._ticker, has_ids="id" in self.plan.positions)
         self._unit = VolumeUnit(
             self.plan, self.source.header or (), self._ticker, options.volume_unit, self._note, is_yahoo=is_yahoo
         )

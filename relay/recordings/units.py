@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from relay.errors import SettingsError
 from relay.protocol.tickers import Ticker
 from relay.recordings.columns import ColumnPlan
+from relay.recordings.contracts import counts_contracts, has_own_size
 from relay.recordings.layouts import normal_name
 from relay.recordings.numbers import NUMBER, cleaned
 
@@ -74,9 +75,7 @@ class VolumeUnit:
         role, quote = self._role, f"quote_{self._role}"
         if role not in rows:
             return rows
-        exchange, settle = self._ticker.exchange, self._ticker.settle
-        is_future = settle is not None and settle.count("-") < 2
-        if is_future and (exchange == "OKX" or (self._is_inverse and exchange in ("BYBIT", "DERIBIT"))):
+        if counts_contracts(self._ticker):
             return self._as_contracts(rows)
         if not self._is_stated:
             self._check(rows)
@@ -93,12 +92,12 @@ class VolumeUnit:
 
     def _as_contracts(self, rows: _Rows) -> _Rows:
         """The feeds of these markets count contracts, so a file's amounts stay, and their size gives the quote."""
-        role, ticker, is_okx = self._role, self._ticker, self._ticker.exchange == "OKX"
-        if is_okx and not self._stated and f"quote_{role}" in rows:
+        role, ticker, is_sized = self._role, self._ticker, has_own_size(self._ticker)
+        if is_sized and not self._stated and f"quote_{role}" in rows:
             return rows
-        is_fitting = self._stated[:1].isdigit() if is_okx else self._size == 1
+        is_fitting = self._stated[:1].isdigit() if is_sized else self._size == 1
         if not is_fitting or (self._stated and self._is_quote != self._is_inverse):
-            size = "1" if not is_okx else "100" if self._is_inverse else "0.01"
+            size = "1" if not is_sized else "100" if self._is_inverse else "0.01"
             raise SettingsError(
                 f"expected the {role} of {ticker} in contracts, as the exchange sends it, and their size, such as "
                 f"--volume-unit {size}{ticker.quote if self._is_inverse else ticker.base}; "

@@ -8,7 +8,9 @@ from tests.tidy.test_tidy import name_of, product
 
 EXEMPT = {
     "the registry": ("relay/config/exchanges.py",),
-    "file layouts": tuple(f"relay/recordings/{name}.py" for name in ("layouts", "columns", "documents")),
+    "file layouts": tuple(
+        f"relay/recordings/{name}.py" for name in ("layouts", "columns", "documents", "contracts", "tardis_books")
+    ),
     "defaults": (
         "relay/protocol/tickers.py",
         "relay/protocol/settling.py",

@@ -29,6 +29,7 @@ class _Rules(NamedTuple):
         linear, inverse: the columns of amount and quote volume in the exchange's own candle.
         tickers: the parameters of each ``fetch_tickers`` call for contracts; none if it is asked by currency.
         funding_rows: in one answer of the funding history.
+        funding_end: the parameter that ends its range.
     """
 
     types: tuple[str, ...]
@@ -36,10 +37,13 @@ class _Rules(NamedTuple):
     inverse: tuple[int, int] | None
     tickers: tuple[Mapping[str, str], ...]
     funding_rows: int = 100
+    funding_end: str = "until"
 
 
 CONTRACT_RULES = {
-    "okx": _Rules(("spot", "swap", "future"), (5, 7), (5, 7), ({"type": "swap"}, {"type": "future"})),
+    "okx": _Rules(
+        ("spot", "swap", "future"), (5, 7), (5, 7), ({"type": "swap"}, {"type": "future"}), funding_end="after"
+    ),
     "bybit": _Rules(
         ("spot", "linear", "inverse"),
         (5, 6),

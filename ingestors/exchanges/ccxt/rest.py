@@ -223,7 +223,7 @@ class CcxtAdapter:
     async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[tuple[int, Decimal]]:
         """Deribit pays continuously, so its rate is that of the hour, not ccxt's of eight hours."""
         since_ms, until_ms = within.start_ns // _MILLISECOND_NS - 1, within.end_ns // _MILLISECOND_NS + 1
-        end = {"after" if self._client.id == "okx" else "until": until_ms}
+        end = {self._rules.funding_end if self._rules else "until": until_ms}
         rows_max = self._rules.funding_rows if self._rules else _PAGE_ROWS_MAX
         rows = await self.call("fetch_funding_rate_history", listing.native_symbol, since_ms, rows_max, end)
         return [
