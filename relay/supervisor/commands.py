@@ -48,12 +48,7 @@ from relay.supervisor.supervise import Supervisor
 
 __all__ = ["down", "status", "up"]
 
-_EXAMPLE_MARKETS = {
-    "KRAKEN": "BTC/USD",
-    "COINBASE": "BTC/USD",
-    "DERIBIT": "BTC/USD:BTC",
-    "HYPERLIQUID": "BTC/USDC:USDC",
-}
+_EXAMPLE_TICKERS = ("BTC/USD.KRAKEN", "BTC/USD.COINBASE", "BTC/USD:BTC.DERIBIT", "BTC/USDC:USDC.HYPERLIQUID")
 """Bitcoin's market where it is not BTC/USDT."""
 _DATA = click.option("--data", "data_folder", type=click.Path(path_type=Path), help="Data folder.  [default: .data]")
 _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [up]).")
@@ -214,7 +209,8 @@ def _check_replay(settings: UpSettings) -> None:
 
 
 def _example_tickers(settings: UpSettings) -> list[str]:
-    return [f"{_EXAMPLE_MARKETS.get(name, 'BTC/USDT')}.{name}" for name in settings.exchanges[:2]]
+    known = {ticker.rpartition(".")[2]: ticker for ticker in _EXAMPLE_TICKERS}
+    return [known.get(name, f"BTC/USDT.{name}") for name in settings.exchanges[:2]]
 
 
 def _first_request(settings: UpSettings, supervisor: Supervisor, report: Any) -> int:
