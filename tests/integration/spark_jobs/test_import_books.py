@@ -21,6 +21,7 @@ from tests.support.books import expected_books, levels_of, stored_books
 from tests.support.lake import lake_in
 
 BTC, T0_US, ALWAYS = "BTC/USDT.BINANCE", 1_750_003_190_000_000, Range(0, 2**62)
+PERPETUAL = "BTC/USDT:USDT.BINANCE"
 HEAD = "exchange,symbol,timestamp,local_timestamp"
 
 
@@ -141,8 +142,8 @@ def test_tardis_files_give_their_expected_books_and_quotes(lake, recorded_data):
         [ticker] = json.loads(expected.read_text())["tickers"]
         lake.load(folder / expected.name.replace("expected.json", "csv.gz"), "--ticker", ticker)
         check_expected(lake, expected)
-    lake.load(folder / "tardis-real-binance-futures_book_snapshot_5_BTCUSDT.csv.gz", "--ticker", BTC)
-    assert [len(side) for side in levels_of(lake.books(BTC, [1598918403888000000])[0])] == [5, 5]
+    lake.load(folder / "tardis-real-binance-futures_book_snapshot_5_BTCUSDT.csv.gz", "--ticker", PERPETUAL)
+    assert [len(side) for side in levels_of(lake.books(PERPETUAL, [1598918403888000000])[0])] == [5, 5]
     lake.load(folder / "tardis-real-huobi-dm-swap_quotes_BTC-USD.csv.gz", "--ticker", "BTC/USD.HTX")
     assert lake.rows(QUOTE, "BTC/USD.HTX")["ask_price"][0].as_py() == Decimal("8629.3")
 
