@@ -53,8 +53,7 @@ progress() {
         [ $((seconds % 15)) -eq 0 ] || continue
         packages=$(find "$venv"/lib/*/site-packages -maxdepth 1 -name '*.dist-info' | wc -l)
         crates=$(grep -c Compiling "$venv/wheels/build.log" 2>/dev/null || true)
-        fetched=$(du -smc "$("$venv/bin/uv" cache dir)" "${XDG_CACHE_HOME:-$HOME/.cache}/market-relay" 2>/dev/null | tail -n 1 | cut -f 1)
-        echo "  $seconds s: $fetched MB in the download caches, $packages packages installed${crates:+, $crates crates compiled}"
+        echo "  $seconds s: $packages packages installed${crates:+, $crates crates compiled}"
     done
 }
 progress &
