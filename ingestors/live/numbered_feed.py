@@ -29,8 +29,6 @@ __all__ = ["NumberedFeed"]
 
 _LOG = structlog.get_logger(__name__)
 _SECOND_NS = 10**9
-_QUIET_NS = 2 * _SECOND_NS
-"""Without a live trade to aim at, the recent trades are fetched this long after the subscription, as REST lags."""
 _RETRY_NS = _SECOND_NS // 2
 _HOLD_MAX_NS = 5 * _SECOND_NS
 _PAUSE_NS = 2 * _SECOND_NS
@@ -65,7 +63,8 @@ class NumberedFeed(FeedRuntime):
             self._take(event)
         if self._numbering.is_holding and now_ns - self._held_ns >= _HOLD_MAX_NS:
             self._restart()
-        is_due = self._numbering.is_interrupted and self._engine.state is FeedPhase.UP and now_ns >= self._due_ns
+        # REST may lag by any time, so only a trade that the stream has delivered shows how far it must reach.
+        is_due = self._numbering.is_holding and self._engine.state is FeedPhase.UP and now_ns >= self._due_ns
         if is_due and self._fetch is None:
             self._fetch = asyncio.get_running_loop().create_task(self._fetch_recent())
         super().on_timer(now_ns)
@@ -104,7 +103,7 @@ class NumberedFeed(FeedRuntime):
             # No id shows what the message held.
             super().on_event(Disconnected(event.ticker, LostCause.SEQUENCE))
             super().on_event(Connected(event.ticker))
-        self._due_ns, self._failures = now_ns + _QUIET_NS, 0
+        self._failures = 0
 
     async def _fetch_recent(self) -> None:
         try:
