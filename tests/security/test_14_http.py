@@ -176,16 +176,16 @@ def test_the_page_logs_in_with_a_password_and_out_again(web):
 
 
 def test_the_page_names_its_user_and_asks_for_nothing_that_is_denied(web, new_user):
-    new_user("reader", roles=["read"], tickers=[ETH])
+    new_user("clara", roles=["read"], tickers=[ETH])
     with chromium() as browser:
         page, denied = browser.new_page(), []
         page.on("response", lambda response: response.status == 403 and denied.append(response.url))
         page.goto(f"{web.base_url}/system")
-        page.get_by_label("User", exact=True).fill("reader")
+        page.get_by_label("User", exact=True).fill("clara")
         page.get_by_label("Password").fill(PASSWORD)
         page.keyboard.press("Enter")
         expect(page.locator("#denied")).to_be_visible()
-        expect(page.locator("#who")).to_have_text("reader")
+        expect(page.locator("#who")).to_have_text("clara")
         expect(page.locator("#views a:visible")).to_have_text(["Markets", "Data"])
         for view, asked in (("markets", "**/api/history*"), ("data", "**/api/inventory*")):
             with page.expect_response(asked):
