@@ -14,11 +14,13 @@ import httpx
 from pydantic import BaseModel
 
 from relay.observability.disk import DiskState, disk_state
+from relay.protocol.kinds.registry import KINDS
 
 __all__ = ["SystemReport", "read_system", "summarize"]
 
 _TIMEOUT_S = 3.0
 _FAILURES_MAX = 100
+_PUBLISHED = {"live.ticks", *(f"live.{kind}.messages" for kind in KINDS)}
 
 
 class ProcessHealth(BaseModel):
@@ -64,7 +66,7 @@ class SystemReport(BaseModel):
     unfinished_requests: int | None
     queued_jobs: int | None
     messages: int | None = None
-    """Published since the gateways started."""
+    """Trades and other messages that the ingestors have published since they started."""
     rows: int | None = None
     """Archived since the jobs started."""
     disk: DiskState | None = None
@@ -100,6 +102,7 @@ def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
         for name, value in page.get("counters", {}).items()
         if name.count(".") == 1 and name.endswith(".rows")
     ]
+    published = [value for page in answers for name, value in page.get("counters", {}).items() if name in _PUBLISHED]
     failures = [
         FeedFailure(feed=name, state=feed["state"], reason=feed.get("reason", ""))
         for page in answers
@@ -120,7 +123,7 @@ def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
         busy_slots=total("jobs.running"),
         unfinished_requests=total("manager.jobs.unfinished"),
         queued_jobs=total("manager.jobs.queued"),
-        messages=total("published.forwarded"),
+        messages=sum(published) if feeds else None,
         rows=sum(archived) if archived else None,
         failures=failures[:_FAILURES_MAX],
     )

@@ -57,6 +57,10 @@ export function showFinder(ticker, { exchanges, tickers }) {
     const { rows } = await get("symbols", query);
     if (query.text === search.value.trim() && query.exchange === exchange.value) {
       markets = rows.filter((one) => one.ticker.includes(":") === field("contracts").checked && mayUse(tickers, one.ticker));
+      // A platform that has just started may not have listed its contracts yet.
+      if (!rows.some((one) => one.ticker.includes(":")) && field("contracts").checked && !query.text) {
+        setTimeout(() => attempt("symbols", find), 10_000);
+      }
     }
     draw();
   }

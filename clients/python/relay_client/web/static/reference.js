@@ -47,7 +47,7 @@ function section(title, operation, document) {
   const answer = (operation.responses[200] ?? operation.responses[201])?.content?.["application/json"]?.schema;
   return element(
     "section",
-    { class: "panel", id: operation.operationId },
+    { class: "panel" },
     element("h2", {}, element("code", {}, title)),
     element("p", {}, ...prose(operation.description)),
     ...(rows.length ? [element("div", { class: "scroll" }, element("table", {}, head, ...rows))] : []),

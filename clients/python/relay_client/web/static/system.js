@@ -63,11 +63,15 @@ function graph(title, value, values, top = 1.1 * Math.max(1, ...values)) {
 /** @param {SystemReport} report */
 function drawGraphs({ disk }) {
   const [messages, rows] = [rates("messages"), rates("rows")];
-  const newest = (/** @type {number[]} */ values) => (values.length ? whole(values[values.length - 1]) : "–");
+  const newest = (/** @type {number[]} */ values) => {
+    // Rows are committed in batches, so one sample alone would jump.
+    const last = values.slice(-5);
+    return last.length ? whole(last.reduce((sum, one) => sum + one) / last.length) : "–";
+  };
   const graphs = [graph("Messages a second", newest(messages), messages), graph("Rows stored a second", newest(rows), rows)];
   if (disk) {
     const used = samples.map(({ report }) => (report.disk ? report.disk.total_bytes - report.disk.free_bytes : 0));
-    const days = disk.growth_bytes_per_day === null ? "known after an hour" : disk.days_left === null ? "not filling" : whole(disk.days_left);
+    const days = disk.growth_bytes_per_day === null ? "not known yet" : disk.days_left === null ? "not filling" : whole(disk.days_left);
     graphs.push(
       graph(`Disk used, of ${bytes(disk.total_bytes)}`, bytes(disk.total_bytes - disk.free_bytes), used, disk.total_bytes),
       graph("Days of disk left", days, samples.map(({ report }) => report.disk?.days_left ?? 0)),
