@@ -16,6 +16,7 @@ from typing import Literal, final
 
 from typing_extensions import Buffer, Self  # noqa: UP035
 
+from relay_accel import _books as _books
 from relay_accel import _log as _log
 from relay_accel import _net as _net
 from relay_accel import _raft as _raft
@@ -48,6 +49,7 @@ __all__ = [
     "StorageError",
     "Transmitter",
     "__version__",
+    "_books",
     "_log",
     "_net",
     "_raft",
@@ -99,13 +101,13 @@ class AccessError(AccelError):
     """Directory or file belong to somebody else, or others may write to them: ACCESS_DENIED."""
 
 def default_directory() -> str:
-    """Return where named segments lie when nothing else is said: below /dev/shm, for this user alone."""
+    """Return the default directory of named segments: a private one below /dev/shm."""
 
 def segment_names(*, directory: str | None = None) -> list[str]:
     """Return the names in a directory, sorted."""
 
 def unlink(name: str, *, directory: str | None = None) -> bool:
-    """Remove a name; who has the segment open keeps it. Return whether there was one."""
+    """Remove a name, and return whether it existed. Processes that have the segment open keep it."""
 
 @final
 class Batch(Sequence[bytes]):
@@ -164,7 +166,7 @@ class _Named:
         """When the segment was made, since 1970: tells it from a later one of the same name."""
 
     def creator(self) -> tuple[_State, int]:
-        """Return state and process id of who made the segment."""
+        """Return the creator's state and process id."""
 
     @property
     def is_stale(self) -> bool:
@@ -190,7 +192,7 @@ class _Named:
 
     @property
     def huge_pages(self) -> str:
-        """What came of asking for huge pages, in words."""
+        """Whether huge pages were granted, in words."""
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *_args: object) -> None:
@@ -251,10 +253,10 @@ class Ring(_Named):
         """Take the reading end; it goes on where the last one released. Raises as :meth:`producer`."""
 
     def producer_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the writing end."""
+        """Return the producer's state and process id."""
 
     def consumer_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the reading end."""
+        """Return the consumer's state and process id."""
 
     def heartbeats_ns(self) -> tuple[int, int]:
         """Return when producer and consumer last called ``heartbeat()``, since 1970; 0 for never."""
@@ -300,10 +302,10 @@ class Channel(_Named):
         """Take the reading end; see :meth:`Ring.consumer`."""
 
     def producer_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the writing end."""
+        """Return the producer's state and process id."""
 
     def consumer_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the reading end."""
+        """Return the consumer's state and process id."""
 
     def heartbeats_ns(self) -> tuple[int, int]:
         """Return when producer and consumer last called ``heartbeat()``, since 1970; 0 for never."""
@@ -354,7 +356,7 @@ class MpscRing(_Named):
         """Take the reading end; see :meth:`Ring.consumer`."""
 
     def consumer_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the reading end."""
+        """Return the consumer's state and process id."""
 
     @property
     def length(self) -> int:
@@ -383,7 +385,7 @@ class Producer:
         """Write each ``record_length`` bytes of a buffer as one message; return as :meth:`offer_batch`."""
 
     def claim(self, length: int, type_id: int = 1) -> Claim | None:
-        """Take room to be filled in parts; None when the ring is full now.
+        """Reserve space for a message that is written in parts; None if the ring is full.
 
         Raises:
             ValueError: longer than this ring ever takes.
@@ -405,7 +407,7 @@ class Producer:
         """Bytes published since the ring was made. Raises ValueError for one producer of many."""
 
     def consumer_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the reading end."""
+        """Return the consumer's state and process id."""
 
     def counts(self) -> list[tuple[str, int]]:
         """Return frames, payload_bytes, back_pressured, aborted and corrupt since the end was made."""
@@ -461,10 +463,10 @@ class Claim:
         """
 
     def commit(self) -> None:
-        """Show the message to the consumer. Raises RuntimeError when the claim is over."""
+        """Publish the message. Raises RuntimeError if the claim has ended."""
 
     def abort(self) -> None:
-        """Give the room up."""
+        """Abandon the claim."""
 
     def __enter__(self) -> Self: ...
     def __exit__(
@@ -507,11 +509,11 @@ class Consumer:
         """
 
     def arm(self) -> int:
-        """Say that this reader will sleep in a poller, and look once more; take the wake-up of before.
+        """Prepare to sleep in a poller: clear the previous wake-up, and check for messages once more.
 
         Returns:
-            0: there is something to read, do not sleep; 1: sleep, and look again after a second or so, for a publisher
-            that has no descriptor left cannot ring; 2: sleep for a millisecond at most, for a publisher may miss it.
+            0 if there is a message. 1 to sleep for up to a second, because a publisher without a free descriptor cannot
+            wake the reader. 2 to sleep for up to a millisecond, because a publisher may not have noticed it.
         """
 
     @property
@@ -526,10 +528,10 @@ class Consumer:
         """Skip the claim of a producer that is proven dead; return whether there was one."""
 
     def producer_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the writing end."""
+        """Return the producer's state and process id."""
 
     def producer_states(self) -> list[tuple[_State, int]]:
-        """Return the same of all producers."""
+        """Return the state and process id of each producer."""
 
     def counts(self) -> list[tuple[str, int]]:
         """Return frames, payload_bytes, padding_bytes, unblocked and corrupt since the end was made."""
@@ -538,7 +540,7 @@ class Consumer:
         """Note in the segment that this end is alive now."""
 
     def close(self) -> None:
-        """Give the end back."""
+        """Release this end."""
 
     @property
     def closed(self) -> bool:
@@ -613,10 +615,10 @@ class FixedRing(_Named):
         """Take the reading end; see :meth:`Ring.consumer`."""
 
     def producer_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the writing end."""
+        """Return the producer's state and process id."""
 
     def consumer_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the reading end."""
+        """Return the consumer's state and process id."""
 
     @property
     def item_length(self) -> int:
@@ -646,14 +648,14 @@ class FixedProducer:
         """Items pushed since the ring was made."""
 
     def consumer_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the reading end."""
+        """Return the consumer's state and process id."""
 
     @property
     def closed(self) -> bool:
         """Whether :meth:`close` was called."""
 
     def close(self) -> None:
-        """Give the end back."""
+        """Release this end."""
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *_args: object) -> None: ...
@@ -688,14 +690,14 @@ class FixedConsumer:
         """Items popped since the ring was made."""
 
     def producer_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the writing end."""
+        """Return the producer's state and process id."""
 
     @property
     def closed(self) -> bool:
         """Whether :meth:`close` was called."""
 
     def close(self) -> None:
-        """Give the end back."""
+        """Release this end."""
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *_args: object) -> None: ...
@@ -739,7 +741,7 @@ class Broadcast(_Named):
         """Begin a reading end, behind the last message."""
 
     def transmitter_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the writing end."""
+        """Return the producer's state and process id."""
 
     @property
     def length(self) -> int:
@@ -771,7 +773,7 @@ class Transmitter:
         """Whether :meth:`close` was called."""
 
     def close(self) -> None:
-        """Give the end back."""
+        """Release this end."""
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *_args: object) -> None: ...
@@ -807,11 +809,11 @@ class Receiver:
         """
 
     def arm(self) -> int:
-        """Say that this reader will sleep in a poller, and look once more; take the wake-up of before.
+        """Prepare to sleep in a poller: clear the previous wake-up, and check for messages once more.
 
         Returns:
-            0: there is something to read, do not sleep; 1: sleep, and look again after a second or so, for a publisher
-            that has no descriptor left cannot ring; 2: sleep for a millisecond at most, for a publisher may miss it.
+            0 if there is a message. 1 to sleep for up to a second, because a publisher without a free descriptor cannot
+            wake the reader. 2 to sleep for up to a millisecond, because a publisher may not have noticed it.
         """
 
     def another(self) -> Receiver:
@@ -822,7 +824,7 @@ class Receiver:
         """Bytes read since the broadcast was made."""
 
     def transmitter_state(self) -> tuple[_State, int]:
-        """Return state and process id of who holds the writing end."""
+        """Return the producer's state and process id."""
 
     def counts(self) -> list[tuple[str, int]]:
         """Return records, payload_bytes, lapped, lost_bytes and corrupt since the end was made."""
