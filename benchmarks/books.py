@@ -1,7 +1,7 @@
 """What do order books cost, live and stored, beside ccxt, cryptofeed, NautilusTrader and Tardis's files?
 
 The deltas are those of Binance's recording in ``MARKET_RELAY_RECORDED_DATA``, played forwards and backwards, or
-invented ones without it. ``BOOKS_PARTS`` selects among ``text``, ``stored`` and ``live``.
+invented ones without it. ``BOOKS_PARTS`` selects among ``text``, ``trades``, ``stored`` and ``live``.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from benchmarks.book_exchange import RECORDING, Levels, book_cycle, delta_text
 from benchmarks.book_peers import TICKER, Work, by_ccxt, by_cryptofeed, by_nautilus, by_relay, install_peers
 from benchmarks.report import Report
 from benchmarks.tick_paths import TickPath
+from benchmarks.trade_peers import measure_trades
 from benchmarks.trades import START_NS, announced, invented
 from relay.protocol.kinds.registry import BOOK
 from relay.tables import TableSettings
@@ -43,7 +44,9 @@ def run(*, quick: bool) -> Report:
         layout="text and stored: one process; live: relay up and one client with books(depth=10), or ccxt alone",
         durability="live: every update goes to the log and to Iceberg; ccxt stores nothing",
     )
-    parts = os.environ.get("BOOKS_PARTS", "text stored live")
+    parts = os.environ.get("BOOKS_PARTS", "text trades stored live")
+    if "trades" in parts:
+        measure_trades(report, quick=quick)
     report.notes["deltas"] = RECORDING.name if RECORDING.exists() else "invented"
     book, deltas = book_cycle(3_000)
     with tempfile.TemporaryDirectory() as name:

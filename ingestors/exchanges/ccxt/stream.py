@@ -28,6 +28,7 @@ from ingestors.engine.values import Listing
 from ingestors.exchanges.ccxt.errors import outcome_of
 from ingestors.exchanges.ccxt.rest import CcxtAdapter, keep_numbers_as_text
 from ingestors.exchanges.ccxt.settings import CcxtSettings
+from ingestors.exchanges.ccxt.spot import keep_to_spot
 from ingestors.exchanges.channels import side_of
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.network import trust_store
@@ -106,10 +107,10 @@ class CcxtStream:
 
     async def _run(self, watch: _Watch) -> None:
         ticker, failures = str(watch.listing.ticker), 0
-        watch.since_ns = self._clock.wall_ns()
+        watch.since_ns, client = self._clock.wall_ns(), None
         while True:
             try:
-                client = await self._open()
+                client = client or await self._open(watch.listing.native_symbol)
                 self._deliver(watch, await client.watch_trades(watch.listing.native_symbol))
             except asyncio.CancelledError:
                 # ccxt also cancels the waiters of a connection that it closes.
@@ -172,7 +173,7 @@ class CcxtStream:
             trades.append(replace(trade, native_id=f"{key} {seen[key]}"))
         return sorted(trades, key=lambda trade: trade.time_ns)
 
-    async def _open(self) -> Any:
+    async def _open(self, symbol: str) -> Any:
         async with self._opening:
             if self._client is None:
                 # The import takes seconds, and this loop carries other exchanges' trades.
@@ -180,17 +181,16 @@ class CcxtStream:
                 rest = self._adapter.client
                 if rest.id not in module.exchanges:
                     raise module.NotSupported(f"ccxt has no WebSocket client for {rest.id}")
-                await self._adapter.call("load_markets")
                 self._client = self._prepared(getattr(module, rest.id)({"options": {"tradesLimit": _CACHED_TRADES}}))
-        if self._client.markets is not self._adapter.client.markets:
-            self._client.set_markets_from_exchange(self._adapter.client)
+            if symbol not in (self._client.markets or ()):
+                await self._client.load_markets(True)
         return self._client
 
     def _prepared(self, client: Any) -> Any:
         """Keep numbers as text, and give the client our URLs, proxy, authorities and rate budget."""
         kind, base_url = type(client), self._config.url("socket_url").rstrip("/")
         keep_numbers_as_text(client)
-        client.options["defaultType"] = "spot"
+        keep_to_spot(client)
         client.fetch, client.ssl_context = self._adapter.client.fetch, trust_store()
 
         def connection(url: str) -> Any:

@@ -80,6 +80,8 @@ def check_expected(lake, path, stored_as=None):
         pytest.param("coinbase-exchange-2021", 0, 107, marks=pytest.mark.soak),
         ("binance-spot-btcusdt-2024", 0, 19_904),
         ("okx-2022", 191, 70),
+        ("binance-usdm-alts-2021", 0, None),
+        pytest.param("binance-usdm-btcusdt-2024", 0, None, marks=pytest.mark.soak),
         ("bybit-linear-2026", 0, None),
         ("bybit-spot-2026", 0, 11),
         ("deribit-options-2021-07", 0, 0),
@@ -93,7 +95,7 @@ def test_a_capture_gives_its_expected_books(lake, recorded_data, name, checksums
     assert sum(one.get("checksums that agree", 0) for one in counts) == checksums
     assert not [name for one in counts for name in one if "lost" in name or "unreadable" in name]
     assert trades in (None, sum(len(lake.rows(TICK, ticker)) for ticker in report["counts"]))
-    if name.startswith("binance"):
+    if name.startswith("binance-spot"):
         # The exchange's own quotes say where the rebuilt best bid is wrong. It must be marked there.
         quotes = lake.rows(QUOTE, BTC).select(["sequence", "bid_price"]).to_pydict()
         best = dict(zip(*quotes.values(), strict=True))

@@ -180,6 +180,6 @@ def test_the_examples_of_the_documentation_are_patterns():
     lines = [line.strip() for line in (pattern_builder.__doc__ or "").splitlines()]
     names = {"BTC": BTC, "ETH": ETH} | {name: getattr(pattern_builder, name) for name in pattern_builder.__all__}
     examples = [line for line in lines if line.startswith(("when(", "n_of("))]
-    assert len(examples) == 5
+    assert len(examples) == 4
     for example in examples:
         assert eval(example, names).build().steps

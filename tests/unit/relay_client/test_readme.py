@@ -24,7 +24,7 @@ def test_its_patterns_can_be_registered() -> None:
     (sample,) = (text for text in SAMPLES if "patterns = [" in text)
     names: dict[str, Any] = {}
     exec(sample, names)
-    assert len([pattern.build() for pattern in names["patterns"]]) == 8
+    assert len([pattern.build() for pattern in names["patterns"]]) == 9
 
 
 def test_its_trigger_id_is_one() -> None:
