@@ -108,8 +108,9 @@ async def fetch_snapshot(host: HostClient, clock: Clock, limit: int, listing: Li
 
 
 def read_snapshot(ticker: str, answer: object, received_ns: int, limit: int) -> BookChange:
-    """Return the snapshot in a decoded answer, which has no time."""
+    """Return the snapshot in a decoded answer. Only that of a contract has a time."""
     book = as_object(answer, "a book")
     bids, asks = (msgspec.json.encode(as_list(book.get(side), side)) for side in ("bids", "asks"))
     sequence = whole(book.get("lastUpdateId"))
-    return BookChange(ticker, bids, asks, 0, received_ns, is_snapshot=True, sequence=sequence, limit=limit)
+    time_ns = ticks_ns(whole(book["T"])) if "T" in book else 0
+    return BookChange(ticker, bids, asks, time_ns, received_ns, is_snapshot=True, sequence=sequence, limit=limit)
