@@ -192,6 +192,8 @@ def _read_recording(path: Path, settings: UpSettings) -> None:
     rows = file.read()
     notes = [f"{len(rows)} {file.plan.kind}", *file.notes, *(f"skipped {n} {what}" for what, n in file.skipped.items())]
     if file.plan.kind == "bars":
+        if rows["volume"].null_count:
+            raise SettingsError(f"expected a volume for each bar of {path.name}, as exchanges send; use relay import")
         notes.append(f"period {file.period_seconds or 60} s; --period changes that")
     elif unknown := rows["taker_buy"].null_count:
         notes.append(f"{unknown} trades have no side and are served as bought unless the price fell; see --columns")

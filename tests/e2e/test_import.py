@@ -86,4 +86,4 @@ def test_an_unreadable_recording_is_refused_before_anything_starts(tmp_path):
     (tmp_path / "up.toml").write_text("[up]\nseed = 2\n", encoding="utf-8-sig")
     command = [*RELAY, "up", "--config", "up.toml", "--replay", "bars.csv", "--ticker", "BTC/USDT.BINANCE"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert (done.returncode, "expected columns" in done.stderr, (tmp_path / ".data").exists()) == (2, True, False)
+    assert (done.returncode, "expected a volume" in done.stderr, (tmp_path / ".data").exists()) == (2, True, False)
