@@ -64,6 +64,7 @@ def run_page(platform, page, tmp_path, monkeypatch, capsys):
         elif language == "toml":
             (tmp_path / "relay.toml").write_text(code)
             load_settings(ClientSettings, config_file=tmp_path / "relay.toml")
-        for line in re.findall(r"^(?:\.venv/bin/)?relay (.*)", code, re.MULTILINE):
+        # No test may reach a real exchange.
+        for line in re.findall(r"^(?:\.venv/bin/)?relay (?!.*--live)(.*)", code, re.MULTILINE):
             done = platform.command(*shlex.split(line, comments=True))
             assert done.returncode == 0, (line, done.stdout, done.stderr)
