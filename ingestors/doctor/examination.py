@@ -185,11 +185,21 @@ class Examination:
         async def parsers(ids: ConsecutiveIds) -> Verdict:
             return compare_native(heard, ids, listing)
 
+        if isinstance(side.ordering, LocalNumbers):
+            # The few recent trades must be from the time of the stream, so they are fetched while it runs.
+            recent, listening = side.ordering.recent, asyncio.create_task(self._found.check(f"{kind} stream", listen()))
+
+            async def refetched() -> Verdict:
+                await asyncio.wait([listening], timeout=listen_ns / NANOSECONDS * 0.75)
+                trades = await recent(listing)
+                await listening
+                return compare_recent(heard, trades)
+
+            await asyncio.gather(listening, self._found.check(f"{kind} refetch", refetched()))
+            return
         await self._found.check(f"{kind} stream", listen())
         if isinstance(side.ordering, BookSync) and side.ordering.fetch is not None:
             await self._found.check(f"{kind} snapshot", fetch_book(side.ordering.fetch, listing))
-        if isinstance(side.ordering, LocalNumbers):
-            await self._found.check(f"{kind} refetch", compare_recent(heard, side.ordering, listing))
         if isinstance(ids := side.ordering, ConsecutiveIds):
             await self._found.check(f"{kind} refetch", refetch(heard.trades(), ids.filler, listing, self._clock))
             if ids.dialect:

@@ -51,7 +51,9 @@ def judge_stream(heard: Listener, ordering: Ordering, *, offset_ns: int) -> Verd
         times, what, disorder = [(one.time_ns, one.received_ns) for one in live], "trades", ""
     elif isinstance(ordering, BookSync):
         changes = heard.events(BookChange)
-        times, what = [(one.time_ns, one.received_ns) for one in changes if not one.is_snapshot], "valid book updates"
+        # The first snapshot may be old, or have no time. Some exchanges send nothing but snapshots.
+        later = [one for at, one in enumerate(changes) if one.time_ns and (at or not one.is_snapshot)]
+        times, what = [(one.time_ns, one.received_ns) for one in later], "valid book updates"
         disorder = _book_fault(changes, is_fetched=ordering.fetch is not None)
     else:
         messages = [one for event in heard.events(Messages) for one in event.messages]
@@ -108,10 +110,9 @@ def _judge_times(text: str, times: Sequence[tuple[int, int]], offset_ns: int) ->
     return ok(text)
 
 
-async def compare_recent(heard: Listener, ordering: LocalNumbers, listing: Listing) -> Verdict:
+def compare_recent(heard: Listener, recent: Sequence[LiveTrade]) -> Verdict:
     """Compare the recent trades by REST with the stream's, because interruptions are bridged by their ids."""
     live = {one.native_id: one for event in heard.events(Trades) for one in event.trades}
-    recent = await ordering.recent(listing)
     times = [one.time_ns for one in live.values()]
     shared = [one for one in recent if times and min(times) < one.time_ns < max(times)]
     if not shared:

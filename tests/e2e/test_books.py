@@ -192,13 +192,18 @@ def test_the_reader_serves_the_same_books(platform):
 
 def test_a_trigger_fires_when_the_mid_crosses_a_level(platform):
     with platform.client() as client:
-        # The model is known in advance, so the level is one that it will cross.
-        times = [time.time_ns() + seconds * SECOND_NS for seconds in range(6, 20)]
-        mids = [sum(side[0][0] for side in model_levels(BINANCE, at, 1)) / 2 for at in times]
-        level = (min(mids) + max(mids)) / 2
-        trigger = client.triggers.register(when(BINANCE).mid.crosses(level))
-        event = client.triggers.events(trigger).next(timeout=90)
-        client.triggers.cancel(trigger)
+
+        def crossed():
+            """The model is known in advance. A trigger that starts too late for its level is replaced."""
+            times = [time.time_ns() + seconds * SECOND_NS for seconds in range(4, 14)]
+            mids = [sum(side[0][0] for side in model_levels(BINANCE, at, 1)) / 2 for at in times]
+            trigger = client.triggers.register(when(BINANCE).mid.crosses((min(mids) + max(mids)) / 2))
+            try:
+                return client.triggers.events(trigger).next(timeout=25)
+            finally:
+                client.triggers.cancel(trigger)
+
+        event = wait_until(crossed, what="the mid to cross a level", deadline_s=400)
     assert event.matched[-1].series == "mid"
 
 
@@ -270,6 +275,9 @@ def test_contracts_are_listed_on_request(platform):
 
 def test_a_perpetual_is_live_stored_and_replayed_in_every_kind(platform):
     kinds = {"tick", "book", "quote", "derivative", "liquidation"}
+    # Only every tenth trade is a liquidation.
+    market = {"exchange": "binance-usdm", "symbols": [PERPETUAL.rpartition(".")[0]]}
+    platform.simulation("/control/drive", market | {"per_second": 5})
     with platform.client() as client:
         with client.subscribe([f"{PERPETUAL}|{kind}" for kind in kinds]) as live:
             seen, deadline = {}, time.monotonic() + 180

@@ -46,7 +46,7 @@ def test_status_shows_every_part_and_a_second_supervisor_is_refused_with_the_hol
     assert all(part["health"] == "ready" and part["memory_bytes"] > 0 for part in parts.values())
     assert all(Path(part["log"]).is_file() for part in parts.values())
     queries = parts["history"]["queries"]
-    assert set(queries) == {"history", "ticks", "bars", "triggers"}
+    assert set(queries) == {"history", "past", "ticks", "books", "quotes", "bars", "triggers"}
     assert all(query["running"] and not query["failures"] for query in queries.values())
 
     def lag() -> dict[str, int]:
