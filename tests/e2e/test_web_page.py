@@ -81,7 +81,7 @@ def test_any_period_can_be_scrolled_back_while_fetches_fail(page, platform):
     fault = {"kind": "error", "path": "/api/v3/klines", "status": 400, "code": -1100, "message": "out of order"}
     platform.simulation("/control/faults", fault)
     try:
-        page.goto("/markets?ticker=ETH/USDT.BINANCE&period=30m&end=2023-05-10")
+        page.goto("/markets?ticker=ETH/USDT.BINANCE&period=30m&end=2022-05-10")
         expect(page.locator("#placeholder")).to_contain_text("No bars are stored")
         assert of_chart(page, "series.period") == 1_800
         page.locator("#chart").press("Home")
@@ -109,7 +109,7 @@ def test_a_live_bar_moves_firings_are_marked_and_ticks_are_served(page, platform
     page.get_by_role("link", name="Triggers").click()
     expect(page.locator("#firing-list")).to_contain_text(trigger.trigger_id[:8])
     expect(page.locator("#event-list")).to_contain_text(trigger.trigger_id)
-    page.get_by_label("Price").fill("123456.5")
+    page.get_by_role("textbox", name="Price").fill("123456.5")
     page.keyboard.press("Enter")
     page.get_by_role("button", name="123456.5").click()
     expect(page.locator("#trigger-list")).not_to_contain_text("123456.5")
