@@ -43,7 +43,7 @@ def measure_trades(report: Report, *, quick: bool) -> None:
 async def _compared(name: str, count: int) -> tuple[float, float]:
     (symbol, path), clock, counters = _MARKETS[name], system_clock(), Counters()
     async with SimulatedExchange() as server:
-        settings = IngestorSettings(simulation_url=server.url)
+        settings = IngestorSettings.model_validate({"simulation_url": server.url})
         exchange = open_exchange(name, settings, clock=clock, jitter=lambda _: 0, counters=counters)
         listing = await exchange.markets.find(f"{symbol}.{name}")
         markets = server.markets(name.lower())
