@@ -25,7 +25,7 @@ _Name = Annotated[str, Query(min_length=1, max_length=200, description="A ticker
 
 
 class SeriesDays(BaseModel):
-    """One ticker and data kind, or one period of its bars. `days` has the proved share of each UTC day's past."""
+    """One ticker and data kind, or one period of its bars. `days` is each UTC day's proved or provisional share."""
 
     ticker: str
     kind: str
