@@ -288,5 +288,5 @@ def through_ccxt(name: str, url: str, **table: object) -> Bench:
     """Return a bench whose ccxt client asks a local server, without the client's own throttle."""
     pytest.importorskip("ccxt")
     used = bench(name, exchange={name.lower(): {"base_url": url, **table}})
-    used.exchange.adapter._client.enableRateLimit = False
+    used.exchange.adapter.client.enableRateLimit = False
     return used

@@ -118,7 +118,7 @@ class CcxtAdapter:
             ExchangeConfig(exchange, CcxtSettings()), system_clock(), random.randrange, Counters()
         )
         self.gate = guard(client, context)
-        self.client = self._client = client
+        self.client = client
         self._exchange = exchange
         self._rules = CONTRACT_RULES[client.id] if with_contracts else None
         self._settling_ns = context.config.settling.bars_seconds * NANOSECONDS
@@ -148,9 +148,9 @@ class CcxtAdapter:
 
     async def server_time_ns(self) -> int:
         """The local clock where the exchange offers none."""
-        if self._client.has.get("fetchTime"):
+        if self.client.has.get("fetchTime"):
             return whole(await self.call("fetch_time")) * _MILLISECOND_NS
-        return whole(self._client.milliseconds()) * _MILLISECOND_NS
+        return whole(self.client.milliseconds()) * _MILLISECOND_NS
 
     async def markets(self) -> Listings:
         """Options are never listed."""
@@ -161,7 +161,7 @@ class CcxtAdapter:
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """A range that the exchange refuses has no rows, which proves nothing about it."""
         page = await self._page(listing, wanted)
-        if not self._client.has.get("fetchTime"):
+        if not self.client.has.get("fetchTime"):
             self._check_clock(wanted.window.end_ns)
         return page
 
@@ -197,7 +197,7 @@ class CcxtAdapter:
         known = by_native_symbol(listings)
 
         async def fetch(*arguments: object) -> StatisticsPage:
-            if not self._client.has.get("fetchTickers"):
+            if not self.client.has.get("fetchTickers"):
                 raise ExchangeError(
                     CallOutcome(OutcomeKind.UNKNOWN, f"{self._exchange}: no 24 h statistics through ccxt")
                 )
@@ -207,7 +207,7 @@ class CcxtAdapter:
 
         def read(entry: Mapping[str, Any], listing: Listing, *, time_ns: int) -> DayStatistics:
             row = read_ccxt_row(entry, listing, time_ns=time_ns)
-            return contract_statistics(row, entry["info"], listing, self._client.id) if listing.segment else row
+            return contract_statistics(row, entry["info"], listing, self.client.id) if listing.segment else row
 
         if self._rules is None:
             return [fetch]
@@ -232,17 +232,17 @@ class CcxtAdapter:
         ]
 
     async def close(self) -> None:
-        await self._client.close()
+        await self.client.close()
 
     def _check_clock(self, end_ns: int) -> None:
         """Refuse bars that a local clock which is ahead would take for settled, judged by the newest answer's date."""
-        sent = getattr(self._client, "last_response_headers", None) or {}
+        sent = getattr(self.client, "last_response_headers", None) or {}
         headers = {name.lower(): value for name, value in sent.items()}
         if (date_ns := http_date_ns(headers.get("date", ""))) is None:
             return
         age = headers.get("age", "")
         date_ns += int(age) * NANOSECONDS if age.isdecimal() else 0
-        ahead_ns = whole(self._client.milliseconds()) * _MILLISECOND_NS - date_ns
+        ahead_ns = whole(self.client.milliseconds()) * _MILLISECOND_NS - date_ns
         if ahead_ns > _AHEAD_MAX_NS and end_ns > date_ns - self._settling_ns:
             text = (
                 f"expected the ingestor's clock to agree with that of {self._exchange}, found it "
@@ -292,7 +292,7 @@ class CcxtAdapter:
     async def call(self, method: str, *arguments: object) -> Any:
         """Call a method of the client, with its errors classified."""
         try:
-            return await getattr(self._client, method)(*arguments)
+            return await getattr(self.client, method)(*arguments)
         except Exception as error:  # ccxt's own tree, known only once it is imported
             if (outcome := outcome_of(error, self._exchange)) is None:
                 raise
@@ -315,12 +315,12 @@ class CcxtAdapter:
             amount_increment=self._step(precision.get("amount")),
             socket_symbol=str(entry.get("id") or ""),
         )
-        return listing if entry.get("spot") else as_contract(listing, entry, self._client.id)
+        return listing if entry.get("spot") else as_contract(listing, entry, self.client.id)
 
     def _step(self, value: object) -> Any:
-        if value is None or self._client.precisionMode == _PRECISION_TICK_SIZE:
+        if value is None or self.client.precisionMode == _PRECISION_TICK_SIZE:
             return increment(value)
-        if self._client.precisionMode == _PRECISION_DECIMAL_PLACES:
+        if self.client.precisionMode == _PRECISION_DECIMAL_PLACES:
             return increment(f"1e-{value}")
         return None
 

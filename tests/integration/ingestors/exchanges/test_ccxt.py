@@ -192,7 +192,7 @@ async def test_with_a_simulation_ccxt_asks_only_there():
     async with stand_in(mexc(lambda _: LONG_AGO)) as server:
         used = bench("MEXC", simulation_url=server.url)
         # Should the redirection fail, the requests end on loopback all the same.
-        client = used.exchange.adapter._client
+        client = used.exchange.adapter.client
         client.urls["api"] = {
             name: dict.fromkeys(urls, "http://127.0.0.1:1") for name, urls in client.urls["api"].items()
         }

@@ -102,7 +102,7 @@ async def test_without_the_exchanges_time_a_clock_that_is_ahead_makes_no_running
 
     async with stand_in(answer) as server:
         used = through_ccxt("BITVAVO", server.url)
-        used.exchange.adapter._client.has["fetchTime"] = False
+        used.exchange.adapter.client.has["fetchTime"] = False
         result = await used.run(history_request("A/B.BITVAVO", Range(OPENED * SECOND_NS, (OPENED + end) * SECOND_NS)))
     assert (result.success, "synchronise" in result.message) == (not is_refused, is_refused)
     assert covered(batches(used.log))[-1].end_ns <= (NOW - 600) * SECOND_NS

@@ -49,7 +49,7 @@ def volume(start: int, seconds: int) -> int:
 async def test_bars_of_another_time_zone_are_built_from_shorter_ones(period):
     async with stand_in(in_gmt_8) as server:
         used = through_ccxt("BITSTAMP", server.url)
-        client = used.exchange.adapter._client
+        client = used.exchange.adapter.client
         client.fetch_currencies = AsyncMock(return_value={})
         client.fetch_markets = AsyncMock(
             return_value=[{"id": "btcusd", "symbol": "BTC/USD", "base": "BTC", "quote": "USD", "spot": True}]

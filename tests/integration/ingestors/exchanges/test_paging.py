@@ -105,7 +105,7 @@ async def test_an_error_page_in_place_of_the_market_list_does_not_make_the_ticke
     async with stand_in(lambda request: pages.pop() if pages else serve(request)) as server:
         used = through_ccxt("BITSTAMP", server.url)
         # This client keeps the answer for a second, which does not pass on the test's clock.
-        used.exchange.adapter._client.options["fetchMarkets"] = {"expires": -1}
+        used.exchange.adapter.client.options["fetchMarkets"] = {"expires": -1}
         result = await used.run(history_request("BTC/USD.BITSTAMP", seconds(FIRST, FIRST + 600)))
     assert (result.code, result.rows) == ("", 10)
 

@@ -82,7 +82,7 @@ async def read(answer, ticker):
     async def fetch(url, method="GET", headers=None, body=None):
         return answer(url, body or "")
 
-    adapter._client.fetch, adapter._client.enableRateLimit = fetch, False
+    adapter.client.fetch, adapter.client.enableRateLimit = fetch, False
     try:
         listings = await adapter.markets()
         wanted = BarsWanted(60, Range(MS * 10**6, (MS + 60_000) * 10**6), 1)
@@ -182,7 +182,7 @@ def test_funding_history_has_the_rate_that_was_paid_and_is_asked_for_with_both_b
 
     async def run():
         adapter = open_ccxt(answer.__name__.upper(), with_contracts=True)
-        adapter._client.fetch, adapter._client.enableRateLimit = fetch, False
+        adapter.client.fetch, adapter.client.enableRateLimit = fetch, False
         try:
             within = Range(MS * 10**6, (MS + 9_000_000) * 10**6)
             return await adapter.fetch_funding_page((await adapter.markets())[ticker], within)
