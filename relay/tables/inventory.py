@@ -124,8 +124,12 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
     matching = since_filter("covered_to", since_ns)
     coverage = tables.by_ticker(COVERAGE_TABLE, matching, ("period_seconds", *SERIES_FIELDS))
     tallies: defaultdict[tuple[str, int], _Tally] = defaultdict(_Tally)
-    for rows, row_bytes in tables.chunks(OHLC_TABLE, since_filter("start", since_ns), ("period_seconds", "start")):
+    from_ticks: defaultdict[tuple[str, int], list[Range]] = defaultdict(list)
+    names = ("period_seconds", "start", "is_fetched", "incomplete")
+    for rows, row_bytes in tables.chunks(OHLC_TABLE, since_filter("start", since_ns), names):
         starts = rows.set_column(2, "start", rows["start"].cast(pa.int64()))
+        for key, stretch in _stretches(starts.filter(~pc.field("is_fetched") & ~pc.field("incomplete"))):
+            from_ticks[key].append(stretch)
         sums = starts.group_by(["ticker", "period_seconds"]).aggregate([("start", f) for f in ("count", "min", "max")])
         for row in sums.to_pylist():
             tally = tallies[row["ticker"], row["period_seconds"]]
@@ -135,7 +139,20 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
         found = series_coverage(fetches, period, Range(since_ns, 2**63 - 1))
         span = Range(tally.first_ns, tally.last_ns + period * NANOSECONDS)
         provisional = tuple(union(fetch.span for fetch in found.provisional))
-        yield StoredSeries(ticker, BARS, period, span, tally.rows, round(tally.size_bytes), found.covered, provisional)
+        size_bytes, built = round(tally.size_bytes), tuple(union(from_ticks[ticker, period]))
+        yield StoredSeries(ticker, BARS, period, span, tally.rows, size_bytes, found.covered, provisional, built)
+
+
+def _stretches(bars: pa.Table) -> Iterator[tuple[tuple[str, int], Range]]:
+    """Yield the runs of adjacent bars of each ticker and period; ``start`` is in microseconds."""
+    keys = ["ticker", "period_seconds"]
+    bars = bars.sort_by([(name, "ascending") for name in (*keys, "start")])
+    # Within a run, a bar's number minus its row's number is constant.
+    numbers = pc.divide(bars["start"], pc.multiply(bars["period_seconds"].cast(pa.int64()), 1_000_000))
+    runs = bars.append_column("run", pc.subtract(numbers, pc.cumulative_sum(pa.repeat(1, len(bars)))))
+    for row in runs.group_by([*keys, "run"]).aggregate([("start", "min"), ("start", "max")]).to_pylist():
+        end_ns = row["start_max"] * 1_000 + row["period_seconds"] * NANOSECONDS
+        yield (row["ticker"], row["period_seconds"]), Range(row["start_min"] * 1_000, end_ns)
 
 
 def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:

@@ -66,6 +66,7 @@ class StoredSeries:
         size_bytes: an estimate, because a file holds several tickers.
         covered: the time that is proved to be stored in full; it can reach beyond ``span``.
         provisional: bars that were fetched within the settling time, and are not covered yet.
+        from_ticks: complete bars that were built from live ticks. They are not covered until they are fetched.
     """
 
     ticker: str
@@ -76,14 +77,16 @@ class StoredSeries:
     size_bytes: int
     covered: tuple[Range, ...]
     provisional: tuple[Range, ...] = ()
+    from_ticks: tuple[Range, ...] = ()
 
     @property
     def missing(self) -> list[Range]:
-        """The time between the first and the last row that is neither covered nor provisional."""
+        """The time between the first and the last row that is not in ``covered``, ``provisional`` or ``from_ticks``."""
         # Nothing proves the instants of the first and the last trade: another trade may share them.
         edge_ns = int(not self.period_seconds)
         start_ns, end_ns = self.span.start_ns + edge_ns, self.span.end_ns - edge_ns
-        return subtract(Range(start_ns, end_ns), (*self.covered, *self.provisional)) if start_ns < end_ns else []
+        known = (*self.covered, *self.provisional, *self.from_ticks)
+        return subtract(Range(start_ns, end_ns), known) if start_ns < end_ns else []
 
     @property
     def completeness(self) -> float:

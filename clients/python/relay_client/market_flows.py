@@ -16,7 +16,7 @@ from relay_client.common.arguments import checked_ticker, flag, seconds, upper_c
 from relay_client.common.arguments import text as checked_text
 from relay_client.common.flow import Flow, result_of, wait
 from relay_client.connection.context import ClientContext, Deadline, answer_of, unexpected
-from relay_client.engine.control.answers import error_for
+from relay_client.engine.control.answers import IF_STARTING, error_for
 from relay_client.values.statistics import ExchangeStatistics, statistics_of
 from relay_client.values.symbols import Symbol, SymbolList, SymbolState, states_of
 
@@ -141,7 +141,8 @@ def find_symbols(
         finally:
             context.session.forget(update)
         if not deadline.left_s():
-            raise RetryableError(f"{answer.error_message}; the deadline has passed", code=ErrorCode.TIMEOUT)
+            text = f"the deadline passed before the market list arrived ({answer.error_message}); {IF_STARTING}"
+            raise RetryableError(text, code=ErrorCode.TIMEOUT)
         query.refresh = False
 
 

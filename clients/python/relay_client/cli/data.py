@@ -48,7 +48,8 @@ def list_(
 ) -> None:
     """Show range, rows, size and completeness of what is stored.
 
-    TICKERS is a ticker or a pattern with *. Provisional bars are no hole; --json lists the holes.
+    TICKERS is a ticker or a pattern with *. Provisional bars, and complete bars built from live ticks, count as stored.
+    --json lists the holes.
     """
     with open_client(**options) as client:
         found = client.inventory(tickers, kind=kind, since=since, timeout=timeout)
@@ -100,3 +101,5 @@ def _show(found: list[StoredSeries]) -> None:
             str(len(one.missing)),
         )
     table_console().print(table)
+    if any(one.period_seconds and one.missing for one in found):
+        click.echo("A bar seen only in part, such as a recording's first, is a hole. `relay history` fills holes.")

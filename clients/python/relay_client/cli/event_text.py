@@ -11,8 +11,8 @@ __all__ = ["event_text", "is_before_all"]
 
 
 def is_before_all(event: object) -> bool:
-    """Return whether an event is a gap that is no loss: the day before the ticker's first recorded trade ever."""
-    return isinstance(event, Gap) and event.cause == "DISCONNECT" and not event.from_trade_id
+    """Return whether an event is the gap before a ticker's first recorded trade, which is not a loss."""
+    return isinstance(event, Gap) and event.is_before_all
 
 
 def event_text(event: FeedEvent) -> str:
@@ -22,9 +22,7 @@ def event_text(event: FeedEvent) -> str:
     """
     if not isinstance(event, Gap) or not is_before_all(event):
         return _line(event)
-    if event.state == "OPEN":
-        return ""
-    return f"{event.ticker}: not recorded before {format_ns(event.to_ns)}: nothing was lost"
+    return "" if event.state == "OPEN" else str(event)
 
 
 def _line(event: FeedEvent) -> str:

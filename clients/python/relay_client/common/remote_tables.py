@@ -130,7 +130,9 @@ class RemoteTables(TableReader):
     def inventory(self, pattern: str, *, kind: str = "", since_ns: int = 0) -> list[StoredSeries]:
         rows, _ = self._read("INVENTORY", within=Range(since_ns, since_ns), text=pattern, data_kind=kind)
         return [
-            StoredSeries(**_with_span(row) | {name: _ranges(row[name]) for name in ("covered", "provisional")})
+            StoredSeries(
+                **_with_span(row) | {name: _ranges(row[name]) for name in ("covered", "provisional", "from_ticks")}
+            )
             for row in rows.to_pylist()
         ]
 

@@ -63,6 +63,8 @@ class StoredRecords(Tabular, Generic[T]):
 
     def __repr__(self) -> str:
         state = f"missing {describe(self.missing)}" if self.missing else self.status
+        if self.missing and self.completeness.is_lossless:
+            state += "; nothing was lost since the recording began"
         what = "simulated " * self.is_simulated + self.kind.storage.table
         return f"{type(self).__name__}({self.ticker}: {len(self)} {what}, {state})"
 

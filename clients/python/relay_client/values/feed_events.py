@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+from relay.protocol.times import format_ns
 from relay.protocol.v1 import market_pb2
 
 __all__ = [
@@ -76,6 +77,8 @@ class Repaired:
 class Gap:
     """Trades that the ingestor has missed, or in a replay, a range that is not stored in full.
 
+    A ticker's first recording also begins with one, which is not a loss: see ``is_before_all``.
+
     Attributes:
         state: OPEN (being fetched), FILLED (delivered as ``backfill``) or UNFILLABLE (lost for good).
         cause: DISCONNECT, SEQUENCE, SILENCE, DROPPED; NOT_STORED in a replay.
@@ -94,6 +97,16 @@ class Gap:
     to_ns: int
     period_seconds: int | None = None
     kind: str = "tick"
+
+    @property
+    def is_before_all(self) -> bool:
+        """Whether it only marks the time before the ticker was first recorded. That is not an outage."""
+        return self.cause == "DISCONNECT" and not self.from_trade_id
+
+    def __str__(self) -> str:
+        if self.is_before_all:
+            return f"{self.ticker}: not recorded before {format_ns(self.to_ns)}: nothing was lost"
+        return repr(self)
 
     @classmethod
     def of(cls, message: market_pb2.Gap) -> Gap:

@@ -140,7 +140,8 @@ def data_routes(client: AsyncClient) -> APIRouter:
 
 
 def _days(series: StoredSeries, starts_ns: range, now_ns: int) -> SeriesDays:
-    known = list(intersect(Range(starts_ns.start, starts_ns.stop), union([*series.covered, *series.provisional])))
+    stored = union([*series.covered, *series.provisional, *series.from_ticks])
+    known = list(intersect(Range(starts_ns.start, starts_ns.stop), stored))
 
     def share(start_ns: int) -> float:
         day = Range(start_ns, max(start_ns + 1, min(start_ns + _DAY_NS, now_ns)))

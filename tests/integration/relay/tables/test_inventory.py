@@ -1,5 +1,6 @@
 """The inventory agrees with the rows, directly and through the reader."""
 
+import pyarrow as pa
 import pytest
 
 from relay.access.table import Caller, User
@@ -38,6 +39,25 @@ def test_rows_ranges_and_holes(lake):
     assert (other.completeness, round(ticks.completeness, 3)) == (1, 0.725)
     assert (candles.completeness, candles.missing) == (0, [candles.span]), "bars without coverage prove nothing"
     assert min(one.size_bytes for one in (candles, ticks, other)) > 0
+
+
+def test_complete_bars_from_ticks_are_not_holes(tmp_path):
+    tables = open_writable_tables(where := lake_in(tmp_path))
+    rows = [
+        row | {"is_fetched": False, "source": "TICKS", "incomplete": row["log_offset"] == 0}
+        for part in (bars(range(4)), bars(range(5, 10)), bars(range(2), ticker=ETH))
+        for row in part.to_pylist()
+    ]
+    reached = SourceOffsets("history", "cluster", "topic", {0: 1})
+    tables.merge_bars(pa.Table.from_pylist(rows, bars(range(1)).schema), reached=reached, batch_id=1)
+
+    def minutes(start, end):
+        return Range(FIRST_DAY_NS + start * 60_000 * MS, FIRST_DAY_NS + end * 60_000 * MS)
+
+    with running_reader(where) as endpoint, remote_tables(endpoint) as remote:
+        btc, eth = remote.inventory("*")
+    assert (btc.from_ticks, eth.from_ticks) == ((minutes(1, 4), minutes(5, 10)), (minutes(1, 2),))
+    assert (btc.completeness, btc.missing, btc.covered) == (0.8, [minutes(0, 1), minutes(4, 5)], ())
 
 
 def test_a_pattern_a_kind_a_time_and_a_ticker_list_narrow_it(lake):

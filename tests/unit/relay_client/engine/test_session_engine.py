@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from relay.errors import AccessError, PeerError, RetryableError, StorageError
 from relay.protocol.envelope import encode
 from relay.protocol.v1 import market_pb2, request_pb2
+from relay.protocol.v1.recording_pb2 import RecordingRequest
 from relay_client.engine.control.commands import Fail, Reconnect, Resolve, Send, SessionTimes, Subscribe, Unsubscribe
 from relay_client.engine.control.session import SessionEngine
 
@@ -331,6 +332,16 @@ def test_deadlines_end_everything_that_waits(ready):
     failed = ready.take(Fail) + fresh.take(Fail)
     assert sorted(c.key for c in failed) == [1, 2, 3, 4]
     assert all(isinstance(c.error, RetryableError) and c.error.code == "TIMEOUT" for c in failed)
+    assert all("still starting" in str(c.error) for c in failed if c.key in (1, 4))
+
+
+def test_a_request_to_a_platform_that_is_starting_says_so_at_its_deadline(ready):
+    ready.commands += ready.engine.ask(1, RecordingRequest(), deadline_ns=ready.now + SECOND, now_ns=ready.now)
+    (send,) = ready.take(Send)
+    ready.reply(send, _Response(status=_Response.UNAVAILABLE, error_code="UNAVAILABLE", error_message="no manager"))
+    ready.tick(1)
+    (failed,) = ready.take(Fail)
+    assert "not ready by the deadline (no manager); if the platform is still starting" in str(failed.error)
 
 
 def test_what_the_relay_told_is_given_again_with_its_clock_moved_on(ready):

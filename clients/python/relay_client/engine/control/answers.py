@@ -10,8 +10,9 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import request_pb2
 from relay_client.common.errors import error_for
 
-__all__ = ["StatusVerdict", "SubmitVerdict", "error_for", "is_away", "judge_status", "judge_submit"]
+__all__ = ["IF_STARTING", "StatusVerdict", "SubmitVerdict", "error_for", "is_away", "judge_status", "judge_submit"]
 
+IF_STARTING = "if the platform is still starting, try again once `relay status` shows it ready"
 _Submit = request_pb2.SubmitResponse
 _Ready = request_pb2.HistoryReadyNotification
 _AWAY = frozenset({ErrorCode.UNAVAILABLE, ErrorCode.OVERLOADED, ErrorCode.STORAGE})

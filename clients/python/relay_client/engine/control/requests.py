@@ -15,6 +15,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.topics import request_topic, response_topic
 from relay.protocol.v1 import request_pb2
 from relay_client.engine.control.answers import (
+    IF_STARTING,
     StatusVerdict,
     SubmitVerdict,
     error_for,
@@ -283,18 +284,17 @@ def _unanswered(ask: _Ask, *, is_connected: bool) -> RetryableError:
         return RetryableError(ask.last_text, code=ask.limit_code)
     if ask.failures:
         return RetryableError(
-            f"no answer but {ask.last_text!r} until the deadline; is the manager running (relay status)? "
-            "Ask again, nothing is fetched twice",
+            f"the platform was not ready by the deadline ({ask.last_text}); {IF_STARTING}. Nothing is fetched twice",
             code=ErrorCode.UNAVAILABLE,
         )
     if is_connected:
         return RetryableError(
-            "the relay is reachable, but this request was not answered by the deadline; allow more time",
+            f"the relay is reachable, but did not answer by the deadline; allow more time, or, {IF_STARTING}",
             code=ErrorCode.TIMEOUT,
         )
-    fate = "did not answer until the deadline" if ask.sent else "could not be asked before the deadline"
+    fate = "did not answer by the deadline" if ask.sent else "could not be reached by the deadline"
     return RetryableError(
-        f"the relay {fate}; check its address and that it runs (relay status), or allow more time",
+        f"the relay {fate}; check its address and that it runs; {IF_STARTING}",
         code=ErrorCode.TIMEOUT,
     )
 

@@ -13,7 +13,7 @@ from relay.protocol.envelope import EnvelopeError, decode
 from relay.protocol.registry import Channel
 from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, response_topic, wanted_topic
 from relay.protocol.v1 import market_pb2, request_pb2
-from relay_client.engine.control.answers import error_for
+from relay_client.engine.control.answers import IF_STARTING, error_for
 from relay_client.engine.control.commands import Command, EndFeeds, Fail, Reconnect, Resolve, SessionTimes
 from relay_client.engine.control.connection import PROBE_CORRELATION, Connection
 from relay_client.engine.control.requests import RequestTracker
@@ -236,6 +236,6 @@ class SessionEngine:
 
 def _silent() -> RetryableError:
     return RetryableError(
-        "the relay did not answer until the deadline; check its address and that it runs (relay status)",
+        f"the relay did not answer by the deadline; check its address and that it runs; {IF_STARTING}",
         code=ErrorCode.TIMEOUT,
     )
