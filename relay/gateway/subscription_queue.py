@@ -1,4 +1,4 @@
-"""Reads the subscriptions of a gateway without keys, and recovers from stray messages (decision 0062)."""
+"""Reads the subscriptions of a gateway without keys, and recovers from stray messages (decision 0060)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The record of each deletion, and how it keeps deleted rows from coming back (decision 0079).
+"""The record of each deletion, and how it keeps deleted rows from coming back (decision 0075).
 
 It is a property of each table. A writer that has read the table before the record was set loses its commit and reads
 again, so no row that was on its way can land after a deletion.

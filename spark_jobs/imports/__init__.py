@@ -1,1 +1,1 @@
-"""``relay import``: stores files of bars or trades in the tables. See ``docs/decisions/0028``."""
+"""``relay import``: stores files of bars or trades in the tables. See ``docs/decisions/0020``."""

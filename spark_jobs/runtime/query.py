@@ -107,7 +107,7 @@ class JobQuery:
         return self._runner.process(next(self._batch_ids), open_batch)
 
     def _follow_log(self) -> None:
-        """Run small micro-batches until Spark is needed: its planning costs more than they do (decision 0024)."""
+        """Run small micro-batches until Spark is needed: its planning costs more than they do (decision 0002)."""
         runner, limit = self._runner, self._spec.batch_records_max
         self._planned = min(self._planned + limit, runner.records)
         while not runner.has_backlog and not self._closing.wait(max(0.0, self._due_s - time.monotonic())):

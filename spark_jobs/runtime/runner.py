@@ -7,7 +7,7 @@
                           └─ a backlog: executors read Spark's micro-batch and call the step by shard
 
 The job's cursors are never behind the start of Spark's micro-batch, and they filter out what the driver has read
-ahead. So the driver does not need to know which offsets Spark has planned (decision 0024).
+ahead. So the driver does not need to know which offsets Spark has planned (decision 0002).
 """
 
 from __future__ import annotations
@@ -285,7 +285,7 @@ class StreamRunner:
         return records
 
     def _catch_up(self, reader: TopicReader) -> None:
-        """Read a grown topic in append order: a ticker's records continue in another partition (decision 0003)."""
+        """Read a grown topic in append order: a ticker's records continue in another partition (decision 0001)."""
         found = read_range(self.job.context.log, reader.topic, starts=reader.cursor.offsets, ends=reader.end.offsets)
         for records in record_tables(found):
             results = self.job.step_in_driver(self.job.parameters(NO_RECORDS, 0), records)

@@ -20,7 +20,7 @@ _LOG = logging.getLogger(__name__)
 BROKER_RESTART_S = 1.0
 """A broker cannot come back with other records in less time."""
 _EMPTIED_START_MIN, _EMPTIED_JUMP_MIN = 10**15, 10**9
-"""The embedded log continues an emptied partition at the clock's microseconds (decision 0052)."""
+"""The embedded log continues an emptied partition at the clock's microseconds (decision 0050)."""
 
 
 class LogChangedError(RetryableError):
