@@ -31,8 +31,6 @@ class JavaArtifact:
     """A jar.
 
     Attributes:
-        group, name, version: as Maven has it.
-        sha256: of the file.
         variable: of the environment, that may name the file.
     """
 

@@ -34,7 +34,6 @@ class JobWorld:
     """Topics, tables and settings of one run.
 
     Args:
-        kafka: the broker.
         folder: for tables, checkpoints and the driver's output.
         fields: further settings of the jobs.
     """

@@ -49,8 +49,6 @@ class Report:
     """One benchmark's results.
 
     Attributes:
-        name: of the benchmark.
-        question: what it answers.
         layout: which processes took part.
         durability: what was on disk before an answer.
         rows: measured cases, in order.

@@ -33,7 +33,6 @@ class Pipe:
         get_batch: reads some; returns how many.
         get_asleep: as ``get``, but sleeps until there is something; None where it cannot.
         payload_bytes: of each message of the work, all equally long.
-        payload_bytes_max: of the pipe.
         has_batches: whether it has a call for many messages.
     """
 

@@ -25,7 +25,6 @@ class Work:
     """One kind of work.
 
     Attributes:
-        name: of its rows.
         kind: ``single`` (one call a message), ``batched`` (64 a call), ``round_trip`` (spinning where the pipe can),
             ``sleeping`` (a round trip whose reader sleeps), ``in_turn`` (one call a message, by one process that writes
             and reads in turn), ``batches_in_turn``.
@@ -204,7 +203,6 @@ def stretches_of(make: Callable[[], Pipe], work: Work, stretches: int) -> list[t
 
     Args:
         make: makes the pipe, before the fork.
-        work: what is done.
         stretches: how often.
 
     Returns:

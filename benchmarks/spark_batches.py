@@ -58,7 +58,6 @@ class TimedJob:
 
     Args:
         cores: of the executors; 0 runs the step in the driver.
-        records: of a micro-batch.
     """
 
     def __init__(

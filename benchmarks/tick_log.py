@@ -20,8 +20,6 @@ class TickLog:
     """Writes ticks of ``tickers`` in turn; trade ``n`` of the feed belongs to ticker ``n % tickers``.
 
     Args:
-        log: the event log.
-        prefix: of its topics.
         tickers: how many.
     """
 

@@ -76,9 +76,7 @@ class JobRunner:
 
     Args:
         exchanges: by name.
-        log: event log.
         topic_prefix: before every topic.
-        clock: time.
         jitter: randomness of back-off.
         limits: bounds of one log record.
         counters: shared by all jobs.

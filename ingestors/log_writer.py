@@ -32,10 +32,6 @@ class AttemptLog:
     """Appends the records of one attempt; the last one only when all others are acknowledged.
 
     Args:
-        log: the event log.
-        topic: where to.
-        clock: time.
-        counters: counted per record.
         progress: called after each acknowledgement.
         notify: takes a text for those who wait for the job.
     """

@@ -57,12 +57,9 @@ class Worker:
     """Drives one ingestor process.
 
     Args:
-        engine: slots and leases.
         runner: runs attempts at history and symbols.
         live: runs live attempts; None for an ingestor without a live side.
         exchanges: by name, for rate limits that the broker sets.
-        clock: time.
-        counters: shared.
         parent_pid: leave when this is no longer the parent process; None to stay.
     """
 

@@ -40,7 +40,6 @@ class HostBudget:
 
     Args:
         limits: until the host reports its own.
-        jitter: source of randomness.
     """
 
     def __init__(self, limits: BudgetLimits, *, jitter: Jitter) -> None:

@@ -136,7 +136,6 @@ def classify(
     """Classify an answer.
 
     Args:
-        answer: as received.
         wall_ns: local wall clock, for dates in Retry-After when the answer has no date of its own.
         body_kind: the exchange's dialect.
         ban_until_ns: end of a ban as the body states it.

@@ -35,12 +35,10 @@ class RestRequest:
 
     Attributes:
         path: below the exchange's base.
-        parameters: of the query.
         parts: named parts of the path.
         headers: by lower-case name.
         now_ns: the exchange's time.
         wall_ns: real time, by which rate limits run.
-        faults: what happens to it.
     """
 
     path: str

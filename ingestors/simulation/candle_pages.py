@@ -24,7 +24,6 @@ def oldest_candles(
     """Return the first ``limit`` candles that start in [start_ns, end_ns), ascending.
 
     Args:
-        source: the market.
         grid: where bars start.
         start_ns: first start wanted.
         end_ns: starts before it.

@@ -65,7 +65,6 @@ class HttpFault:
     """One fault to happen.
 
     Attributes:
-        kind: what goes wrong.
         exchange: its name (``binance``), or ``*``.
         path: pattern of the path below the exchange's base, ``/api/v3/klines`` or ``*``.
         count: happens so often, then never again; None means until cleared.

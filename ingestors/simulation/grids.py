@@ -58,7 +58,6 @@ class FixedGrid(_Edges):
     """Bars of a fixed period.
 
     Attributes:
-        period_seconds: length of a bar.
         origin_seconds: some bar's start (whole weeks from a Monday: 345600; a zone offset shifts it).
     """
 

@@ -31,10 +31,8 @@ class ShapeApplication:
     """Serves one shape.
 
     Args:
-        shape: the exchange.
         clock: the exchange's time.
         wall_clock: real time, for limits and for dates in headers.
-        faults: asked for each request.
         requests: records each request.
     """
 

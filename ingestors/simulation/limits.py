@@ -16,7 +16,6 @@ class Limits:
     Attributes:
         binance_weight_per_minute: REQUEST_WEIGHT of exchangeInfo.
         binance_refusals_max: refused calls in a minute before the address is banned.
-        binance_ban_seconds: length of the ban.
         kraken_per_second, kraken_burst: public calls for each pair.
         coinbase_per_second, coinbase_burst: public calls, both Coinbase interfaces.
     """
@@ -31,12 +30,7 @@ class Limits:
 
 
 class TokenBucket:
-    """Calls per second with a burst.
-
-    Args:
-        per_second: refill.
-        burst: size.
-    """
+    """Calls per second with a burst."""
 
     def __init__(self, *, per_second: int, burst: int) -> None:
         self._per_second = per_second

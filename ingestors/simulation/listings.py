@@ -16,7 +16,6 @@ class ModelMarket:
     """A listing and its character.
 
     Attributes:
-        listing: facts of the market.
         price_units: middle of its price path.
         size_units: sizes are drawn up to this.
         busy: trades in a minute that has some, on average.

@@ -52,7 +52,6 @@ class ModelledMarket:
     """One market of the model; its tables are made at first use.
 
     Args:
-        market: listing and character.
         seed: another seed is another market.
     """
 

@@ -17,7 +17,6 @@ class PlainSession(SocketSession):
 
     Args:
         feeds: by the name that the exchange uses.
-        limits: bounds.
     """
 
     def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits) -> None:

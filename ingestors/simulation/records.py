@@ -16,8 +16,6 @@ class SimulatedListing:
 
     Attributes:
         symbol: unified form, ``BTC/USDT``.
-        price_decimals: scale of prices.
-        size_decimals: scale of sizes.
         listed_ns: when its history starts.
         halted_ns: when trading stopped for good, else None.
         alias_of: symbol whose book this market shares, else None.
@@ -71,7 +69,6 @@ class Candle:
         open_units, high_units, low_units, close_units, vwap_units: at the listing's price decimals.
         volume_units, buy_volume_units: at its size decimals.
         quote_units, buy_quote_units: at its quote decimals.
-        trades: count of trades.
     """
 
     start_ns: int

@@ -69,7 +69,6 @@ class ReplayClock:
 
     Args:
         recordings: whose trades set the pace.
-        replay: how they are replayed.
     """
 
     def __init__(self, recordings: Iterable[Recording], replay: LiveReplay) -> None:

@@ -54,10 +54,8 @@ class SimulatedExchange:
         wall_clock: real time, for limits and for dates in headers.
         recordings: served instead of the model for their tickers.
         faults: in force from the start.
-        limits: rate limits.
         replay: sends the recordings over the sockets; the clock then begins where they go live and moves with them.
         socket_faults: in force from the start.
-        socket_limits: bounds of the sockets.
         model: 1 trades a few times a minute; with 2, the main markets trade tens of times a second.
 
     Raises:
@@ -65,7 +63,6 @@ class SimulatedExchange:
 
     Attributes:
         faults: the faults in force; may be changed while it runs.
-        socket_faults: those of the sockets.
         requests: what was asked so far.
         replay_clock: the clock of a live replay, else None.
     """

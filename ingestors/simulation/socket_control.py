@@ -44,7 +44,6 @@ def add_socket_control(
         application: mounted at ``/control``.
         faults: the schedule that requests change.
         pump: whose clock is moved and whose counts are shown.
-        set_rate: drives a market.
     """
 
     def add_faults(value: object) -> object:

@@ -81,7 +81,6 @@ class SocketFault:
     """One fault to happen.
 
     Attributes:
-        kind: what goes wrong.
         exchange: its name (``binance``), or ``*``.
         symbol: pattern of the unified symbol, ``BTC/USDT`` or ``*``.
         count: happens so often (trades, connections, handshakes), then never again; None means until cleared.

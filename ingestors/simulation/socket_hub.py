@@ -41,10 +41,7 @@ class SocketHub:
     """One exchange.
 
     Args:
-        name: of the exchange.
         feeds: its markets, by the name that sessions use.
-        limits: bounds.
-        faults: asked at every turn.
     """
 
     def __init__(

@@ -21,9 +21,7 @@ class SocketPump:
     """Turns every exchange's sockets.
 
     Args:
-        hubs: the exchanges.
         clock: the exchanges' time.
-        wall_clock: real time.
         replay: the clock of a live replay when there is one; then the same as ``clock``.
     """
 

@@ -28,10 +28,8 @@ class SocketSide:
     """Serves one exchange's sockets.
 
     Args:
-        hub: the exchange.
         make_session: called for each handshake.
         clock: the exchange's time.
-        wall_clock: real time.
         requests: records each handshake, under the path without its last part.
     """
 

@@ -42,9 +42,7 @@ class TradeFaultInjector:
     """One market's trades; remembers those that are held back.
 
     Args:
-        exchange: its name.
         feed: the market, whose counts are kept.
-        faults: the schedule.
     """
 
     def __init__(self, exchange: str, feed: MarketFeed, faults: SocketFaultSchedule) -> None:

@@ -90,7 +90,6 @@ def load_settings(
     """Read the settings of one application.
 
     Args:
-        model: its settings class.
         overrides: command-line values; None values are left out.
         config_file: TOML file; else the one named by ``RELAY_CONFIG``.
 

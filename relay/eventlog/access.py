@@ -24,8 +24,6 @@ def read_range(log: EventLog, topic: str, *, starts: Mapping[int, int], ends: Ma
     So the records of a key that are in two partitions, because the topic has grown, are in their order too.
 
     Args:
-        log: the event log.
-        topic: of it.
         starts: first offset by partition; the oldest record if none is given or it was removed.
         ends: by partition, offset after the last record that is wanted.
 
@@ -71,7 +69,6 @@ def append_acknowledged(log: EventLog, topic: str, records: Iterable[tuple[bytes
     """Append records (key, value) and wait until the log has acknowledged all.
 
     Args:
-        log, topic: where to.
         records: those of one key stay in order.
         what: names them in the error.
 

@@ -34,11 +34,7 @@ _PRODUCER_ERRORS = (
 
 
 class RecoveringProducer:
-    """Reports each record's delivery once. Thread-safe.
-
-    Args:
-        config: librdkafka's settings.
-    """
+    """Reports each record's delivery once. Thread-safe."""
 
     def __init__(self, config: Mapping[str, Any]) -> None:
         self._config = dict(config)

@@ -33,12 +33,9 @@ class CommandExecutor:
     """The one place where commands become storage and messages.
 
     Args:
-        store: job table.
         requests: ROUTER towards relays.
         work: ROUTER towards ingestors.
-        publisher: of outcomes.
         publish_trigger: passes what the triggers job must know to the event log; never waits.
-        counters: of the process.
         confirm: in a cluster, raises unless this manager still leads. A commit proves the same.
     """
 

@@ -25,13 +25,10 @@ class NotificationForwarder:
     """Handles the messages of the PULL socket: ``topic``, ``version``, ``type id + protobuf``.
 
     Args:
-        publisher: where messages go.
         mark: called with the job id of each hint.
         fired: called with the trigger id of each firing and when it was made, nanoseconds; None when it does not say.
         notify: called with each firing.
         refetch: called with the trades that a job has found lost in the log, and the time.
-        limits: bounds of a message.
-        counters: of the process.
     """
 
     def __init__(

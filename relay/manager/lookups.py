@@ -94,7 +94,6 @@ class TableLookups:
     """Reads on the worker pool.
 
     Args:
-        pool: runs the reads.
         open_tables: opens the tables on first use, and again after a failure to open them.
         found: receives each result and the time, in the order of the questions.
     """
@@ -201,8 +200,6 @@ def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Seque
     How far the log has been read is asked first: a row that is not seen after that does not come out of it any more.
 
     Args:
-        tables: to be read.
-        jobs: of the manager.
         log_ends: where the log ended, newest first; the first that the tables have reached counts.
 
     Raises:

@@ -29,7 +29,6 @@ class StopFlag:
     """Set by SIGTERM and SIGINT, and when the parent process is gone.
 
     Args:
-        waker: of the loop.
         parent_pid: process whose end stops this one, or None.
     """
 
@@ -61,7 +60,6 @@ def run_manager(
     """Serve until SIGTERM, SIGINT or the parent's end.
 
     Args:
-        settings: of the process.
         open_tables: opens the tables; called on the thread that reads them.
         open_log: opens the event log, for replays; called on the thread that reads it.
         parent_pid: process whose end stops this one.

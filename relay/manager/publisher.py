@@ -23,7 +23,6 @@ class Publisher:
     Args:
         socket: bound XPUB, verbose.
         epoch: random for each start of the manager.
-        counters: of the process.
     """
 
     def __init__(self, socket: Socket, *, epoch: int, counters: Counters) -> None:
@@ -93,9 +92,7 @@ class Publisher:
         """Publish a message, stamped where its topic and type carry stamps.
 
         Args:
-            topic: where.
             body: type id and serialised protobuf.
-            now_ns: present time.
         """
         body = self._stamper.stamp(topic, body, now_ns=now_ns)
         outcome = send(self._socket, [topic, VERSION_FRAME, body])

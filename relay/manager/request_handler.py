@@ -43,17 +43,8 @@ class RequestHandler:
     Args:
         store: where finished requests are looked up.
         table: unfinished jobs.
-        symbols: symbol queries.
-        statistics: statistics queries.
-        triggers: registered ones.
         ask: puts a question to the tables' thread.
         replay: puts a question to the event log's thread.
-        exchanges: known ones.
-        rules: bounds of a request.
-        jobs_max: bound of unfinished jobs.
-        limits: bounds of a message.
-        new_id: makes job ids.
-        counters: of the process.
     """
 
     def __init__(

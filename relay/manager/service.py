@@ -73,13 +73,9 @@ class ManagerService:
     """One manager process without its loop: every method takes the present time and returns soon.
 
     Args:
-        settings: bounds and times.
         store: job table; owned by the loop's thread.
         pool: runs blocking reads, and owns the event-log client.
         open_tables: opens the tables; called on a worker.
-        sockets: bound ones.
-        counters: of the process.
-        now_ns: present time.
     """
 
     def __init__(

@@ -64,12 +64,9 @@ class StatisticsService:
     """Answers statistics queries; one fetch of an exchange at a time, whoever asks.
 
     Args:
-        rules: times.
         exchanges: known ones; grows.
-        new_id: makes job ids.
         read: asks for an exchange's newest statistics in the log, and says whether a fetch has just written some; None
             for a manager without a log.
-        now_ns: present time.
     """
 
     def __init__(

@@ -29,8 +29,6 @@ class SymbolService:
 
     Args:
         table: where SYMBOLS jobs live.
-        exchanges: known ones.
-        new_id: makes job ids.
         schedule: when symbols are fetched although nobody asks.
     """
 
@@ -58,7 +56,6 @@ class SymbolService:
 
         Args:
             served: exchanges that an ingestor serves.
-            now_ns: present time.
         """
         commands: list[Command] = []
         for exchange in self._schedule.due(served, now_ns=now_ns):

@@ -63,7 +63,6 @@ def new_counters(part: str, *, shared_memory: str = "") -> tuple[Counters, Share
     """Return the counters of this process, in shared memory where that can be had.
 
     Args:
-        part: what the process is.
         shared_memory: folder, empty for the usual one, :data:`SHARED_MEMORY_OFF` for none.
     """
     if shared_memory == SHARED_MEMORY_OFF:

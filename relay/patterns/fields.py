@@ -34,10 +34,8 @@ def units(place: str, text: str, *, decimals: int = LEVEL_DECIMALS, scale: int, 
     """Return a decimal text in units of ``10^-scale``.
 
     Args:
-        place: of the field.
         text: plain decimal notation.
         decimals: at most so many after the point.
-        scale: of the result.
         positive_max: when given, the number is above 0 and at most this.
 
     Raises:

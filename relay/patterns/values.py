@@ -230,7 +230,6 @@ class Stage:
     """An event that a match consists of, and what may not lie before it.
 
     Attributes:
-        step: number of its step.
         signals: mask of what it waits for.
         is_next: only the very next event will do.
         not_next: mask of what the very next event must not be.

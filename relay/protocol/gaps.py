@@ -31,7 +31,6 @@ class GapIds(NamedTuple):
         """Return whether FILLED or UNFILLABLE closes an open gap.
 
         Args:
-            gap: that is open.
             is_of_open_gap: whether this gap message is part of any gap that is open.
         """
         if gap.last is None:

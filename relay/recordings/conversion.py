@@ -64,7 +64,6 @@ class Converter:
 
     Attributes:
         names: the file's column of each role.
-        mark: the decimal mark.
         side_words: the values of the side's column that mean the taker bought, and sold.
         is_signed: sales have negative amounts. ``sign_gives_side`` if nothing else tells the side.
     """

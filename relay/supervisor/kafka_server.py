@@ -92,7 +92,6 @@ class KafkaServer:
     """An embedded broker.
 
     Attributes:
-        java: runs it.
         jars: folder with Kafka's jars.
         folder: data and settings; survives restarts.
         port, controller_port: on ``host``.

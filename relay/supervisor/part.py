@@ -16,7 +16,6 @@ class Part:
 
     Attributes:
         name: in ``relay status`` and in the log's file name.
-        command: command line.
         ready_url: answers 200 when the part is ready; empty when readiness is a TCP port.
         ready_port: TCP port that is open when the part is ready.
         environment: added to the supervisor's own.

@@ -40,9 +40,6 @@ class FollowedCatalog:
 
     A missing file holds no tables. Only the writer creates it.
 
-    Args:
-        settings: where the catalog is.
-
     Raises:
         SettingsError: the address is of no known kind.
         RetryableError: the catalog does not answer, or the folder of its file is not there.

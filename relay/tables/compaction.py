@@ -144,7 +144,6 @@ def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[S
 
     Args:
         files: of one table, all of them, in any order.
-        rules: bounds.
     """
     partitions: defaultdict[str, list[SmallFile]] = defaultdict(list)
     for file in files:
@@ -175,7 +174,6 @@ def small_files(
 
     Args:
         table: at its head.
-        name: of the table.
         closed_before_ns: days that end before this time, nanoseconds since the epoch, do not grow any more.
         now_ns: of the other days, each hour that has ended by this time counts as a partition of its own.
     """
@@ -212,9 +210,6 @@ def compact(
     """Compact a table as it is now; files that come meanwhile wait for the next time.
 
     Args:
-        catalog: of the tables.
-        name: of the table.
-        rules: what is compacted.
         closed_before_ns, now_ns: see :func:`small_files`.
         stopping: when it is set, what is not committed is given up.
 

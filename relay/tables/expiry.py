@@ -55,8 +55,6 @@ def expire_snapshots(
     """Forget old snapshots; return how many. Their files stay.
 
     Args:
-        catalog: of the tables.
-        name: of the table.
         older_than, count_max: see :func:`expirable_snapshots`.
         at_least: fewer are not worth a commit.
         on_expired: is given the table after the commit, and the snapshots that it has lost.

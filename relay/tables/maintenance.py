@@ -65,9 +65,6 @@ class MaintenancePlan:
 class TableMaintenance:
     """Does one kind of work at one table at a time; its commits are conflict-safe. One thread.
 
-    Args:
-        settings: where the tables are.
-
     Raises:
         RetryableError: the catalog does not answer.
     """

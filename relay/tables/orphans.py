@@ -47,8 +47,6 @@ def find_orphans(catalog: Catalog, name: str, *, older_than: datetime) -> list[O
     """Return the files of a table that no snapshot names and that were written before a time.
 
     Args:
-        catalog: of the tables.
-        name: of the table.
         older_than: longer ago than the longest commit takes.
 
     Raises:

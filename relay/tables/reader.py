@@ -212,7 +212,6 @@ class LakeTables(FeedReads):
         """Return the last revision of the bars made from ticks that have these starts, ascending by start.
 
         Args:
-            ticker, period_seconds: of the bars.
             starts_ns: nanoseconds since the epoch; a start that was never made has no row.
 
         Returns:
@@ -273,7 +272,6 @@ class LakeTables(FeedReads):
         """Return up to where of a topic a job has stored a table; empty when it has stored nothing of this log.
 
         Args:
-            name: of the table.
             job: that writes it (:data:`~relay.tables.offsets.HISTORY_JOB` for bars made from ticks).
             cluster_id, topic_id: which log the offsets are of.
         """

@@ -51,7 +51,6 @@ class ClientBroadcast:
         is_shared: False keeps it inside this process, for UDP alone; it then has no name.
 
     Attributes:
-        name, length: of the segment.
         host_id: see :func:`~relay.transport.segments.memory_token`.
         transmitter: for the native way.
         refused: how many records it did not take; readers miss their stamps and ask for a replay.

@@ -19,7 +19,6 @@ class SubscriptionCanary:
     """One inproc peer of an XPUB.
 
     Args:
-        context: of the XPUB.
         xpub: manual, already bound to its public endpoint.
     """
 

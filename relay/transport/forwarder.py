@@ -31,7 +31,6 @@ class SocketForwarder:
     frames, the version, the topic in full, the type.
 
     Args:
-        source: received from.
         target: a publisher, whose sends never block.
         is_wanted: asked with topic, version frame and type id of a message of three frames.
         on_malformed: given every other message, which goes no further.

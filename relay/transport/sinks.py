@@ -66,11 +66,9 @@ class PublisherSink:
     share memory says so by a subscription; while its ring is read and has room, messages go there, not to the socket.
 
     Args:
-        context: ZeroMQ's.
         endpoints: fast-path endpoints of the relays.
         queue_max: messages kept for one relay that is slow or away; beyond it the newest are dropped, which the
             stamps make visible.
-        counters: of the process.
         epoch: random for each start of the ingestor.
         shared_memory: folder of shared memory; None for none.
 

@@ -159,7 +159,6 @@ def open_socket(
 
     Args:
         context: from :func:`new_context`.
-        kind: socket type.
         bind, connect: endpoints such as ``tcp://127.0.0.1:5559``.
         limits: queue, frame and heartbeat bounds.
         options: further ``zmq`` options, set before bind and connect.

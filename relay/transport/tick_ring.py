@@ -129,7 +129,6 @@ class RingReceiver:
 
     Args:
         relay_epoch: of the relay's start.
-        target: its publisher.
         folder: of shared memory; empty for the usual one.
         is_wanted, types_of, broadcast: as of :class:`~relay.transport.forwarder.Passage`.
 

@@ -20,7 +20,6 @@ class TopicGate:
     """Checks a topic's first message in Python, then lets the native forwarder pass that topic by itself.
 
     Attributes:
-        target: the publisher.
         is_wanted: called with topic, version frame and type id.
         types_of: the type ids that may pass on a topic without another check; empty for none.
         broadcast: receives each accepted message before the publisher does.

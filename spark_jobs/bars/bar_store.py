@@ -91,9 +91,7 @@ class BarStore:
 
     Args:
         open_lake: opens the tables; called on the thread.
-        publisher: where the bars go.
         cluster_id, topic_id: the log that the archive's offsets must be of.
-        counters: of the process.
         waiting: what waited when the state was saved.
         holes: by ticker, the trades that the log has lost, which ``market.gaps`` may not list yet.
     """

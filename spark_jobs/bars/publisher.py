@@ -29,15 +29,12 @@ class BarPublisher:
     """Publishes bars. A bar has the revision after the last one that the log holds, and goes there before anywhere.
 
     Args:
-        log: the event log.
         topic: of bars; the key is the ticker.
-        notifier: towards the manager.
         starts: by partition, from where the log's own bars are read now; the table has everything before.
         announced: by partition, up to where the process before has announced what it logged; what lies behind is
             announced by :meth:`republish`. Nothing for a partition that is not named.
         source: which log the deciding offsets belong to, 32 bits; kept in each record as the stamp's epoch, with the
             partition above it.
-        counters: of the process.
 
     Raises:
         RetryableError: the log is unavailable.

@@ -30,7 +30,6 @@ def check_batch(batch: market_pb2.OHLCBatch, key: bytes | None, *, seen_at_us: i
     """Check all but the rows' numbers.
 
     Args:
-        batch: as decoded.
         key: of its log record; the ticker, so that one market stays in order.
         seen_at_us: the job's clock, microseconds since the epoch.
     """
@@ -51,7 +50,6 @@ def check_tick_bar(bar: market_pb2.OHLC, key: bytes | None, *, seen_at_us: int) 
     """Check all but prices and volumes of a bar that is in the log by itself, which only bars made from ticks do.
 
     Args:
-        bar: as decoded.
         key: of its log record; the ticker.
         seen_at_us: the job's clock, microseconds since the epoch.
     """
@@ -79,7 +77,6 @@ def check_market(market: market_pb2.Market, *, seen_at_us: int) -> None:
     A row stamped far ahead would stand before every later one of its market until then.
 
     Args:
-        market: as decoded.
         seen_at_us: the job's clock, microseconds since the epoch.
     """
     if parse_ticker(market.market_id).exchange != market.exchange_id:

@@ -45,7 +45,6 @@ class BarsWriter(Protocol):
         """Merge the bars of a topic's records at or after the ``known`` end offsets.
 
         Args:
-            batch: the records.
             topic: only its records count.
             known: offsets that the table has stored.
             reached: offsets to keep in the commit.

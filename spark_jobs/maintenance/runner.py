@@ -44,9 +44,7 @@ class MaintenanceRunner:
     """Runs maintenance, or reports what a run would do.
 
     Args:
-        settings: of the jobs.
         counters: receive ``maintenance.…``.
-        open_lake: opens the tables.
         now: the present time in UTC.
     """
 

@@ -112,7 +112,6 @@ class TriggerEvaluator:
         """Register a trigger; repeating a registration changes nothing.
 
         Args:
-            request: its definition.
             since_ns: when it was registered; events before do not exist for it.
 
         Returns:

@@ -41,11 +41,8 @@ class TriggerEventPublisher:
     time and match_id, was logged before: records are read again after a restart.
 
     Args:
-        log: the event log.
         topic: of events; the key is the trigger_id.
-        notifier: towards the manager.
         starts: by partition, from where the log's own events are read: where the state was saved; empty for all.
-        counters: of the process.
 
     Raises:
         RetryableError: the log is unavailable.

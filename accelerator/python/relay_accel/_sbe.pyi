@@ -89,7 +89,6 @@ class BlockView:
         """Return a view of the message at ``offset``; its header is checked, fields when they are read.
 
         Args:
-            buffer: holds the message.
             offset: of its first byte.
             validate: look at the whole message first: that all of it is there, that the schema knows every enum's
                 value, and that numbers lie in the ranges that it says. Costs one walk over it.

@@ -189,7 +189,6 @@ class AgentRunner:
         agent: whose turns it takes; what it raises is counted and logged, and the next turn follows. When its
             ``on_start`` raises, no turn is taken, and ``on_close`` is still called.
         idle: what to do after each turn.
-        name: of the thread.
         processors: that the thread is pinned to; none leaves that to the system.
 
     Attributes:

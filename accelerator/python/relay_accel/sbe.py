@@ -162,7 +162,6 @@ class Schema:
         """Return a view of the message at ``offset``, of the class that its template id names.
 
         Args:
-            buffer: holds the message.
             offset: of its first byte.
             validate: check the whole message first, as :meth:`BlockView.decode` does.
 
@@ -246,7 +245,6 @@ def generate(schema: Schema, source: str) -> str:
     """Return the text of a typed Python module with the schema's classes, for editors and type checkers.
 
     Args:
-        schema: compiled.
         source: path of the schema's file, relative to the folder where the module will be.
     """
     from relay_accel.sbe_module import module_text

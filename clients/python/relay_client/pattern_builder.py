@@ -133,7 +133,6 @@ class PatternBuilder:
         """Add an event that follows later, with any others in between (FOLLOWED_BY).
 
         Args:
-            condition: the event.
             within: the longest time after the previous event, exclusive.
         """
         return self._joined("then", condition, _Step.FOLLOWED_BY, within)

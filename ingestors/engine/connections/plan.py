@@ -57,7 +57,6 @@ class ConnectionPlan:
 
     Args:
         make_protocol: makes one connection's protocol.
-        rules: bounds.
         jitter: returns a whole number of [0, n).
     """
 

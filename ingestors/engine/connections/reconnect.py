@@ -23,7 +23,6 @@ class ConnectGate:
 
     Args:
         limits: attempts in a window.
-        rules: pauses.
         jitter: returns a whole number of [0, n).
     """
 

@@ -18,7 +18,6 @@ class TickerWatch:
     """What is known of a ticker across its connections; times monotonic, nanoseconds.
 
     Attributes:
-        listing: the market.
         serving: numbers of the connections on which it is confirmed.
         is_connected: its feed last got a Connected event.
         fault: why it cannot be subscribed; empty again once it is.

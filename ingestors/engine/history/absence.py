@@ -134,7 +134,6 @@ class SearchPlan:
 
     Args:
         period_seconds: of the buckets in question.
-        capabilities: of the exchange.
     """
 
     def __init__(self, period_seconds: int, capabilities: Capabilities) -> None:

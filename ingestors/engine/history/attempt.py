@@ -54,8 +54,6 @@ class HistoryEngine:
 
     Args:
         job: identity and range of the attempt.
-        market: record of the market.
-        capabilities: of its exchange.
         delivered: ranges of earlier attempts, skipped.
         limit: the first so many bars, then stop.
         limits: bounds of one log record.

@@ -56,9 +56,6 @@ class BarsReader:
     """State of one candle segment: :meth:`wanted` says what to ask, :meth:`on_page` takes the answer.
 
     Args:
-        segment: what to read.
-        capabilities: of the exchange.
-        counts: added to.
         bounds: added to; shared by the segments of an attempt.
         server_ns: the exchange's time.
         unsettled_ns: buckets that end after this time are within the settling time.

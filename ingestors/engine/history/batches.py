@@ -61,7 +61,6 @@ class BatchWriter:
     Args:
         job: identity written into each batch.
         market: record of the market; its denominators are replaced by those that a batch's rows need.
-        limits: bounds of one record.
     """
 
     def __init__(self, job: JobIdentity, market: market_pb2.Market, *, limits: BatchLimits) -> None:

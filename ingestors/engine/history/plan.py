@@ -55,8 +55,6 @@ def plan_segments(span: Range, period_seconds: int, capabilities: Capabilities, 
 
     Args:
         span: aligned to the period and closed at ``server_ns``.
-        period_seconds: wanted period.
-        capabilities: of the exchange.
         server_ns: the exchange's clock.
 
     Raises:

@@ -18,7 +18,6 @@ class Roller:
     """Collects settled stretches of the divisor period and gives back those of the wanted period.
 
     Args:
-        period_seconds: the wanted period.
         start_ns: where the first stretch begins, aligned to the wanted period.
     """
 

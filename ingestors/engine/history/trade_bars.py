@@ -37,8 +37,6 @@ class TradeBars:
 
     Args:
         span: what is wanted; trades outside are counted and dropped.
-        period_seconds: of the bars.
-        counts: added to.
     """
 
     def __init__(self, span: Range, *, period_seconds: int, counts: ReadCounts) -> None:

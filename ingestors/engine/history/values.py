@@ -38,7 +38,6 @@ class Settled:
     """A stretch of time about which everything is known that can be.
 
     Attributes:
-        span: the stretch.
         bars: ascending, one a bucket.
         bad: reason by bucket start; those buckets are not proven.
         covered: what of the span is proven.

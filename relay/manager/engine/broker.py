@@ -74,11 +74,7 @@ class OfferResult:
 
 
 class Broker:
-    """Slots, leases and the queue of one broker epoch.
-
-    Args:
-        limits: times.
-    """
+    """Slots, leases and the queue of one broker epoch."""
 
     def __init__(self, limits: BrokerLimits) -> None:
         self._limits = limits

@@ -66,7 +66,6 @@ class LogEnds:
     """What the event log of history held at a time.
 
     Attributes:
-        cluster_id, topic_id: which log this is.
         oldest, ends: by partition: the oldest offset that is kept, and the one after the last record.
         asked_ns: every record that was acknowledged before this time lies before the ends, or is gone.
     """

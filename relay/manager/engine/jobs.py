@@ -49,12 +49,7 @@ _CHECK_NS_PER_JOB = 10_000
 
 
 class JobTable:
-    """Unfinished jobs and their requests; what a job needs of slots goes to the broker.
-
-    Args:
-        broker: slots and leases.
-        rules: bounds.
-    """
+    """Unfinished jobs and their requests; what a job needs of slots goes to the broker."""
 
     def __init__(self, broker: Broker, rules: JobRules) -> None:
         self._broker = broker
@@ -228,8 +223,6 @@ class JobTable:
 
         Args:
             job: whose attempt is over.
-            code, text: why.
-            now_ns: present time.
             is_counted: False when the attempt shall not count.
             is_reported: True when the worker reported its failure: the next attempt waits, longer each time, and
                 the job does not end before the closing batch of the last one is visible.

@@ -176,7 +176,6 @@ class StoredOutcome:
     """The end of one request, kept until published and for duplicates afterwards.
 
     Attributes:
-        topic: where it is published.
         notification: serialised HistoryReadyNotification.
         published_ns: 0 while it waits for a listener.
     """

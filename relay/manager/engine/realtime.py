@@ -46,9 +46,7 @@ class RealtimeTable:
 
     Args:
         broker: slots and leases, shared with the other jobs.
-        rules: bounds.
         exchanges: known ones; grows with offers. A feed of any other makes no job.
-        new_id: makes job ids.
     """
 
     def __init__(self, broker: Broker, rules: RealtimeRules, *, exchanges: set[str], new_id: Callable[[], str]) -> None:

@@ -58,7 +58,6 @@ def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, n
     Args:
         message: as the client sent it.
         job_id: of the job that would answer it.
-        now_ns: present time.
 
     Raises:
         PeerError: with the code that the answer carries.

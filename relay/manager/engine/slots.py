@@ -62,7 +62,6 @@ class Slot:
     Attributes:
         route: frames through which it was last heard; empty after a restart until it speaks.
         since_ns: when the present state began.
-        last_seen_ns: last offer.
         dispatched_ns: when the offer was consumed, or its DataRequest sent again.
         job_id, attempt: who consumed the offer, while BUSY.
         resends: how often its DataRequest was sent again.

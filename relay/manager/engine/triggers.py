@@ -79,7 +79,6 @@ class TriggerRegistry:
     """All triggers of one manager.
 
     Args:
-        rules: bounds.
         exchanges: known ones; a trigger on any other is refused.
     """
 
@@ -148,7 +147,6 @@ class TriggerRegistry:
         """Note that a trigger has fired: a one-shot ends at the next tick.
 
         Args:
-            trigger_id: of the trigger.
             at_ns: when the firing was made or logged; one from before the registration was of an earlier trigger of
                 this id. None when that is not known: it counts as now.
         """

@@ -40,9 +40,6 @@ class WorkEngine:
     """Speaks for the broker with ingestors.
 
     Args:
-        broker: slots and leases.
-        table: jobs.
-        realtime: live jobs.
         epoch: of this broker, random for each start; reported in every BrokerPing.
         lease_ms: lease of an attempt, reported in every DataRequest.
         exchanges: known ones; grows with offers.

@@ -29,7 +29,6 @@ class BarBuilder:
     """Takes the log's records of every ticker, each ticker's in their order.
 
     Args:
-        rules: bounds.
         periods: which periods a ticker's bars are made for, in seconds.
     """
 

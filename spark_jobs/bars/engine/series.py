@@ -45,7 +45,6 @@ class Series(msgspec.Struct):
     seldom touched, so they stay encoded: they need little memory, and saving the state only copies them.
 
     Attributes:
-        ticker, period_seconds: whose.
         active_ns: a bucket that began earlier was not seen whole here; its bar is made from stored ticks.
         floor_ns: buckets that end here or earlier are no longer kept. Before the first heartbeat that is all: only
             a heartbeat confirms that all earlier trades have arrived.
@@ -134,7 +133,6 @@ class Series(msgspec.Struct):
         """Return what is final now: bars, revisions, and buckets to be made from the store; by start.
 
         Args:
-            gaps: of the ticker.
             limit_ns: buckets that end here or earlier are over.
             keep_ns: how long closed buckets are kept.
             is_down: the feed has stopped, so open gaps hold no bar back.

@@ -34,7 +34,6 @@ class BarTrade(NamedTuple):
         time_ns: exchange time, ns since the epoch.
         price, amount: in units of ``10^-price_decimals`` and ``10^-amount_decimals``.
         quote: price x amount in units of ``10^-quote_decimals``; None when it was not sent.
-        taker_buy: whether the taker bought.
         offset: place in its log partition, or -1 for a trade out of the store.
     """
 

@@ -27,7 +27,6 @@ class Backlog:
     Args:
         buffered_max: of all triggers together.
         overflow: name of the counter of triggers that had to give way.
-        counts: takes counters.
     """
 
     def __init__(self, buffered_max: int, overflow: str, counts: Counter[str]) -> None:

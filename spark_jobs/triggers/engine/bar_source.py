@@ -45,7 +45,6 @@ class BarState(msgspec.Struct, omit_defaults=True):
     """The saved state of one ticker's bars.
 
     Attributes:
-        source: whose, of which period.
         buffer: order of the bars, by start.
         count: how many were evaluated.
         volumes: ends and volumes of the last ones that had a volume, in units of 10^-EXACT_DECIMALS.
@@ -64,8 +63,6 @@ class BarEventSource:
 
     Args:
         state: of the bars; taken over and changed.
-        rules: bounds.
-        counts: takes counters.
     """
 
     def __init__(self, state: BarState, rules: MatcherRules, counts: Counter[str]) -> None:

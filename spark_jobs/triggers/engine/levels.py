@@ -59,8 +59,6 @@ class CrossIndex(_Levels):
 
         Args:
             before: the last price that was not ``last``; None when there was none.
-            last: the last price.
-            price: the new one.
             hits: takes what is crossed.
         """
         levels = self.levels
@@ -96,7 +94,6 @@ class RatioSeries(_Levels):
         """Return whether the number at the last tick can be at least a level, for one that looks back to a start.
 
         Args:
-            level: the level.
             time_ns: of the last tick.
             start_ns: how far back it looks.
             is_positive: whether all prices of the window are above 0.

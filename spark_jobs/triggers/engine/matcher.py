@@ -32,9 +32,6 @@ class Matcher:
     Every call takes the log's next record and returns its consequences. A watermark closes the time before it: what
     belongs there has to be handed in first, a bar too.
 
-    Args:
-        rules: bounds.
-
     Specified in proto/spec/0009. A tick that crosses nothing costs two binary searches, however many triggers there
     are.
     """

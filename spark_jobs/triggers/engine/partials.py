@@ -32,7 +32,6 @@ class Partial(msgspec.Struct, omit_defaults=True):
     """A partial match.
 
     Attributes:
-        matched: its events.
         entered: how many events the trigger had seen when the last of them came.
     """
 
@@ -51,11 +50,9 @@ class PartialMatches:
     """Moves partial matches.
 
     Args:
-        pattern: to match.
         state: of one trigger; taken over and changed.
         partials_max: over it the one that began first is dropped (counted).
         is_whole: where sources are known.
-        counts: takes counters.
     """
 
     def __init__(

@@ -32,10 +32,8 @@ class RunState(msgspec.Struct, omit_defaults=True):
     """The saved state of one trigger.
 
     Attributes:
-        trigger: as it was registered.
         start_ns: events before it do not exist for the trigger.
         fresh: signals that their source judges for this trigger alone, and whether they held at the last tick.
-        partials: partial matches.
         derived: of derived conditions, in their order.
         queue: hits of several sources that wait for the slowest; a heap.
         frontier_ns: before it everything of the trigger is evaluated; kept for several sources only.
@@ -86,13 +84,9 @@ class TriggerRun:
     """Drives one trigger.
 
     Args:
-        pattern: the trigger's.
         state: of the trigger; taken over and changed.
         sources: all that the pattern names.
-        rules: bounds.
         backlog: counts buffered hits.
-        partial_matches: counts partial matches.
-        counts: takes counters.
     """
 
     def __init__(

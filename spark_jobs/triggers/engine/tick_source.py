@@ -51,8 +51,6 @@ class TickEventSource:
 
     Args:
         state: of the ticker; taken over and changed.
-        rules: bounds.
-        counts: takes counters.
     """
 
     def __init__(self, state: TickState, rules: MatcherRules, counts: Counter[str]) -> None:

@@ -12,11 +12,7 @@ __all__ = ["Trail", "TrailReader"]
 
 
 class TrailReader(Protocol):
-    """A trigger that follows a trail.
-
-    Attributes:
-        trigger_id: of the trigger.
-    """
+    """A trigger that follows a trail."""
 
     trigger_id: str
 
@@ -38,7 +34,6 @@ class Trail:
         times: of the state; taken over and changed.
         key: kind, ticker and, of bars, period: where the source's events sort among others of their time.
         times_max: above it, readers are advanced past the oldest quarter.
-        counts: takes counters.
     """
 
     def __init__(self, times: list[int], key: tuple[int | str, ...], *, times_max: int, counts: Counter[str]) -> None:

@@ -46,7 +46,6 @@ class Publisher:
     either take the partitions in turn. Both use the count at the publisher's creation, so a key keeps its order.
 
     Args:
-        log: where the topic is.
         topic: must exist.
         linger: seconds that a message may wait for others. With 0, :meth:`publish` stores it before it returns.
         batch_bytes: a batch is stored as soon as it is this large.

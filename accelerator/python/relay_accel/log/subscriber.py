@@ -34,8 +34,6 @@ class Subscriber:
     A topic that is deleted and created again between two polls is read from its beginning.
 
     Args:
-        log: where the topics are.
-        topics: to subscribe to.
         group: needed to commit. Without one, the subscriber reads all partitions.
         start: where to begin in a partition without a committed offset.
         auto_commit: ``after`` commits messages at the next poll and on close (at least once). ``before`` commits them

@@ -34,7 +34,6 @@ class Sequencer:
 
     Args:
         streams: 1 to 64.
-        first: the first number.
         index_size: how many of the latest events can be looked up.
     """
 

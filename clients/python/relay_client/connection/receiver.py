@@ -48,7 +48,6 @@ class Receiver:
 
     Args:
         settings: folder, and how to wait.
-        live: given the records.
         count: called with a counter's name.
 
     Attributes:

@@ -76,11 +76,7 @@ class Pending(Generic[T]):
 
 
 class Session:
-    """Sockets, thread and engine of one client; every method may be called from any thread.
-
-    Args:
-        settings: addresses and times.
-    """
+    """Sockets, thread and engine of one client; every method may be called from any thread."""
 
     def __init__(self, settings: ClientSettings) -> None:
         key = settings.own_key()

@@ -39,7 +39,6 @@ class AsyncTickPlayer:
     loses no item.
 
     Args:
-        topics: of ticks and bars.
         ticks: reads the ticks of a ticker, or the records of ``TICKER|kind``.
         bars: reads the bars of a ticker and period (seconds).
         speed: seconds of market time in a second; None for unlimited.

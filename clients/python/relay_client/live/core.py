@@ -42,8 +42,6 @@ class SubscriptionCore:
     """What the blocking and the async subscription share.
 
     Args:
-        session: of the client.
-        plan: what was asked for.
         context: for the history of bars. Without it they pass as they come.
     """
 

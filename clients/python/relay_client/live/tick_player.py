@@ -55,7 +55,6 @@ def open_player(
     """Return a player of stored data.
 
     Args:
-        topics: of ticks and bars.
         ticks: reads the ticks of a ticker, or the records of ``TICKER|kind``.
         bars: reads the bars of a ticker and period (seconds).
         speed: seconds of market time in a second; None for unlimited.
@@ -100,7 +99,6 @@ class Pace:
         """Return how many seconds an item is to be waited for; the first one sets the clock.
 
         Args:
-            item: the next one.
             now_ns: monotonic time.
         """
         if self._speed is None or isinstance(item, FeedEvent):
@@ -130,8 +128,6 @@ class TickPlayer:
 
     Args:
         sources: ascending items of each topic.
-        topics: as asked for.
-        pace: how fast.
     """
 
     def __init__(

@@ -110,8 +110,6 @@ class TriggerStream:
     """Firings of some triggers on their way from the client's thread to a reader; begun when it is made.
 
     Args:
-        context: of the client.
-        trigger_ids: which.
         start_ns: firings from this exchange time on first, out of the log.
         buffer_max: firings that wait for a slow reader.
     """

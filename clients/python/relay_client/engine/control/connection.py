@@ -38,8 +38,6 @@ class Connection:
 
     Args:
         topics: subscribed from the start, always by the socket.
-        times: of the engine.
-        new_nonce: makes a UUID text.
         route: of the topics that are held for live feeds.
     """
 

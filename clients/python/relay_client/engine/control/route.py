@@ -201,7 +201,6 @@ class Route:
         """The broadcast is of no use any more; what it held is lost. A barrier has to follow.
 
         Args:
-            reason: in words.
             is_gone: because its relay has ended, which may start again.
         """
         if self.candidate == "udp":

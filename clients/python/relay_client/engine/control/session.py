@@ -32,7 +32,6 @@ class SessionEngine:
 
     Args:
         client_id: UUID text; its notifications come on ``RESPONSE:{client_id}``.
-        times: durations.
         new_nonce: makes UUID texts for probes.
         count: called with a counter's name for each event.
         transport: ``auto``, ``tcp``, ``shm`` or ``udp``, see :class:`~relay_client.engine.control.route.Route`.

@@ -20,7 +20,6 @@ class HistoryQuery:
 
     Attributes:
         ticker: in the unified form.
-        period_seconds: of the bars.
         start_ns, end_ns: bars that start in [start, end).
         limit: the first N bars from start; None for all.
         refresh: stored ranges are fetched again.
