@@ -1,9 +1,9 @@
-"""Memory between threads and processes: rings, channels, broadcast and counters over a Rust core.
+"""Rings, channels, broadcasts and counters for threads and processes, with a Rust core.
 
-Everything is made on the heap for threads (``Ring.heap(65536)``) or by name for processes that were started separately
-(``Ring.create("ticks", 65536)`` in one, ``Ring.open("ticks")`` in the other). Expected outcomes are values
-(:class:`Outcome`, ``None``, ``Batch.stop``); exceptions are for the unexpected, all of them :class:`AccelError` with a
-stable ``code``, or ValueError and RuntimeError for misuse.
+Create each on the heap for threads (``Ring.heap(65536)``), or by name for separate processes
+(``Ring.create("ticks", 65536)`` in one, ``Ring.open("ticks")`` in the other). Expected outcomes are returned
+(:class:`Outcome`, ``None``, ``Batch.stop``); failures raise :class:`AccelError`, which has a stable ``code``. Misuse
+raises ValueError or RuntimeError.
 
 Example::
 

@@ -1,11 +1,11 @@
-"""The compiled part. Lengths are bytes, times nanoseconds unless a name says otherwise, timeouts seconds.
+"""The compiled module.
 
-A timeout of None never expires.
+Lengths are in bytes, timeouts in seconds, and other times in nanoseconds. A timeout of None never expires.
 
-Ends (producers, consumers, transmitters, receivers) are each for one thread at a time: a
-call while another waits in the same end raises RuntimeError. A named ring's end that is held by a living process cannot
-be taken (:class:`BusyError`, ``END_TAKEN``); it is given back by ``close()``, at the end of the object, and when its
-process is proven dead. After a fork an end belongs to the parent: its use in the child raises RuntimeError.
+Use each end (producer, consumer, transmitter, receiver) from one thread at a time; a call while another is waiting
+raises RuntimeError. An end of a named ring cannot be taken while a live process holds it (:class:`BusyError`,
+``END_TAKEN``). It is released by ``close()``, by garbage collection, or when its process is proven dead. After a fork
+it belongs to the parent, and using it in the child raises RuntimeError.
 
 Layouts: proto/spec/0012.
 """
@@ -78,7 +78,7 @@ _State = Literal["vacant", "left", "alive", "dead", "unknown"]
 _Stop = Literal["limit", "empty", "in_progress", "closed", "corrupt"]
 
 class AccelError(Exception):
-    """Root of all errors of segments and ends."""
+    """Base class of the accelerator's errors."""
 
     code: str
 
@@ -86,19 +86,19 @@ class ArgumentError(AccelError):
     """A name, length or count is not allowed: INVALID_ARGUMENT, INVALID_NAME, INVALID_TERM_LENGTH."""
 
 class SegmentError(AccelError):
-    """The bytes are not what they should be.
+    """The segment is damaged, or of another kind or version.
 
     Codes: INVALID_CHANNEL, UNSUPPORTED_VERSION, WRONG_KIND, TERM_LENGTH_MISMATCH, CORRUPT_CHANNEL.
     """
 
 class BusyError(AccelError):
-    """Try again, or end the other: NOT_READY, END_TAKEN, NO_FREE_SLOT."""
+    """Another user holds the resource, or it is not ready: NOT_READY, END_TAKEN, NO_FREE_SLOT."""
 
 class StorageError(AccelError):
     """ALREADY_EXISTS, NOT_FOUND, NO_SPACE, LOCK_BUSY, SYSTEM."""
 
 class AccessError(AccelError):
-    """Directory or file belong to somebody else, or others may write to them: ACCESS_DENIED."""
+    """The directory or file belongs to another user, or is writable by others: ACCESS_DENIED."""
 
 def default_directory() -> str:
     """Return the default directory of named segments: a private one below /dev/shm."""
@@ -111,7 +111,7 @@ def unlink(name: str, *, directory: str | None = None) -> bool:
 
 @final
 class Batch(Sequence[bytes]):
-    """Messages that were read, in memory of their own. Offers its payloads end to end as a read-only buffer.
+    """A copy of the messages that were read. As a read-only buffer, it is their concatenated payloads.
 
     ``numpy.frombuffer(batch, dtype)`` is an array over that buffer, without a copy.
     """
@@ -134,7 +134,7 @@ class Batch(Sequence[bytes]):
 
     @property
     def ends(self) -> list[int]:
-        """Where each payload ends in the buffer; it begins where the one before ends."""
+        """The end offset of each payload in the buffer. Each begins where the previous one ends."""
 
     @property
     def type_ids(self) -> list[int]:
@@ -142,19 +142,19 @@ class Batch(Sequence[bytes]):
 
     @property
     def nbytes(self) -> int:
-        """Bytes of all payloads."""
+        """The total size of the payloads."""
 
     @property
     def stop(self) -> _Stop:
         """Why the poll ended.
 
-        ``limit`` (there may be more), ``empty``, ``in_progress`` (a claim is open), ``closed`` (read to the end, and
-        the producer has left), ``corrupt`` (create the ring again).
+        ``limit`` (there may be more), ``empty``, ``in_progress`` (a claim is open), ``closed`` (the producer has left
+        and everything was read), or ``corrupt`` (recreate the ring).
         """
 
     @property
     def lapped(self) -> bool:
-        """Of a broadcast: whether messages were overwritten before they could be read."""
+        """For a broadcast, whether messages were overwritten before they could be read."""
 
 class _Named:
     @property
@@ -163,36 +163,35 @@ class _Named:
 
     @property
     def epoch_ns(self) -> int:
-        """When the segment was made, since 1970: tells it from a later one of the same name."""
+        """The segment's creation time since 1970, which distinguishes segments of the same name."""
 
     def creator(self) -> tuple[_State, int]:
         """Return the creator's state and process id."""
 
     @property
     def is_stale(self) -> bool:
-        """Whether its creator and all who held an end are proven dead or have left."""
+        """Whether the creator and the holders of all ends have left or are proven dead."""
 
     @property
     def is_named(self) -> bool:
-        """Whether the name still leads to this segment."""
+        """Whether the name still refers to this segment."""
 
     def unlink(self, *, timeout: float = 1.0) -> bool:
-        """Remove the name if it still leads here; return whether it did.
+        """Remove the name if it still refers to this segment, and return whether it did.
 
         Args:
-            timeout: seconds to wait, at most, for a process that changes the directory; others run meanwhile.
+            timeout: how long to wait for another process's lock on the directory. Releases the GIL.
 
         Raises:
-            StorageError: LOCK_BUSY, and the name stays: ``create(replace_stale=True)`` replaces it when everybody who
-                used the segment is gone.
+            StorageError: LOCK_BUSY. The name stays; ``create(replace_stale=True)`` replaces it once it is unused.
         """
 
     def verify_length(self) -> None:
-        """Raise SegmentError (TERM_LENGTH_MISMATCH) when the file was cut: stop using it then."""
+        """Raise SegmentError (TERM_LENGTH_MISMATCH) if the file was truncated. It must not be used after that."""
 
     @property
     def huge_pages(self) -> str:
-        """Whether huge pages were granted, in words."""
+        """A description of whether huge pages were granted."""
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *_args: object) -> None:
@@ -200,11 +199,11 @@ class _Named:
 
 @final
 class Ring(_Named):
-    """A byte ring of one producer and one consumer. Capacity: a power of two from 64 bytes to 1 GiB."""
+    """A byte ring with one producer and one consumer. Capacity: a power of two from 64 bytes to 1 GiB."""
 
     @staticmethod
     def heap(length: int) -> Ring:
-        """Make a ring of this process, for threads; each end can be taken once."""
+        """Create an in-process ring for threads. Each end can be taken once."""
 
     @staticmethod
     def create(
@@ -216,29 +215,30 @@ class Ring(_Named):
         huge_pages: bool = False,
         replace_stale: bool = False,
     ) -> Ring:
-        """Make a named ring.
+        """Create a named ring.
 
         Args:
-            name: 1 to 128 of ``a-z 0-9 . _ -``, the first no dot.
+            name: 1 to 128 characters of ``a-z 0-9 . _ -``, not starting with a dot.
             length: capacity in bytes.
-            directory: made 0700 where it does not exist.
-            pre_fault: touch every page now, so that no message pays for it.
-            huge_pages: ask for them; :attr:`huge_pages` tells what came of it.
-            replace_stale: replace a segment of this name that nobody can use any more.
+            directory: created with mode 0700 if it is missing.
+            pre_fault: touch every page now, so that no message causes a page fault.
+            huge_pages: request huge pages; :attr:`huge_pages` reports the result.
+            replace_stale: replace an existing segment that nobody uses any more.
 
         Raises:
-            StorageError: ALREADY_EXISTS, NO_SPACE (all memory is taken here, never later), LOCK_BUSY (a stale one was
-                to be replaced, and another process held the directory for a second).
-            ArgumentError, AccessError: see there.
+            StorageError: ALREADY_EXISTS; NO_SPACE, since all memory is allocated here; LOCK_BUSY if another process
+                held the directory's lock for a second while a stale segment was to be replaced.
+            ArgumentError: the name or length is invalid.
+            AccessError: the directory is not private.
         """
 
     @staticmethod
     def open(name: str, *, directory: str | None = None, pre_fault: bool = True, huge_pages: bool = False) -> Ring:
-        """Open a named ring; the length is its creator's.
+        """Open a named ring, with the length that its creator chose.
 
         Raises:
             StorageError: NOT_FOUND.
-            SegmentError: it is something else, or damaged.
+            SegmentError: it is not a ring, or is damaged.
         """
 
     def producer(self) -> Producer:
@@ -246,11 +246,11 @@ class Ring(_Named):
 
         Raises:
             BusyError: END_TAKEN.
-            ValueError: that of a ring on the heap was taken before.
+            ValueError: the ring is on the heap, and this end was already taken.
         """
 
     def consumer(self) -> Consumer:
-        """Take the reading end; it goes on where the last one released. Raises as :meth:`producer`."""
+        """Take the reading end, which continues after the last released message. Raises like :meth:`producer`."""
 
     def producer_state(self) -> tuple[_State, int]:
         """Return the producer's state and process id."""
@@ -263,7 +263,7 @@ class Ring(_Named):
 
     @property
     def length(self) -> int:
-        """Capacity in bytes; of a channel the length of one of its three terms."""
+        """The capacity in bytes."""
 
     beats_ns = heartbeats_ns
 
@@ -277,7 +277,7 @@ class Channel(_Named):
 
     @staticmethod
     def heap(length: int) -> Channel:
-        """Make a channel of this process; see :meth:`Ring.heap`."""
+        """Create an in-process channel; see :meth:`Ring.heap`."""
 
     @staticmethod
     def create(
@@ -289,7 +289,7 @@ class Channel(_Named):
         huge_pages: bool = False,
         replace_stale: bool = False,
     ) -> Channel:
-        """Make a named channel of three terms of ``length`` bytes; see :meth:`Ring.create`."""
+        """Create a named channel of three terms of ``length`` bytes; see :meth:`Ring.create`."""
 
     @staticmethod
     def open(name: str, *, directory: str | None = None, pre_fault: bool = True, huge_pages: bool = False) -> Channel:
@@ -322,11 +322,11 @@ class Channel(_Named):
 
 @final
 class MpscRing(_Named):
-    """A byte ring of many producers, who come and go, and one consumer."""
+    """A byte ring with one consumer and many producers, which may join and leave."""
 
     @staticmethod
     def heap(length: int, *, slots: int = 32) -> MpscRing:
-        """Make a ring of this process; ``slots`` is how many producers it can have at a time, a multiple of 32."""
+        """Create an in-process ring for up to ``slots`` producers at a time, a multiple of 32."""
 
     @staticmethod
     def create(
@@ -339,7 +339,7 @@ class MpscRing(_Named):
         huge_pages: bool = False,
         replace_stale: bool = False,
     ) -> MpscRing:
-        """Make a named ring; see :meth:`Ring.create`."""
+        """Create a named ring; see :meth:`Ring.create`."""
 
     @staticmethod
     def open(name: str, *, directory: str | None = None, pre_fault: bool = True, huge_pages: bool = False) -> MpscRing:
@@ -374,49 +374,49 @@ class Producer:
         """Write one message; return an :class:`~relay_accel.Outcome`.
 
         Args:
-            payload: bytes, or any contiguous buffer; empty works.
+            payload: any contiguous buffer, which may be empty.
             type_id: greater than 0.
         """
 
     def offer_batch(self, payloads: list[bytes] | Batch, type_id: int = 1) -> tuple[int, int]:
-        """Write messages and show them together; return how many, and the outcome of the one after."""
+        """Publish messages together. Return how many were accepted, and the outcome of the next."""
 
     def offer_records(self, records: Buffer, record_length: int, type_id: int = 1) -> tuple[int, int]:
-        """Write each ``record_length`` bytes of a buffer as one message; return as :meth:`offer_batch`."""
+        """Write each ``record_length`` bytes of a buffer as one message; return the same as :meth:`offer_batch`."""
 
     def claim(self, length: int, type_id: int = 1) -> Claim | None:
         """Reserve space for a message that is written in parts; None if the ring is full.
 
         Raises:
-            ValueError: longer than this ring ever takes.
+            ValueError: the length exceeds :attr:`payload_length_max`.
             RuntimeError: another claim is open.
         """
 
     def wait_for_room(self, length: int = 0, timeout: float | None = None) -> bool:
-        """Sleep until a payload of ``length`` bytes fits; return whether it does now. Lets other threads run.
+        """Wait until a payload of ``length`` bytes fits, and return whether it does. Releases the GIL.
 
-        False without waiting for the timeout if it can never fit, or the consumer has left or died.
+        Returns False at once if it can never fit, or if the consumer has left or died.
         """
 
     @property
     def payload_length_max(self) -> int:
-        """Longest payload that this ring takes."""
+        """The longest payload that this ring accepts."""
 
     @property
     def position(self) -> int:
-        """Bytes published since the ring was made. Raises ValueError for one producer of many."""
+        """Bytes published since the ring was created. Raises ValueError in a multi-producer ring."""
 
     def consumer_state(self) -> tuple[_State, int]:
         """Return the consumer's state and process id."""
 
     def counts(self) -> list[tuple[str, int]]:
-        """Return frames, payload_bytes, back_pressured, aborted and corrupt since the end was made."""
+        """Return frames, payload_bytes, back_pressured, aborted and corrupt since this end was taken."""
 
     def heartbeat(self) -> None:
         """Note in the segment that this end is alive now."""
 
     def close(self) -> None:
-        """Give the end back; the consumer sees it when everything was read."""
+        """Release this end. The consumer sees that after it has read everything."""
 
     @property
     def closed(self) -> bool:
@@ -451,15 +451,15 @@ class Producer:
 
 @final
 class Claim:
-    """Room in a ring. Leaving the ``with`` block commits it; an exception in the block, or forgetting it, aborts it."""
+    """Reserved space in a ring. Leaving the ``with`` block commits it; an exception or garbage collection aborts it."""
 
     def __len__(self) -> int: ...
     def put(self, payload: Buffer, offset: int = 0) -> None:
-        """Write a part.
+        """Write part of the message.
 
         Raises:
             IndexError: it does not fit.
-            RuntimeError: the claim is over.
+            RuntimeError: the claim has ended.
         """
 
     def commit(self) -> None:
@@ -487,15 +487,14 @@ class Consumer:
         """Return up to `limit` messages."""
 
     def wait(self, timeout: float | None = None, *, or_left: bool = False) -> bool:
-        """Sleep until there is something to read; return whether there is. Lets other threads run.
+        """Wait until there is something to read, and return whether there is. Releases the GIL.
 
         Args:
             timeout: seconds; None waits indefinitely.
-            or_left: do not sleep, or sleep on, once the producer has left: False then means that nothing will come,
-                until another one takes its end. One that was killed has not left.
+            or_left: also return False once the producer has closed its end. A killed producer does not count.
 
         Raises:
-            ValueError: ``or_left`` of a ring of many producers, who come and go.
+            ValueError: ``or_left`` was given for a multi-producer ring.
         """
 
     def fileno(self) -> int:
@@ -504,8 +503,8 @@ class Consumer:
         For pollers: ``select``, asyncio's ``add_reader``, ZeroMQ's poller. Named rings only.
 
         Raises:
-            ValueError: it has no name.
-            BusyError: NO_FREE_SLOT: sixteen readers of this segment sleep so already.
+            ValueError: the segment has no name.
+            BusyError: NO_FREE_SLOT; sixteen readers of this segment already have one.
         """
 
     def arm(self) -> int:
@@ -522,7 +521,7 @@ class Consumer:
 
     @property
     def position(self) -> int:
-        """Bytes read since the ring was made."""
+        """Bytes read since the ring was created."""
 
     def unblock(self) -> bool:
         """Skip the claim of a producer that is proven dead; return whether there was one."""
@@ -534,7 +533,7 @@ class Consumer:
         """Return the state and process id of each producer."""
 
     def counts(self) -> list[tuple[str, int]]:
-        """Return frames, payload_bytes, padding_bytes, unblocked and corrupt since the end was made."""
+        """Return frames, payload_bytes, padding_bytes, unblocked and corrupt since this end was taken."""
 
     def heartbeat(self) -> None:
         """Note in the segment that this end is alive now."""
@@ -585,11 +584,11 @@ class Consumer:
 
 @final
 class FixedRing(_Named):
-    """A ring of items of one size: whole batches are pushed and popped with one release."""
+    """A ring of fixed-size items. A batch is pushed or popped with a single atomic store."""
 
     @staticmethod
     def heap(item_length: int, item_count: int) -> FixedRing:
-        """Make a ring of this process; ``item_count`` is a power of two."""
+        """Create an in-process ring; ``item_count`` is a power of two."""
 
     @staticmethod
     def create(
@@ -602,7 +601,7 @@ class FixedRing(_Named):
         huge_pages: bool = False,
         replace_stale: bool = False,
     ) -> FixedRing:
-        """Make a named ring; see :meth:`Ring.create`."""
+        """Create a named ring; see :meth:`Ring.create`."""
 
     @staticmethod
     def open(name: str, *, directory: str | None = None, pre_fault: bool = True, huge_pages: bool = False) -> FixedRing:
@@ -626,17 +625,17 @@ class FixedRing(_Named):
 
     @property
     def item_count(self) -> int:
-        """Items that fit."""
+        """The capacity in items."""
 
 @final
 class FixedProducer:
-    """A writing end of items."""
+    """The writing end of a fixed-item ring."""
 
     def push(self, items: Buffer) -> int:
-        """Push whole items; return how many were taken, from the first on, or an outcome below 0 for none.
+        """Push items in order. Return how many were accepted, or a negative outcome if none was.
 
         Raises:
-            ValueError: the buffer is no whole number of items.
+            ValueError: the buffer's length is not a multiple of the item length.
         """
 
     @property
@@ -645,7 +644,7 @@ class FixedProducer:
 
     @property
     def position(self) -> int:
-        """Items pushed since the ring was made."""
+        """Items pushed since the ring was created."""
 
     def consumer_state(self) -> tuple[_State, int]:
         """Return the consumer's state and process id."""
@@ -670,7 +669,7 @@ class FixedProducer:
 
 @final
 class FixedConsumer:
-    """The reading end of items."""
+    """The reading end of a fixed-item ring."""
 
     def pop(self) -> bytes | None:
         """Return the next item, or None."""
@@ -679,7 +678,7 @@ class FixedConsumer:
         """Return up to `limit` items, and at most 64 MiB of them."""
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Sleep until there is something; return whether there is. Lets other threads run."""
+        """Wait until there is something to read, and return whether there is. Releases the GIL."""
 
     @property
     def item_length(self) -> int:
@@ -687,7 +686,7 @@ class FixedConsumer:
 
     @property
     def position(self) -> int:
-        """Items popped since the ring was made."""
+        """Items popped since the ring was created."""
 
     def producer_state(self) -> tuple[_State, int]:
         """Return the producer's state and process id."""
@@ -712,11 +711,11 @@ class FixedConsumer:
 
 @final
 class Broadcast(_Named):
-    """One transmitter that waits for nobody, any number of receivers. Capacity: a power of two, 512 bytes to 1 GiB."""
+    """One transmitter that never blocks, and any number of receivers. Capacity: a power of two, 512 bytes to 1 GiB."""
 
     @staticmethod
     def heap(length: int) -> tuple[Transmitter, Receiver]:
-        """Make a broadcast of this process, for threads; more receivers by :meth:`Receiver.another`."""
+        """Create an in-process broadcast for threads. :meth:`Receiver.another` adds receivers."""
 
     @staticmethod
     def create(
@@ -728,7 +727,7 @@ class Broadcast(_Named):
         huge_pages: bool = False,
         replace_stale: bool = False,
     ) -> Broadcast:
-        """Make a named broadcast; see :meth:`Ring.create`."""
+        """Create a named broadcast; see :meth:`Ring.create`."""
 
     @staticmethod
     def open(name: str, *, directory: str | None = None, pre_fault: bool = True, huge_pages: bool = False) -> Broadcast:
@@ -738,10 +737,10 @@ class Broadcast(_Named):
         """Take the writing end. Raises BusyError: END_TAKEN."""
 
     def receiver(self) -> Receiver:
-        """Begin a reading end, behind the last message."""
+        """Return a reading end that starts after the last message."""
 
     def transmitter_state(self) -> tuple[_State, int]:
-        """Return the producer's state and process id."""
+        """Return the transmitter's state and process id."""
 
     @property
     def length(self) -> int:
@@ -755,7 +754,7 @@ class Transmitter:
         """Write one message; return ACCEPTED or TOO_LONG."""
 
     def offer_batch(self, payloads: list[bytes], type_id: int = 1) -> tuple[int, int]:
-        """Write messages one behind the other; return how many, and the outcome of the one after."""
+        """Write messages in order. Return how many were accepted, and the outcome of the next."""
 
     @property
     def payload_length_max(self) -> int:
@@ -763,10 +762,10 @@ class Transmitter:
 
     @property
     def position(self) -> int:
-        """Bytes written since the broadcast was made."""
+        """Bytes written since the broadcast was created."""
 
     def counts(self) -> list[tuple[str, int]]:
-        """Return records and payload_bytes since the end was made."""
+        """Return records and payload_bytes since this end was taken."""
 
     @property
     def closed(self) -> bool:
@@ -782,20 +781,18 @@ class Transmitter:
 
 @final
 class Receiver:
-    """A reading end of a broadcast. ``Batch.lapped`` says that it was overtaken: it goes on with the newest message."""
+    """A reading end of a broadcast. If it is overtaken, it sets ``Batch.lapped`` and skips to the newest message."""
 
     def poll_batch(self, limit: int = 1024) -> Batch:
-        """Return up to `limit` messages, each whole."""
+        """Return up to `limit` messages."""
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Sleep until there is something; return whether there is. Lets other threads run."""
+        """Wait until there is something to read, and return whether there is. Releases the GIL."""
 
     def spin(self, timeout: float) -> bool:
-        """Look for something, without sleep, for at most so many seconds; return whether it is there. Others may run.
+        """Busy-wait for a message for up to this many seconds, and return whether there is one.
 
-        The interpreter's lock is not held meanwhile.
-
-        It keeps one processor busy, and sees a message a cache line's way after it was written.
+        It releases the GIL, uses a whole core, and has the lowest latency.
         """
 
     def fileno(self) -> int:
@@ -804,8 +801,8 @@ class Receiver:
         For pollers: ``select``, asyncio's ``add_reader``, ZeroMQ's poller. Named rings only.
 
         Raises:
-            ValueError: it has no name.
-            BusyError: NO_FREE_SLOT: sixteen readers of this segment sleep so already.
+            ValueError: the segment has no name.
+            BusyError: NO_FREE_SLOT; sixteen readers of this segment already have one.
         """
 
     def arm(self) -> int:
@@ -817,24 +814,24 @@ class Receiver:
         """
 
     def another(self) -> Receiver:
-        """Return another receiver, which begins behind the last message."""
+        """Return another receiver, which starts after the last message."""
 
     @property
     def position(self) -> int:
-        """Bytes read since the broadcast was made."""
+        """Bytes read since the broadcast was created."""
 
     def transmitter_state(self) -> tuple[_State, int]:
-        """Return the producer's state and process id."""
+        """Return the transmitter's state and process id."""
 
     def counts(self) -> list[tuple[str, int]]:
-        """Return records, payload_bytes, lapped, lost_bytes and corrupt since the end was made."""
+        """Return records, payload_bytes, lapped, lost_bytes and corrupt since this end was taken."""
 
     @property
     def closed(self) -> bool:
         """Whether :meth:`close` was called."""
 
     def close(self) -> None:
-        """End it."""
+        """Release this end."""
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *_args: object) -> None: ...
@@ -843,11 +840,11 @@ class Receiver:
 
 @final
 class Counters(_Named):
-    """Counters that other processes read while they are counted."""
+    """Counters that other processes can read at any time."""
 
     @staticmethod
     def heap(count: int = 64) -> Counters:
-        """Make counters of this process."""
+        """Create in-process counters."""
 
     @staticmethod
     def create(
@@ -859,35 +856,34 @@ class Counters(_Named):
         huge_pages: bool = False,
         replace_stale: bool = False,
     ) -> Counters:
-        """Make a named set of ``count`` counters (1 to 65,536); see :meth:`Ring.create`."""
+        """Create a named set of ``count`` counters (1 to 65,536); see :meth:`Ring.create`."""
 
     @staticmethod
     def open(name: str, *, directory: str | None = None, pre_fault: bool = False, huge_pages: bool = False) -> Counters:
-        """Open a named set, to read or to count in; see :meth:`Ring.open`."""
+        """Open a named set, for reading or counting; see :meth:`Ring.open`."""
 
     @staticmethod
     def standard() -> list[tuple[int, str]]:
         """Return type id and label of the standard counters."""
 
     def allocate(self, type_id: int, label: str) -> Counter | None:
-        """Take a free place; None when all are taken.
+        """Create a counter; return None if the set is full.
 
         Args:
-            type_id: of :meth:`standard`, or one's own from 1,000 on.
-            label: at most 64 bytes of UTF-8, no control characters.
+            type_id: one from :meth:`standard`, or your own from 1,000 up.
+            label: at most 64 bytes of UTF-8, without control characters.
 
         Raises:
-            ValueError: it is no such label.
+            ValueError: the label is invalid.
         """
 
     def find(self, type_id: int, label: str) -> Counter | None:
-        """Return the counter of a type and label, where there is one."""
+        """Return the counter with this type and label, or None."""
 
     def snapshot(self) -> list[tuple[int, str, int]]:
-        """Return type id, label and value of all counters. Each value is whole; together they are of no one instant.
+        """Return the type id, label and value of each counter. Each value is read atomically, but not the whole set.
 
-        Another process may have written anything: a label has at most 64 characters, and U+FFFD stands for control
-        characters and bytes that are no UTF-8.
+        Labels are untrusted: they are cut to 64 characters, and control characters and invalid UTF-8 become U+FFFD.
         """
 
     def reset(self) -> None:
@@ -895,35 +891,35 @@ class Counters(_Named):
 
     def __len__(self) -> int: ...
     def report(self) -> str:
-        """Return all counters as text, one a line, by group."""
+        """Return all counters as text, one per line, by group."""
 
 @final
 class Counter:
-    """One counter, a signed number of 64 bits that wraps. Any number of threads and processes may count."""
+    """A signed 64-bit counter that wraps around. Any number of threads and processes may update it."""
 
     def add(self, amount: int = 1) -> None:
-        """Add."""
+        """Add to the value."""
 
     def set(self, value: int) -> None:
-        """Set it."""
+        """Set the value."""
 
     def get(self) -> int:
         """Return its value."""
 
     def take(self) -> int:
-        """Set it to 0 and return what it was."""
+        """Reset the counter to 0 and return its previous value."""
 
     def free(self) -> None:
-        """Give its place back; other objects of this counter must not be used any more."""
+        """Free the counter's slot. Other objects for this counter must not be used afterwards."""
 
 @final
 class Forwarder:
-    """Passes published messages from one ZeroMQ socket to another, as long as their topics are known.
+    """Forwards published messages with known topics from one ZeroMQ socket to another.
 
     Args:
-        libzmq: path of the very library that the caller's binding has loaded.
-        version: what the second of three frames must be.
-        topics_max: topics that are remembered; beyond it all are forgotten, and asked about again.
+        libzmq: path of the same library that the caller's binding has loaded.
+        version: the required second frame of each three-frame message.
+        topics_max: how many topics are remembered. Beyond that, all are forgotten and must be allowed again.
 
     Raises:
         OSError: the path is not a usable libzmq.
@@ -931,36 +927,31 @@ class Forwarder:
 
     def __new__(cls, libzmq: str, *, version: bytes, topics_max: int = 100_000) -> Self: ...
     def pass_topic(self, topic: bytes, type_ids: bytes, *, broadcast: bool = False) -> None:
-        """Let messages of a topic pass whose body begins with one of these bytes.
+        """Allow messages of exactly this topic whose body begins with one of ``type_ids``.
 
-        Args:
-            topic: exact.
-            type_ids: first bytes of bodies.
-            broadcast: write them into the broadcast, too, where a call names one.
+        With ``broadcast``, they are also written to the broadcast that a forwarding call is given.
         """
 
     def forget_topic(self, topic: bytes) -> None:
-        """Let messages of a topic pass no longer."""
+        """Stop forwarding a topic."""
 
     def __len__(self) -> int: ...
     def forward(
         self, source: int, target: int, limit: int, *, broadcast: Transmitter | None = None
     ) -> tuple[int, bool, list[bytes] | None]:
-        """Receive without blocking and send on what may pass, untouched.
+        """Receive up to ``limit`` messages without blocking, and forward the allowed ones unchanged.
 
         Args:
-            source, target: addresses of open sockets of this thread (``pyzmq``: ``socket.underlying``); the target is a
-                publisher, whose sends never block.
-            limit: messages at most.
-            broadcast: what passes on topics that are marked for it is written there first, as a record of the form of
-                :meth:`forward_records`.
+            source, target: addresses of this thread's open sockets (``socket.underlying`` in pyzmq). The target must be
+                a publisher, whose sends never block.
+            broadcast: gets the messages of topics marked for it first, as the records of :meth:`forward_records`.
 
         Returns:
-            How many were sent on, whether there may be more, and the frames of a message that may not pass by what is
-            known: it was received and sent nowhere. Of a message of many frames the first eight.
+            The number forwarded, whether there may be more, and the frames (at most eight) of a message that was
+            received but not allowed.
 
         Raises:
-            OSError: a socket refused, with libzmq's error number.
+            OSError: a socket failed, with libzmq's error number.
         """
 
     def send_records(self, target: int, records: Batch, start: int) -> int:
@@ -972,22 +963,19 @@ class Forwarder:
     def forward_records(
         self, consumer: Consumer, target: int, limit: int, *, broadcast: Transmitter | None = None
     ) -> tuple[int, int, list[bytes]]:
-        """Send on what records in a ring hold, each as three frames.
+        """Forward up to ``limit`` records from a ring, each as three frames.
 
         A record is ``u16 topic length (little-endian), topic, version, body``.
 
         Args:
-            consumer: of a ring of records.
-            target: address of an open publisher of this thread.
-            limit: records at most.
-            broadcast: as of :meth:`forward`; records are written there as they came.
+            target: address of an open publisher socket of this thread.
+            broadcast: as in :meth:`forward`; records are written unchanged.
 
         Returns:
-            How many records were read, how many were sent on, and those that may not pass by what is known, in their
-            order: they were sent nowhere.
+            The number read, the number forwarded, and the records that were not allowed, in order.
 
         Raises:
-            OSError: the socket refused, with libzmq's error number.
+            OSError: the socket failed, with libzmq's error number.
         """
 
 def decimal_mantissa(text: str, exponent: int, rounding: str | None = None) -> int:
@@ -1003,65 +991,64 @@ def decimal_texts(mantissas: Buffer, exponent: int) -> list[str | None]:
     """Return the shortest plain texts of mantissas of eight bytes each, in the machine's byte order."""
 
 def market_ticker(type_id: int, protobuf: Buffer) -> str:
-    """Return the ticker of a message in protobuf; empty where it has none. See :mod:`relay_accel.market`.
+    """Return the ticker of a protobuf message, or an empty string. See :mod:`relay_accel.market`.
 
     Raises:
-        KeyError: a type without a form in SBE; the text says which have one.
-        DecodeError: no protobuf: exactly what ``FromString`` refuses.
+        KeyError: the type has no SBE encoding; the message lists those that do.
+        DecodeError: invalid protobuf, by the same rules as ``FromString``.
     """
 
 def market_to_sbe(type_id: int, protobuf: Buffer, symbol_id: int) -> bytes:
-    """Return the record of a message in protobuf; unknown fields are left out. See :mod:`relay_accel.market`.
+    """Convert a protobuf message to an SBE record, without its unknown fields. See :mod:`relay_accel.market`.
 
     Args:
         type_id: 4, 5, 13 or 30.
         protobuf: the message alone, without version or type id.
-        symbol_id: of its ticker; 0 where that is empty.
+        symbol_id: the ticker's number, or 0 for an empty ticker.
 
     Raises:
-        KeyError: a type without a form in SBE.
-        DecodeError: no protobuf: exactly what ``FromString`` refuses.
-        EncodeError: a text of more than 65,534 bytes, or an enum's number that is not 0 … 254.
+        KeyError: the type has no SBE encoding.
+        DecodeError: invalid protobuf, by the same rules as ``FromString``.
+        EncodeError: a text of more than 65,534 bytes, or an enum value outside 0 to 254.
     """
 
 def market_to_sbe_by(type_id: int, protobuf: Buffer, symbol_ids: dict[str, int]) -> bytes | None:
-    """Return the record of a message in protobuf, by the numbers of tickers; None where its own has none.
+    """Like :func:`market_to_sbe`, but look the ticker's number up. Return None if it has none.
 
-    One walk over the message instead of two by :func:`market_ticker` and :func:`market_to_sbe`, whose errors it has.
-    The empty ticker is number 0 always. See :mod:`relay_accel.market`.
+    It saves a pass with :func:`market_ticker`, and raises the same errors. The empty ticker is always number 0.
     """
 
 def market_to_protobuf_by(record: Buffer, tickers: dict[int, str]) -> tuple[int, bytes] | None:
-    """Return type id and protobuf of a record, by the tickers of numbers.
+    """Like :func:`market_to_protobuf`, but look the ticker up. Return the type id and the protobuf.
 
-    None for a definition, and where its number means no ticker: :func:`market_head` tells them apart. One walk over the
-    record instead of two by :func:`market_head` and :func:`market_to_protobuf`, whose errors it has; number 0 is the
-    empty ticker always. See :mod:`relay_accel.market`.
+    Returns None for a definition or an unknown number; :func:`market_head` distinguishes them. It raises the errors of
+    both functions. Number 0 is always the empty ticker.
     """
 
 def market_define(symbol_id: int, epoch: int, ticker: str) -> bytes:
-    """Return the record that says a ticker's number; see :mod:`relay_accel.market`.
+    """Return the record that defines a ticker's number; see :mod:`relay_accel.market`.
 
     Raises:
         EncodeError: a ticker of more than 65,534 bytes.
     """
 
 def market_head(record: Buffer) -> tuple[int, int, int, str]:
-    """Return template id, symbol_id, and of a definition (256) epoch and ticker, which are 0 and empty of a message.
+    """Return a record's template id, symbol_id, epoch and ticker. See :mod:`relay_accel.market`.
 
-    All lengths and texts are checked; bytes behind the record are passed over. See :mod:`relay_accel.market`.
+    The epoch and ticker are 0 and empty except in a definition (256). All lengths and texts are checked, and trailing
+    bytes are ignored.
 
     Raises:
-        DecodeError: no record of version 0x02.
+        DecodeError: the bytes are not a record of version 0x02.
     """
 
 def market_to_protobuf(record: Buffer, ticker: str) -> bytes:
-    """Return the message of a record in protobuf: what ``SerializeToString`` gives. See :mod:`relay_accel.market`.
+    """Convert a record to the protobuf bytes that ``SerializeToString`` would give. See :mod:`relay_accel.market`.
 
     Args:
-        record: from its version byte on.
-        ticker: what its symbol_id means; left out of a Heartbeat that has none.
+        record: including its version byte.
+        ticker: the ticker of its symbol_id; omitted from a Heartbeat without one.
 
     Raises:
-        DecodeError: no record of version 0x02, a definition, or an enum that is null.
+        DecodeError: it is not a record of version 0x02, is a definition, or has a null enum.
     """

@@ -24,15 +24,15 @@ _Row = tuple[str, int, str, str]
 _Entry_co = TypeVar("_Entry_co", bound=BlockView, covariant=True, default=BlockView)
 
 class SchemaError(AccelError):
-    """A schema is refused: INVALID_SCHEMA. Fix the file; the text has a line for every fault."""
+    """INVALID_SCHEMA: the schema is invalid. The message has a line for each error."""
 
     faults: tuple[_Row, ...]
 
 class DecodeError(AccelError):
-    """Bytes are no message of the schema: INVALID_MESSAGE."""
+    """INVALID_MESSAGE: the bytes are not a valid message of the schema."""
 
 class EncodeError(AccelError):
-    """A value does not fit its field, or the message its buffer: INVALID_VALUE."""
+    """INVALID_VALUE: a value does not fit its field, or the message does not fit its buffer."""
 
 @final
 class Schema:
@@ -68,35 +68,34 @@ class Schema:
 
 @disjoint_base
 class BlockView:
-    """A message or one entry of a group; a schema's classes derive from it and have its fields as attributes.
+    """A message or a group's entry. A schema's classes derive from it.
 
-    Fields, groups and data are attributes: numbers as int and float, characters as str, enums as members of their enum
-    (the number itself where the schema does not know it), sets as flags, composites as :class:`CompositeView`, groups
-    as :class:`GroupView`, data as str where the schema names an encoding, else as a memoryview over the buffer. None is
-    null, or newer than the message. A field that is named like a method here is reached by ``view["name"]``.
+    Fields, groups and data are attributes. Numbers are int or float, characters are str, enums are members (or the
+    number, if the schema does not know it), and sets are flags. Composites are :class:`CompositeView` and groups
+    :class:`GroupView`. Data is str if the schema names an encoding, and otherwise a memoryview of the buffer. None
+    means null, or a field that is newer than the message. Use ``view["name"]`` for a field named like a method.
 
-    The buffer is held: it can be neither resized nor released while a view of it lives.
+    The buffer cannot be resized or released while a view of it exists.
     """
 
     sbe_id: ClassVar[int]
     sbe_name: ClassVar[str]
 
     def __new__(cls, seed: object) -> Self:
-        """Views are made by :meth:`decode`: this raises TypeError."""
+        """Raise TypeError. Use :meth:`decode` to get a view."""
 
     @classmethod
     def decode(cls, buffer: Buffer, offset: int = 0, *, validate: bool = False) -> Self:
-        """Return a view of the message at ``offset``; its header is checked, fields when they are read.
+        """Return a view of the message at ``offset``. The header is checked now, and each field when it is read.
 
         Args:
-            offset: of its first byte.
-            validate: look at the whole message first: that all of it is there, that the schema knows every enum's
-                value, and that numbers lie in the ranges that it says. Costs one walk over it.
+            validate: first check that the message is complete, its enum values are known, and its numbers are in range.
+                This costs one pass over it.
 
         Raises:
-            DecodeError: of another schema or template, or header and root are cut off; with ``validate`` also an enum's
-                value that is unknown, or null where it is required, or a number outside of its range: the text has its
-                path and byte.
+            DecodeError: the schema or template differs, or the header or root is truncated. With ``validate``, also an
+                unknown enum value, a null in a required enum, or a number out of range; the error gives the path and
+                offset.
         """
 
     @overload
@@ -104,14 +103,13 @@ class BlockView:
     def encode(
         cls, values: Mapping[str, Any] | BlockView | None = None, /, *, into: Buffer, offset: int = 0, **fields: Any
     ) -> int:
-        """Write a message, header included; return its bytes, or its length where ``into`` is given.
+        """Encode a message with its header. Return the bytes, or their length if ``into`` is given.
 
         Args:
-            values: fields by name, groups as sequences of mappings, data as str or bytes; or a view. Left out: null
-                where that is allowed, empty for groups and data.
-            into: writable buffer; it stays as it was when the message is refused.
-            offset: where in it.
-            fields: more values, over the first.
+            values: a view, or fields by name, with groups as sequences of mappings and data as str or bytes. Omitted
+                fields are null where allowed; omitted groups and data are empty.
+            into: a buffer to write to at ``offset``. It is unchanged if encoding fails.
+            fields: values that override ``values``.
 
         Raises:
             EncodeError: a required field is missing, a value does not fit, a name is unknown, or the buffer is too
@@ -131,7 +129,7 @@ class BlockView:
     ) -> bytes: ...
     @classmethod
     def from_dict(cls, values: Mapping[str, Any]) -> Self:
-        """Return a view of a new message of these values."""
+        """Return a view of a new message with these values."""
 
     def to_dict(self) -> dict[str, Any]:
         """Return all values by name, copied: composites as dicts, groups as lists of dicts, data as str or bytes."""
@@ -148,14 +146,14 @@ class BlockView:
 
     @property
     def sbe_block_length(self) -> int:
-        """Length of the block, as the message says it."""
+        """The block length in the message's header or the group's dimensions."""
 
     @property
     def sbe_length(self) -> int:
-        """Length of the message with header, groups and data; of an entry without header."""
+        """The length of a message with its header, groups and data, or of an entry with its groups and data."""
 
     def sbe_raw(self, name: str) -> memoryview | None:
-        """Return the bytes of a field as they are; None where the field is newer than the message."""
+        """Return a field's raw bytes, or None if the field is newer than the message."""
 
     def __getitem__(self, name: str, /) -> Any: ...
 
@@ -174,7 +172,7 @@ class GroupView(Sequence[_Entry_co], Generic[_Entry_co]):
     def to_numpy(self) -> Any:
         """Return the entries' blocks as a read-only structured array of shape ``(len,)``.
 
-        Without a copy where entries have no groups or data of their own; else the blocks are copied together.
+        The blocks are copied only if the entries have groups or data of their own.
         """
 
     def sbe_rows(self) -> tuple[dict[str, Any], bytes | memoryview[int], int, int]: ...
@@ -190,7 +188,7 @@ class CompositeView:
 
 @final
 class GroupIterator(Iterator[BlockView]):
-    """What ``iter()`` of a group is."""
+    """An iterator over a group's entries."""
 
     def __iter__(self) -> Self: ...
     def __next__(self) -> BlockView: ...
@@ -205,7 +203,7 @@ class Attribute:
     def __get__(self, view: object, owner: type | None = None, /) -> Any: ...
 
 class _Codec:
-    """What the class of a message knows of its layout, as ``_codec``."""
+    """A message class's layout, stored as ``_codec``."""
 
     def rows(
         self, buffer: Buffer, offset: int = 0, count: int | None = None
@@ -214,24 +212,25 @@ class _Codec:
 
 @final
 class Unpacker:
-    """Reads the same fields of one message after the other, as tuples and without views: about what ``struct`` costs.
+    """Reads chosen fields of messages as tuples, without views, at about the cost of ``struct``.
 
     Args:
-        message: class of a schema's message.
-        fields: of its root, by name, in the order of the tuples; all of them by default. Groups and data are no fields.
+        message: a message class of a schema.
+        fields: names of root fields, in tuple order; all by default. Groups and data are not supported.
 
     Raises:
         KeyError: the root has no such field.
-        TypeError: it is no class of a message.
+        TypeError: ``message`` is not a message class.
     """
 
     def __new__(cls, message: type[BlockView], fields: Sequence[str] | None = None) -> Self: ...
     def unpack_from(self, buffer: Buffer, offset: int = 0) -> tuple[Any, ...]:
-        """Return the fields of the message at ``offset``, in the order they were asked for: as the view's attributes,
-        but composites are tuples; None for what is null or newer than the message.
+        """Return the chosen fields of the message at ``offset``.
+
+        Values are as in a view, except that composites are tuples.
 
         Raises:
-            DecodeError: of another schema or template, or header and root are cut off.
+            DecodeError: the schema or template differs, or the header or root is truncated.
         """
 
     @property

@@ -27,10 +27,9 @@ __all__ = [
 ]
 
 class WireError(AccelError):
-    """Bytes are no frame, or a value does not fit its field: TRUNCATED, INVALID, CHECKSUM.
+    """An invalid frame, or a value that does not fit its field: TRUNCATED, INVALID, CHECKSUM.
 
-    The text names field, offset from the start of the buffer, what was expected and what it was; these are attributes,
-    too.
+    The message and the attributes give the field, its offset in the buffer, and the expected and actual values.
     """
 
     field: str
@@ -55,14 +54,14 @@ def reassembly_key(stream_id: int, message_id: int) -> int: ...
 
 @final
 class TermPositions:
-    """How a stream counts: (term id, term offset) ↔ position in bytes. Term ids wrap at 2³¹.
+    """Converts between (term id, term offset) and a stream's position in bytes. Term ids wrap at 2³¹.
 
     Args:
         initial_term_id: the first term of the stream.
         term_length: bytes of a term, a power of two from 65,536 to 1 GiB.
 
     Raises:
-        WireError: the length is another.
+        WireError: the term length is invalid.
     """
 
     def __new__(cls, initial_term_id: int, term_length: int) -> TermPositions: ...
@@ -77,7 +76,7 @@ class TermPositions:
         """The last position that the stream can reach: 2³¹ terms."""
 
     def position(self, term_id: int, term_offset: int) -> int:
-        """Return the position of a byte; 0 before the first term, an offset outside of the term is its end."""
+        """Return a byte's position. A term before the first gives 0, and an offset outside the term gives its end."""
 
     def term_at(self, position: int) -> tuple[int, int]:
-        """Return term id and offset; of 0 when it is negative, of the last byte behind the end."""
+        """Return the term id and offset of a position, clamped to the range from 0 to the last byte."""

@@ -1,6 +1,6 @@
-"""Agents: loops that work in turns, run on a thread of Python's own, and idle by a strategy.
+"""Agents: work loops that run on a Python thread and idle by a strategy.
 
-The Rust core has the same shapes for code in Rust; it never calls Python from threads of its own.
+The Rust core has the same types for Rust code. It never calls Python from its own threads.
 """
 
 from __future__ import annotations
@@ -31,24 +31,24 @@ _LOG.addHandler(logging.NullHandler())
 
 
 class Agent(Protocol):
-    """Something that works in turns; ``on_start`` and ``on_close`` are optional."""
+    """One step of a work loop. ``on_start`` and ``on_close`` are optional."""
 
     def do_work(self) -> int:
-        """Do what is there to do now, briefly; return how much that was, 0 for nothing."""
+        """Do the available work without blocking. Return the amount done, or 0 if there was none."""
 
 
 class IdleStrategy(Protocol):
     """What a loop does after a turn."""
 
     def idle(self, work: int) -> None:
-        """Idle when ``work`` is 0, and forget earlier idling when it is not."""
+        """Idle if ``work`` is 0; otherwise reset the back-off."""
 
 
 class BusySpin:
-    """Goes on at once: notices work soonest and costs a whole processor."""
+    """Never pauses. It has the lowest latency, and uses a whole core."""
 
     def idle(self, work: int) -> None:
-        """Do nothing; the interpreter's lock is let go of by its own rules."""
+        """Do nothing. The interpreter still switches threads as usual."""
 
 
 class NoOp(BusySpin):
@@ -65,11 +65,7 @@ class Yielding:
 
 
 class Sleeping:
-    """Sleeps for a time.
-
-    Args:
-        time_ns: how long; the system adds some 50 µs of its own.
-    """
+    """Sleeps for ``time_ns``, to which the system adds about 50 µs."""
 
     def __init__(self, time_ns: int = 1_000) -> None:
         self._time_s = time_ns / 1e9
@@ -81,7 +77,7 @@ class Sleeping:
 
 
 class Backoff:
-    """Spins ten times, yields five times, then sleeps 1 µs and twice as long each time, up to 1 ms; then work ends it.
+    """Spins ten times, yields five times, then sleeps from 1 µs, doubling up to 1 ms. Work resets it.
 
     Args:
         spins_max, yields_max: turns before it yields, and before it sleeps.
@@ -101,7 +97,7 @@ class Backoff:
         return self._turns >= self._spins_max + self._yields_max
 
     def idle(self, work: int) -> None:
-        """Idle by how long there has been no work."""
+        """Spin, yield or sleep, depending on how long there has been no work."""
         if work:
             self._turns, self.park_ns = 0, self._park_min_ns
         elif self.is_parking:
@@ -114,7 +110,7 @@ class Backoff:
 
 
 class DutyCycle:
-    """How busy a loop is; times are arguments, in nanoseconds of a clock that does not go back."""
+    """Measures how busy a loop is. Times are nanoseconds of a monotonic clock."""
 
     def __init__(self) -> None:
         self.turns = self.cycle_ns = self.cycle_ns_max = 0
@@ -122,7 +118,7 @@ class DutyCycle:
         self._began_ns: int | None = None
 
     def turn(self, now_ns: int, work: int) -> None:
-        """Note that a turn ended; its time counts as busy unless it did no work. The first call only begins."""
+        """Record the end of a turn, which counts as busy if it did work. The first call only starts the measurement."""
         began_ns, self._began_ns = self._began_ns, now_ns
         if began_ns is None:
             return
@@ -142,21 +138,17 @@ class DutyCycle:
 
 
 class CompositeAgent:
-    """Gives each of its agents a turn and sums their work; one that fails does not keep the others from theirs.
-
-    Args:
-        agents: in the order of their turns.
-    """
+    """Runs its agents in order and sums their work. One that fails does not stop the others."""
 
     def __init__(self, agents: Sequence[Agent]) -> None:
         self._agents = tuple(agents)
 
     def on_start(self) -> None:
-        """Start all of them; raise what the first one raised, after the last."""
+        """Start all agents, then raise the first error, if any."""
         self._each("on_start")
 
     def do_work(self) -> int:
-        """Give each a turn; raise what the first one raised, after the last."""
+        """Run each agent once, then raise the first error, if any."""
         work, failed = 0, None
         for agent in self._agents:
             try:
@@ -183,16 +175,16 @@ class CompositeAgent:
 
 
 class AgentRunner:
-    """Runs one agent on a thread of its own until it is stopped.
+    """Runs one agent on its own thread until it is stopped.
 
     Args:
-        agent: whose turns it takes; what it raises is counted and logged, and the next turn follows. When its
-            ``on_start`` raises, no turn is taken, and ``on_close`` is still called.
+        agent: its exceptions are counted and logged, and the loop continues. If ``on_start`` raises, the loop does not
+            run, but ``on_close`` is still called.
         idle: what to do after each turn.
-        processors: that the thread is pinned to; none leaves that to the system.
+        processors: CPUs to pin the thread to; by default it is not pinned.
 
     Attributes:
-        pinning: what became of that; None before the thread runs.
+        pinning: the result of pinning; None before the thread runs.
     """
 
     def __init__(
@@ -207,7 +199,7 @@ class AgentRunner:
 
     @property
     def is_running(self) -> bool:
-        """Whether turns are taken."""
+        """Whether the loop is running."""
         return self._thread.is_alive()
 
     def start(self) -> AgentRunner:
@@ -216,7 +208,7 @@ class AgentRunner:
         return self
 
     def stop(self) -> None:
-        """Let the present turn be the last one, and wait for it and for ``on_close``."""
+        """Stop after the current turn, and wait for it and for ``on_close``."""
         self._stopping.set()
         if self._thread.is_alive() and self._thread is not threading.current_thread():
             self._thread.join()

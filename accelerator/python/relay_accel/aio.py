@@ -1,4 +1,4 @@
-"""Waiting for a ring inside asyncio, without a thread and without burning a processor."""
+"""Waits for a ring in asyncio, without a thread or busy polling."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _BURST = 256
 _END_CHECK_S = 0.1
 _BRIEFLY_S = 0.001
 _LOOK_AGAIN_S = 1.0
-"""A publisher that has no descriptor left cannot ring; so the longest sleep between two looks is bounded."""
+"""A publisher that is out of descriptors cannot wake the reader, so sleeps are bounded."""
 
 
 class SleepingReader(Protocol):
@@ -25,7 +25,7 @@ class SleepingReader(Protocol):
         """Return the descriptor that becomes readable."""
 
     def arm(self) -> int:
-        """Say that the reader will sleep; see :meth:`relay_accel.Consumer.arm`."""
+        """Prepare to sleep; see :meth:`relay_accel.Consumer.arm`."""
 
 
 class _Get(Protocol[T_co]):
@@ -37,14 +37,14 @@ class _Queue(SleepingReader, Protocol):
 
 
 async def ready(reader: SleepingReader, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109 - of the wait itself
-    """Wait until there is something to read, or a needless wake-up.
+    """Wait until there may be something to read.
 
     Args:
-        reader: of a named ring, for this event loop alone.
+        reader: of a named ring, used only by this event loop.
         timeout: seconds; None waits indefinitely.
 
     Returns:
-        False when the time was over. After True a poll may still bring nothing: wait again then.
+        False on timeout. True can be spurious: if the poll finds nothing, wait again.
     """
     loop = asyncio.get_running_loop()
     descriptor, woken = reader.fileno(), asyncio.Event()

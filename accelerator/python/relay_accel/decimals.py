@@ -1,4 +1,4 @@
-"""Decimal64: decimal numbers as 64-bit mantissas with one exponent for all of a field; exact, or refused."""
+"""Decimal64: exact decimal numbers as 64-bit mantissas with a fixed exponent."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ _DIGITS_MAX = 1 << 64
 
 @dataclass(frozen=True, slots=True)
 class Decimal64:
-    """A format of decimal numbers: ``number = mantissa * 10**exponent``; it holds no number and does no arithmetic.
+    """A format for decimal numbers: ``number = mantissa * 10**exponent``. It converts, and does no arithmetic.
 
-    Numbers go in as text, ``decimal.Decimal``, int or None (null), and one that is not exact in the format is refused
-    unless the caller names a rounding of the ``decimal`` module. Also a mark of record fields:
-    ``Annotated[Decimal, Decimal64()]``.
+    It accepts text, ``decimal.Decimal``, int and None (null). A number that the format cannot hold exactly is refused,
+    unless you pass a rounding mode of the ``decimal`` module. It also annotates record fields: ``Annotated[Decimal,
+    Decimal64()]``.
 
     Args:
         exponent: -18 to 0, the same for all mantissas.
@@ -38,7 +38,7 @@ class Decimal64:
 
     exponent: int = -7
     NULL: ClassVar[int] = (1 << 63) - 1
-    """The mantissa that is no number."""
+    """The mantissa that means null."""
 
     def __post_init__(self) -> None:
         decimal_text(0, self.exponent)
@@ -47,12 +47,12 @@ class Decimal64:
         """Return a number's mantissa; None gives null.
 
         Args:
-            number: text is digits, perhaps with a minus sign, a point between digits, and an exponent.
-            rounding: ``decimal.ROUND_HALF_EVEN`` and the like (not ``ROUND_05UP``); None refuses what is not exact.
+            number: text is digits, with an optional minus sign, fraction and exponent.
+            rounding: ``decimal.ROUND_HALF_EVEN`` or another mode (not ``ROUND_05UP``); None refuses inexact numbers.
 
         Raises:
-            EncodeError: no number, not exact, or too great.
-            TypeError: a float, which holds no decimal digits, or another type.
+            EncodeError: it is not a number, is inexact, or is out of range.
+            TypeError: it is a float or another unsupported type.
         """
         return self.NULL if number is None else decimal_mantissa(_text(number), self.exponent, rounding)
 
@@ -60,7 +60,7 @@ class Decimal64:
         """Return the mantissa of ``units * 10**-decimals``.
 
         Raises:
-            EncodeError: as of :meth:`mantissa`.
+            EncodeError: as in :meth:`mantissa`.
         """
         return decimal_mantissa(f"{_text(units)}E{-_whole(decimals)}", self.exponent, rounding)
 
@@ -74,17 +74,17 @@ class Decimal64:
         return decimal_text(_checked(mantissa), self.exponent)
 
     def scaled(self, mantissa: int) -> tuple[int, int] | None:
-        """Return units and decimals, a scaled integer; None for null."""
+        """Return the number as a scaled integer (units, decimals); None for null."""
         units = _checked(mantissa)
         return None if units == self.NULL else (units, -self.exponent)
 
     def mantissas(
         self, numbers: Iterable[Decimal | str | int | None], *, rounding: str | None = None
     ) -> npt.NDArray[np.int64]:
-        """Return a column's mantissas as an array of its own, nulls as :attr:`NULL`.
+        """Return a new array of a column's mantissas, with :attr:`NULL` for nulls.
 
         Raises:
-            EncodeError, TypeError: as of :meth:`mantissa`; the text begins with the item's index.
+            EncodeError, TypeError: as in :meth:`mantissa`; the message begins with the item's index.
             ImportError: NumPy is not installed (extra ``numpy``).
         """
         numpy = _numpy()
@@ -96,7 +96,7 @@ class Decimal64:
         """Return a column's numbers; see :meth:`decimal`.
 
         Raises:
-            TypeError: no array of int64.
+            TypeError: the column is not an int64 array.
         """
         return [self.decimal(units) for units in _column(mantissas).tolist()]
 
@@ -104,13 +104,13 @@ class Decimal64:
         """Return a column's texts; see :meth:`text`.
 
         Raises:
-            TypeError: no array of int64.
+            TypeError: the column is not an int64 array.
         """
         return decimal_texts(_column(mantissas).data, self.exponent)
 
 
 def _text(number: object) -> str:
-    """Exact text of a number; whatever it is, the native side checks it."""
+    """Return a number's exact text, which the native code validates."""
     if isinstance(number, str):
         return number
     if isinstance(number, Decimal):

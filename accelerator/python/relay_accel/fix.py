@@ -12,8 +12,7 @@ Example::
     order.Side.name, order.Price.mantissa, order.StopPx.mantissa  # 'Buy', 645001000000, None
 
 Names are FIX's own; enums are their FIX characters and names. Prices and quantities are mantissas at the constant
-exponent -7, None is null. Every message is checked as a whole, both ways: a character that is no value of its field is
-refused before anybody can read it. Layout: proto/spec/0019.
+exponent -7, None is null. Every message is fully validated when it is encoded or decoded. Layout: proto/spec/0019.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ __all__ = [
 ]
 
 SCHEMA: sbe.Schema = sbe.load(files("relay_accel").joinpath("fix.xml").read_bytes())
-"""The compiled schema; ``str()`` of it says where each byte is."""
+"""The compiled schema; ``str()`` prints its byte layout."""
 
 NewOrderSingle: type[sbe.BlockView] = SCHEMA.messages["NewOrderSingle"]
 OrderCancelRequest: type[sbe.BlockView] = SCHEMA.messages["OrderCancelRequest"]
@@ -72,11 +71,10 @@ def encode(
     Args:
         message: one of this module's classes.
         values: fields by FIX name, groups as sequences of mappings; or a view.
-        fields: more values, over the first.
+        fields: values that override ``values``.
 
     Raises:
-        EncodeError: a required field is missing, a value does not fit, a name is unknown, or a character is no value of
-            its field. Cost: that of :meth:`BlockView.encode`, and one walk over the bytes.
+        EncodeError: a required field is missing, a value does not fit, a name is unknown, or an enum value is unknown.
     """
     data: bytes = message.encode(values, **fields)
     try:
@@ -87,10 +85,10 @@ def encode(
 
 
 def decode(buffer: Buffer, offset: int = 0) -> sbe.BlockView:
-    """Return a checked view of the message at ``offset``, of the class that its template id names.
+    """Return a validated view of the message at ``offset``, of the class that its template id names.
 
     Raises:
-        DecodeError: no message of this schema, cut off, or with an enum's value that is unknown or missing: the text
-            has its path and byte.
+        DecodeError: the message is of another schema, is truncated, or has an unknown or missing enum value. The error
+            gives the path and offset.
     """
     return SCHEMA.decode(buffer, offset, validate=True)

@@ -1,4 +1,4 @@
-"""Tells an object from the copy that a forked child inherits."""
+"""Detects use of an object in a forked child."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ os.register_at_fork(after_in_child=_count_fork)
 
 
 class Owner:
-    """The process that opened a handle. Ask it before taking a lock: a child may have inherited that locked."""
+    """The process that opened a handle. Check it before taking a lock, which a child may have inherited while held."""
 
     __slots__ = ("_forks", "_what")
 

@@ -1,4 +1,4 @@
-"""Market messages between protobuf's bytes and records of Simple Binary Encoding, without an object between.
+"""Converts market messages between protobuf and SBE records, without creating Python objects.
 
 ::
 
@@ -7,20 +7,18 @@
     |  0x02  | u16 block_length, template, 2, 0    | block | texts: u16 length, UTF-8 |   little-endian
     +--------+-------------------------------------+-------+--------------------------+
 
-The template id is the platform's type id: 4 Tick, 5 OHLC, 13 Gap, 30 Heartbeat; 256 says a ticker's number. Blocks:
+The template id is the platform's type id: 4 Tick, 5 OHLC, 13 Gap, 30 Heartbeat; 256 defines a ticker's number. Blocks:
 proto/spec/0018; schema: proto/market.xml; messages: proto/relay/protocol/v1/market.proto.
 
-Protobuf is read as ``google.protobuf`` reads it (its own parser, upb): of a field that comes twice the last one counts,
-messages inside of messages are merged, unknown fields and groups are passed over, and so is a known field in another
-wire type; numbers are cut to their width. What ``FromString`` refuses is refused, nothing else. It is written as
-``SerializeToString`` writes an equal message.
+Protobuf is parsed by the rules of ``google.protobuf`` (upb). The last of a duplicated field wins, nested messages are
+merged, and numbers are truncated to their width. Unknown fields, groups, and fields with the wrong wire type are
+skipped. The same input is refused as by ``FromString``, and the output equals that of ``SerializeToString``.
 
-Refusals are :class:`relay_accel.sbe.DecodeError` (the bytes are no message) and :class:`relay_accel.sbe.EncodeError`
-(it has no room in SBE: send it as protobuf); the text says what was expected, and at which byte. A call costs some
-tenths of a microsecond; its answer is copied once. Example::
+Invalid bytes raise :class:`relay_accel.sbe.DecodeError`. A message that does not fit SBE raises
+:class:`relay_accel.sbe.EncodeError`; send it as protobuf. A call takes a few tenths of a microsecond. Example::
 
     symbol_ids = {"BTC/USDT.BINANCE": 1}
-    record = market.to_sbe_by(4, body, symbol_ids)  # None where the ticker has no number: say market.define(…) first
+    record = market.to_sbe_by(4, body, symbol_ids)  # None if the ticker has no number: send market.define(…) first
     type_id, body = market.to_protobuf_by(record, {1: "BTC/USDT.BINANCE"})
 """
 

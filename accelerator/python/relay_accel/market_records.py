@@ -26,7 +26,7 @@ class OrderSide(IntEnum):
 
 
 class OrderKind(IntEnum):
-    """What an order asks for: a price or better, any price, or that an earlier order ends."""
+    """The type of an order: limit, market or cancel."""
 
     LIMIT = 0
     MARKET = 1
@@ -34,7 +34,7 @@ class OrderKind(IntEnum):
 
 
 class TickMessage(NamedTuple):
-    """A tick of one symbol; price and volume are scaled integers whose scale both sides know."""
+    """A tick of one symbol; price and volume are scaled integers at an agreed scale."""
 
     timestamp_ns: Annotated[u64, At(0)]
     symbol_id: Annotated[u32, At(8)]
@@ -44,7 +44,7 @@ class TickMessage(NamedTuple):
 
 
 class OrderMessage(NamedTuple):
-    """An order for one symbol; price and quantity are scaled integers whose scale both sides know."""
+    """An order for one symbol; price and quantity are scaled integers at an agreed scale."""
 
     timestamp_ns: Annotated[u64, At(0)]
     order_id: Annotated[u64, At(8)]

@@ -8,16 +8,16 @@ __all__ = ["Outcome"]
 
 
 class Outcome(IntEnum):
-    """What became of a message."""
+    """The result of offering a message."""
 
     ACCEPTED = 0
     BACK_PRESSURED = -1
     """The reader is too far behind: try again later."""
     TOO_LONG = -2
-    """Longer than this ring ever takes (``payload_length_max``)."""
+    """The message is longer than ``payload_length_max``."""
     CLOSED = -3
     """The ring is full and its consumer has left or died."""
     CORRUPT = -4
-    """The other side's position contradicts ours: create the ring again."""
+    """The other side's position is impossible: recreate the ring."""
     NOT_CONNECTED = -5
     """UDP only: nobody is listening yet."""

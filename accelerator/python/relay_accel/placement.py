@@ -11,12 +11,12 @@ __all__ = ["Pinning", "pin_thread"]
 
 @dataclass(frozen=True, slots=True)
 class Pinning:
-    """What became of a wish.
+    """The result of pinning a thread.
 
     Attributes:
-        asked: numbers of the processors that were asked for.
-        in_force: of those that the thread may run on now.
-        reason: why that is not what was asked for; empty when it is.
+        asked: the requested CPUs.
+        in_force: the CPUs that the thread may now run on.
+        reason: why they differ; empty if they do not.
     """
 
     asked: frozenset[int]
@@ -25,13 +25,12 @@ class Pinning:
 
 
 def pin_thread(processors: Iterable[int]) -> Pinning:
-    """Let the calling thread, and threads that it starts from now on, run on these processors alone.
+    """Restrict the calling thread, and threads that it starts later, to these CPUs.
 
-    A thread that spins is quicker where nothing else runs beside it and its memory stays near. Never raises for what
-    the machine lacks: see ``reason``. Costs one system call.
+    This helps a spinning thread. If the machine cannot do it, the result's ``reason`` says why.
 
     Args:
-        processors: their numbers, from 0; none changes nothing.
+        processors: CPU numbers from 0. An empty list changes nothing.
 
     Raises:
         ValueError: a number is negative.

@@ -1,4 +1,4 @@
-"""Records and NumPy: dtypes as declarations, batches as structured arrays; what the record codec calls for them."""
+"""NumPy support for the record codec: dtypes as declarations, and batches as structured arrays."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _REASONS = {
 
 
 class _Layout(Protocol):
-    """What is needed here of a ``RecordCodec``."""
+    """The part of ``RecordCodec`` that this module uses."""
 
     @property
     def value(self) -> type[Any]: ...
@@ -47,7 +47,7 @@ def declared_by(dtype: npt.DTypeLike, name: str) -> tuple[type, int, Literal["li
     """Return what a structured dtype declares: a class of named tuples, the length in bytes, the byte order.
 
     Raises:
-        TypeError: a field is no fixed bytes, or byte orders differ.
+        TypeError: a field does not have a fixed size, or byte orders differ.
     """
     row = _numpy().dtype(dtype)
     if row.names is None:
@@ -135,7 +135,7 @@ def _octets(records: npt.NDArray[Any], length: int) -> npt.NDArray[np.uint8]:
 
 
 def _unknown(codec: _Layout, records: npt.NDArray[Any]) -> tuple[Field, int] | None:
-    """The first record with an enum's value that is not allowed; one pass for each enum."""
+    """Find the first record with an invalid enum value, in one pass per enum."""
     for field in codec.fields:
         if field.allowed is not None:
             is_known = _is_known(records[field.name], [*field.allowed])

@@ -11,10 +11,9 @@ Example::
     data = QUOTES.encode(Quote(1, Decimal("67000.25"), "BTC"))
     QUOTES.decode(data).price, QUOTES.to_numpy(data * 1000)["at_ns"]
 
-One record is converted by the standard ``struct`` module, which is compiled code already: the same tick as a message of
-:mod:`relay_accel.sbe`, whose views are native, took 1.2 times as long to read and twice as long to write. Batches are
-NumPy's arrays over the bytes themselves.
-Errors: :class:`~relay_accel.sbe.DecodeError`, :class:`~relay_accel.sbe.EncodeError`. Layout: proto/spec/0015.
+Single records are converted by the ``struct`` module, which is faster for this than :mod:`relay_accel.sbe`. Batches are
+NumPy views of the bytes. Errors: :class:`~relay_accel.sbe.DecodeError`, :class:`~relay_accel.sbe.EncodeError`. Layout:
+proto/spec/0015.
 """
 
 from __future__ import annotations
@@ -43,17 +42,16 @@ _BEYOND = (struct.error, IndexError, OverflowError)
 
 
 class RecordCodec(Generic[T]):
-    """Encodes and decodes records of one class; frozen, made once for the life of a program.
+    """Encodes and decodes records of one class. It is immutable, so create it once.
 
     Args:
-        value: a ``NamedTuple`` (the quickest) or a ``dataclass(frozen=True)``, whose fields are annotated with types of
-            :mod:`relay_accel.records`. Packed: no alignment but what :class:`At` asks for.
-        length: of a record in bytes, with the padding behind the last field; a multiple of 8.
-        byte_order: of all numbers.
+        value: a ``NamedTuple`` (fastest) or a ``dataclass(frozen=True)``, annotated with the types of
+            :mod:`relay_accel.records`. Fields are packed, unless :class:`At` sets an offset.
+        length: the record's size in bytes, including trailing padding; a multiple of 8.
 
     Raises:
-        TypeError: a field is no fixed bytes.
-        ValueError: fields overlap, or the length is too short or no whole words.
+        TypeError: a field does not have a fixed size.
+        ValueError: fields overlap, or the length is too short or not a multiple of 8.
     """
 
     def __init__(
@@ -78,12 +76,12 @@ class RecordCodec(Generic[T]):
     def of_dtype(cls, dtype: npt.DTypeLike, *, name: str = "Record") -> RecordCodec[Any]:
         """Return the codec of a structured dtype: its offsets, padding and byte order; values are named tuples.
 
-        Fields are numbers of all sizes but half floats, ``S`` (zero-padded bytes) and ``V`` (bytes), in the order of
+        Fields may be any number type except float16, ``S`` (zero-padded bytes) and ``V`` (bytes), in the order of
         their offsets, all numbers in one byte order.
 
         Raises:
-            TypeError: another type, with the reason.
-            ValueError: fields overlap, or the length is no multiple of 8.
+            TypeError: a field has an unsupported type.
+            ValueError: fields overlap, or the length is not a multiple of 8.
             ImportError: NumPy is not installed (extra ``numpy``).
         """
         from relay_accel.record_arrays import declared_by
@@ -104,7 +102,7 @@ class RecordCodec(Generic[T]):
 
     @property
     def length(self) -> int:
-        """Length of a record in bytes, padding counted."""
+        """Length of a record in bytes, including padding."""
         return self._length
 
     @property
@@ -114,7 +112,7 @@ class RecordCodec(Generic[T]):
 
     @property
     def padding(self) -> tuple[tuple[int, int], ...]:
-        """Stretches of bytes that belong to no field, each from and to: written as zero, ignored when read."""
+        """The (start, end) ranges of padding, which is written as zero and ignored when read."""
         return gaps(self._fields, self._length)
 
     @cached_property
@@ -149,7 +147,7 @@ class RecordCodec(Generic[T]):
             offset: of the record, in bytes.
 
         Raises:
-            EncodeError: as of :meth:`encode`, or the buffer ends before; nothing was written then.
+            EncodeError: as in :meth:`encode`, or the buffer is too short. Nothing is written.
         """
         data = self.encode(record)
         if offset < 0:
@@ -164,7 +162,7 @@ class RecordCodec(Generic[T]):
         """Return records back to back, as :meth:`FixedProducer.push` takes them.
 
         Raises:
-            EncodeError, TypeError: as of :meth:`encode`; the text begins with the record's index.
+            EncodeError, TypeError: as in :meth:`encode`; the message begins with the record's index.
         """
         done: list[bytes] = []
         try:
@@ -177,7 +175,7 @@ class RecordCodec(Generic[T]):
         """Return the record at ``offset``; padding is ignored.
 
         Raises:
-            DecodeError: cut off, or an enum's or a text's bytes are none of the allowed ones.
+            DecodeError: the record is truncated, or an enum or text is invalid.
         """
         if offset < 0:
             raise DecodeError(f"expected an offset of 0 or more, got {offset}")
@@ -188,31 +186,31 @@ class RecordCodec(Generic[T]):
         return self._made(raw, offset)
 
     def decode_all(self, buffer: Buffer, offset: int = 0, count: int | None = None) -> list[T]:
-        """Return records that stand back to back; see :meth:`to_numpy` for many.
+        """Return consecutive records; see :meth:`to_numpy` for many.
 
         Args:
             buffer: a ``Batch`` of a fixed-item ring, or any bytes.
-            offset: of the first, in bytes.
+            offset: where the first one begins, in bytes.
             count: how many; all that follow by default.
 
         Raises:
-            DecodeError: as of :meth:`decode`, or the last is cut off.
+            DecodeError: as in :meth:`decode`, or the last record is truncated.
         """
         span = self._span(buffer, offset, count)
         rows = self._struct.iter_unpack(_octets(buffer)[offset : offset + span])
         return [self._made(raw, at) for at, raw in zip(range(offset, offset + span, self._length), rows, strict=True)]
 
     def to_numpy(self, buffer: Buffer, offset: int = 0, count: int | None = None) -> npt.NDArray[Any]:
-        """Return records that stand back to back as a read-only structured array over the buffer, without a copy.
+        """Return consecutive records as a read-only structured array over the buffer, without a copy.
 
         Args:
-            buffer, offset, count: as of :meth:`decode_all`; the array keeps the buffer.
+            buffer, offset, count: as in :meth:`decode_all`; the array keeps the buffer.
 
         Returns:
-            Shape ``(count,)``, of :attr:`dtype`. Enums' values are checked, all of them at once.
+            Shape ``(count,)``, of :attr:`dtype`. Enum values are validated.
 
         Raises:
-            DecodeError: as of :meth:`decode_all`.
+            DecodeError: as in :meth:`decode_all`.
             ImportError: NumPy is not installed (extra ``numpy``).
         """
         from relay_accel.record_arrays import array_over
@@ -221,14 +219,14 @@ class RecordCodec(Generic[T]):
         return array_over(self, _octets(buffer)[offset : offset + span], offset)
 
     def from_numpy(self, records: npt.NDArray[Any]) -> memoryview:
-        """Return records' bytes: the array's own memory where it is contiguous and its padding zero, else a copy.
+        """Return the records' bytes, without a copy if the array is contiguous and its padding is zero.
 
         Args:
             records: one-dimensional, of :attr:`dtype`.
 
         Raises:
-            EncodeError: an enum's value is unknown.
-            ValueError: of another dtype or shape.
+            EncodeError: an enum value is unknown.
+            ValueError: the dtype or shape is wrong.
         """
         from relay_accel.record_arrays import bytes_of
 
@@ -260,7 +258,7 @@ class RecordCodec(Generic[T]):
 
 
 def _octets(buffer: Buffer) -> memoryview:
-    """The buffer as bytes; one without any may have a shape that cannot be cast."""
+    """Return the buffer as bytes. An empty one may have a shape that cannot be cast."""
     view = memoryview(buffer)
     return view.cast("B") if view.nbytes else memoryview(b"")
 
@@ -280,7 +278,7 @@ def _length(name: str, fields: tuple[Field, ...], wanted: int | None) -> int:
 
 
 def _codes(fields: tuple[Field, ...], length: int) -> str:
-    """Format of ``struct``: fields, and padding that it writes as zero."""
+    """Return the ``struct`` format, including padding."""
     parts, end = [], 0
     for field in fields:
         parts += [f"{field.offset - end}x", field.code]

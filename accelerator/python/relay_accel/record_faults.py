@@ -1,4 +1,4 @@
-"""What is wrong with a record: looked for field by field, once something was refused."""
+"""Finds the field that caused a record's encoding or decoding to fail."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from relay_accel.record_types import Field
 __all__ = ["FAULTS", "cut_off", "unreadable", "unwritable"]
 
 FAULTS = (ValueError, TypeError, KeyError, AttributeError, OverflowError, struct.error, AccelError)
-"""What conversions and classes raise for values that are none of theirs."""
+"""The exceptions that conversions and classes raise for invalid values."""
 
 
 def cut_off(available: int, offset: int, length: int) -> str:
-    """Say how many of a record's bytes a buffer has; all in bytes."""
+    """Describe a truncated record."""
     return f"byte {offset}: expected {length} bytes, {max(available - offset, 0)} are left"
 
 
 def unwritable(record: str, fields: Iterable[Field], values: Iterable[Any]) -> EncodeError:
-    """Return the error for the first value that its field does not take; ``record`` is the class's name."""
+    """Return the error for the first value that does not fit its field; ``record`` is the class's name."""
     for field, value in zip(fields, values, strict=True):
         try:
             struct.pack(f"<{field.code}", value if field.write is None else field.write(value))
@@ -35,7 +35,7 @@ def unwritable(record: str, fields: Iterable[Field], values: Iterable[Any]) -> E
 def unreadable(
     record: str, fields: Iterable[Field], values: Iterable[Any], offset: int, refusal: Exception
 ) -> DecodeError:
-    """Return the error for the first raw value that its field refuses, else for what the class itself refused."""
+    """Return the error for the first invalid raw value, or else the one that the class raised."""
     raw = tuple(values)
     for field, value in zip(fields, raw, strict=True):
         try:
@@ -48,5 +48,5 @@ def unreadable(
 
 
 def _why(error: Exception) -> str:
-    """A look into a table says nothing that the expectation does not."""
+    """A failed table lookup adds nothing to the message."""
     return "" if isinstance(error, KeyError) else f": {error}"

@@ -1,4 +1,4 @@
-"""The layout of a record that an annotated class declares: which fields, where, and how each is converted."""
+"""Derives a record's fields, offsets and conversions from an annotated class."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ __all__ = ["fields_of", "gaps"]
 
 
 def fields_of(declared: type) -> tuple[Field, ...]:
-    """Return the fields of a ``NamedTuple`` or frozen dataclass, each behind the other unless :class:`At` says where.
+    """Return the fields of a ``NamedTuple`` or frozen dataclass, packed unless :class:`At` sets an offset.
 
     Raises:
-        TypeError: another class, or a field that is no fixed bytes.
+        TypeError: the class is of another kind, or a field does not have a fixed size.
         ValueError: fields overlap.
     """
     hints = get_type_hints(declared, include_extras=True)
@@ -170,6 +170,6 @@ def _exact(value: Any, length: int) -> bytes:
 
 
 def gaps(found: Iterable[Field], length: int) -> tuple[tuple[int, int], ...]:
-    """Return the stretches of a record that are padding, each from and to."""
+    """Return the (start, end) ranges of a record's padding."""
     edges = [0, *(edge for field in found for edge in (field.offset, field.end)), length]
     return tuple((start, end) for start, end in zip(edges[::2], edges[1::2], strict=True) if end > start)

@@ -1,4 +1,4 @@
-"""What a record's fields can be: marks for annotations, and a field of a layout."""
+"""The annotations for a record's fields, and the description of one field."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ __all__ = [
 ]
 
 LENGTH_MAX: Final = 1 << 20
-"""Greatest length of a record in bytes."""
+"""The maximum length of a record in bytes."""
 
 CODES: Final = {"u8": "B", "u16": "H", "u32": "I", "u64": "Q", "i8": "b", "i16": "h", "i32": "i", "i64": "q"} | {
     "f32": "f",
     "f64": "d",
 }
-"""Letters of the ``struct`` module."""
+"""Format characters of the ``struct`` module."""
 
 
 @dataclass(frozen=True, slots=True)
 class Number:
-    """Mark of a number: ``Annotated[int, Number("u8")]``, which is ``u8``, or ``Annotated[SomeEnum, Number("u8")]``."""
+    """A number field: ``Annotated[int, Number("u8")]``, which is ``u8``, or ``Annotated[SomeEnum, Number("u8")]``."""
 
     kind: Literal["u8", "u16", "u32", "u64", "i8", "i16", "i32", "i64", "f32", "f64"]
 
@@ -50,7 +50,7 @@ class Number:
 
 @dataclass(frozen=True, slots=True)
 class Bytes:
-    """Mark of so many bytes, all of them meant: ``Annotated[bytes, Bytes(16)]``."""
+    """A field of exactly this many bytes: ``Annotated[bytes, Bytes(16)]``."""
 
     length: int
 
@@ -60,7 +60,7 @@ class Bytes:
 
 @dataclass(frozen=True, slots=True)
 class Characters:
-    """Mark of zero-padded text of at most so many bytes: ``Annotated[str, Characters(6)]`` (ASCII), or of ``bytes``."""
+    """Zero-padded text of up to this many bytes: ``Annotated[str, Characters(6)]`` (ASCII), or with ``bytes``."""
 
     length: int
 
@@ -70,7 +70,7 @@ class Characters:
 
 @dataclass(frozen=True, slots=True)
 class At:
-    """Mark of an offset in bytes; what is left out before it is padding. A field without it follows the one before."""
+    """A field's offset in bytes; any gap before it is padding. By default a field follows the previous one."""
 
     offset: int
 
@@ -93,9 +93,9 @@ Convert = Callable[[Any], Any]
 class Field:
     """One field of a layout.
 
-    ``code`` is its letter in ``struct``, ``numpy`` its type in NumPy without a byte order, ``expected`` what errors
-    say; ``read`` and ``write`` convert between the bytes' own value and the record's; ``allowed`` names the values of
-    an enum.
+    ``code`` is its format character in ``struct``, ``numpy`` its type in NumPy without a byte order, ``expected`` its
+    description in errors; ``read`` and ``write`` convert between the raw value and the record's; ``allowed`` names the
+    values of an enum.
     """
 
     name: str
@@ -110,7 +110,7 @@ class Field:
 
     @property
     def end(self) -> int:
-        """Offset behind the field."""
+        """The offset after the field."""
         return self.offset + self.length
 
 

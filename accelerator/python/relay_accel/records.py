@@ -1,7 +1,7 @@
-"""Fixed records: their codec, the types of their fields, and publishers and subscribers of them through a ring.
+"""Fixed records: their codec and field types, and a publisher and subscriber for rings.
 
-A record is declared once (:class:`RecordCodec`), goes into a fixed-item ring one by one or as an array, and comes out
-as an array over the batch's own memory: ``from relay_accel import records``. Layout: proto/spec/0015.
+Declare a record with :class:`RecordCodec`, push records or arrays into a fixed-item ring, and read them as arrays.
+Layout: proto/spec/0015.
 """
 
 from __future__ import annotations
@@ -75,13 +75,13 @@ class RecordPublisher:
     """Pushes records into a fixed-item ring.
 
     Args:
-        ring: whose items are as long as a record.
-        layout: a codec, whose enums and padding are kept; or a dtype, whose bytes go as they are.
+        ring: its items must be as long as a record.
+        layout: a codec, which validates enums and zeroes padding; or a dtype, whose bytes are written unchanged.
 
     Raises:
         ValueError: item and record differ in length.
         TypeError: the dtype has objects, which are pointers.
-        ImportError: a dtype, and NumPy is not installed (extra ``numpy``).
+        ImportError: the layout is a dtype, and NumPy is not installed (extra ``numpy``).
     """
 
     def __init__(self, ring: FixedRing, layout: RecordCodec[Any] | npt.DTypeLike) -> None:
@@ -89,19 +89,19 @@ class RecordPublisher:
         self._producer: FixedProducer = ring.producer()
 
     def publish(self, records: npt.NDArray[Any] | Iterable[Any]) -> int:
-        """Push records; return how many were taken, from the first on: fewer than given when the ring is full.
+        """Push records in order, and return how many were accepted: fewer than given if the ring is full.
 
         Args:
             records: a one-dimensional array of the publisher's dtype; with a codec also records of its class.
 
         Raises:
-            ValueError: of another dtype.
+            ValueError: the dtype is wrong.
             EncodeError: a record does not fit the codec's layout; none was pushed.
         """
         return max(self._producer.push(_bytes(self._layout, records)), 0)
 
     def close(self) -> None:
-        """Give the writing end back."""
+        """Release the writing end."""
         self._producer.close()
 
 
@@ -109,7 +109,7 @@ class RecordSubscriber:
     """Pops records out of a fixed-item ring.
 
     Args:
-        ring, layout: as of :class:`RecordPublisher`.
+        ring, layout: as in :class:`RecordPublisher`.
     """
 
     def __init__(self, ring: FixedRing, layout: RecordCodec[Any] | npt.DTypeLike) -> None:
@@ -117,10 +117,10 @@ class RecordSubscriber:
         self._consumer: FixedConsumer = ring.consumer()
 
     def poll(self, limit: int = 1024) -> npt.NDArray[Any]:
-        """Return up to `limit` records as a read-only array over the batch's own memory; perhaps none.
+        """Return up to `limit` records as a read-only array over the batch's own memory; there may be none.
 
         Raises:
-            DecodeError: with a codec, an enum's byte is unknown; the batch is gone from the ring.
+            DecodeError: with a codec, an enum's byte is unknown; the batch is lost.
         """
         import numpy as np
 
@@ -130,22 +130,22 @@ class RecordSubscriber:
         return np.frombuffer(batch, dtype=self._layout)
 
     def poll_records(self, limit: int = 1024) -> list[Any]:
-        """Return up to `limit` records as values of the codec's class; perhaps none.
+        """Return up to `limit` records as values of the codec's class; there may be none.
 
         Raises:
             TypeError: the subscriber has a dtype; see :meth:`RecordCodec.of_dtype`.
-            DecodeError: as of :meth:`RecordCodec.decode_all`; the batch is gone from the ring.
+            DecodeError: as in :meth:`RecordCodec.decode_all`; the batch is lost.
         """
         if not isinstance(self._layout, RecordCodec):
             raise TypeError(f"expected a subscriber with a RecordCodec, this one has {self._layout}")
         return self._layout.decode_all(self._consumer.pop_batch(limit))
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Sleep until there is something, or ``timeout`` seconds; return whether there is."""
+        """Wait up to ``timeout`` seconds for records, and return whether there are any."""
         return self._consumer.wait(timeout)
 
     def close(self) -> None:
-        """Give the reading end back."""
+        """Release the reading end."""
         self._consumer.close()
 
 

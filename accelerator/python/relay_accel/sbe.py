@@ -1,4 +1,4 @@
-"""Simple Binary Encoding: a schema at run time, messages as typed views over their own bytes.
+"""Simple Binary Encoding with schemas loaded at run time, and messages as typed views of their bytes.
 
 Example::
 
@@ -13,9 +13,9 @@ Example::
     serial_and_year = sbe.Unpacker(Car, ["serialNumber", "modelYear"])
     serial_and_year.unpack_from(data)  # a tuple, without a view
 
-A view holds its buffer and copies nothing; what is newer than the message is None. Errors: :class:`SchemaError` (all
-faults with their lines), :class:`DecodeError`, :class:`EncodeError`, all of them ``relay_accel.AccelError``.
-Layout and choices: proto/spec/0014.
+A view holds its buffer and copies nothing; a field that is newer than the message is None. Errors: :class:`SchemaError`
+(which lists every fault with its line), :class:`DecodeError`, :class:`EncodeError`, all of them
+``relay_accel.AccelError``. Layout and choices: proto/spec/0014.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ Framing = Literal["sofh"] | None
 
 
 class Fault(NamedTuple):
-    """One fault or warning of a schema: file, line from 1 on, element, reason."""
+    """An error or warning in a schema: file, line (from 1), element and reason."""
 
     file: str
     line: int
@@ -69,7 +69,7 @@ class Fault(NamedTuple):
 
 
 def load(source: str | os.PathLike[str] | bytes) -> Schema:
-    """Compile a schema, once for the life of a program.
+    """Compile a schema. Do this once and keep the result.
 
     Args:
         source: path of an XML file, which may include files of its folder and below; or the XML itself as bytes, which
@@ -84,7 +84,7 @@ def load(source: str | os.PathLike[str] | bytes) -> Schema:
 
 
 class Messages(Mapping[str, type[BlockView]]):
-    """Classes of a schema's messages, by name: ``messages.Car`` or ``messages["Car"]``; made when first asked for."""
+    """Classes of a schema's messages, by name: ``messages.Car`` or ``messages["Car"]``; created on first use."""
 
     def __init__(self, native: _sbe.Schema) -> None:
         self._native = native
@@ -109,7 +109,7 @@ class Messages(Mapping[str, type[BlockView]]):
 
 
 class Schema:
-    """A compiled schema; ``str()`` of it is the layout, a line an element. Made by :func:`load`."""
+    """A compiled schema, from :func:`load`. ``str()`` prints its layout, one element per line."""
 
     def __init__(self, native: _sbe.Schema) -> None:
         self._native = native
@@ -123,7 +123,7 @@ class Schema:
 
     @property
     def id(self) -> int:
-        """Schema id, as every message header has it."""
+        """The schema id in every message header."""
         return self._native.id
 
     @property
@@ -143,12 +143,12 @@ class Schema:
 
     @property
     def description(self) -> str | None:
-        """What the schema says it is."""
+        """The schema's description."""
         return self._native.description
 
     @property
     def warnings(self) -> tuple[Fault, ...]:
-        """What is allowed but doubtful."""
+        """Constructs that are allowed but doubtful."""
         return tuple(Fault(*row) for row in self._native.warnings)
 
     @property
@@ -162,29 +162,28 @@ class Schema:
         """Return a view of the message at ``offset``, of the class that its template id names.
 
         Args:
-            offset: of its first byte.
+            offset: in bytes.
             validate: check the whole message first, as :meth:`BlockView.decode` does.
 
         Raises:
-            DecodeError: of another schema, of an unknown template, or cut off; refused by ``validate``.
+            DecodeError: the message is of another schema or an unknown template, is truncated, or fails validation.
         """
         return self._native.decode(buffer, offset, validate=validate)
 
     def decode_all(
         self, buffer: Buffer, offset: int = 0, *, framing: Framing = None, validate: bool = False
     ) -> Iterator[BlockView]:
-        """Yield views of the messages that stand back to back, until the buffer ends.
+        """Yield views of consecutive messages, from ``offset`` to the end of the buffer.
 
         Args:
-            buffer: whole messages. Without framing a message ends where this schema says it does: groups or data that a
-                later version has put behind cannot be skipped.
-            offset: of the first, in bytes.
-            framing: ``"sofh"``: each has a Simple Open Framing Header of six bytes before it, whose length is trusted
-                over the schema's.
-            validate: check each message as a whole first, as :meth:`BlockView.decode` does.
+            buffer: complete messages. Without framing, this schema decides where each ends, so groups or data that a
+                later version appended cannot be skipped.
+            framing: with ``"sofh"``, each message follows a six-byte Simple Open Framing Header, which gives its
+                length.
+            validate: validate each message first, as :meth:`BlockView.decode` does.
 
         Raises:
-            DecodeError: at the first that is no message of this schema.
+            DecodeError: at the first invalid message.
         """
         end = memoryview(buffer).nbytes
         while offset < end:
@@ -219,20 +218,20 @@ def describe(message: type[BlockView]) -> dict[str, Any]:
 
 
 def to_numpy(message: type[BlockView], buffer: Buffer, offset: int = 0, count: int | None = None) -> Any:
-    """Return messages of one fixed-length template that stand back to back as one array, without a copy or a loop.
+    """Return consecutive messages of one fixed-length template as an array, without copying them.
 
     Args:
         message: a class without groups and data.
         buffer: the messages, each with its header; the array keeps it.
-        offset: of the first, in bytes.
+        offset: where the first one begins, in bytes.
         count: how many; all that follow by default.
 
     Returns:
-        Structured array of shape ``(count,)``, read-only, strided over the headers; fields that the messages' version
-        has. Enums and sets are their numbers, characters ``S`` items.
+        Structured array of shape ``(count,)``, read-only, strided over the headers. It has the fields of the messages'
+        version. Enums and sets are their numbers, characters ``S`` items.
 
     Raises:
-        DecodeError: a message is cut off or its header is not that of the first.
+        DecodeError: a message is truncated, or its header differs from the first one's.
         TypeError: the message has groups or data.
         ImportError: NumPy is not installed (extra ``numpy``).
     """
@@ -256,7 +255,7 @@ def generate(schema: Schema, source: str) -> str:
 def generate_rust(schema: Schema) -> str:
     """Return the text of a Rust module with a decoder and an encoder for each message.
 
-    Offsets, lengths, null values and versions are constants of the text. It needs nothing but ``core`` (Rust 1.83 or
-    later), has no unsafe code, and depends on nothing but the schema: the same schema, the same text.
+    Offsets, lengths, null values and versions become constants. The module needs only ``core`` (Rust 1.83 or later) and
+    has no unsafe code. The same schema always gives the same text.
     """
     return schema._native.rust_module()

@@ -1,4 +1,4 @@
-"""Writes a typed Python module for a schema: what an editor completes and a type checker checks."""
+"""Generates a typed Python module for a schema, for editors and type checkers."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ class _Types:
 
 
 def _distinct(names: Iterable[str]) -> list[str]:
-    """Names of classes, each another."""
+    """Return distinct class names."""
     found: list[str] = []
     for name in map(_safe, names):
         distinct = name
@@ -164,7 +164,7 @@ def _is_name(name: str) -> bool:
 
 
 def _entry(group: str) -> str:
-    """The class of a group's entries; not named like the attribute that gives the group."""
+    """Return the class name of a group's entries, which must differ from the group's attribute."""
     cleaned = _cleaned(group)
     return _safe(f"{cleaned[:1].upper()}{cleaned[1:]}Entry")
 
@@ -174,7 +174,7 @@ def _cleaned(name: str) -> str:
 
 
 def _safe(name: str) -> str:
-    """A name that can be a class."""
+    """Return a valid class name."""
     cleaned = _cleaned(name)
     if keyword.iskeyword(cleaned):
         return f"{cleaned}_"

@@ -1,4 +1,4 @@
-"""Blocks as NumPy arrays and as JSON: what :mod:`relay_accel.sbe` calls when it is asked for them."""
+"""Converts blocks to NumPy arrays and JSON for :mod:`relay_accel.sbe`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ __all__ = ["described", "of_group", "of_messages", "to_json"]
 
 
 def of_group(group: GroupView) -> npt.NDArray[Any]:
-    """Return a group's blocks as a read-only structured array; over the buffer where entries lie at equal distances."""
+    """Return a group's blocks as a read-only structured array, without a copy if the entries have equal sizes."""
     return _array(*group.sbe_rows())
 
 

@@ -1,4 +1,4 @@
-"""The same client for asyncio: it works in whichever loop is running, Jupyter's too."""
+"""The asyncio client. It works in any running loop, including Jupyter's."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ __all__ = ["AsyncClient"]
 class AsyncClient(
     AsyncBarCalls, AsyncBookCalls, AsyncContractCalls, AsyncFetchCalls, AsyncStoredCalls, AsyncEventCalls
 ):
-    """A client of one relay whose calls are awaited; see :class:`relay_client.Client` for arguments and errors.
+    """An asyncio client of one relay; see :class:`relay_client.Client` for arguments and errors.
 
-    Cancelling a call stops the waiting only: a submitted request continues, and asking again fetches nothing twice.
+    Cancelling a call only stops the wait: a submitted request continues, and asking again fetches nothing twice.
     """
 
     def __init__(
@@ -159,7 +159,7 @@ class AsyncClient(
         *,
         timeout: float | None = None,
     ) -> list[SymbolState]:
-        """Return what a market was and when; see :meth:`relay_client.Client.symbol_history`."""
+        """Return how a market's listing has changed; see :meth:`relay_client.Client.symbol_history`."""
         return await run_async(read_symbol_history(self._context, ticker, timeout_s=timeout))
 
     async def statistics(
@@ -186,15 +186,15 @@ class AsyncClient(
         timeout: float | None = None,
         warmup: int | None = None,
     ) -> AsyncSubscription:
-        """Subscribe live data; see :meth:`relay_client.Client.subscribe`.
+        """Subscribe to live data; see :meth:`relay_client.Client.subscribe`.
 
         ::
 
             async for tick in client.subscribe("BTC/USDT.BINANCE"):
                 print(tick.price, tick.amount)
 
-        It begins when it is iterated, awaited, or entered (``async with``), which is when errors are raised.
-        Only a pattern of tickers is looked up at once, which blocks until the relay answers.
+        It starts, and raises its errors, when it is first iterated, awaited or entered (``async with``). A ticker
+        pattern is the exception: it is looked up in this call, which blocks until the relay answers.
         """
         plan = new_plan(
             run(expand_topics(self._context, topics, timeout_s=timeout)),
@@ -220,7 +220,7 @@ class AsyncClient(
         return await run_async(self._context.probe(timeout_s=timeout))
 
     def counters(self) -> Mapping[str, int]:
-        """Return what this client has counted."""
+        """Return this client's counters."""
         return self._context.session.counters.snapshot()
 
     async def close(self) -> None:

@@ -44,20 +44,20 @@ SYMBOLS_MAX = 1_000
 class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventCalls):
     """A client of one relay.
 
-    Use it as a context manager, or call :meth:`close`; a client that is dropped closes itself. One background thread
-    owns its sockets and reconnects by itself. It does not survive a fork. Every call raises ``SettingsError`` for an
-    invalid argument, and ``RetryableError`` while a service is unavailable.
+    Use it as a context manager, or call :meth:`close`; a client that is garbage-collected closes itself. One background
+    thread owns its sockets and reconnects by itself. It does not survive a fork. Every call raises ``SettingsError``
+    for an invalid argument, and ``RetryableError`` while a service is unavailable.
 
     Args:
-        host: the relay's. Defaults to ``RELAY_CLIENT_HOST``, then the settings file, then 127.0.0.1.
-        request_port, subscribe_port: the relay's; 5559 and 5558 by default.
+        host: the relay's host. Defaults to ``RELAY_CLIENT_HOST``, then the settings file, then 127.0.0.1.
+        request_port, subscribe_port: the relay's ports, 5559 and 5558 by default.
         transport: for market data. ``auto`` tries shared memory, then UDP multicast, then ``tcp``. ``shm`` and ``udp``
             end subscriptions with an error if unavailable. ``Subscription.transport`` says which is in use.
         idle: how to wait on shared memory: ``sleep``, or ``spin``, which is quicker and keeps a processor busy.
         encoding: ``protobuf`` or ``sbe``, for shared memory. Both give the same values.
-        settings: everything else; read from environment and file when left out.
-        config_file: TOML file with a table ``[client]``; else the one named by ``RELAY_CONFIG``.
-        key: key file, for a relay with keys; else ``RELAY_CLIENT_KEY`` or ``~/.config/market-relay/client.key``.
+        settings: all other settings; by default read from the environment and the settings file.
+        config_file: TOML file with a table ``[client]``; by default the one named by ``RELAY_CONFIG``.
+        key: key file, for a relay with keys; by default ``RELAY_CLIENT_KEY`` or ``~/.config/market-relay/client.key``.
     """
 
     def __init__(
@@ -94,7 +94,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
 
     @property
     def triggers(self) -> Triggers:
-        """Triggers: ``register``, ``cancel``, ``list``, and ``events`` for what has fired."""
+        """Triggers: ``register``, ``cancel``, ``list``, and ``events`` for their firings."""
         return Triggers(self, self._context)
 
     @property
@@ -143,7 +143,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
             text, ticker, exchange: a part of the ticker, the exact ticker, the exact exchange.
             refresh: ask the exchange again first.
             contracts: list perpetuals and futures too. A ticker, or a colon in ``text``, implies it.
-            limit, timeout: most markets to return, and seconds to wait (default ``request_timeout_seconds``).
+            limit, timeout: the maximum number of markets, and seconds to wait (default ``request_timeout_seconds``).
 
         Raises:
             PeerError: UNKNOWN_EXCHANGE.
@@ -165,7 +165,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
     def tickers(
         self, patterns: str | Iterable[str], *, kind: str | None = None, timeout: float | None = None
     ) -> list[str]:
-        """Return the tickers that a pattern such as ``*/USDT.BINANCE``, or a list of patterns and tickers, stands for.
+        """Expand a pattern such as ``*/USDT.BINANCE``, or a list of patterns and tickers, into tickers.
 
         Args:
             kind: match what is stored of this data kind, or of ``"ohlc"``, instead of the markets that trade.
@@ -223,27 +223,28 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
     ) -> Subscription:
         """Subscribe to live data. With ``start`` or ``warmup``, past data comes first.
 
-        Iterating yields data; losses, repairs, gaps and states come by :meth:`Subscription.events`. Each trade comes
+        Iterating yields data; losses, repairs, gaps and states come from :meth:`Subscription.events`. Each trade comes
         once. Lost trades are repaired from the log (``tick.repaired``), or reported as a ``Loss``.
 
         Args:
-            topics: one or many of ``TICKER`` (its ticks), ``TICKER|tick``, ``TICKER|ohlc:1m``, ``TICKER|gap``,
+            topics: one or more of ``TICKER`` (its ticks), ``TICKER|tick``, ``TICKER|ohlc:1m``, ``TICKER|gap``,
                 ``TICKER|quote``, ``TICKER|book``, ``TICKER|depth:10:100``, ``EXCHANGE|ticker24h``. A pattern such as
                 ``*/USDT.BINANCE`` stands for the markets that trade now.
             start: ticks and bars since this time come first, given as for :meth:`history`.
-            warmup: instead of ``start``: the bars of this many closed periods come first.
-            order: ``arrival``: at once, repaired and backfilled ticks behind later ones; ``strict``: by trade id, which
-                waits for what is missing (at most ``order_wait_ms``, then a ``Skipped`` event).
+            warmup: instead of ``start``, the bars of this many closed periods come first.
+            order: ``arrival`` delivers at once, so repaired and backfilled ticks follow later ones. ``strict`` delivers
+                by trade id, and waits up to ``order_wait_ms`` for a missing trade before a ``Skipped`` event.
             numbers: ``decimal``, or ``scaled`` integers with their decimals.
-            buffer_max: items that wait for a slow reader.
+            buffer_max: how many items are buffered for a slow reader.
             policy: for a full buffer: ``drop_oldest`` or ``drop_newest``, with an ``Overrun`` event, or ``raise``.
             conflate: keep only the newest tick or bar of each topic; nothing is repaired then.
             repair: fetch lost messages from the log.
-            timeout: seconds for the check that the tickers are known; else ``request_timeout_seconds``.
+            timeout: seconds for the check that the tickers are known, by default ``request_timeout_seconds``.
 
         Raises:
             SettingsError: an argument is wrong.
-            PeerError: UNKNOWN_SYMBOL or UNKNOWN_EXCHANGE, if no ticker is listed; else see ``Subscription.unknown``.
+            PeerError: UNKNOWN_SYMBOL or UNKNOWN_EXCHANGE, if no ticker is listed; otherwise see
+                ``Subscription.unknown``.
             RetryableError: the gateway or the manager is unavailable.
         """
         plan = new_plan(
@@ -269,7 +270,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         return run(self._context.probe(timeout_s=timeout))
 
     def counters(self) -> Mapping[str, int]:
-        """Return what this client has counted (reconnects, rejected messages)."""
+        """Return this client's counters, such as reconnects and rejected messages."""
         return self._context.session.counters.snapshot()
 
     def close(self) -> None:

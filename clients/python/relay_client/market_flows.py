@@ -92,7 +92,7 @@ def _checked_exchange(exchange: object) -> str:
 
 
 def read_symbol_history(context: ClientContext, ticker: str, *, timeout_s: float | None) -> Flow[list[SymbolState]]:
-    """Read what was known of a market and when, oldest first; empty when nothing ever was.
+    """Read the history of a market's listing, oldest first.
 
     Raises:
         SettingsError: the ticker is malformed.

@@ -1,4 +1,4 @@
-"""Builds patterns of triggers::
+"""Builds trigger patterns::
 
     from relay_client.pattern_builder import CLOSE, OPEN, VOLUME, n_of, when
 
@@ -10,7 +10,7 @@
     n_of(2, when(BTC).crosses("50000"), when(ETH).crosses("3000"), in_last="1m")
 
 Everything is immutable: each call returns something new, so that a part can be used in several patterns.
-Numbers are text, ``Decimal`` or whole numbers, never ``float``; times are text (``500ms``, ``30s``, ``5m``, ``1h``,
+Numbers are text, ``Decimal`` or integers, never ``float``; times are text (``500ms``, ``30s``, ``5m``, ``1h``,
 ``1d``) or ``timedelta``. Specified in proto/spec/0009.
 """
 
@@ -52,7 +52,7 @@ __all__ = [
 ]
 
 Number: TypeAlias = str | Decimal | int
-"""An exact number: decimal text, Decimal or a whole number."""
+"""An exact number: decimal text, Decimal or an integer."""
 Duration: TypeAlias = str | timedelta
 """A time span: text such as ``5m`` or a timedelta of whole milliseconds."""
 
@@ -71,7 +71,7 @@ class BarComparison:
 
 @dataclass(frozen=True, slots=True)
 class BarField:
-    """A number of a bar, to compare with a number or another field."""
+    """A field of a bar, to compare with a number or another field."""
 
     name: str
     number: trigger_pb2.BarCondition.Field
@@ -117,10 +117,10 @@ TRADES = BarField("TRADES", _Bar.TRADES)
 
 @dataclass(frozen=True, slots=True)
 class PatternBuilder:
-    """One condition, or a sequence of them. Joining methods take single conditions, made by :func:`when` or n_of.
+    """One condition, or a sequence of them. Its methods take single conditions, from :func:`when` or :func:`n_of`.
 
     Attributes:
-        steps: serialised steps, so that nobody changes them.
+        steps: the steps, serialised to keep them immutable.
         within_ms: window of the whole pattern; 0 for none.
         skips_past_last: whether a match ends everything that began before its last event.
     """
@@ -142,20 +142,18 @@ class PatternBuilder:
         return self._joined("then_next", condition, _Step.NEXT, within)
 
     def then_not(self, condition: PatternBuilder, *, within: Duration | None = None) -> PatternBuilder:
-        """Add what must not come before the next step, or before a window ends when no step follows (NOT_FOLLOWED_BY).
+        """Add a condition that must not occur before the next step, or within a window (NOT_FOLLOWED_BY).
 
         Args:
-            condition: what must not come.
-            within: window of a negation at the end, from the event before; else the pattern's own counts.
+            within: for the last step, its window from the previous event; by default the pattern's window.
         """
         return self._joined("then_not", condition, _Step.NOT_FOLLOWED_BY, within)
 
     def then_not_next(self, condition: PatternBuilder, *, within: Duration | None = None) -> PatternBuilder:
-        """Add what the very next event must not be (NOT_NEXT).
+        """Add a condition that the very next event must not satisfy (NOT_NEXT).
 
         Args:
-            condition: what must not come.
-            within: at the end of a pattern, the next event comes less than this after the event before.
+            within: for the last step, the next event must come less than this after the previous one.
         """
         return self._joined("then_not_next", condition, _Step.NOT_NEXT, within)
 
@@ -206,20 +204,20 @@ class PatternBuilder:
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """A ticker, about which a condition is said."""
+    """A ticker, from which conditions are built."""
 
     ticker: str
 
     def crosses_above(self, price: Number) -> PatternBuilder:
-        """Return: the price goes from below a level to above it; touching it is no crossing."""
+        """Match when the price goes from below a level to above it. Touching the level does not count."""
         return self._crosses("crosses_above", price, _Cross.UP)
 
     def crosses_below(self, price: Number) -> PatternBuilder:
-        """Return: the price goes from above a level to below it."""
+        """Match when the price goes from above a level to below it."""
         return self._crosses("crosses_below", price, _Cross.DOWN)
 
     def crosses(self, price: Number) -> PatternBuilder:
-        """Return: the price goes from one side of a level to the other."""
+        """Match when the price goes from one side of a level to the other."""
         return self._crosses("crosses", price, _Cross.EITHER)
 
     @property
@@ -257,7 +255,7 @@ class Subject:
         return SeriesSubject(self.ticker, checked_text("series", name))
 
     def rises(self, percent: Number, *, in_last: Duration, from_first: bool = False) -> PatternBuilder:
-        """Return: the price has come to be a percentage above the lowest one of a window.
+        """Match when the price reaches a percentage above the lowest price of a window.
 
         Args:
             percent: for example ``"2.5"``; at most 6 decimals.
@@ -267,23 +265,24 @@ class Subject:
         return self._moves("rises", percent, in_last, _Cross.UP, from_first)
 
     def falls(self, percent: Number, *, in_last: Duration, from_first: bool = False) -> PatternBuilder:
-        """Return: the price has come to be a percentage below the highest one of a window; arguments as ``rises``."""
+        """Match when the price reaches a percentage below the highest price of a window; see ``rises``."""
         return self._moves("falls", percent, in_last, _Cross.DOWN, from_first)
 
     def moves(self, percent: Number, *, in_last: Duration, from_first: bool = False) -> PatternBuilder:
-        """Return: it rises or falls by a percentage; arguments as of ``rises``."""
+        """Match when the price rises or falls by a percentage; see ``rises``."""
         return self._moves("moves", percent, in_last, _Cross.EITHER, from_first)
 
     def volume_above(
         self, multiple: Number, *, average_of: int, period: str | int | None = None, window: Duration | None = None
     ) -> PatternBuilder:
-        """Return: the volume is above a multiple of its moving average.
+        """Match when the volume exceeds a multiple of its moving average.
 
         Args:
             multiple: for example ``"3"``; at most 6 decimals.
-            average_of: how many bars, or windows, before it are averaged.
+            average_of: how many previous bars or windows are averaged.
             period: compare final bars of this period.
-            window: or compare the amount of the last ticks of this time with that of such times before it.
+            window: instead of ``period``, compare the amount traded in this trailing window with that of earlier
+                windows.
         """
         condition = trigger_pb2.VolumeCondition(
             ticker=self.ticker,
@@ -295,7 +294,7 @@ class Subject:
         return _condition(_Step(volume=condition))
 
     def bar(self, period: str | int, *comparisons: BarComparison) -> PatternBuilder:
-        """Return: a final bar of a period fulfils every comparison, for example ``CLOSE.above(OPEN)``."""
+        """Match when a final bar of a period satisfies every comparison, for example ``CLOSE.above(OPEN)``."""
         for comparison in comparisons:
             if not isinstance(comparison, BarComparison):
                 raise PatternError("bar", f"expected comparisons such as CLOSE.above(OPEN), got {shown(comparison)}")
@@ -307,7 +306,7 @@ class Subject:
         return _condition(_Step(bar=condition))
 
     def silent_for(self, duration: Duration) -> PatternBuilder:
-        """Return: nothing was traded for a time, by the ticker's own time mark."""
+        """Match when nothing has traded for a duration, in the ticker's exchange time."""
         condition = trigger_pb2.SilenceCondition(ticker=self.ticker, duration_ms=milliseconds("silent_for", duration))
         return _condition(_Step(silence=condition))
 
@@ -344,15 +343,15 @@ class SeriesSubject:
     name: str
 
     def crosses_above(self, level: Number) -> PatternBuilder:
-        """Return: it goes from below a level to above it."""
+        """Match when it goes from below a level to above it."""
         return self._crosses("crosses_above", level, _Cross.UP)
 
     def crosses_below(self, level: Number) -> PatternBuilder:
-        """Return: it goes from above a level to below it."""
+        """Match when it goes from above a level to below it."""
         return self._crosses("crosses_below", level, _Cross.DOWN)
 
     def crosses(self, level: Number) -> PatternBuilder:
-        """Return: it goes from one side of a level to the other."""
+        """Match when it goes from one side of a level to the other."""
         return self._crosses("crosses", level, _Cross.EITHER)
 
     def _crosses(

@@ -92,7 +92,7 @@ def expand_tickers(
 def expand_topics(
     context: ClientContext, topics: Any, *, is_stored: bool = False, timeout_s: float | None
 ) -> Flow[Any]:
-    """Return topics with each pattern replaced by its tickers. Whatever else is wrong is left to the topics' parser."""
+    """Return topics with each pattern replaced by its tickers. The topic parser reports any other error."""
     if not is_several(topics):
         return topics
     found = []

@@ -59,7 +59,7 @@ class Recorder:
         self._meter.update()  # the thread may have stored a batch meanwhile
 
     def close(self, *, timeout: float = 30.0) -> None:
-        """Store what has arrived, and stop. A source that never runs empty is left after ``timeout`` seconds."""
+        """Store what has arrived, and stop. A source that never runs empty is abandoned after ``timeout`` seconds."""
         if not self._owner.is_current:
             return
         self._stop_by = time.monotonic() + timeout

@@ -58,7 +58,7 @@ class Backend(Protocol):
         """Return how many partitions a topic has."""
 
     def topic_id(self, topic: str) -> UUID:
-        """Return the id that tells a topic from an earlier one of its name."""
+        """Return the id that distinguishes a topic from an earlier one of the same name."""
 
     def append(self, topic: str, partition: int, batch: BatchBuilder, compression: str) -> tuple[int, int]:
         """Store a batch as durably as the topic demands, and return its first offset and the one after its last."""

@@ -78,7 +78,7 @@ class ServerOptions:
     Attributes:
         host: an address beyond loopback needs users or ``trusted_network``.
         port: of the first shard; further shards take the following ports. 0 picks free ones.
-        advertised_host, advertised_port: what clients are told, if not the address at which they reached the server.
+        advertised_host, advertised_port: the address given to clients; by default the one they connected to.
         shards: ``auto`` (one, not pinned), a count, ``all``, a CPU range ``a..b``, ``numa:auto`` or
             ``numa:nodes=0,1;cores=4;no_ht=true``.
         num_partitions: of a topic that is created on demand, or without a number of partitions.

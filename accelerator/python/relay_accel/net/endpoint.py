@@ -19,7 +19,7 @@ class Event(NamedTuple):
 
     Attributes:
         kind: ``connected`` and ``disconnected`` are about a receiver or a socket's peer. ``joined``, ``lost``,
-            ``ended`` and ``timed_out`` are about a publisher's stream. ``undelivered``: a socket gave messages up.
+            ``ended`` and ``timed_out`` are about a publisher's stream. ``undelivered``: a socket gave up on messages.
         peer: the other side's address, where it applies.
         session_id: the publisher's session, where it applies.
         position: where in the stream it happened, in bytes.

@@ -149,7 +149,7 @@ class Node(Generic[T]):
 
     @contextmanager
     def read(self, *, timeout: float | None = None) -> Iterator[int]:
-        """Hold the machine still, with every command applied that was acknowledged anywhere before. Yields the term.
+        """Lock the machine for a linearizable read: all acknowledged commands are applied. Yields the term.
 
         Raises:
             NotLeaderError: this node does not lead, or no majority confirms that it does.

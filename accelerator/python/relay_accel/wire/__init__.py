@@ -1,4 +1,4 @@
-"""Frames and headers of other messaging systems, and compressed frames: bytes to frozen values, and back.
+"""Codecs for the frames of other messaging systems, and for compressed frames. Decoded values are immutable.
 
 ==================  ================================================================
 :mod:`.aeron`       Aeron's UDP protocol: eight frames, positions, a walk over a datagram
@@ -8,8 +8,8 @@
 :mod:`.compression` whole frames of compressed bytes: token, LZ4, Zstandard
 ==================  ================================================================
 
-Every value has ``decode(buffer, offset=0)``, ``encode(buffer, offset=0)`` and ``to_bytes()``. What is cut, forged or
-contradicts itself is a :class:`WireError`. Example::
+Every value has ``decode(buffer, offset=0)``, ``encode(buffer, offset=0)`` and ``to_bytes()``. Truncated or invalid
+bytes raise :class:`WireError`. Example::
 
     from relay_accel.wire import aeron
 

@@ -41,11 +41,11 @@ __all__ = [
 ]
 
 FRAME_ALIGNMENT = 32
-"""Frames begin at multiples of so many bytes, in a term and in a datagram."""
+"""Frames begin at multiples of this many bytes, in a term and in a datagram."""
 
 
 class FrameType(IntEnum):
-    """What a frame is."""
+    """The type of a frame."""
 
     PAD = 0
     DATA = 1
@@ -58,7 +58,7 @@ class FrameType(IntEnum):
 
 
 class DataFlag(IntFlag):
-    """Of DATA: fragments of a message, and what heartbeats say."""
+    """Flags of a DATA frame, for fragments and heartbeats."""
 
     BEGIN = 0x80
     END = 0x40
@@ -67,28 +67,28 @@ class DataFlag(IntFlag):
 
 
 class StatusMessageFlag(IntFlag):
-    """Of SM."""
+    """Flags of an SM frame."""
 
     SEND_SETUP = 0x80
     END_OF_STREAM = 0x40
 
 
 class SetupFlag(IntFlag):
-    """Of SETUP."""
+    """Flags of a SETUP frame."""
 
     SEND_RESPONSE_SETUP = 0x80
     GROUP = 0x40
 
 
 class RttFlag(IntFlag):
-    """Of RTTM."""
+    """Flags of an RTTM frame."""
 
     REPLY = 0x80
 
 
 @dataclass(frozen=True, slots=True)
 class FrameHeader(WireValue):
-    """The first eight bytes of every frame: what a reader looks at first.
+    """The first eight bytes of every frame.
 
     ``frame_length`` counts these bytes and is 0 in a heartbeat; ``frame_type`` may be one that has no class here.
     """
@@ -102,9 +102,9 @@ class FrameHeader(WireValue):
 
 @dataclass(frozen=True, slots=True)
 class DataFrame(WireValue):
-    """DATA: a fragment of a message, at a place in a term that is a multiple of 32.
+    """DATA: a fragment of a message, at a term offset that is a multiple of 32.
 
-    ``payload`` None is a heartbeat: its frame length says 0, and its header is a datagram of its own.
+    A ``payload`` of None is a heartbeat, which has the frame length 0 and is sent as a datagram of its own.
     """
 
     _kind: ClassVar[str] = "aeron.data"
@@ -119,7 +119,7 @@ class DataFrame(WireValue):
 
 @dataclass(frozen=True, slots=True)
 class PadFrame(WireValue):
-    """PAD: ``frame_length`` bytes of a term that hold no message. Its header alone travels."""
+    """PAD: ``frame_length`` bytes of a term that hold no message. Only its header is sent."""
 
     _kind: ClassVar[str] = "aeron.pad"
     frame_length: int
@@ -133,7 +133,7 @@ class PadFrame(WireValue):
 
 @dataclass(frozen=True, slots=True)
 class StatusMessageFrame(WireValue):
-    """SM: how far a receiver has read, for how many bytes it has room, and which group it counts itself to."""
+    """SM: a receiver's position, window and group tag."""
 
     _kind: ClassVar[str] = "aeron.status_message"
     session_id: int
@@ -148,7 +148,7 @@ class StatusMessageFrame(WireValue):
 
 @dataclass(frozen=True, slots=True)
 class NakFrame(WireValue):
-    """NAK: ``length`` bytes that a receiver misses."""
+    """NAK: ``length`` bytes that a receiver is missing."""
 
     _kind: ClassVar[str] = "aeron.nak"
     session_id: int
@@ -161,7 +161,7 @@ class NakFrame(WireValue):
 
 @dataclass(frozen=True, slots=True)
 class SetupFrame(WireValue):
-    """SETUP: what a receiver has to know of a stream. Lengths in bytes; ``ttl`` 0 is what the system says."""
+    """SETUP: a stream's parameters. Lengths are in bytes, and a ``ttl`` of 0 means the system's default."""
 
     _kind: ClassVar[str] = "aeron.setup"
     term_offset: int
@@ -177,7 +177,7 @@ class SetupFrame(WireValue):
 
 @dataclass(frozen=True, slots=True)
 class RttFrame(WireValue):
-    """RTTM: the question for the time to a receiver and back (``flags`` 0), or its answer (``RttFlag.REPLY``)."""
+    """RTTM: a request to measure the round-trip time (``flags`` 0), or its reply (``RttFlag.REPLY``)."""
 
     _kind: ClassVar[str] = "aeron.rtt"
     session_id: int
@@ -190,9 +190,9 @@ class RttFrame(WireValue):
 
 @dataclass(frozen=True, slots=True)
 class ErrorFrame(WireValue):
-    """ERR: a receiver refuses a stream. ``text`` is at most 1,023 bytes of a stranger's text.
+    """ERR: a receiver refuses a stream. ``text`` is at most 1,023 bytes of untrusted text.
 
-    The flag 0x08 follows ``group_tag``.
+    The flag 0x08 is set if there is a ``group_tag``.
     """
 
     _kind: ClassVar[str] = "aeron.error"
@@ -206,13 +206,13 @@ class ErrorFrame(WireValue):
 
     @property
     def message(self) -> str:
-        """The text, with a mark where it is no UTF-8."""
+        """The text, with invalid UTF-8 replaced."""
         return self.text.decode(errors="replace")
 
 
 @dataclass(frozen=True, slots=True)
 class ResolutionEntry(WireValue):
-    """One driver of a RES frame: its name (512 bytes at most) and where it is; flag 0x80: it is the sender itself."""
+    """A driver's name (at most 512 bytes) and address in a RES frame. The flag 0x80 marks the sender itself."""
 
     _kind: ClassVar[str] = "aeron.resolution_entry"
     address: IPv4Address | IPv6Address
@@ -224,7 +224,7 @@ class ResolutionEntry(WireValue):
 
 @dataclass(frozen=True, slots=True)
 class ResolutionFrame(WireValue):
-    """RES: drivers and where they are."""
+    """RES: the names and addresses of drivers."""
 
     _kind: ClassVar[str] = "aeron.resolution"
     entries: tuple[ResolutionEntry, ...]
@@ -253,7 +253,7 @@ _BY_KIND = {frame._kind: frame for frame in _FRAMES}
 
 
 def decode(buffer: Buffer, offset: int = 0) -> WireValue:
-    """Read the frame of any type that begins at ``offset``. Raises as :meth:`WireValue.decode`."""
+    """Read the frame of any type that begins at ``offset``. Raises like :meth:`WireValue.decode`."""
     header = FrameHeader.decode(buffer, offset)
     if header.frame_type >= len(_FRAMES):
         raise refusal("INVALID", "type", offset + 6, f"0 to {len(_FRAMES) - 1}", str(header.frame_type))
@@ -264,7 +264,7 @@ def walk(datagram: Buffer) -> Iterator[tuple[int, WireValue]]:
     """Yield offset (bytes) and value of each frame of a datagram.
 
     Raises:
-        WireError: behind the last good frame, for the first that is none.
+        WireError: at the first invalid frame.
     """
     found, error = _wire.walk(datagram)
     for offset, kind, values in found:

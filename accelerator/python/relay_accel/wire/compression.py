@@ -1,6 +1,6 @@
-"""Compressed frames: whole byte strings with their length and a checksum, in the archive's tokens, LZ4 or Zstandard.
+"""Compressed frames with a length and a checksum, in the archive's token format, LZ4 or Zstandard.
 
-``bytes`` are worked on without the interpreter's lock. Layouts: proto/spec/0017.
+The GIL is released for ``bytes`` input. Layouts: proto/spec/0017.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ class Compression(StrEnum):
         return self.value in _wire.formats()
 
     def compress_bound(self, length: int) -> int:
-        """Return how many bytes a frame of ``length`` bytes has at most, whatever they are."""
+        """Return the maximum size of a frame that holds ``length`` bytes."""
         return _wire.compress_bound(self.value, length)
 
     def compress(self, data: Buffer) -> bytes:
-        """Return the frame of ``data``.
+        """Compress ``data`` into a frame.
 
         Raises:
             WireError: INVALID: more than 1 GiB for ``token``, or the format is not built in.
@@ -47,32 +47,31 @@ class Compression(StrEnum):
         return _wire.compress(self.value, data)
 
     def declared_length(self, frame: Buffer) -> int:
-        """Return the length that a frame says it has decompressed; nothing of that is decompressed yet.
+        """Return the decompressed length that a frame declares, without decompressing it.
 
         Raises:
-            WireError: the header is cut, damaged, or says no length.
+            WireError: the header is truncated, damaged, or has no length.
         """
         return _wire.declared_length(self.value, frame)
 
     def decompress(self, frame: Buffer, *, length_max: int) -> bytes:
-        """Return the bytes of a frame, which is all of ``frame``.
+        """Decompress exactly one frame.
 
         Args:
-            frame: header to end.
-            length_max: the most bytes that it may hold; checked before memory is taken.
+            length_max: the largest allowed result, checked before memory is allocated.
 
         Raises:
-            WireError: TRUNCATED, INVALID (damaged, too long, followed by something), CHECKSUM.
+            WireError: TRUNCATED, CHECKSUM, or INVALID (damaged, too long, or with trailing bytes).
         """
         return _wire.decompress(self.value, frame, length_max)
 
 
 def decompress(frame: Buffer, *, length_max: int) -> bytes:
-    """Return the bytes of a frame of any format; ``length_max`` is the most bytes that it may hold.
+    """Decompress a frame of any format, to at most ``length_max`` bytes.
 
     Raises:
-        WireError: as of :meth:`Compression.decompress`.
-        ValueError: the first four bytes are those of no format.
+        WireError: as in :meth:`Compression.decompress`.
+        ValueError: the first four bytes match no format.
     """
     found = Compression.of_frame(frame)
     if found is None:

@@ -1,4 +1,4 @@
-"""NanoMQ: messages, records of the write-ahead log, frames on TCP. Checksums are written and checked by themselves."""
+"""NanoMQ's messages, log records and TCP frames. Checksums are written and verified automatically."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ TCP_PAYLOAD_LENGTH_MAX = 1 << 24
 
 
 class MessageFlag(IntFlag):
-    """What was done with a message, and what shall be."""
+    """The flags of a message."""
 
     COMPRESSED = 1
     ENCRYPTED = 2
@@ -35,7 +35,7 @@ class MessageFlag(IntFlag):
 
 
 class RecordType(IntEnum):
-    """What a record of the log is."""
+    """The type of a log record."""
 
     DATA = 1
     COMMIT = 2
@@ -43,7 +43,7 @@ class RecordType(IntEnum):
 
 
 class TcpType(IntEnum):
-    """What a frame on TCP is."""
+    """The type of a TCP frame."""
 
     PUBLISH = 1
     SUBSCRIBE = 2
@@ -76,7 +76,7 @@ class Record(WireValue):
 
 @dataclass(frozen=True, slots=True)
 class TcpHeader(WireValue):
-    """The first eight bytes of a frame on TCP: how many bytes a reader has to wait for."""
+    """The first eight bytes of a TCP frame, which give its type and length."""
 
     _kind: ClassVar[str] = "nanomq.tcp_header"
     frame_type: int

@@ -1,4 +1,4 @@
-"""nbmq: frames, one a datagram, and the hashes that name messages, frames and sessions. Big-endian on the wire."""
+"""nbmq's big-endian frames, one per datagram, and the hashes that identify messages, frames and sessions."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ CHUNK_LENGTH_MAX = 466
 
 
 class ControlKind(IntEnum):
-    """What a control frame says."""
+    """The kind of a control frame."""
 
     CONNECT = 1
     CONNECTED = 2

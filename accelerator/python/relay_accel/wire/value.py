@@ -1,4 +1,4 @@
-"""What all values with a layout can do."""
+"""The base class of all frames."""
 
 from __future__ import annotations
 
@@ -21,28 +21,20 @@ class WireValue:
 
     @classmethod
     def decode(cls, buffer: Buffer, offset: int = 0) -> Self:
-        """Read the value that begins at ``offset``; its bytes are copied.
-
-        Args:
-            buffer: contiguous bytes.
-            offset: bytes from its start on.
+        """Decode a copy of the value at ``offset`` in a contiguous buffer.
 
         Raises:
-            WireError: TRUNCATED (the buffer ends too early), INVALID (a field cannot have its value), CHECKSUM.
-            ValueError: the offset is outside of the buffer.
+            WireError: TRUNCATED (the buffer is too short), INVALID (a field has an impossible value) or CHECKSUM.
+            ValueError: the offset is outside the buffer.
         """
         return cls._of(_wire.decode(cls._kind, buffer, offset))
 
     def encode(self, buffer: Buffer, offset: int = 0) -> int:
-        """Write the value into a buffer, whole or not at all; return the bytes written.
-
-        Args:
-            buffer: contiguous and writable.
-            offset: where to begin, in bytes.
+        """Write the value at ``offset`` and return its length. On failure the buffer is unchanged.
 
         Raises:
-            WireError: INVALID (a field cannot have its value), TRUNCATED (the buffer ends too early).
-            ValueError: the offset is outside of the buffer.
+            WireError: INVALID (a field has an impossible value) or TRUNCATED (the buffer is too short).
+            ValueError: the offset is outside the buffer.
         """
         data = self.to_bytes()
         with memoryview(buffer) as given, given.cast("B") as view:
@@ -58,7 +50,7 @@ class WireValue:
         """Return the bytes of the value.
 
         Raises:
-            WireError: INVALID: a field cannot have its value.
+            WireError: INVALID; a field has an impossible value.
             OverflowError: a number is too large for its field.
         """
         return _wire.encode(self._kind, self._values())
@@ -72,7 +64,7 @@ class WireValue:
 
 
 def refusal(code: str, field: str, offset: int, expected: str, got: str) -> _wire.WireError:
-    """Return an error as the compiled part makes them."""
+    """Return an error like those of the compiled module."""
     error = _wire.WireError(f"{field} at byte {offset}: expected {expected}, got {got}")
     error.code, error.field, error.offset, error.expected, error.got = code, field, offset, expected, got
     return error

@@ -13,7 +13,7 @@ __all__ = ["Fragment", "FragmentFlag", "NakBody", "NetworkPacket", "PacketType",
 
 
 class PacketType(IntEnum):
-    """What a packet is."""
+    """The type of a packet."""
 
     DATA = 0
     NAK = 1
@@ -47,7 +47,7 @@ class NetworkPacket(WireValue):
 
 @dataclass(frozen=True, slots=True)
 class NakBody(WireValue):
-    """``count`` packets, one at least, that a receiver misses, from ``from_sequence`` on."""
+    """A request for ``count`` missing packets (at least one), starting at ``from_sequence``."""
 
     _kind: ClassVar[str] = "zigbolt.nak"
     session_id: int
@@ -71,7 +71,7 @@ class Fragment(WireValue):
 
     @property
     def flags(self) -> FragmentFlag:
-        """Begin and end, as offset and lengths have them."""
+        """The begin and end flags, derived from the offset and lengths."""
         end = self.fragment_offset + len(self.payload) == self.total_length
         begin = FragmentFlag.BEGIN if self.fragment_offset == 0 else FragmentFlag(0)
         return begin | (FragmentFlag.END if end else FragmentFlag(0))

@@ -88,17 +88,17 @@ class BarCalls:
         Args:
             ticker: ``BASE/QUOTE.EXCHANGE``, or a list of them, which gives a mapping of histories.
             start, end: bars that start in [start, end): aware datetimes, ISO text with a zone, or integers with
-                ``unit``; an end left out is now.
-            last: instead of ``start``: ``1h``, ``7d`` before the end.
+                ``unit``; ``end`` defaults to now.
+            last: instead of ``start``, a duration before the end, such as ``1h`` or ``7d``.
             period: ``1m``, ``4h``, ``1d``, ``1w`` or whole seconds.
             limit: only the first N bars from start.
             unit: of integer times: ``s``, ``ms``, ``us``, ``ns``.
-            timeout: seconds for the whole call; else ``history_timeout_seconds``. An absent relay is reported after
-                ``request_timeout_seconds``.
+            timeout: seconds for the whole call, by default ``history_timeout_seconds``. An unreachable relay is
+                reported after ``request_timeout_seconds``.
             on_progress: called in this thread about once a second while requests run.
             refresh: ask the exchange again for stored ranges too; see ``History.rows_changed``.
             fetch: False returns what is stored, and asks no exchange.
-            last_bars: instead of ``start``: this many closed periods before the end.
+            last_bars: instead of ``start``, this many closed periods before the end.
             running: add the bar that has not closed yet, if the range reaches to now. Its ``is_final`` is False.
 
         Raises:
@@ -138,7 +138,7 @@ class BarCalls:
         """Return the state of a request, PENDING while it runs.
 
         Raises:
-            PeerError: UNKNOWN_REQUEST; never submitted, or ended too long ago.
+            PeerError: UNKNOWN_REQUEST; it was never submitted, or ended too long ago.
             RetryableError: the gateway or the manager is unavailable.
         """
         return run(request_status(self._context, id_of(request), timeout_s=timeout))
@@ -268,7 +268,7 @@ class AsyncBarCalls:
         timeout: float | None = None,
         on_progress: OnProgress | None = None,
     ) -> Outcome:
-        """Return how a request ended; see :meth:`relay_client.Client.wait`."""
+        """Return a request's outcome; see :meth:`relay_client.Client.wait`."""
         return (await self.wait_all([request], timeout=timeout, on_progress=on_progress))[0]
 
     async def wait_all(
@@ -278,6 +278,6 @@ class AsyncBarCalls:
         timeout: float | None = None,
         on_progress: OnProgress | None = None,
     ) -> list[Outcome]:
-        """Return how requests ended, once all have; see :meth:`relay_client.Client.wait_all`."""
+        """Wait for several requests, and return their outcomes; see :meth:`relay_client.Client.wait_all`."""
         ids = [id_of(request) for request in items("requests", requests)]
         return await run_async(wait_for_requests(self._context, ids, timeout_s=timeout, on_progress=on_progress))

@@ -1,4 +1,4 @@
-"""The clients' calls for what only contracts have."""
+"""The clients' calls for perpetuals and futures."""
 
 from __future__ import annotations
 

@@ -37,13 +37,13 @@ class FetchCalls:
         A list or a pattern of tickers gives a mapping by ticker, as in :meth:`ticks`.
 
         Args:
-            dry_run: only ask the exchange how many they are.
+            dry_run: only ask the exchange how many there are.
             timeout: seconds for the whole call. By default it grows with the number of trades.
 
         Raises:
             PeerError: TOO_MANY_ROWS; REQUEST_CONFLICT if stored trades have another kind of id; NOT_IMPLEMENTED if
                 the exchange serves no past trades.
-            RetryableError: a service is unavailable, or the time is over. What was fetched is not fetched again.
+            RetryableError: a service is unavailable, or the timeout expired. What was fetched is not fetched again.
         """
         span = span_of(start, end, last, unit)
         return run(_fetch(self._context, ticker, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress))

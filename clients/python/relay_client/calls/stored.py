@@ -78,7 +78,7 @@ class StoredCalls:
 
         Args:
             ticker, start, end, last, unit, limit: as in :meth:`history`.
-            timeout: seconds for finding the tables; else ``request_timeout_seconds``.
+            timeout: seconds for locating the tables, by default ``request_timeout_seconds``.
             fetch, on_progress: first ask the exchange for what is missing, as :meth:`fetch_ticks` does.
         """
         return run(
@@ -145,13 +145,13 @@ class StoredCalls:
         timeout: float | None = None,
         kind: str = "tick",
     ) -> Completeness:
-        """Return how complete the stored ticks of a span are, without reading them: ids missing, gaps, time covered.
+        """Return how complete a range's stored ticks are, without reading them: missing ids, gaps and covered time.
 
         The arguments are those of :meth:`records`.
 
         Raises:
             SettingsError: an argument is wrong.
-            PeerError: UNKNOWN_SYMBOL, UNKNOWN_EXCHANGE: nothing is stored of the ticker, and no exchange lists it.
+            PeerError: UNKNOWN_SYMBOL, UNKNOWN_EXCHANGE; the ticker is neither stored nor listed.
             RetryableError: the gateway or the tables are unavailable.
         """
         return run(
@@ -175,15 +175,15 @@ class StoredCalls:
         timeout: float | None = None,
         fetch: bool = False,
     ) -> TickPlayer:
-        """Play stored ticks and bars as :meth:`subscribe` would give them: a strategy runs unchanged on yesterday.
+        """Replay stored ticks and bars like :meth:`subscribe`, so that a live strategy runs unchanged on past data.
 
-        Ticks are those that are stored; bars that are missing are fetched first, as by :meth:`history`. Each range
+        Only stored ticks are played. Missing bars are fetched first, as in :meth:`history`. Each range
         that stays missing is a ``Gap`` event. A bar that closes after ``end`` is not played.
 
         Args:
-            topics: one or many of ``TICKER``, ``TICKER|tick``, ``TICKER|ohlc:SECONDS``; merged by the time at which
+            topics: one or more of ``TICKER``, ``TICKER|tick``, ``TICKER|ohlc:SECONDS``; merged by the time at which
                 each item was known (a bar at its end).
-            start, end: exchange times; an end left out is now.
+            start, end: exchange times; ``end`` defaults to now.
             speed: seconds of market time per second; unlimited by default.
             numbers: ``decimal``, or ``scaled`` integers with their decimals.
             timeout: seconds for each read.
@@ -338,7 +338,7 @@ class AsyncStoredCalls:
             async for tick in client.replay("BTC/USDT.BINANCE", start="2026-01-01T00:00Z", end="2026-01-02T00:00Z"):
                 await strategy(tick)
 
-        It reads when it is iterated, awaited, or entered (``async with``), which is when errors of reading are raised.
+        It starts reading, and raises read errors, when it is first iterated, awaited or entered (``async with``).
         """
         wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=not fetch, timeout_s=timeout)))
         topics = [str(topic) for topic in wanted]

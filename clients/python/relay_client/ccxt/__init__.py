@@ -20,8 +20,8 @@ def attach(exchange: E, *, client: Client | None = None, simulated: bool = False
     Orders, balances and keys never touch the relay. The call blocks until the relay has answered.
 
     Args:
-        client: of the relay; else one with the usual settings.
-        simulated: accept invented prices. The market list then comes from the relay too, and every call that would
+        client: the client to use; by default one is created from the settings.
+        simulated: accept simulated prices. The market list then comes from the relay too, and every call that would
             contact the exchange raises ``ccxt.NotSupported``.
 
     Raises:

@@ -40,7 +40,7 @@ class Feed:
     """One topic. Its attributes are guarded by the condition of :class:`Feeds`.
 
     Attributes:
-        news: numbered rows that came live; of a bar whose beginning the feed has not seen, only the start.
+        news: numbered rows that came live; only the start time for a bar whose beginning the feed missed.
         trades: the newest ones by id, also those that came late or were fetched.
         whole_from_ns: since when ``trades`` has all of them; None until the past has been fetched.
     """

@@ -182,7 +182,7 @@ class Attachment:
         return True
 
     def _watch(self, topics: dict[str, Any]) -> _Steps:
-        """Wait for news of one topic. The cursors move only with an answer, so a cancelled call loses nothing."""
+        """Wait for new rows of one topic. The cursors move only with an answer, so a cancelled call loses nothing."""
         while True:
             # The topic that was served longest ago comes first.
             order = [topic for topic in topics if topic not in self._cursors] + [

@@ -1,6 +1,6 @@
 """A small candle chart in text, by integers and decimals only.
 
-Drawn here and not by a plotting library: those want floats and dates of their own, for eight rows of characters.
+A plotting library would need floats, and is too much for eight rows of characters.
 """
 
 from __future__ import annotations

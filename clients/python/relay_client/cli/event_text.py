@@ -1,4 +1,4 @@
-"""What ``relay watch`` says of an event."""
+"""Formats events for ``relay watch``."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def is_before_all(event: object) -> bool:
 
 
 def event_text(event: FeedEvent) -> str:
-    """Return a line; empty for what the next event says better.
+    """Return a line of text, or an empty one if the next event supersedes this one.
 
     The time before the first recording is reported as OPEN, then as UNFILLABLE at once: one plain line is enough.
     """
@@ -26,7 +26,7 @@ def event_text(event: FeedEvent) -> str:
 
 
 def _line(event: FeedEvent) -> str:
-    """Return what it is, then each of its values that says something."""
+    """Return the event's type and its non-empty values."""
     values = [(one.name, getattr(event, one.name)) for one in fields(event) if getattr(event, one.name) != one.default]
     reported = [f"{name} {_shown(name, value)}" for name, value in values if value not in ("", None) and name != "text"]
     text = getattr(event, "text", "")

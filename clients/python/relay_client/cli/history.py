@@ -44,7 +44,7 @@ def command(
     strict: bool,
     **options: Any,
 ) -> None:
-    """Show bars of TICKER: what the tables hold, and what is missing there fetched first.
+    """Show bars of TICKER. Bars that are not stored yet are fetched first.
 
     Several tickers, or a pattern such as '*/USDT.BINANCE', are shown one after the other, or written into one file.
 

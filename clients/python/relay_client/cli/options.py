@@ -21,7 +21,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def connection_options(command: F) -> F:
-    """Add the options that say where the relay is."""
+    """Add the options for the relay's address."""
     options = (
         click.option("--host", help="Host of the relay. [default: RELAY_CLIENT_HOST, the file, 127.0.0.1]"),
         click.option("--request-port", type=click.IntRange(1, 65_535), help="[default: 5559]"),
@@ -35,7 +35,7 @@ def connection_options(command: F) -> F:
 
 
 def range_options(command: F) -> F:
-    """Add the options that say which bars."""
+    """Add the options that select bars."""
     times = "ISO 8601 with Z or an offset; a date alone is midnight UTC"
     options = (
         click.argument("ticker", metavar="TICKER...", nargs=-1, required=True),
@@ -69,13 +69,13 @@ def open_client(
 
 
 def note_simulation(client: Client) -> None:
-    """Say on standard error if the relay's prices are invented."""
+    """Print a notice on standard error if the relay's prices are simulated."""
     if (info := client.probe()).is_simulated:
         click.echo("prices are simulated" + f", except {info.recorded_ticker}" * bool(info.recorded_ticker), err=True)
 
 
 def _print_waiting(known: Callable[[], Client | None]) -> None:
-    """Say that the relay has not answered yet; nothing of a client that has heard of it or is gone."""
+    """Print that the relay has not answered yet, unless it has or the client is gone."""
     client = known()
     if client is not None and not client.counters().get("barrier_passed"):
         click.echo("waiting for the relay (does it run? relay status; another address: --host)", err=True)

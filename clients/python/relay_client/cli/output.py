@@ -1,4 +1,4 @@
-"""Bars into files: csv, parquet, arrow, json. Numbers in text are plain decimals, never rounded."""
+"""Writes bars to files: csv, parquet, arrow, json. Numbers in text are plain decimals, never rounded."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ __all__ = ["check_format", "ranges_json", "write_file", "write_json"]
 
 
 def check_format(path: Path) -> None:
-    """Raise unless the file's name says a known format.
+    """Raise unless the file name has a known extension.
 
     Raises:
         SettingsError: names the known ones.
@@ -33,7 +33,7 @@ def check_format(path: Path) -> None:
 
 
 def write_file(bars: History | Histories, path: Path) -> None:
-    """Write bars in the format of the file's name; the file appears whole or not at all.
+    """Write bars atomically, in the format that the file name implies.
 
     Raises:
         StorageError: the file cannot be written.

@@ -51,7 +51,7 @@ def add(
 ) -> None:
     """Record TICKERS from now on. A pattern with * follows new listings; put it in quotes.
 
-    Adding a name again extends its recording. What has no free slot waits, and is named.
+    Adding a name again extends its recording. Feeds without a free slot wait, and are listed.
     """
     with open_client(**options) as client:
         names = set()
@@ -70,7 +70,7 @@ def add(
 @click.argument("tickers", nargs=-1, required=True)
 @connection_options
 def remove(tickers: Sequence[str], timeout: int | None, **options: Any) -> None:
-    """Stop the recordings that were added as TICKERS. Their data stay."""
+    """Stop the recordings that were added as TICKERS. Their data is kept."""
     with open_client(**options) as client:
         unknown = []
         for ticker in tickers:
@@ -86,7 +86,7 @@ def remove(tickers: Sequence[str], timeout: int | None, **options: Any) -> None:
 @json_option
 @connection_options
 def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
-    """Show each recording, how complete it is, and what waits.
+    """Show each recording, how complete it is, and which of its feeds are waiting.
 
     Live kinds are judged over the last 24 hours; bars, and trades with --since, from their start. Exit code 1 if a
     recording has stalled.

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 __all__ = ["command"]
 
 _BARS_MAX = 500_000
-"""Of one call, which holds the bars before and after in memory."""
+"""The limit for one call, which holds the old and the new bars in memory."""
 
 
 @click.command("repair")
@@ -31,7 +31,7 @@ def command(settling: str | None, timeout: int | None, *, dry_run: bool, **optio
 
     Version 0.1.0 applied no settling time; the manager also repairs those bars by itself, at low priority. Versions
     before 0.3.0 stored time after an exchange's newest bar as empty, and through ccxt also time before its oldest.
-    What the exchange cannot show to be empty becomes missing.
+    Ranges that the exchange cannot prove empty become missing.
 
     Exit codes: 0 done; 2 invalid arguments; 4 some ranges were not repaired, run it again.
     """

@@ -199,7 +199,7 @@ def _as_json(report: Completeness, bars: Sequence[Disagreement]) -> dict[str, ob
 
 
 def _page(reports: Sequence[tuple[Completeness, Sequence[Disagreement]]], span: Range) -> str:
-    """Return a page that stands by itself: no script, no other file."""
+    """Return a self-contained page without scripts."""
     sections = "".join(_section(report, bars, span) for report, bars in reports)
     title = f"Stored ticks, {format_ns(span.start_ns)[:10]}"
     style = (

@@ -23,7 +23,7 @@ __all__ = ["request_status", "submit"]
 def submit(
     ticker: tuple[str, ...], request_id: str | None, timeout: int | None, *, as_json: bool, **options: Any
 ) -> None:
-    """Submit a history request for each TICKER, or match of a pattern, without waiting; prints each request_id.
+    """Submit a history request for each TICKER or pattern match, print its request_id, and do not wait.
 
     It is stored durably when this returns; submitting the same id again never fetches twice.
 
@@ -66,7 +66,7 @@ def _print_request(request: Request, *, as_json: bool) -> None:
 @json_option
 @connection_options
 def request_status(request_id: str, timeout: int | None, *, wait: bool, as_json: bool, **options: Any) -> None:
-    """Show how the request REQUEST_ID stands, or how it ended.
+    """Show the status or outcome of the request REQUEST_ID.
 
     \b
     Exit codes: 0 done (even if the request failed), 2 wrong arguments, 3 unknown request, 4 try again.

@@ -1,4 +1,4 @@
-"""What ``relay watch`` says of bars that do not come: no bars job, no trade, and a dead feed look alike otherwise."""
+"""Explains missing bars in ``relay watch``, where no bars job, no trades and a dead feed would look alike."""
 
 from __future__ import annotations
 
@@ -13,22 +13,18 @@ _PATIENCE_S = 30.0
 
 
 class SilenceNotice:
-    """Says once of each bar topic that nothing came, and what may be missing.
-
-    Args:
-        topics: as they are subscribed; of those, the ones of bars are watched.
-    """
+    """Reports, once for each bar topic among ``topics``, that nothing has arrived and why that may be."""
 
     def __init__(self, topics: Iterable[str]) -> None:
         self._awaited = {topic for topic in topics if "|ohlc:" in topic}
 
     def take(self, item: Any) -> None:
-        """Take what came; anything but a bar says nothing."""
+        """Note an item; only bars count."""
         if isinstance(item, Bar):
             self._awaited.discard(f"{item.ticker}|ohlc:{item.period_seconds}")
 
     def messages(self, elapsed_s: float) -> list[str]:
-        """Return lines, none before some patience is over.
+        """Return the notices that are due.
 
         Args:
             elapsed_s: seconds since the subscription; infinity at its end.

@@ -31,8 +31,8 @@ def command(
     \b
     relay statistics BINANCE --quote USDT
 
-    What an exchange does not send is empty: Kraken sends no open and so no change, Coinbase no quote volume and so none
-    in USD.
+    Values that an exchange does not send are empty. Kraken sends no open price, so it has no change. Coinbase sends no
+    quote volume, so its USD volume is estimated.
 
     \b
     Exit codes: 0 done, 2 wrong arguments, 3 unknown exchange, 4 try again.

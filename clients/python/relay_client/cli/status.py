@@ -1,4 +1,4 @@
-"""What ``relay status`` says on a machine that only has a client."""
+"""What ``relay status`` shows on a machine that only has a client."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ticks into a Parquet file that appears whole or not at all."""
+"""Writes ticks to a Parquet file atomically."""
 
 from __future__ import annotations
 
@@ -17,11 +17,7 @@ _ROWS_MAX = 50_000
 
 
 class TickFile:
-    """A file being written; used as a context manager. Ctrl-C ends it well, any other error removes it.
-
-    Args:
-        path: where it appears at the end.
-    """
+    """A context manager that writes a file. Ctrl-C completes the file; any other error removes it."""
 
     def __init__(self, path: Path) -> None:
         self._path, self._unfinished = path, path.with_name(f".{path.name}.unfinished")

@@ -1,4 +1,4 @@
-"""``relay triggers``: what is registered, and how to end it."""
+"""``relay triggers``: list and cancel triggers."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def command() -> None:
 @json_option
 @connection_options
 def list_triggers(client_id: str, timeout: int | None, *, as_json: bool, **options: Any) -> None:
-    """Show the active triggers, ascending by id: what each waits for, and its rules.
+    """Show the active triggers, ascending by id: their patterns and options.
 
     \b
     Exit codes: 0 done, 2 wrong arguments, 3 refused, 4 try again.
@@ -53,10 +53,10 @@ def list_triggers(client_id: str, timeout: int | None, *, as_json: bool, **optio
 @click.argument("trigger_id")
 @connection_options
 def cancel(trigger_id: str, timeout: int | None, **options: Any) -> None:
-    """End the trigger TRIGGER_ID.
+    """Cancel the trigger TRIGGER_ID.
 
     \b
-    Exit codes: 0 ended, 2 wrong arguments, 3 there is no such trigger, 4 try again.
+    Exit codes: 0 cancelled, 2 wrong arguments, 3 there is no such trigger, 4 try again.
     """
     with open_client(**options) as client:
         if not client.triggers.cancel(trigger_id, timeout=timeout):

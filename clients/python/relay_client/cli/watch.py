@@ -59,7 +59,7 @@ def command(
     as_json: bool,
     **options: Any,
 ) -> None:
-    """Watch the live trades of TICKERS: a table in a terminal, or one JSON line a tick.
+    """Watch the live trades of TICKERS: a table in a terminal, or one JSON line per tick.
 
     \b
     relay watch BTC/USDT.BINANCE ETH/USDT.BINANCE
@@ -100,7 +100,7 @@ def _taken(subscription: Subscription, count: int | None, seconds: int | None) -
 
 
 def _noted(items: Iterator[Any], silence: SilenceNotice, view: WatchView | None) -> Iterator[Any]:
-    """Pass items on, and say what does not come: while it is missing, else at the end."""
+    """Pass items on, and report topics that stay silent."""
     began = time.monotonic()
     for item in items:
         silence.take(item)

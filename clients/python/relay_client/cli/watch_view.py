@@ -48,7 +48,7 @@ class TickerStats:
     from_publisher: deque[int] = field(default_factory=lambda: deque(maxlen=_SAMPLES))
 
     def add(self, tick: Tick, now_ns: int) -> None:
-        """Take a tick; only live ones say something about rate and latency."""
+        """Add a tick. Only live ones count towards rate and latency."""
         self.count += 1
         if self.last is None or tick.time_ns >= self.last.time_ns:
             self.last = tick
@@ -59,7 +59,7 @@ class TickerStats:
         self.from_publisher.append(now_ns - tick.published_ns)
 
     def rate(self, now_ns: int) -> int:
-        """Return trades a second over the last five."""
+        """Return the trades per second over the last five seconds."""
         while self.arrivals and now_ns - self.arrivals[0] > _RATE_NS:
             self.arrivals.popleft()
         return len(self.arrivals) * 1_000_000_000 // _RATE_NS

@@ -43,7 +43,7 @@ _UPPER = str.maketrans(ascii_lowercase, ascii_uppercase)
 
 
 def text(name: str, value: Any, *, code: str = ErrorCode.INVALID_SETTINGS) -> str:
-    """Return the value when it is a text that can be sent.
+    """Return the value if it is text that can be sent.
 
     Raises:
         SettingsError: with ``code``.
@@ -58,7 +58,7 @@ def text(name: str, value: Any, *, code: str = ErrorCode.INVALID_SETTINGS) -> st
 
 
 def whole(name: str, value: Any, *, low: int, high: int, code: str = ErrorCode.INVALID_SETTINGS) -> int:
-    """Return a whole number inside its bounds; numpy's integers count, booleans and floats do not.
+    """Return an integer within its bounds; numpy's integers count, booleans and floats do not.
 
     Raises:
         SettingsError: with ``code``.
@@ -77,7 +77,7 @@ def seconds(name: str, value: Any, default: float) -> float:
     """Return a time to wait, the default for None.
 
     Raises:
-        SettingsError: it is no finite number of 0 to TIMEOUT_SECONDS_MAX.
+        SettingsError: it is not a finite number from 0 to TIMEOUT_SECONDS_MAX.
     """
     if value is None:
         return default
@@ -103,7 +103,7 @@ def flag(name: str, value: Any) -> bool:
 
 
 def callback(name: str, value: Any) -> None:
-    """Check something to call, or None.
+    """Check a callback, which may be None.
 
     Raises:
         SettingsError: it cannot be called, or a call would not run it.
@@ -123,7 +123,7 @@ def _is_lazy(function: Any) -> bool:
 
 
 def items(name: str, value: Any, *, code: str = ErrorCode.INVALID_SETTINGS) -> list[Any]:
-    """Return the items of an iterable that is no text.
+    """Return the items of an iterable other than a string.
 
     Raises:
         SettingsError: with ``code``.
@@ -154,7 +154,7 @@ def checked_kind(kind: object) -> Kind:
     """Return the data kind of a name.
 
     Raises:
-        SettingsError: INVALID_TOPIC, with the kinds that there are.
+        SettingsError: INVALID_TOPIC, listing the known kinds.
     """
     try:
         return series_kind(kind)
@@ -203,7 +203,7 @@ def checked_period(period: object) -> int:
 
 
 def check_choice(name: str, value: str, choices: tuple[str, ...]) -> None:
-    """Raise when an argument is none of its choices.
+    """Raise if an argument is not one of its choices.
 
     Raises:
         SettingsError: names them.

@@ -25,7 +25,7 @@ _PASSING = frozenset(
 
 
 def error_for(code: str, text: str) -> RelayError:
-    """Return the error of a code: the branch says what the caller can do."""
+    """Return the exception for a code. Its class tells the caller what to do."""
     if code in _PASSING:
         return RetryableError(text or "try again", code=code)
     if code == ErrorCode.STORAGE:

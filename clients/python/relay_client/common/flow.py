@@ -1,4 +1,4 @@
-"""Flows: what a call does, written once as a generator of steps; a runner waits for them, blocking or in a loop."""
+"""Flows: each call is written once, as a generator of steps, and run either blocking or in an event loop."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ Flow = Generator[Until | Call, Any, T]
 
 
 def wait(*futures: Future[Any], timeout_s: float | None = None) -> Flow[None]:
-    """Step: wait until all are done, or the time is over."""
+    """Step: wait until all are done, or the timeout expires."""
     yield Until(futures, timeout_s)
 
 
 def wait_for_one(futures: Sequence[Future[Any]], *, timeout_s: float | None = None) -> Flow[None]:
-    """Step: wait until one is done, or the time is over."""
+    """Step: wait until one is done, or the timeout expires."""
     yield Until(futures, timeout_s, is_one_enough=True)
 
 
@@ -77,7 +77,7 @@ def run(flow: Flow[T]) -> T:
 
 
 async def run_async(flow: Flow[T]) -> T:
-    """Run a flow in the running loop, whichever it is; what blocks runs in a thread. Cancelling ends it at its step."""
+    """Run a flow in the running loop, with blocking steps in a thread. Cancelling ends it at its current step."""
     answer: Any = None
     error: BaseException | None = None
     while True:

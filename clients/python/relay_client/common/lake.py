@@ -1,4 +1,4 @@
-"""The tables as a client sees them: the relay says where they are, the client's own settings say with which rights."""
+"""A client's access to the tables. The relay supplies their location, and the client's settings the credentials."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _Location = TableSettings | tuple[str, ...]
 
 
 def table_settings(reply: request_pb2.ProbeReply, settings: ClientSettings) -> TableSettings:
-    """Return where the tables are, and how to get in.
+    """Return the tables' location and credentials.
 
     Raises:
         SettingsError: neither the relay nor the settings name a catalog.
@@ -79,7 +79,7 @@ class Lake:
         """Lend a reader of the tables that the relay's answer names.
 
         Raises:
-            SettingsError: nobody says where the tables are, or the address is of no known kind.
+            SettingsError: the tables' location is unknown, or its scheme is not supported.
             RetryableError: the catalog or the object store is unavailable.
         """
         where = reader_endpoints(reply, self._settings) or table_settings(reply, self._settings)

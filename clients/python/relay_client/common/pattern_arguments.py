@@ -23,7 +23,7 @@ _WHOLE_MAX = 10**_DIGITS_MAX
 
 
 def number_text(method: str, value: Any) -> str:
-    """Return an exact number as text; what it may be is checked when the pattern is built."""
+    """Return an exact number as text; its range is checked when the pattern is built."""
     if isinstance(value, str):
         return checked_text(method, value)
     if isinstance(value, Decimal) and value.is_finite() and abs(value.adjusted()) <= _DIGITS_MAX:
@@ -56,7 +56,7 @@ def period_seconds(name: str, value: Any) -> int:
 
 
 def checked_count(name: str, value: Any) -> int:
-    """Return a whole number that fits the wire."""
+    """Return an integer that fits its protobuf field."""
     if isinstance(value, SupportsIndex) and not isinstance(value, bool) and 0 <= operator.index(value) < 1 << 32:
         return operator.index(value)
     raise PatternError(name, f"expected a whole number, got {shown(value)}")

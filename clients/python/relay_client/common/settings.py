@@ -22,7 +22,7 @@ Encoding = Literal["protobuf", "sbe"]
 class ClientSettings(ApplicationSettings):
     """Client settings: TOML table ``[client]``, environment ``RELAY_CLIENT_…``.
 
-    The relay tells where the tables are, unless they are set here. Credentials never come from the relay.
+    The relay supplies the tables' location, unless it is set here. Credentials never come from the relay.
     """
 
     application: ClassVar[str] = "client"

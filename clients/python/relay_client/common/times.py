@@ -1,4 +1,4 @@
-"""Times and spans as users write them, turned into nanoseconds; what is ambiguous is refused with what to do."""
+"""Converts times and durations to nanoseconds. Ambiguous input is refused with a hint."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def parse_time_ns(value: TimeLike, *, unit: TimeUnit | None = None, what: str = 
         what: name of the argument, for the error.
 
     Raises:
-        SettingsError: INVALID_TIME; naive, ambiguous, of no known type, or outside 1985 to 2100.
+        SettingsError: INVALID_TIME; naive, ambiguous, of an unsupported type, or outside 1985 to 2100.
     """
     try:
         if isinstance(value, str):
@@ -79,7 +79,7 @@ def parse_range(
     unit: TimeUnit | None,
     now_ns: int,
 ) -> tuple[int, int]:
-    """Return start and end in nanoseconds; an end left out is the present.
+    """Return start and end in nanoseconds; the end defaults to now.
 
     Raises:
         SettingsError: INVALID_TIME or INVALID_RANGE; neither or both of ``start`` and ``last`` were given.
@@ -123,7 +123,7 @@ def _of_text(text: str, what: str) -> int:
 
 
 def _with_unit(whole: str, fraction: str | None) -> str:
-    """Say how a number is passed, by one that can be."""
+    """Show how to pass a number, with an example."""
     digits = (fraction or "").rstrip("0")
     if not digits:
         return f"pass {whole[:_SHOWN_MAX]} as an integer with unit='s'"

@@ -1,4 +1,4 @@
-"""What every call of a client works with: its settings, its session and its view of the tables."""
+"""The state that a client's calls share: settings, session and tables."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class Deadline:
         return max(0.0, self._began + self._timeout_s - time.monotonic())
 
     def check(self, what: str) -> None:
-        """Raise when the time is over; ``what`` says which step has used it up."""
+        """Raise if the deadline has passed; ``what`` names the step that used up the time."""
         if not self.left_s():
             raise RetryableError(
                 f"{what}, and the {self._timeout_s:g} s of this call are over; allow more time",

@@ -1,4 +1,4 @@
-"""What the client's thread waits for and hears: its sockets, and the relay's broadcast where that is joined."""
+"""Polls the client's sockets, and the relay's broadcast once it is joined."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ _LOG = logging.getLogger(__name__)
 _MS = 1_000_000
 _OPENING_POLL_MS = 5
 _SOCKETS_NS = 1_000_000
-"""While it spins, the thread looks at its sockets so often."""
+"""How often a spinning thread checks its sockets."""
 _POLL_NS = 1_000_000_000
 _LEFT_MAX = 1_000
-"""Turns at most that reading what is left takes: a relay that writes all the time must not hold up the end."""
+"""The most turns spent draining the broadcast, so that a busy relay cannot delay closing."""
 
 
 class Received(Enum):
-    """What became of the broadcast in one turn."""
+    """The result of reading the broadcast once."""
 
     FINE = "fine"
     OPENED = "opened"
@@ -51,7 +51,7 @@ class Receiver:
         count: called with a counter's name.
 
     Attributes:
-        poller: of the sockets; what is in it besides is this object's.
+        poller: polls the sockets, and descriptors that this object adds.
     """
 
     def __init__(self, settings: ClientSettings, live: LiveFeeds, count: Callable[[str], None]) -> None:
@@ -121,14 +121,14 @@ class Receiver:
         return SbeReader(self._count)
 
     def read(self) -> None:
-        """Begin to read it."""
+        """Start reading the broadcast."""
         if self._reader is not None and not self._is_reading:
             self._is_reading = True
             if self._reader.descriptor is not None:
                 self.poller.add(self._reader.descriptor)
 
     def close(self, *, is_draining: bool = True) -> None:
-        """Read what is left, and then no longer; harmless when there is none."""
+        """Drain the broadcast and close it. Does nothing if none is open."""
         reader = self._reader
         if reader is None:
             return
@@ -143,7 +143,7 @@ class Receiver:
         self._reader, self._is_reading, self._opening_until_ns = None, False, None
 
     def wait(self, wait_ns: int, used: tuple[Socket, ...] | None = None) -> set[Socket | int]:
-        """Wait until there is something, at most so long; return what has input, apart from the broadcast."""
+        """Wait for input or the timeout, and return the sockets that have input."""
         # Rounded up: a wait cut to whole milliseconds would spin until the due time.
         wait_ms = max(0, -(-wait_ns // _MS))
         reader = self._reader

@@ -22,10 +22,10 @@ _COUNTED = {
 
 
 class SbeReader:
-    """Learns the tickers' numbers of one broadcast, and gives its messages.
+    """Decodes the messages of one broadcast, and tracks its ticker definitions.
 
     Args:
-        count: called with a counter's name for what brings no message.
+        count: called with a counter's name for each dropped record.
     """
 
     def __init__(self, count: Callable[[str], None]) -> None:
@@ -33,7 +33,7 @@ class SbeReader:
         self._decoder = SbeMarketDecoder()
 
     def read(self, body: bytes, type_id: int) -> Message | None:
-        """Return the message of a record's bytes from the version on; None for a definition and for what is counted."""
+        """Decode a record from its version byte on. Return None for a definition or a dropped record."""
         found = self._decoder.decode(body)
         if isinstance(found, SbeOutcome):
             if found in _COUNTED:
@@ -46,6 +46,6 @@ class SbeReader:
 
     @staticmethod
     def key(topic: bytes, message: Message) -> bytes:
-        """Return bytes that are equal for equal messages, by whichever way and in whichever form they came."""
+        """Return a key that is equal for equal messages, whatever their transport and encoding."""
         message.DiscardUnknownFields()
         return topic + b"\0" + message.SerializeToString(deterministic=True)

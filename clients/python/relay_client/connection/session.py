@@ -69,7 +69,7 @@ SessionTask = Callable[[int], Iterable[Command]]
 
 @dataclass(frozen=True, slots=True)
 class Pending(Generic[T]):
-    """What a caller waits for; ``future`` may be waited for in any way, in any thread or loop."""
+    """A pending result. ``future`` may be awaited from any thread or loop."""
 
     key: int
     future: Future[T]
@@ -132,7 +132,7 @@ class Session:
         return self._engine.route.encoding
 
     def ask(self, message: Message, *, timeout_s: float) -> Pending[Message]:
-        """Put a question to the relay or the manager."""
+        """Send a request to the gateway or the manager."""
         return self._post(lambda key, now, end: self._engine.ask(key, message, deadline_ns=end, now_ns=now), timeout_s)
 
     def watch(
@@ -153,7 +153,7 @@ class Session:
         return self._post(lambda key, now, end: self._engine.next_update(key, deadline_ns=end, now_ns=now), timeout_s)
 
     def follow(self, feed: LiveFeed, topics: Iterable[Topic], *, start_ns: int | None = None) -> None:
-        """Begin topics of a subscription; what comes goes into its buffer."""
+        """Add topics to a subscription; their items go into its buffer."""
 
         def task(now_ns: int) -> Iterable[Command]:
             names = [name for topic in topics for name in self._live.add(feed, topic, start_ns, now_ns)]
@@ -167,7 +167,7 @@ class Session:
         self._waker.wake()
 
     def unfollow(self, feed: LiveFeed, topics: Iterable[Topic]) -> None:
-        """End topics of a subscription; harmless when repeated and on a closed client."""
+        """Remove topics from a subscription. Safe to repeat, and on a closed client."""
         gone = list(topics)
         if not self._closed and self._pid == os.getpid():
             self._tasks.append(lambda _: self._engine.release(self._live.remove(feed, gone)))
@@ -181,7 +181,7 @@ class Session:
             self._followed.discard(feed)
 
     def forget(self, *waited: Pending[Any]) -> None:
-        """Stop waiting; harmless for what has come already."""
+        """Stop waiting. Safe if the result has already arrived."""
         keys = [pending.key for pending in waited if self._futures.pop(pending.key, None) is not None]
         if keys and not self._closed and self._pid == os.getpid():
             self._tasks.append(lambda now: [c for key in keys for c in self._engine.forget(key, now)])
@@ -225,7 +225,7 @@ class Session:
         return pending
 
     def _ask_live(self, message: Message) -> Future[Message]:
-        """Put a question of the live side, in the client's thread."""
+        """Send a live feed's request, in the client's thread."""
         key, future, now_ns = next(self._keys), Future[Message](), time.monotonic_ns()
         self._futures[key] = future
         self._execute(self._engine.ask(key, message, deadline_ns=now_ns + self._live.replay_timeout_ns, now_ns=now_ns))
@@ -306,7 +306,7 @@ class Session:
             self._execute(self._engine.on_broadcast_lost(received.value, now_ns, is_gone=received is Received.GONE))
 
     def _receive_all(self) -> None:
-        """Take a burst of published messages; those of live feeds, which may be many, by the shortest way."""
+        """Receive a burst of published messages. Those of live feeds take a fast path."""
         live, now_ns, route = self._live, time.monotonic_ns(), self._engine.route
         live_count = len(records := self._sub.take_batch())
         for frames in map(split_record, live.declined(records, is_on_socket=lambda: route.transport == "tcp")):

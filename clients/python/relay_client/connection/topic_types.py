@@ -26,7 +26,7 @@ _TYPE_OF: dict[bytes, int] = {
     b"ticker24h": MessageType.TICKER_24H,
 }
 NONSENSE = (DecodeError, ValueError, ArithmeticError, LookupError)
-"""What bytes that decode badly, or decode to nonsense (an unknown state, a volume that is no number), raise."""
+"""The exceptions raised by undecodable bytes or invalid values, such as an unknown state."""
 
 
 def type_of(topic: bytes) -> int:

@@ -36,8 +36,9 @@ class UserEvents:
     """A producer of user events; safe to share between threads. It works while the relay is down.
 
     Args:
-        gateways: ``HOST`` or ``HOST:REQUEST_PORT``, or several to fail over between; else the client's settings.
-        user: who gets the events; else the key's user, or ``local``.
+        gateways: ``HOST`` or ``HOST:REQUEST_PORT``, or several to fail over between; by default from the client's
+            settings.
+        user: who gets the events; by default the key's user, or ``local``.
         outbox: SQLite file that keeps events across restarts until the manager has them; None keeps them in memory.
         trusted_network: without a key, still let a gateway on another host subscribe for direct delivery.
         key, settings: as for :class:`Client`.
@@ -135,7 +136,7 @@ class UserEvents:
         """Flush and close. Raises if events are refused, or are lost because the outbox is in memory.
 
         Args:
-            timeout: seconds; 5 with an outbox file, else ``request_timeout_seconds``.
+            timeout: seconds; 5 with an outbox file, otherwise ``request_timeout_seconds``.
         """
         if self._is_closed or self._pid != os.getpid():
             return

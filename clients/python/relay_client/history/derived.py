@@ -29,7 +29,7 @@ __all__ = ["Derivable", "find_derivable", "with_derived"]
 
 
 class Derivable(NamedTuple):
-    """The buckets that can be made whole, and the shortest period of the bars that are read for them."""
+    """The buckets that can be built completely, and the shortest period of the bars that are read for them."""
 
     ranges: list[Range]
     shortest_seconds: int

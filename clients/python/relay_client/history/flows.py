@@ -292,7 +292,7 @@ def request_status(context: ClientContext, request_id: str, *, timeout_s: float 
 def wait_for_requests(
     context: ClientContext, request_ids: Sequence[str], *, timeout_s: float | None, on_progress: OnProgress | None
 ) -> Flow[list[Outcome]]:
-    """Await the ends of requests."""
+    """Wait for the outcomes of requests."""
     callback("on_progress", on_progress)
     deadline = Deadline(seconds("timeout", timeout_s, context.settings.history_timeout_seconds))
     waited = [
@@ -319,7 +319,7 @@ def _fetch(
     *,
     limit: int | None,
 ) -> Flow[list[Outcome]]:
-    """Submit the ranges of one history and wait for all their ends."""
+    """Submit the ranges of one history and wait for all their outcomes."""
     closed_ns, period = _closed_ns(reply, query), query.period_seconds
     wanted = Range(query.wanted.start_ns, min(query.end_ns, closed_ns))
 

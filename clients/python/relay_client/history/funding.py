@@ -47,7 +47,7 @@ def read_funding(
 
 
 def _fetch(context: ClientContext, ticker: str, span: Range, *, timeout_s: float | None) -> Flow[str]:
-    """Return once what is missing is stored; with a warning if stored settlements must do."""
+    """Return once the missing settlements are stored, or with a warning if they could not be fetched."""
     deadline = Deadline(seconds("timeout", timeout_s, context.settings.history_timeout_seconds))
     report = (yield from read_reports(context, FUNDING, [ticker], span, timeout_s=timeout_s))[ticker]
     past = [one for one in report.missing_ranges if one.start_ns < time.time_ns() - NANOSECONDS]

@@ -1,4 +1,4 @@
-"""What became of requests, as values."""
+"""Requests, their progress and their outcomes."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ class Outcome:
 
     @property
     def has_ended(self) -> bool:
-        """Whether nothing more will come."""
+        """Whether the status is final."""
         return self.status is not RequestStatus.PENDING
 
     @property
@@ -122,9 +122,9 @@ class Progress:
 
     Attributes:
         requests_done, requests_total: how many of its requests have ended.
-        covered_ns, wanted_ns: time that the table covers of the whole time asked for.
-        elapsed_seconds: since the call began, whole seconds.
-        rows: how many bars or trades are being fetched; of bars, an upper bound.
+        covered_ns, wanted_ns: the time stored so far, and the time requested.
+        elapsed_seconds: whole seconds since the call began.
+        rows: how many bars or trades are being fetched; for bars, an upper bound.
         cost: the same in words, for trades with the files and requests that it takes.
     """
 

@@ -41,10 +41,10 @@ class TickFetch:
     """A fetch of the trades that a range lacks.
 
     Attributes:
-        ranges: what is missing before it.
+        ranges: the ranges that were missing.
         trades: how many the exchange has in them, counted in whole seconds.
         cost: the same in words, with the archive files and API requests that it takes.
-        warning: why some trades could not be had; empty if all is well.
+        warning: why some trades could not be fetched; otherwise empty.
     """
 
     ticker: str
@@ -155,7 +155,7 @@ def _run(run: RequestRun, requests: Sequence[SubmitHistoricalRequest]) -> Flow[l
 
 
 def _is_short(end: HistoryReadyNotification) -> bool:
-    """The newest moments of a quiet market need no excuse: nothing proves them yet."""
+    """The last moments of a quiet market cannot be proved yet, so they cause no warning."""
     is_tail = len(end.missing) == 1 and end.missing[0].start > end.completed_at - 600 * 10**9
     return bool(end.error_code and end.missing) and not (is_tail and end.error_code == ErrorCode.NO_DATA)
 

@@ -29,7 +29,7 @@ class RecordPages:
         self._snapshot: SeriesSnapshot | None = None
 
     def read(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:
-        """Return about so many of a range's first rows, perhaps none, and the time up to which they reach."""
+        """Return about this many of a range's first rows, possibly none, and the time that they reach."""
         # A slow reader outlives the files of a version, and then continues in the newest.
         with suppress(RetryableError):
             if self._snapshot is not None:

@@ -34,7 +34,7 @@ def new_request(context: ClientContext, ticker: str, span: Range, **fields: Any)
 
 
 class RequestRun:
-    """Runs requests to their ends.
+    """Runs requests until they have ended.
 
     Args:
         covered_ns: reads how much of ``wanted_ns`` the tables cover.
@@ -56,7 +56,7 @@ class RequestRun:
         self._covered_ns, self._wanted_ns, self._cost = covered_ns, wanted_ns, (rows, cost)
 
     def run(self, requests: Sequence[SubmitHistoricalRequest]) -> Flow[list[HistoryReadyNotification]]:
-        """Return the ends of the requests, in the same order."""
+        """Return the requests' outcomes, in the same order."""
         if not requests:
             return []
         with progress_bar(f"{requests[0].ticker} {self._cost[1]}".rstrip()) as show:
@@ -83,7 +83,7 @@ class RequestRun:
             session.forget(*([ask] if ask else []), *watches)
 
     def _until_fewer(self, watches: Sequence[Pending[Any]], count: int, *, total: int) -> Flow[None]:
-        """Wait until fewer than so many requests run. The first report comes before the first request."""
+        """Wait until fewer than this many requests run. The first report comes before the first request."""
         while True:
             running, elapsed_s = [one.future for one in watches if not one.future.done()], self._deadline.elapsed_s()
             if self._on_progress is not None and self._covered_ns is not None and elapsed_s >= self._quiet_s:

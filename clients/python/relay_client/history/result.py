@@ -37,14 +37,14 @@ class History(Tabular):
         query: what was asked.
         status: OK; NOT_FOUND without any bar; PARTIAL when something that could have been fetched is missing.
         coverage: the ranges that have been fetched; a covered minute without a bar had no trade.
-        missing: ranges that have not: bars that are open or in the future, and what could not be fetched.
+        missing: ranges that have not been fetched: bars that are open or in the future, and what could not be fetched.
         warning: why something is missing, or empty.
         snapshot_id: the snapshot of ``market.ohlc`` that was read; 0 without a table.
         requests: outcomes of the fetches; empty if everything was stored.
         provisional: ranges that were fetched within the exchange's settling time. Their bars are included but may
             still change or appear; they are in neither ``coverage`` nor ``missing``.
         rows_changed: after ``refresh=True``, how many bars are new or have different values.
-        is_simulated: it holds bars that a simulated exchange has invented.
+        is_simulated: it holds bars from a simulated exchange.
     """
 
     query: HistoryQuery
@@ -102,7 +102,7 @@ class History(Tabular):
                 shorter than the new one.
 
         Raises:
-            SettingsError: INVALID_PERIOD: period or origin are not allowed.
+            SettingsError: INVALID_PERIOD: the period or the origin is not allowed.
         """
         rollup = Rollup(self.query.period_seconds, period, origin)
         asked = Range(self.query.start_ns, self.query.end_ns)

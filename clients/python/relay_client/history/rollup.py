@@ -1,4 +1,4 @@
-"""Bars of a longer period out of shorter ones, on any origin: by time, and only where every short one is known."""
+"""Rolls bars up to a longer period with any origin, but only where every shorter bar is known."""
 
 from __future__ import annotations
 
@@ -52,11 +52,9 @@ class Rollup:
 
 
 def are_traded(bars: pa.Table) -> pa.ChunkedArray:
-    """Return which bars have prices of trades; the rest repeat the close before, as exchanges fill empty buckets.
+    """Return which bars had trades. Exchanges fill the other buckets with the previous close.
 
-    Args:
-        bars: with the columns ``trades`` and ``volume``; where either says that something was traded, it was.
-            A bar without a volume counts as traded.
+    A bar counts as traded if its ``trades`` or its ``volume`` says so, or if it has no volume.
     """
     import pyarrow.compute as pc
 

@@ -30,9 +30,9 @@ class StoredRecords(Tabular, Generic[T]):
     Attributes:
         ticker: ``BASE/QUOTE.EXCHANGE``.
         span: exchange times, half open, nanoseconds.
-        completeness: ids expected and stored, gaps with causes, share of time covered. With a ``limit`` it is about
-            the whole span.
-        is_simulated: a simulated exchange has invented the records.
+        completeness: ids expected and stored, gaps with causes, share of time covered. It describes the whole span,
+            even with a ``limit``.
+        is_simulated: the records are from a simulated exchange.
         warning: after ``fetch=True``, why something is still missing.
     """
 

@@ -1,4 +1,4 @@
-"""Ticks at rest: what ``market.ticks`` holds of a ticker and span, as Arrow, pandas, polars or :class:`Tick` values."""
+"""The stored ticks of a ticker and range, as Arrow, pandas, polars or :class:`Tick` values."""
 
 from __future__ import annotations
 

@@ -141,7 +141,7 @@ def _answered_range(query: HistoryQuery, bars: pa.Table) -> Range:
 
 
 def _is_short(outcome: Outcome, missing: Sequence[Range]) -> bool:
-    """Whether a request's end explains something that is missing; open and future bars need no excuse."""
+    """Whether a request's outcome explains something that is missing, other than open and future bars."""
     if outcome.error_code == ErrorCode.NOT_CLOSED_YET:
         return False
     if outcome.status is RequestStatus.PARTIAL:

@@ -41,7 +41,7 @@ __all__ = [
 
 _LIMIT_MAX = 2**40
 _CACHED_ROWS = 65_536
-"""Numbers and times of so many rows stay in the processor's cache while they are compared."""
+"""Numbers and times of this many rows stay in the processor's cache while they are compared."""
 
 
 def read_ticks(

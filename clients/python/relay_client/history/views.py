@@ -1,4 +1,4 @@
-"""Bars for the eye: a notebook table and a chart."""
+"""Displays bars as a notebook table or a chart."""
 
 from __future__ import annotations
 

@@ -31,8 +31,8 @@ __all__ = ["AsyncSubscription", "take"]
 class AsyncSubscription:
     """Live data in a running loop; see :class:`relay_client.Subscription` for what it yields.
 
-    It begins when it is iterated, awaited or entered. One task at a time may iterate; a slow one never holds up the
-    client's thread, for the buffer is bounded. Cancelling a wait loses no item.
+    It starts when it is iterated, awaited or entered. One task at a time may iterate; a slow one never blocks the
+    client's thread, because the buffer is bounded. Cancelling a wait loses no item.
     """
 
     def __init__(
@@ -72,7 +72,7 @@ class AsyncSubscription:
 
     @property
     def transport_reason(self) -> str:
-        """Why data come by ``tcp``; empty otherwise."""
+        """Why ``tcp`` is in use; otherwise empty."""
         return self._core.transport_reason
 
     @property
@@ -145,7 +145,7 @@ class AsyncSubscription:
         timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, enforced by the engine
         warmup: int | None = None,
     ) -> None:
-        """Subscribe more topics; see :meth:`relay_client.Subscription.add`."""
+        """Subscribe to more topics; see :meth:`relay_client.Subscription.add`."""
         self._core.check_start(topics, start or warmup)
         plan = plan_of(topics, start=start, like=self._core.plan, warmup=warmup)
         await self._begin()
@@ -156,7 +156,7 @@ class AsyncSubscription:
         self._core.remove(topics)
 
     def counters(self) -> Mapping[str, int]:
-        """Return what was counted over all topics."""
+        """Return the counters, summed over all topics."""
         return self._core.counters()
 
     async def close(self) -> None:

@@ -28,15 +28,14 @@ if TYPE_CHECKING:
 __all__ = ["AsyncTickPlayer"]
 
 _TURN_ITEMS = 256
-"""Played as fast as it goes, the loop is left to others after so many."""
+"""At full speed, the player yields to the event loop after this many items."""
 
 
 class AsyncTickPlayer:
     """Stored data in a running loop; see :class:`relay_client.TickPlayer` for what it yields.
 
-    It is read like a :class:`~relay_client.AsyncSubscription`. It reads when it is iterated,
-    awaited or entered, which is when errors of reading are raised. One task at a time may iterate. Cancelling a wait
-    loses no item.
+    It is read like a :class:`~relay_client.AsyncSubscription`. It starts reading, and raises read errors, when it is
+    first iterated, awaited or entered. One task at a time may iterate. Cancelling a wait loses no item.
 
     Args:
         ticks: reads the ticks of a ticker, or the records of ``TICKER|kind``.
@@ -167,7 +166,7 @@ class AsyncTickPlayer:
         return counters_of(self._playback)
 
     async def close(self) -> None:
-        """End; a task that waits for the next item returns at once."""
+        """Stop; a task that waits for the next item returns at once."""
         self._closed.set()
         self._startup.cancel()
         if self._playback is not None:

@@ -74,7 +74,7 @@ class SubscriptionCore:
         return isinstance(topic, MarketTopic) and str(topic.ticker) in self.unknown
 
     def open(self) -> None:
-        """Begin; the tickers have been checked."""
+        """Start; the tickers have been checked."""
         self._is_open = True
         self._follow(list(self._topics.values()), self.plan)
 
@@ -86,7 +86,7 @@ class SubscriptionCore:
         self._session.follow(self._feed, topics, start_ns=plan.start_ns)
 
     def add(self, plan: Plan, unknown: Mapping[str, PeerError] | None) -> None:
-        """Begin more topics."""
+        """Add topics."""
         self.unknown = {ticker: error for ticker, error in self.unknown.items() if ticker not in plan.tickers}
         self.leave_out(unknown)
         fresh = [topic for topic in plan.topics if str(topic) not in self._topics and not self._is_unknown(topic)]
@@ -94,7 +94,7 @@ class SubscriptionCore:
         self._follow(fresh, plan)
 
     def remove(self, topics: TopicsLike) -> None:
-        """End topics."""
+        """Remove topics."""
         gone = [
             topic for topic in topics_of(topics, self.plan.bare_kind) if self._topics.pop(str(topic), None) is not None
         ]
@@ -166,7 +166,7 @@ class SubscriptionCore:
         return self._group.states()
 
     def close(self) -> None:
-        """End everything."""
+        """End the subscription."""
         if self._is_open:
             self._is_open = False
             self._session.unfollow(self._feed, list(self._topics.values()))

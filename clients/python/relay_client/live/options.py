@@ -1,4 +1,4 @@
-"""What a call of ``subscribe`` asks for, checked."""
+"""The checked arguments of ``subscribe``."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class Plan:
         return "tick" if self.shape is None else "book"
 
     def first_bar_ns(self, period_seconds: int, now_ns: int) -> int | None:
-        """Return from when past bars come first; None for none."""
+        """Return the start of the past bars to deliver first, or None."""
         if not self.warmup:
             return self.start_ns
         return max(TIME_NS_MIN, align_down_ns(now_ns, period_seconds) - self.warmup * period_seconds * NANOSECONDS)

@@ -1,4 +1,4 @@
-"""Subscriptions: live ticks and bars as iteration, callbacks or batches, and events beside them."""
+"""Subscriptions: live data by iteration, callback or batch, and their events."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ __all__ = ["FeedItem", "Subscription"]
 
 
 class Subscription:
-    """Live data of one or many topics; made by :meth:`relay_client.Client.subscribe`.
+    """Live data of one or more topics, from :meth:`relay_client.Client.subscribe`.
 
     Iterating yields **data only** (:class:`Tick`, :class:`Bar`), in order, and ends when the subscription or the client
-    is closed. What happens beside it (:class:`Loss`, :class:`Repaired`, :class:`Gap`, :class:`StateChanged` …) is
-    returned by :meth:`events`; :meth:`items` yields both in their common order. Use one of iteration, :meth:`items`,
+    is closed. Events (:class:`Loss`, :class:`Repaired`, :class:`Gap`, :class:`StateChanged` …) are returned by
+    :meth:`events`; :meth:`items` yields both in their common order. Use one of iteration, :meth:`items`,
     :meth:`batches` and :meth:`on`: they share one buffer. It may be used from any thread; close it, or use it as a
     context manager.
     """
@@ -75,20 +75,20 @@ class Subscription:
     def transport(self) -> str:
         """The current transport: ``shm`` (the relay's shared memory, on its host), ``udp`` or ``tcp``.
 
-        It begins as ``tcp``; shared memory takes over, and back, while it runs, and nothing is lost by that.
+        It starts as ``tcp``, and may switch in either direction while running, without losing data.
         """
         return self._core.transport
 
     @property
     def transport_reason(self) -> str:
-        """Why data come by ``tcp``; empty otherwise."""
+        """Why ``tcp`` is in use; otherwise empty."""
         return self._core.transport_reason
 
     @property
     def encoding(self) -> str:
         """The current encoding of ticks, bars and gaps: ``sbe`` or ``protobuf``, with the same values either way.
 
-        ``sbe`` where the client was opened with it, data come by ``shm``, and the relay announces it.
+        It is ``sbe`` if the client asked for it, the transport is ``shm``, and the relay offers it.
         """
         return self._core.encoding
 
@@ -110,7 +110,7 @@ class Subscription:
             self._chunk = iter(self._core.sort(taken))
 
     def next(self, *, timeout: float | None = None) -> FeedItem | None:
-        """Return the next item of data, None when none comes within ``timeout`` seconds or the subscription is closed.
+        """Return the next data item, or None after ``timeout`` seconds or once the subscription is closed.
 
         Raises:
             RelayError: what ended the subscription.
@@ -183,7 +183,7 @@ class Subscription:
     def batches(
         self, *, max_rows: int = 10_000, max_seconds: float = 1.0, kind: str = "tick"
     ) -> Iterator[pa.RecordBatch]:
-        """Yield ticks as Arrow record batches, each as soon as it is full or its time is over; never an empty one.
+        """Yield ticks as non-empty Arrow record batches, each as soon as it is full or ``max_seconds`` old.
 
         Args:
             max_rows: the most rows in a batch.
@@ -219,16 +219,16 @@ class Subscription:
         timeout: float | None = None,
         warmup: int | None = None,
     ) -> None:
-        """Subscribe more topics; those that are subscribed already stay as they are.
+        """Subscribe to more topics. Existing ones are unaffected.
 
         Args:
             topics: one or many.
-            start, warmup: history of the new topics first.
+            start, warmup: deliver the new topics' history first.
             timeout: seconds for the check of the tickers.
 
         Raises:
-            SettingsError: ``start`` for a topic that is live already, and what
-                :meth:`relay_client.Client.subscribe` raises.
+            SettingsError: ``start`` was given for a topic that is already live; see also
+                :meth:`relay_client.Client.subscribe`.
         """
         self._core.check_start(topics, start or warmup)
         plan = plan_of(topics, start=start, like=self._core.plan, warmup=warmup)
@@ -239,9 +239,10 @@ class Subscription:
         self._core.remove(topics)
 
     def counters(self) -> Mapping[str, int]:
-        """Return what was counted over all topics.
+        """Return the counters, summed over all topics.
 
-        That is received, repeated, repaired, history, late, lost, overrun, conflated, and lapped: how often this client
+        They are received, repeated, repaired, history, late, lost, overrun, conflated, and lapped: how often this
+        client
             fell a whole buffer behind in shared memory.
         """
         return self._core.counters()

@@ -1,4 +1,4 @@
-"""Plays stored ticks and bars as a subscription would give them, so that a strategy runs unchanged on yesterday."""
+"""Replays stored ticks and bars like a subscription, so that a live strategy runs unchanged on past data."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def open_player(
 
 
 def sliced(rows: pa.RecordBatch | None, rows_max: int) -> list[pa.RecordBatch]:
-    """Return rows as batches of at most so many."""
+    """Return rows as batches of at most this many."""
     return [] if rows is None else [rows.slice(start, rows_max) for start in range(0, len(rows), rows_max)]
 
 
@@ -96,7 +96,7 @@ class Pace:
         self._began: tuple[int, int] | None = None
 
     def wait_s(self, item: Item | FeedEvent, now_ns: int) -> float:
-        """Return how many seconds an item is to be waited for; the first one sets the clock.
+        """Return the seconds to wait before an item; the first item starts the clock.
 
         Args:
             now_ns: monotonic time.
@@ -106,7 +106,7 @@ class Pace:
         return self.wait_for_s((known_ns(item),) * 2, now_ns)
 
     def span_ns(self, wall_s: float) -> float | None:
-        """Return the market time that is played in so many seconds; None at full speed."""
+        """Return the market time that is played in this many seconds; None at full speed."""
         return None if self._speed is None else wall_s * self._speed * NANOSECONDS
 
     def wait_for_s(self, times: tuple[int, int] | None, now_ns: int) -> float:
@@ -216,7 +216,7 @@ class TickPlayer:
         on_event: Callable[[FeedEvent], object] | None = None,
         direct: bool = False,
     ) -> TickPlayer:
-        """Pass each item to a callback in a thread of the replay's own; see :meth:`Subscription.on` and :meth:`wait`.
+        """Pass each item to a callback in a separate thread; see :meth:`Subscription.on` and :meth:`wait`.
 
         ``direct`` makes no difference, because a replay never gets ahead of its callback.
         """
@@ -269,7 +269,7 @@ class TickPlayer:
         return self._closed.is_set() or (self._playback.has_ended and not self._ready)
 
     def close(self) -> None:
-        """End; a reader that waits for the next item returns at once."""
+        """Stop; a reader that waits for the next item returns at once."""
         self._closed.set()
         self._playback.close()
         if self._thread is not None and self._thread is not threading.current_thread():

@@ -90,7 +90,7 @@ class Window:
         return entries, (left := iter(entries)), map(next, left)
 
     def count_within(self, span_ns: float) -> int:
-        """Return how many items are at most so much later than the first."""
+        """Return how many items are at most this much later than the first."""
         if not self.parts:
             return 0
         last_ns = min(

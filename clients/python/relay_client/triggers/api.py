@@ -9,8 +9,8 @@
         for event in client.triggers.events(trigger):
             print(event.fired_at, event.matched[-1].price)
 
-A trigger belongs to the platform, not to the client that registered it: it continues, and keeps its tickers running,
-until it is cancelled, expires, or has fired once when it is one-shot. Specified in proto/spec/0009.
+A trigger belongs to the platform, not to the client that registered it: it continues, and keeps its tickers live,
+until it is cancelled, expires, or has fired, if it is one-shot. Specified in proto/spec/0009.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ _LOSSES_MAX = 1_000
 
 
 class _Reading:
-    """What blocking and awaited reading share."""
+    """The code that blocking and async reading share."""
 
     def __init__(self, stream: TriggerStream, owner: object) -> None:
         self._buffer, self._owner = stream.buffer, owner
@@ -92,7 +92,7 @@ class TriggerEvents(_Reading):
         return self._chunk.popleft()
 
     def next(self, *, timeout: float | None = None) -> TriggerEvent | None:
-        """Return the next firing, None when none comes within ``timeout`` seconds or it is closed."""
+        """Return the next firing, or None after ``timeout`` seconds or once it is closed."""
         end = None if timeout is None else time.monotonic() + timeout
         while not self._chunk:
             left = None if end is None else max(0.0, end - time.monotonic())
@@ -116,7 +116,7 @@ class TriggerEvents(_Reading):
 
 
 class AsyncTriggerEvents(_Reading):
-    """The same in a running loop; one task at a time may iterate."""
+    """The same for asyncio. One task at a time may iterate."""
 
     def __aiter__(self) -> AsyncTriggerEvents:
         return self
@@ -143,7 +143,7 @@ class AsyncTriggerEvents(_Reading):
 
 
 class Triggers:
-    """Triggers as one client sees them; see :attr:`relay_client.Client.triggers`."""
+    """A client's calls for triggers; see :attr:`relay_client.Client.triggers`."""
 
     def __init__(self, owner: object, flows: ClientContext) -> None:
         self._owner, self._context = owner, flows
@@ -170,16 +170,17 @@ class Triggers:
             expires: when it ends, in exchange time; a timedelta counts from now.
             unit: of ``expires`` as an integer.
             trigger_id: lower-case UUID text, such as ``str(uuid.uuid5(uuid.NAMESPACE_URL, "my-program/btc"))``, so that
-                a program that starts again registers the same trigger, not a second one.
-            listen: subscribe its firings first, and buffer them (10,000) until :meth:`events` is called.
-            notify: also store each firing as a user event, which waits in ``client.events()`` while you are away.
-            timeout: seconds; else ``request_timeout_seconds``.
+                a restarted program registers the same trigger, not a second one.
+            listen: subscribe to its firings first, and buffer them (10,000) until :meth:`events` is called.
+            notify: also store each firing as a user event, which waits in ``client.events()`` while you are
+                disconnected.
+            timeout: seconds, by default ``request_timeout_seconds``.
 
         Raises:
             SettingsError: an argument is wrong.
-            PatternError: INVALID_PATTERN, with place and reason.
-            PeerError: UNKNOWN_EXCHANGE, UNKNOWN_SYMBOL; REQUEST_CONFLICT: the id is that of another trigger;
-                OVERLOADED: there are too many.
+            PatternError: INVALID_PATTERN, with the path and the reason.
+            PeerError: UNKNOWN_EXCHANGE, UNKNOWN_SYMBOL; REQUEST_CONFLICT if another trigger has the id; OVERLOADED if
+                there are too many triggers.
             RetryableError: the gateway or the manager is unavailable. The trigger may have been registered.
         """
         request = new_registration(
@@ -213,19 +214,18 @@ class Triggers:
         unit: TimeUnit | None = None,
         buffer_max: int = BUFFER_MAX,
     ) -> TriggerEvents:
-        """Return each event of some triggers once: since this client registered them, or else from now.
+        """Return the firings of triggers, each once: since this client registered them, or otherwise from now.
 
-        Firings are in the log before they are published. What is lost on the way (a reconnect, a relay or manager that
-        starts again, a jump of the stamps) is asked for from there and comes later, ``is_replayed``. A firing whose
-        publication is lost shows only with the next one, or after the next reconnect; ``start`` finds it at once.
-        When the log cannot be asked, :meth:`TriggerEvents.losses` has a :class:`TriggerLoss`, and when the reader is
-        slower than the firings an :class:`Overrun`.
+        Firings are logged before they are published. Those lost in a reconnect or restart are fetched from the log, and
+        arrive later with ``is_replayed`` set. A firing that was never published is found only at the next firing or
+        reconnect, or at once with ``start``. :meth:`TriggerEvents.losses` has a :class:`TriggerLoss` if the log is
+        unavailable, and an :class:`Overrun` if the program reads too slowly.
 
         Args:
-            triggers: one or many, or their ids.
-            start: firings since this exchange time first, as far back as the log goes.
-            unit: of ``start`` as an integer.
-            buffer_max: firings that wait for a slow reader; the oldest are dropped.
+            triggers: one or more triggers, or their ids.
+            start: first deliver the firings since this exchange time, as far back as the log goes.
+            unit: of ``start``, if it is an integer.
+            buffer_max: how many firings are buffered for a slow reader; the oldest are dropped.
 
         Raises:
             SettingsError: an argument is wrong.
@@ -234,7 +234,7 @@ class Triggers:
 
 
 class AsyncTriggers:
-    """The same with calls that are awaited; see :class:`Triggers` for arguments and errors."""
+    """The same calls for asyncio; see :class:`Triggers` for arguments and errors."""
 
     def __init__(self, owner: object, flows: ClientContext) -> None:
         self._owner, self._context = owner, flows

@@ -1,4 +1,4 @@
-"""What the calls about triggers do, as flows; the sync and the async client run the same ones."""
+"""The flows behind the trigger calls of both clients."""
 
 from __future__ import annotations
 
@@ -59,8 +59,8 @@ class Trigger:
     """A registered trigger.
 
     Attributes:
-        client_id: owner that another client named at registration, else empty.
-        tickers: those that its pattern names, sorted; none when this version refuses a pattern that was registered.
+        client_id: the owner named at registration, which the Python SDK leaves empty.
+        tickers: those that its pattern names, sorted; empty if this version cannot read the pattern.
         expires_at_ns: None for never.
         definition: the serialised registration.
     """
@@ -107,7 +107,7 @@ class Trigger:
 
 
 class TriggerStream:
-    """Firings of some triggers on their way from the client's thread to a reader; begun when it is made.
+    """Carries the firings of triggers from the client's thread to a reader. It starts when it is created.
 
     Args:
         start_ns: firings from this exchange time on first, out of the log.
@@ -184,7 +184,7 @@ def new_registration(
 
     Raises:
         SettingsError: an argument is wrong.
-        PatternError: the pattern, the cooldown or the expiry is.
+        PatternError: the pattern, the cooldown or the expiry is invalid.
     """
     if isinstance(pattern, PatternBuilder):
         built = pattern.build()
@@ -206,7 +206,7 @@ def new_registration(
 def register(
     context: ClientContext, request: trigger_pb2.CEPTriggerRequest, *, listen: bool, timeout_s: float | None
 ) -> Flow[Trigger]:
-    """Subscribe a trigger's firings, then register it; asked again until it is answered, for it is the same trigger."""
+    """Subscribe to a trigger's firings, then register it. Registration is idempotent, so it is retried."""
     request.trigger_id = owned_id(ACTING_MARK.get() or context.session.mark, request.trigger_id)
     trigger = Trigger.of(request)
     deadline_s = _deadline_s(context, timeout_s)
@@ -232,7 +232,7 @@ def register(
 
 
 def cancel(context: ClientContext, trigger_id: str, *, timeout_s: float | None) -> Flow[bool]:
-    """Cancel a trigger; whether there was one."""
+    """Cancel a trigger, and return whether it existed."""
     own_id = owned_id(context.session.mark, trigger_id)
     was_found = yield from _cancel(context, own_id, timeout_s)
     if not was_found and own_id != trigger_id:
@@ -254,7 +254,7 @@ def _cancel(context: ClientContext, trigger_id: str, timeout_s: float | None) ->
 
 
 def definitions(context: ClientContext, client_id: str, *, timeout_s: float | None) -> Flow[list[Trigger]]:
-    """Ask for all definitions, answer by answer."""
+    """Read all definitions, page by page."""
     deadline_s = _deadline_s(context, timeout_s)
     found: list[Trigger] = []
     request = _Request(action=_Request.LIST, client_id=text("client_id", client_id))

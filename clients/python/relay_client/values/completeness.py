@@ -1,4 +1,4 @@
-"""The account of a ticker's stored ticks: what is proved, what is missing, and why."""
+"""How complete a ticker's stored ticks are: what is proved, what is missing, and why."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ __all__ = ["Completeness", "KnownGap", "MissingIds"]
 
 @dataclass(frozen=True, slots=True)
 class KnownGap:
-    """A row of ``market.gaps``, or a gap as it stands: OPEN (fetched, or interrupted until now) or UNFILLABLE.
+    """A recorded gap and its current state: OPEN (being fetched, or still interrupted) or UNFILLABLE.
 
     Ids are None where unknown; ``to_ns`` is 0 where the end is not known.
     """
@@ -45,7 +45,7 @@ class MissingIds:
 
     @property
     def count(self) -> int:
-        """How many."""
+        """The number of missing ids."""
         return self.last - self.first + 1
 
 
@@ -55,7 +55,7 @@ class Completeness:
 
     Attributes:
         span: the range in exchange time, cut off at the present.
-        first, last: lowest and highest id stored in it; None without any.
+        first, last: lowest and highest id stored in it; None if there is none.
         expected, stored: ids from first to last, and how many of them are stored. Both include trades without ids.
         missing: the rest of those ids.
         gaps: the feed's gaps that explain missing time.

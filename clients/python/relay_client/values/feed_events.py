@@ -49,7 +49,7 @@ class Loss:
 
     Attributes:
         count: how many; 0 if unknown, as for bars after a disconnect or a change of publisher.
-        publisher_epoch, from_sequence, to_sequence: where, by stamp; zero when found by trade ids only.
+        publisher_epoch, from_sequence, to_sequence: the lost messages' stamps; zero if the loss was found by trade ids.
         from_trade_id, to_trade_id: inclusive bounds of all the lost trades; empty when unknown. Trades that did
             arrive may lie between them.
         reason: why they could not be repaired.
@@ -110,7 +110,7 @@ class Gap:
 
     @classmethod
     def of(cls, message: market_pb2.Gap) -> Gap:
-        """Return the value of a message."""
+        """Convert a protobuf message."""
         return cls(
             ticker=message.ticker,
             state=market_pb2.Gap.State.Name(message.state),
@@ -189,7 +189,7 @@ class HistoryJoined:
     Attributes:
         count: ticks or bars of history.
         is_complete: whether nothing is missing between the start and the live data.
-        text: what was wrong, else empty.
+        text: what is missing and why; otherwise empty.
     """
 
     topic: str

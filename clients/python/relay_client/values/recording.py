@@ -14,7 +14,7 @@ __all__ = ["Recording", "RecordingProblem"]
 
 @dataclass(frozen=True, slots=True)
 class RecordingProblem:
-    """Why a part of a recording receives nothing. ``ticker`` and ``kind`` are empty if it concerns the whole."""
+    """Why a part of a recording receives nothing. ``ticker`` and ``kind`` are empty if it affects all of it."""
 
     ticker: str
     kind: str
@@ -32,8 +32,8 @@ class Recording:
         kinds: the data kinds that are recorded live.
         periods: of the bars that are fetched, in seconds.
         since: the first bar; None for ``added_at``.
-        user: who added it and is told when it stalls; empty for an entry of the settings.
-        tickers: the markets that it stands for now.
+        user: who added it and is notified when it stalls; empty for an entry of the settings.
+        tickers: the markets that it matches now.
         problems: the oldest 100 of ``problem_count``.
         is_stalled: a problem has lasted for two minutes.
     """
@@ -52,7 +52,7 @@ class Recording:
 
     @classmethod
     def of(cls, state: RecordingState) -> Recording:
-        """Return the value of a message."""
+        """Convert a protobuf message."""
         entry = state.recording
         return cls(
             entry.name,

@@ -22,9 +22,9 @@ class RelayInfo:
         manager_available: whether requests can be served now.
         catalog_uri, catalog_name, warehouse, object_store_endpoint: where the tables are.
         server_time_ns: the relay's clock.
-        transports: ways to market data that the relay offers: ``tcp``, ``shm``, ``udp``.
-        encodings: forms in which it writes market data into shared memory: ``protobuf``, ``sbe``.
-        is_simulated: prices are invented, except imported rows and those of ``recorded_ticker``.
+        transports: the transports of market data that the relay offers: ``tcp``, ``shm``, ``udp``.
+        encodings: the encodings that it offers in shared memory: ``protobuf``, ``sbe``.
+        is_simulated: prices are simulated, except imported rows and those of ``recorded_ticker``.
     """
 
     relay_epoch: int
@@ -43,12 +43,12 @@ class RelayInfo:
     recorded_ticker: str = ""
 
     def simulates(self, ticker: str) -> bool:
-        """Return whether a ticker's prices are invented, unless they were imported."""
+        """Return whether a ticker's prices are simulated, unless they were imported."""
         return self.is_simulated and ticker != self.recorded_ticker
 
     @classmethod
     def of(cls, reply: request_pb2.ProbeReply) -> RelayInfo:
-        """Return the value of a message."""
+        """Convert a protobuf message."""
         return cls(
             relay_epoch=reply.relay_epoch,
             protocol_versions=tuple(reply.protocol_versions),

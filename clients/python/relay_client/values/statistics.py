@@ -28,9 +28,9 @@ class TickerStatistics:
     Attributes:
         time: end of the 24 hours, at microsecond resolution.
         last: price of the last trade.
-        change_percent: of the price, in percent; made of open and last where the exchange sends both but no change.
+        change_percent: of the price, in percent; calculated from open and last if the exchange does not send it.
         volume, quote_volume: of the base and of the quote asset.
-        usd_volume: the quote volume in USD, at 8 decimals; None where no way to USD is known.
+        usd_volume: the quote volume in USD, at 8 decimals; None if there is no rate to USD.
         is_estimate: the exchange sends no exact quote volume, so ``usd_volume`` is an estimate.
     """
 
@@ -61,7 +61,7 @@ class UsdRate:
     """USD for one unit of a quote currency.
 
     Attributes:
-        path: tickers of the markets that led to USD; empty for USD and stable coins, which count 1.
+        path: tickers of the markets that led to USD; empty for USD and stablecoins, which count as 1.
         time: of the oldest price on the path.
     """
 
@@ -100,7 +100,7 @@ class ExchangeStatistics(Tabular):
         return f"ExchangeStatistics({self.exchange}: {len(self)} markets, {self.generated_at})"
 
     def to_arrow(self) -> pa.Table:
-        """Return an Arrow table, one row a market: numbers are decimal(38,18), time is a UTC timestamp.
+        """Return an Arrow table, one row per market: numbers are decimal(38,18), time is a UTC timestamp.
 
         Raises:
             SettingsError: MISSING_EXTRA; pyarrow is not installed.
@@ -122,7 +122,7 @@ class ExchangeStatistics(Tabular):
 
 
 def statistics_of(parts: Iterable[market_pb2.Ticker24h], *, contracts: bool = False) -> ExchangeStatistics:
-    """Return the value of all parts of an exchange's statistics; at least one."""
+    """Combine the parts of an exchange's statistics, of which there is at least one."""
     messages = sorted(parts, key=lambda part: part.part_index)
     rates = [
         UsdRate(r.currency, Decimal(r.usd_rate), _path(r), from_ns(r.timestamp)) for m in messages for r in m.rates

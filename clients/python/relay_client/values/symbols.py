@@ -20,7 +20,7 @@ __all__ = ["Symbol", "SymbolList", "SymbolState", "states_of"]
 
 @dataclass(frozen=True, slots=True)
 class Symbol:
-    """One market of an exchange. Increments and minima are exact decimal text; empty when the exchange names none.
+    """One market of an exchange. Increments and minima are exact decimal text; empty if the exchange gives none.
 
     Attributes:
         ticker: ``BASE/QUOTE.EXCHANGE``.
@@ -31,9 +31,9 @@ class Symbol:
         alias_of: ticker whose book it shares.
         updated_at_ns: when the exchange last listed it, or delisted it.
         valid_from_ns: since when these values are known to hold, except ``history_start_ns``.
-        contract_size, contract_asset: of a contract: one unit of amount, in trades, books and bars, is so much of
-            this asset. It is the quote asset if ``is_inverse``, else the base asset.
-        expires_at_ns: of a dated contract.
+        contract_size, contract_asset: for a contract, one unit of amount in trades, books and bars equals this much of
+            this asset. The asset is the quote asset if ``is_inverse``, else the base asset.
+        expires_at_ns: the expiry of a dated contract.
         segment: the part of the exchange that lists it, such as ``usdm``; empty for spot.
     """
 
@@ -62,7 +62,7 @@ class Symbol:
 
     @classmethod
     def of(cls, market: market_pb2.Market) -> Symbol:
-        """Return the value of a message."""
+        """Convert a protobuf message."""
         return cls(
             ticker=market.market_id,
             exchange=market.exchange_id,
@@ -89,11 +89,11 @@ class Symbol:
         )
 
     def base_amount(self, amount: Decimal, price: Decimal) -> Decimal:
-        """Return an amount of this market in the base asset; of an inverse contract rounded to 18 decimals."""
+        """Convert an amount of this market to the base asset. For an inverse contract it is rounded to 18 decimals."""
         return self._unit().base_amount(amount, price)
 
     def quote_amount(self, amount: Decimal, price: Decimal) -> Decimal:
-        """Return an amount of this market in the quote asset, exactly."""
+        """Convert an amount of this market to the quote asset, exactly."""
         return self._unit().quote_amount(amount, price)
 
     def _unit(self) -> AmountUnit:

@@ -25,7 +25,7 @@ _Name = Annotated[str, Query(min_length=1, max_length=200, description="A ticker
 
 
 class SeriesDays(BaseModel):
-    """One ticker and data kind, or one period of its bars. `days` is each UTC day's proved or provisional share."""
+    """One ticker and data kind, or one period of its bars. `days` is each UTC day's stored share."""
 
     ticker: str
     kind: str
@@ -68,7 +68,7 @@ class RecordingSummary(BaseModel):
 
 
 class FetchedTicks(BaseModel):
-    """`warning` says why some trades could not be had."""
+    """`warning` says why some trades could not be fetched."""
 
     trades: int
     warning: str
@@ -130,7 +130,7 @@ def data_routes(client: AsyncClient) -> APIRouter:
 
     @router.delete("/recordings", status_code=204)
     async def remove_recording(name: _Name) -> None:
-        """Stop a recording. Its data stay."""
+        """Stop a recording. Its data is kept."""
         require(Role.ADMIN)
         with parameter("name"):
             if not await client.recordings.remove(name):

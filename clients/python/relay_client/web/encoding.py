@@ -64,7 +64,7 @@ def plain(value: Any) -> Any:
 
 
 def simulated_header(*, is_simulated: bool) -> dict[str, str]:
-    """Return the header that tells invented prices from real ones, in every format."""
+    """Return the header that marks simulated prices, in every format."""
     return {"Relay-Simulated": str(is_simulated).lower()}
 
 

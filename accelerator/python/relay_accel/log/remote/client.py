@@ -260,7 +260,7 @@ class RemoteLog:
         return {(topic, index): offset for topic, rows in topics for index, offset, _, _ in rows if offset >= 0}
 
     def _change(self, request: tuple[Any, ...], repeat_code: int, is_done: Callable[[], bool]) -> tuple[int, str]:
-        """Return a request's error. If it was repeated and only met the work of its first attempt, there is none."""
+        """Return a request's error, unless it was a retry that failed only because the first attempt had succeeded."""
         was_done, repeated = is_done(), threading.Event()
         _, [(_, code, *text)] = self._call(*request, on_repeat=repeated.set)
         is_own = code == repeat_code and repeated.is_set() and not was_done and is_done()

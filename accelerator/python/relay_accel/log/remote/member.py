@@ -118,7 +118,7 @@ class Member:
         return code, dict(decode(ASSIGNMENT, data)[1]) if data else {}
 
     def _lead(self, members: list[tuple[str, bytes]]) -> list[tuple[str, bytes]]:
-        """Assign the partitions. Only the leader is told any members."""
+        """Assign the partitions. Only the leader receives the list of members."""
         claims, counts = {}, {}
         for member, data in members:
             version, topics = decode(_SUBSCRIPTION_0, data)

@@ -1,4 +1,4 @@
-"""What an answer means for the one who asked: done, try again, unknown, or refused."""
+"""Classifies replies: done, try again, unknown, or refused."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def judge_status(answer: Message) -> StatusVerdict:
 
 
 def is_away(answer: Message) -> bool:
-    """Return whether somebody on the way says "try again"."""
+    """Return whether the gateway or the manager asks for a retry."""
     if isinstance(answer, _Submit):
         failed = answer.status == _Submit.ERROR and answer.error_code in _AWAY
         return failed or judge_submit(answer) is SubmitVerdict.AWAY

@@ -1,4 +1,4 @@
-"""What the client's engine asks its loop to do, and the times it goes by."""
+"""The commands that the client's engine gives its loop, and the engine's timeouts."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class Subscribe:
-    """Subscribe a topic."""
+    """Subscribe to a topic."""
 
     topic: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Unsubscribe:
-    """Take a subscription back."""
+    """Unsubscribe from a topic."""
 
     topic: bytes
 
@@ -57,7 +57,7 @@ class Reconnect:
 
 @dataclass(frozen=True, slots=True)
 class Resolve:
-    """What a caller waits for under a key has come."""
+    """Complete the wait under a key with a result."""
 
     key: int
     message: Message
@@ -65,7 +65,7 @@ class Resolve:
 
 @dataclass(frozen=True, slots=True)
 class Fail:
-    """What a caller waits for under a key will not come."""
+    """Complete the wait under a key with an error."""
 
     key: int
     error: RelayError
@@ -73,7 +73,7 @@ class Fail:
 
 @dataclass(frozen=True, slots=True)
 class InForce:
-    """Everything subscribed so far is in force at the relay; after a cut, frames may have been lost before."""
+    """Everything subscribed so far is in force at the relay; after a disconnect, earlier frames may be lost."""
 
     was_cut: bool
 
@@ -90,7 +90,7 @@ class OpenBroadcast:
     Attributes:
         name, host_id: as the relay reported them.
         relay_epoch: of the relay that reported them.
-        is_sbe: whether topics that have a form in SBE are demanded in it: the client wants it, and the relay writes it.
+        is_sbe: whether to request SBE, which both the client and the relay must support.
         transport: ``shm``, or ``udp`` with the group as ``name`` (empty for unicast) and its source as ``host_id``.
         topics: patterns of the only topics that it carries; none for all.
     """
@@ -105,12 +105,12 @@ class OpenBroadcast:
 
 @dataclass(frozen=True, slots=True)
 class ReadBroadcast:
-    """Everything of before has come by the socket: read the broadcast that was opened, from where it was opened on."""
+    """All earlier messages have arrived by socket: read the broadcast from where it was opened."""
 
 
 @dataclass(frozen=True, slots=True)
 class CloseBroadcast:
-    """Read what is left in the relay's broadcast, and then no longer."""
+    """Drain the relay's broadcast and close it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +142,7 @@ class SessionTimes:
     """Durations of the engine.
 
     Attributes:
-        reply_ns: after it an unanswered message is taken for lost.
+        reply_ns: time after which an unanswered message counts as lost.
         heartbeat_ns: silence after which the connection is reopened.
         status_ns: how often the status of an awaited request is asked.
         backoff_ns, backoff_max_ns: wait after "try again", doubled each time.
@@ -159,5 +159,5 @@ class SessionTimes:
     window: int = 0
 
     def backoff(self, failures: int) -> int:
-        """Return the wait after so many failures in a row (1 for the first)."""
+        """Return the wait after this many failures in a row (1 for the first)."""
         return min(self.backoff_max_ns, self.backoff_ns << min(failures - 1, 16))

@@ -1,4 +1,4 @@
-"""One connection to the relay: the subscription barrier, the watch over its heartbeats, and its epoch."""
+"""One connection to the relay: the subscription barrier, its heartbeat timeout, and its epoch."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from relay_client.engine.control.route import Route
 __all__ = ["PROBE_CORRELATION", "Connection"]
 
 PROBE_CORRELATION = 0
-"""Of the barrier's own probes; callers' messages have higher ones."""
+"""The correlation id of the barrier's probes; callers' messages have higher ones."""
 _PROBE_NS = 50_000_000
 _PROBE_MAX_NS = 1_000_000_000
 
@@ -63,15 +63,15 @@ class Connection:
         return [*closing, *map(Subscribe, [*self._topics, *self._route.names]), *self._begin_barrier(now_ns)]
 
     def hold(self, topics: Sequence[bytes], now_ns: int) -> list[Command]:
-        """Subscribe more topics, on later connections too, and pass the barrier with them."""
+        """Subscribe to more topics, also on later connections, and pass the barrier."""
         return [*self._route.hold(topics), *self._begin_barrier(now_ns)]
 
     def release(self, topics: Sequence[bytes]) -> list[Command]:
-        """Take topics back."""
+        """Unsubscribe from topics."""
         return self._route.release(topics)
 
     def pass_again(self, commands: Sequence[Command], now_ns: int, *, was_cut: bool = False) -> list[Command]:
-        """Pass the barrier with what has changed about the route, or, after a cut, without a change."""
+        """Pass the barrier again, after a change of route or a disconnect."""
         self._was_cut = self._was_cut or was_cut
         # Restarting a barrier at every disconnect could keep it from ever completing.
         if commands or (was_cut and self.in_force):
@@ -84,7 +84,7 @@ class Connection:
         return silent_ns if self.in_force else min(self._probe_due_ns, silent_ns)
 
     def on_received(self, now_ns: int) -> None:
-        """Note that the relay lives."""
+        """Note that the relay is alive."""
         self._last_seen_ns = now_ns
 
     def on_epoch(self, epoch: int, now_ns: int) -> list[Command]:

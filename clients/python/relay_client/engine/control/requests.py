@@ -1,7 +1,7 @@
-"""Questions in flight and requests whose end is awaited.
+"""Tracks queries in flight, and history requests whose outcome is awaited.
 
-Whatever is lost or answered "try again" goes out again with the same request_id; a submission whose answer did not
-come is looked for by a status query, so that nothing is ever fetched twice.
+A message that is lost or answered "try again" is resent with the same request_id. An unanswered submission is followed
+by a status query, so that nothing is fetched twice.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ class RequestTracker:
         return min(times, default=None)
 
     def ask(self, key: int, message: Message, *, deadline_ns: int, now_ns: int) -> None:
-        """Put a question; its first transmission is at the next tick."""
+        """Queue a query; it is first sent at the next timer call."""
         self._correlation = self._correlation % (_CORRELATIONS - 1) + 1
         due_ns = self._next_turn(now_ns) if now_ns < self._paced_until_ns < deadline_ns else now_ns
         self._asks[self._correlation] = _Ask(key, message, deadline_ns, due_ns)
@@ -114,7 +114,7 @@ class RequestTracker:
         self._watches[key] = _Watch(key, request_id, deadline_ns, query_due_ns, submitted)
 
     def forget(self, key: int) -> None:
-        """Nobody waits under this key any more."""
+        """Stop waiting under this key."""
         self._watches.pop(key, None)
         self._asks = {c: a for c, a in self._asks.items() if a.key != key}
 
@@ -141,7 +141,7 @@ class RequestTracker:
             ask.due_ns = now_ns + self._times.unsent_ns
 
     def on_timer(self, now_ns: int, *, in_force: bool) -> list[Command]:
-        """Send what is due, end what is late. What must not miss its notification waits for the barrier."""
+        """Send what is due and fail what is late. A request that needs its notification waits for the barrier."""
         commands: list[Command] = []
         for watch in list(self._watches.values()):
             commands += self._tick_watch(watch, now_ns)
@@ -272,7 +272,7 @@ def _failed(key: int, error: RelayError) -> list[Command]:
 
 
 def _as_accepted(message: request_pb2.SubmitHistoricalRequest) -> request_pb2.SubmitResponse:
-    """The answer that got lost, as a repeated submission would be answered."""
+    """Reconstruct a lost reply, as a repeated submission would get it."""
     topic = response_topic(message.client_id) if message.client_id else request_topic(message.request_id)
     return request_pb2.SubmitResponse(
         request_id=message.request_id, status=request_pb2.SubmitResponse.DUPLICATE, notification_topic=topic

@@ -24,7 +24,7 @@ from relay_client.engine.control.commands import (
 __all__ = ["LAPS_MAX", "LAP_WINDOW_NS", "Route"]
 
 LAPS_MAX, LAP_WINDOW_NS = 3, 10_000_000_000
-"""A client that is overtaken so often within so long is too slow for the broadcast: the socket's queues wait longer."""
+"""A client that is lapped this often within this time is too slow for the broadcast; TCP buffers more."""
 _NAMES = {"shm": "shared memory", "udp": "UDP"}
 _NOT_OFFERED = {
     "shm": "the relay offers no shared memory",
@@ -43,9 +43,8 @@ class _Phase(Enum):
          │                @topics
          └── the relay is cut off, or its broadcast is of no use (from any phase)
 
-    While both are subscribed messages come twice. What the barrier's echo follows on the socket was published before
-    it, so that is where one way ends and the other begins, and the order stays what it was: JOINING takes them from the
-    socket and leaves the broadcast unread until the echo; LEAVING drops them from the socket until the echo.
+    While both are subscribed, messages arrive twice. The barrier's echo marks the same point in both, so switching
+    there keeps the order. Until the echo, JOINING reads only the socket, and LEAVING only the broadcast.
 
     UDP passes through OPENING before JOINING, until its stream arrives. What is in flight when it leaves is replayed.
     """
@@ -61,8 +60,8 @@ class Route:
     """The live topics of one client, and under which names the socket subscribes them.
 
     Args:
-        choice: ``auto``: shared memory, else multicast, else TCP. ``shm`` and ``udp`` fail where they cannot be had.
-        is_sbe: whether topics that have a form in SBE are demanded in it, of a relay that announces it.
+        choice: ``auto``: shared memory, else multicast, else TCP. ``shm`` and ``udp`` fail if they are unavailable.
+        is_sbe: whether to request SBE if the relay offers it.
     """
 
     def __init__(self, choice: str, *, is_sbe: bool = False) -> None:
@@ -80,7 +79,7 @@ class Route:
 
     @property
     def transport(self) -> str:
-        """By which way market data come now: ``tcp``, ``shm`` or ``udp``."""
+        """The current transport of market data: ``tcp``, ``shm`` or ``udp``."""
         return self.candidate if self._phase in (_Phase.LIVE, _Phase.LEAVING) else "tcp"
 
     @property
@@ -102,12 +101,12 @@ class Route:
 
     @property
     def encoding(self) -> str:
-        """In which form topics that have one in SBE come now: ``protobuf`` or ``sbe``."""
+        """The current encoding of topics that support SBE: ``protobuf`` or ``sbe``."""
         return "sbe" if self.transport == "shm" and self._is_sbe else "protobuf"
 
     @property
     def reason(self) -> str:
-        """Why they come by ``tcp``; empty otherwise."""
+        """Why ``tcp`` is in use; otherwise empty."""
         if self.transport != "tcp":
             return ""
         if self._refusal:
@@ -117,7 +116,7 @@ class Route:
         return f"{_NAMES[self.candidate]} is being joined" if self._offer else "the relay has not answered yet"
 
     def is_muted(self, topic: bytes) -> bool:
-        """Return whether a message of the socket is one that comes by the broadcast."""
+        """Return whether a socket message must be dropped, because the broadcast delivers it."""
         return topic in self._demanded and self.transport != "tcp"
 
     @property
@@ -126,14 +125,14 @@ class Route:
         return [*self._plain, *map(self._demand_of, self._demanded)]
 
     def hold(self, topics: Sequence[bytes]) -> list[Command]:
-        """Begin topics."""
+        """Add topics."""
         is_joined = self._phase in (_Phase.JOINING, _Phase.LIVE)
         shared = [topic for topic in topics if is_joined and self._is_carried(topic)]
         plain = [topic for topic in topics if not (is_joined and self._is_carried(topic))]
         return [*self._demand(shared), *self._subscribe(plain)]
 
     def release(self, topics: Sequence[bytes]) -> list[Command]:
-        """End topics; a broadcast of which nothing is wanted any more is left."""
+        """Remove topics, and leave the broadcast once none is left."""
         commands = [*self._unsubscribe(topics), *self._give_up(topics)]
         if self._phase is not _Phase.TCP and not self._shareable():
             commands += self._close()
@@ -145,7 +144,7 @@ class Route:
         self._offers = [offer for one in transports if (offer := self._offer_of(one, relay_epoch))]
 
     def join(self) -> list[Command]:
-        """All subscriptions are in force, and what the relay offers is known: try the better way."""
+        """Try the faster transport, once all subscriptions are in force and the relay's offer is known."""
         # The barrier's echo may overtake the reply that lists the offers.
         if self._phase is not _Phase.TCP or not self._shareable() or not self._is_reported:
             return []
@@ -160,7 +159,7 @@ class Route:
         self._phase, self._udp_port = _Phase.OPENING, udp_port
 
     def on_opened(self) -> list[Command]:
-        """The broadcast is open: have it filled. A barrier has to follow."""
+        """The broadcast is open: request its topics. A barrier has to follow."""
         self._phase = _Phase.JOINING
         # From here to the end of this broadcast: a demand is taken back by the name that it was made by.
         self._is_sbe = self._offer is not None and self._offer.is_sbe
@@ -186,7 +185,7 @@ class Route:
         return []
 
     def on_lapped(self, now_ns: int) -> list[Command]:
-        """The relay has overtaken the reader; where commands are returned, a barrier has to follow."""
+        """The reader was lapped. If commands are returned, a barrier has to follow."""
         self._laps.append(now_ns)
         while self._laps[0] < now_ns - LAP_WINDOW_NS:
             self._laps.popleft()
@@ -198,10 +197,10 @@ class Route:
         return self._subscribe([topic for topic in self._demanded if topic not in self._plain])
 
     def on_lost(self, reason: str, *, is_gone: bool = False) -> list[Command]:
-        """The broadcast is of no use any more; what it held is lost. A barrier has to follow.
+        """The broadcast is unusable and its contents are lost. A barrier has to follow.
 
         Args:
-            is_gone: because its relay has ended, which may start again.
+            is_gone: the cause is that the relay has stopped.
         """
         if self.candidate == "udp":
             return self._fall_back()  # the network may be back, so it is tried once more after the barrier
@@ -280,7 +279,7 @@ class Route:
 
 
 def _taken(topics: Sequence[bytes], held: dict[bytes, None]) -> list[bytes]:
-    """Take topics out of those that are held; return the ones that were."""
+    """Remove topics from those that are held, and return the removed ones."""
     found = [topic for topic in topics if topic in held]
     for topic in found:
         del held[topic]

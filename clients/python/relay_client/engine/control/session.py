@@ -1,4 +1,4 @@
-"""The client's state machine: one call for each message, wish or tick, with the monotonic time."""
+"""The client's state machine. Each message, call or timer is one method call, with the monotonic time."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class SessionEngine:
         new_nonce: makes UUID texts for probes.
         count: called with a counter's name for each event.
         transport: ``auto``, ``tcp``, ``shm`` or ``udp``, see :class:`~relay_client.engine.control.route.Route`.
-        is_sbe: have what comes by shared memory in SBE, where the relay announces it.
+        is_sbe: request SBE in shared memory, if the relay offers it.
     """
 
     def __init__(
@@ -68,7 +68,7 @@ class SessionEngine:
         return min(dues if requests_ns is None else [*dues, requests_ns])
 
     def ask(self, key: int, message: Message, *, deadline_ns: int, now_ns: int) -> list[Command]:
-        """Put a question; resolved with its answer."""
+        """Send a query, which resolves with its reply."""
         self._requests.ask(key, message, deadline_ns=deadline_ns, now_ns=now_ns)
         if (size := 1 + message.ByteSize()) > _SMALL_BYTES:
             self._large[key] = size
@@ -88,11 +88,11 @@ class SessionEngine:
         return self.on_timer(now_ns)
 
     def hold(self, topics: Sequence[bytes], now_ns: int) -> list[Command]:
-        """Subscribe topics of live feeds, until released; :class:`InForce` follows."""
+        """Subscribe to topics of live feeds, until released; :class:`InForce` follows."""
         return [*self._connection.hold(topics, now_ns), *self.on_timer(now_ns)]
 
     def release(self, topics: Sequence[bytes]) -> list[Command]:
-        """Take topics of live feeds back."""
+        """Unsubscribe from topics of live feeds."""
         return self._connection.release(topics)
 
     def on_broadcast_opening(self, udp_port: int, now_ns: int) -> list[Command]:
@@ -111,17 +111,17 @@ class SessionEngine:
         return self.route.on_refused(reason)
 
     def on_broadcast_lapped(self, now_ns: int) -> list[Command]:
-        """The relay has overwritten what was not read yet; the feeds look for what they miss."""
+        """The relay has overwritten unread records; the feeds recover what they missed."""
         self._count(f"{self.route.candidate}.lapped")
         return self._connection.pass_again(self.route.on_lapped(now_ns), now_ns, was_cut=True)
 
     def on_broadcast_lost(self, reason: str, now_ns: int, *, is_gone: bool) -> list[Command]:
-        """The relay's broadcast is of no use any more, for its relay has ended, or for another reason."""
+        """The relay's broadcast is unusable, for example because the relay has stopped."""
         self._count(f"{self.route.candidate}.left")
         return self._connection.pass_again(self.route.on_lost(reason, is_gone=is_gone), now_ns, was_cut=True)
 
     def on_received(self, now_ns: int) -> None:
-        """Live messages that do not come by :meth:`on_published` show that the relay lives, too."""
+        """Note that the relay is alive, for live messages that bypass :meth:`on_published`."""
         self._connection.on_received(now_ns)
 
     def locate(self, key: int, *, deadline_ns: int, now_ns: int) -> list[Command]:
@@ -139,7 +139,7 @@ class SessionEngine:
         return []
 
     def forget(self, key: int, now_ns: int) -> list[Command]:
-        """Nobody waits under this key any more."""
+        """Stop waiting under this key."""
         del now_ns
         self._requests.forget(key)
         self._located.pop(key, None)
@@ -200,7 +200,7 @@ class SessionEngine:
         return []
 
     def on_timer(self, now_ns: int) -> list[Command]:
-        """Send what is due, end what is late, reconnect after silence."""
+        """Send what is due, fail what is late, and reconnect after silence."""
         commands = self._connection.on_timer(now_ns)
         if any(isinstance(command, Reconnect) for command in commands):
             self._count("reconnected")

@@ -21,7 +21,7 @@ _PENDING_NS = 30 * 10**9
 
 
 def fold_gaps(reported: Iterable[KnownGap]) -> list[KnownGap]:
-    """Return the gaps that are still open or will never be filled, from everything that was said in its order."""
+    """Return the gaps that are still open or will never be filled, given all gap messages in order."""
     open_gaps: list[KnownGap] = []
     for_ever: list[KnownGap] = []
     for message in reported:
@@ -39,7 +39,7 @@ def fold_gaps(reported: Iterable[KnownGap]) -> list[KnownGap]:
 
 
 def past_of(span: Range, now_ns: int) -> Range:
-    """Return what of a span has passed; an empty one at its start where nothing has."""
+    """Return the part of a span that has passed, which may be empty."""
     return Range(span.start_ns, max(span.start_ns, min(span.end_ns, now_ns)))
 
 
@@ -97,7 +97,7 @@ def measure(
 
 
 def _interrupted(open_gaps: list[KnownGap], message: KnownGap) -> list[KnownGap]:
-    """An interruption replaces what reaches to its first id or behind."""
+    """An interruption replaces every gap that reaches its first id or beyond."""
     behind = [gap.from_ns for gap in open_gaps if gap.ids.first >= message.ids.first]
     started = replace(message, from_ns=min([message.from_ns or max(behind, default=0), *behind]))
     return [*(gap for gap in open_gaps if not message.ids.replaces(gap.ids)), started]

@@ -1,4 +1,4 @@
-"""What of a history must be asked for: gaps between what is covered, as few requests as the bounds allow."""
+"""Plans a history's requests: the uncovered ranges, in as few requests as the limits allow."""
 
 from __future__ import annotations
 
@@ -62,8 +62,8 @@ def plan_requests(
 ) -> list[Range]:
     """Return the ranges to submit, ascending; none when nothing that can be fetched is missing.
 
-    A bar that is still open at ``now_ns`` cannot be fetched, so a gap that holds only open and future bars is no
-    reason to ask; one that begins before is left whole, and the manager clips it by its own clock.
+    A bar that is still open at ``now_ns`` cannot be fetched, so a gap of only open and future bars is skipped. A gap
+    that begins earlier is requested in full, and the manager clips it by its own clock.
     """
     closed_ns = align_down_ns(now_ns, query.period_seconds)
     gaps = [gap for gap in subtract(query.wanted, covered) if gap.start_ns < closed_ns]
