@@ -48,7 +48,7 @@ def _sdk(tally: _Tally, address: str, symbols: Sequence[str], *, transport: str,
         feed = client.subscribe([f"{symbol}.BINANCE" for symbol in symbols], timeout=300, numbers="scaled")
         tally.is_ready = lambda: feed.transport == transport and {*map(str.upper, feed.states.values())} == {"UP"}
         tally.reported = lambda: {
-            k: count for k, count in feed.counters().items() if k in ("lost", "overrun", "repaired")
+            k: count for k, count in feed.counters().items() if k in ("lost", "overrun", "repaired", "lapped")
         }
         for batch in feed.batches(max_seconds=0.1) if in_batches else ():
             tally.add(batch["time"][-1].value, len(batch))

@@ -23,9 +23,9 @@ from ingestors.live.forwarder import LogForwarder
 from ingestors.live.spill import LogEntry
 from relay.observability import Counters
 from relay.protocol.envelope import VERSION_FRAME
-from relay.protocol.kinds.registry import KINDS
+from relay.protocol.kinds.registry import GAP, KINDS, TICK
 from relay.protocol.stamps import Stamper
-from relay.protocol.topics import feed_name, heartbeat_topic
+from relay.protocol.topics import feed_name, heartbeat_topic, market_topic
 from relay.transport.sinks import TickSink
 
 __all__ = ["LISTING_CHECK_NS", "Feed", "FeedDependencies"]
@@ -72,6 +72,7 @@ class Feed(ABC):
         self._listing, self._status, self._records, self._shared = listing, listing.status, records, shared
         self._key, self._log_topic = records.ticker.encode(), shared.topic_prefix + KINDS[records.kind].log_topic
         self._heartbeat_topic = heartbeat_topic(feed_name(records.ticker, records.kind)).encode()
+        self._gap_topic = market_topic(records.ticker, GAP.name).encode()
         self._current_ns, self._is_lagging = shared.monotonic_ns(), False
         self.refused: asyncio.Future[Refused] = asyncio.get_running_loop().create_future()
         self.fault = ""
@@ -162,6 +163,7 @@ class Feed(ABC):
             last_ns=self.newest_ns,
             quiet_until_ns=quiet_until_ns,
             gap_count=gap_count,
+            gap_sequence=self._shared.stamper.sequence(self._gap_topic) if self._records.kind == TICK.name else 0,
             market_status=self._market_status(),
             reason=self._reason(state),
             lag_ms=max(1, self.age_ms) if self._is_lagging else 0,

@@ -68,7 +68,7 @@ class FeedRuntime(Feed):
         self._lane = lane if records.unit is None else None
         self._open_lane: TickerLane | None = None
         self._batcher = TickBatcher(shared.stamper.epoch) if shared.is_batched and records.unit is None else None
-        self._tick_topic, self._gap_topic = (market_topic(records.ticker, kind).encode() for kind in ("tick", "gap"))
+        self._tick_topic = market_topic(records.ticker, "tick").encode()
         self._dropped: tuple[TradeMark, TradeMark] | None = None
         self._fills: set[asyncio.Task[None]] = set()
 

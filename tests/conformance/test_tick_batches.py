@@ -25,7 +25,7 @@ from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.engine.feeds.rules import FeedRules
 from relay_client.engine.feeds.tick_feed import TickFeed
 from relay_client.live.batches import Batcher, record_batch
-from relay_client.values.repaired_tick import RepairedTick
+from relay_client.values.tick_runs import RepairedRun
 from spark_jobs.bars.engine.values import BarRules
 from spark_jobs.bars.step import BarParameters, bars_step
 from spark_jobs.bars.wanted import WantedPeriods
@@ -178,17 +178,18 @@ def test_a_repair_by_batches_delivers_what_one_by_ticks_does(seed):
 
         requests = RepairRequests(ask, lambda _: None, lambda _: None)
         while question := feed.next_question(10**9):
-            requests.ask([(feed, question)])
-        return [one for one in out if isinstance(one, Tick)], counters
+            requests.ask([(feed, question)], room=100_000, now_ns=0)
+        return [one for one in out if isinstance(one, Tick | RepairedRun)], counters
 
-    (ticks, counters), expected = repaired(takes_batches=True), repaired(takes_batches=False)
+    (items, counters), expected = repaired(takes_batches=True), repaired(takes_batches=False)
+    ticks = [tick for one in items for tick in (one.ticks() if isinstance(one, RepairedRun) else [one])]
     assert (ticks, counters) == expected
     assert sorted(int(one.trade_id) for one in ticks) == list(range(1, 1_001))
-    assert sum(isinstance(one, RepairedTick) for one in ticks) > 300
+    assert sum(len(one) for one in items if isinstance(one, RepairedRun)) > 300
     assert pickle.loads(pickle.dumps(ticks)) == ticks
     for is_scaled in (False, True):
         batcher = Batcher(TICK, is_scaled=is_scaled)
-        batcher.add(ticks)
+        batcher.add(items)
         assert batcher.flush() == record_batch(expected[0], is_scaled=is_scaled)
 
 

@@ -90,6 +90,7 @@ class FeedRecords:
         last_ns: int = 0,
         quiet_until_ns: int = 0,
         gap_count: int = 0,
+        gap_sequence: int = 0,
         market_status: ListingStatus = ListingStatus.ACTIVE,
         reason: str = "",
     ) -> bytes:
@@ -106,6 +107,7 @@ class FeedRecords:
             last_trade_time=last_ns,
             quiet_until=quiet_until_ns,
             gap_count=gap_count,
+            gap_sequence=gap_sequence,
             feed="" if self.kind == TICK.name else self.kind,
             market_status=market_status.name,
             reason=reason,

@@ -16,7 +16,8 @@ from relay.protocol.kinds.kind import Record
 from relay_client.values.bar import Bar
 from relay_client.values.book import Book
 from relay_client.values.feed_events import BookUnavailable, CallbackFailed, Overrun
-from relay_client.values.tick import Tick, TickRun
+from relay_client.values.tick import Tick
+from relay_client.values.tick_runs import TickRun
 
 __all__ = ["BufferPolicy", "ItemBuffer"]
 
@@ -61,6 +62,11 @@ class ItemBuffer:
 
     def __len__(self) -> int:
         return self._size + len(self._newest)
+
+    @property
+    def room(self) -> int:
+        """How many more items fit."""
+        return self._items_max - self._size
 
     @property
     def is_exhausted(self) -> bool:
@@ -234,11 +240,11 @@ class ItemBuffer:
 
 
 def _size(item: object) -> int:
-    return len(item.bodies) if type(item) is TickRun else 1
+    return len(item) if isinstance(item, TickRun) else 1
 
 
 def _expanded(items: Iterable[Any]) -> list[Any]:
     expanded: list[Any] = []
     for item in items:
-        expanded += item.ticks() if type(item) is TickRun else (item,)
+        expanded += item.ticks() if isinstance(item, TickRun) else (item,)
     return expanded

@@ -61,6 +61,10 @@ class Group(Protocol):
 class Sink(Protocol):
     """Takes a subscription's items: its buffer, or something before it."""
 
+    @property
+    def room(self) -> int:
+        """How many more items fit."""
+
     def push(self, items: Sequence[Any]) -> bool:
         """Return whether updates of books were dropped."""
 
@@ -266,8 +270,9 @@ class LiveFeeds:
             return
         for feed in self._feeds:
             feed.group.on_timer(now_ns)
-            if feed.group.is_busy and self._repairs.has_room:
-                self._repairs.ask(list(feed.group.questions(now_ns)))
+            if feed.group.is_busy:
+                feed.flush()
+                self._repairs.ask(feed.group.questions(now_ns), room=feed.buffer.room, now_ns=now_ns)
         self.flush()
         self._pause_ns = max(_TICK_NS, _TICK_SHARE * (time.monotonic_ns() - now_ns))
         idle_ns = 0 if any(feed.group.is_busy for feed in self._feeds) else _IDLE_TICK_NS

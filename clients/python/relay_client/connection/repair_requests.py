@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
 from functools import partial
 from typing import Any, Protocol
@@ -20,6 +20,7 @@ from relay_client.engine.feeds.rules import RepairQuestion
 __all__ = ["Ask", "Feed", "RepairRequests"]
 
 _IN_FLIGHT_MAX = 16
+_FULL_BUFFER_PAUSE_NS = 50_000_000
 _TIMEOUT_NS, _EACH_NS, _TIMEOUT_MAX_NS = 5_000_000_000, 250_000_000, 60_000_000_000
 Ask = Callable[[Message], Future[Message]]
 
@@ -39,27 +40,37 @@ class RepairRequests:
 
     def __init__(self, ask: Ask, count: Callable[[str], None], on_answered: Callable[[int], None]) -> None:
         self._ask, self._count, self._on_answered = ask, count, on_answered
-        self._in_flight = 0
-
-    @property
-    def has_room(self) -> bool:
-        """Whether more requests may be sent."""
-        return self._in_flight < _IN_FLIGHT_MAX
+        self._in_flight = self._awaited = self._asked_ns = 0
 
     @property
     def timeout_ns(self) -> int:
         """Grows with the requests in flight: they queue at the manager, and giving one up wastes its scan."""
         return min(_TIMEOUT_MAX_NS, _TIMEOUT_NS + (self._in_flight - 1) * _EACH_NS)
 
-    def ask(self, questions: Sequence[tuple[Feed, RepairQuestion]]) -> None:
-        """Send a request for each question."""
-        self._in_flight += len(questions)
+    def ask(self, questions: Iterable[tuple[Feed, RepairQuestion]], *, room: int, now_ns: int) -> None:
+        """Send requests while their answers fit into half of the room in the subscription's buffer.
+
+        The log answers faster than a reader takes ticks, so a large repair would push live ticks out of the buffer.
+        A buffer that stays full still gets an answer now and then, and its policy decides.
+        """
+        is_overdue = not self._in_flight and now_ns - self._asked_ns >= _FULL_BUFFER_PAUSE_NS
+        if self._in_flight >= _IN_FLIGHT_MAX or not (is_overdue or self._awaited < room // 2):
+            return
+        chosen = []
         for feed, question in questions:
+            chosen.append((feed, question))
+            self._awaited += question.size
+            if question.size and self._awaited >= room // 2:
+                break
+        self._in_flight += len(chosen)
+        for feed, question in chosen:
+            self._asked_ns = now_ns
             self._count("replays.asked")
             self._ask(question.to_wire()).add_done_callback(partial(self._take, feed, question))
 
     def _take(self, feed: Feed, question: RepairQuestion, answer: Future[Message]) -> None:
         self._in_flight -= 1
+        self._awaited -= question.size
         self._on_answered(now_ns := time.monotonic_ns())
         try:
             response = answer.result()

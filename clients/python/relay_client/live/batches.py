@@ -18,8 +18,8 @@ from relay.protocol.kinds.registry import TICK
 from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, from_scaled
 from relay.protocol.tick_batch import ROW, TAKER_BUY, TickRow
 from relay.protocol.v1 import market_pb2
-from relay_client.values.repaired_tick import RepairedTick
-from relay_client.values.tick import Origin, Tick, TickRun
+from relay_client.values.tick import Origin, Tick
+from relay_client.values.tick_runs import LiveRun, RepairedRun, TickRun
 
 __all__ = ["DECIMAL_COLUMNS", "SCALED_COLUMNS", "Batcher", "batches", "check_limits", "record_batch"]
 
@@ -80,7 +80,7 @@ class Batcher:
         if fresh and not self._items:
             self._due = time.monotonic() + self._max_seconds
         self._items += fresh
-        self._rows += sum(len(item.bodies) if isinstance(item, TickRun) else 1 for item in fresh)
+        self._rows += sum(len(item) if isinstance(item, TickRun) else 1 for item in fresh)
         return self.room <= 0 or self.left_s == 0
 
     def flush(self) -> pa.RecordBatch | None:
@@ -159,12 +159,12 @@ def _stored_quote(tick: market_pb2.Tick) -> Decimal | None:
 
 
 def _mixed_batch(items: list[Any], *, is_scaled: bool) -> pa.RecordBatch:
-    makers: dict[type, Any] = {TickRun: _run_batch, RepairedTick: _repaired_batch}
+    makers: dict[type, Any] = {LiveRun: _run_batch, RepairedRun: _repaired_batch}
     parts = [makers.get(kind, record_batch)(list(alike), is_scaled=is_scaled) for kind, alike in groupby(items, type)]
     return parts[0] if len(parts) == 1 else pa.concat_batches(parts)
 
 
-def _run_batch(runs: list[TickRun], *, is_scaled: bool) -> pa.RecordBatch:
+def _run_batch(runs: list[LiveRun], *, is_scaled: bool) -> pa.RecordBatch:
     from relay_accel._native import _ticks
 
     schema, bodies = SCALED_COLUMNS if is_scaled else DECIMAL_COLUMNS, [run.bodies for run in runs]
@@ -176,10 +176,10 @@ def _run_batch(runs: list[TickRun], *, is_scaled: bool) -> pa.RecordBatch:
     return pa.RecordBatch.from_pydict(columns, schema=schema)
 
 
-def _repaired_batch(ticks: list[Any], *, is_scaled: bool) -> pa.RecordBatch:
-    rows = np.frombuffer(b"".join([tick.row for tick in ticks]), _ROW)
+def _repaired_batch(runs: list[RepairedRun], *, is_scaled: bool) -> pa.RecordBatch:
+    rows = np.frombuffer(b"".join([run.rows for run in runs]), _ROW)
     columns = {
-        "ticker": [tick.ticker for tick in ticks],
+        "ticker": pa.array([run.ticker for run in runs]).take(np.repeat(range(len(runs)), list(map(len, runs)))),
         "trade_id": pa.array(rows["number"]).cast(pa.string()),
         "time": pa.array(rows["time_ns"]).cast(_TIME),
         "taker_buy": (rows["flags"] & TAKER_BUY) > 0,
@@ -193,7 +193,7 @@ def _repaired_batch(ticks: list[Any], *, is_scaled: bool) -> pa.RecordBatch:
     prices, amounts = rows["price"], rows["amount"]
     decimals = rows["price_decimals"].astype(int) + rows["amount_decimals"]
     if decimals.max() > STORED_DECIMALS or min(prices.min(), amounts.min()) < 0:
-        return record_batch(ticks, is_scaled=False)
+        return record_batch([tick for run in runs for tick in run.ticks()], is_scaled=False)
     columns |= {
         "price": _decimals(prices, rows["price_decimals"]),
         "amount": _decimals(amounts, rows["amount_decimals"]),

@@ -24,7 +24,8 @@ from relay_client.values.book import Book
 from relay_client.values.feed_events import FeedEvent, FeedState, Gap, StateChanged
 from relay_client.values.statistics import ExchangeStatistics
 from relay_client.values.symbols import Symbol
-from relay_client.values.tick import Tick, TickRun
+from relay_client.values.tick import Tick
+from relay_client.values.tick_runs import TickRun
 
 if TYPE_CHECKING:
     from relay_client.common.times import TimeLike

@@ -85,6 +85,11 @@ class WholeBars:
         with self._lock:
             self._topics.pop((str(topic.ticker), topic.period_seconds or 0), None)
 
+    @property
+    def room(self) -> int:
+        """How many more items fit into the buffer."""
+        return self._buffer.room
+
     def push(self, items: Sequence[Any]) -> bool:
         """Pass items on, except the bars that have to wait. Return whether the buffer has dropped updates of books."""
         if not self._topics:

@@ -5,17 +5,13 @@ from __future__ import annotations
 from datetime import datetime
 from decimal import Decimal
 from enum import StrEnum
-from typing import TYPE_CHECKING, NamedTuple
 
 from relay.protocol.scaled import from_scaled, plain_text
 from relay.protocol.v1 import market_pb2
 from relay_client.common.times import from_ns
 from relay_client.values.bar import Bar
 
-if TYPE_CHECKING:
-    from relay_accel import Batch
-
-__all__ = ["Origin", "Tick", "TickRun", "bar_of"]
+__all__ = ["Origin", "Tick", "bar_of"]
 
 
 class Origin(StrEnum):
@@ -148,22 +144,6 @@ class Tick:
 
     def __reduce__(self) -> tuple[object, ...]:
         return _unpickled, (self._message.SerializeToString(), str(self.origin), self._is_scaled)
-
-
-class TickRun(NamedTuple):
-    """Live ticks that the accelerator has checked. They stay serialized until a reader wants objects."""
-
-    bodies: Batch
-    is_scaled: bool
-
-    def ticks(self) -> list[Tick]:
-        """Return them as objects."""
-        parse, origin, is_scaled = market_pb2.Tick.FromString, Origin.LIVE, self.is_scaled
-        return [Tick(parse(body), origin, is_scaled) for body in self.bodies.payloads()]
-
-    def part(self, start: int, end: int) -> TickRun:
-        """Return the ticks from ``start`` up to ``end``."""
-        return TickRun(self.bodies.part(start, end), self.is_scaled)
 
 
 def _unpickled(body: bytes, origin: str, is_scaled: bool) -> Tick:

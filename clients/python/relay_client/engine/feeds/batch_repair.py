@@ -4,29 +4,42 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from relay.protocol.tick_batch import BACKFILL, HEADER, ROW, batch_ends, batch_epoch, batch_rows, tick_of_row
+from relay.protocol.tick_batch import BACKFILL, HEADER, ROW, TickRow, batch_ends, batch_epoch, batch_rows, tick_of_row
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.feeds.sequences import Stream
 from relay_client.engine.feeds.trade_ids import TradeIds
 
-__all__ = ["fill_hole", "messages_of"]
+__all__ = ["fill_holes", "messages_of"]
+
+_SIGN_BYTES = tuple(8 * TickRow._fields.index(name) + 7 for name in ("time_ns", "received_ns", "published_ns"))
+"""Of the fields that are unsigned in a message."""
 
 
-def fill_hole(batch: bytes, stream: Stream, ids: TradeIds) -> bool:
-    """Note a batch as received if its rows are consecutive live trades that are all still awaited."""
+def fill_holes(batch: bytes, stream: Stream, ids: TradeIds) -> list[bytes] | None:
+    """Note the awaited rows of a batch as received, and return them, a span at a time.
+
+    Return None if its rows have to be taken one by one: they are not consecutive live trades, or their stamps and ids
+    disagree about what is missing.
+    """
     (first, last), flags = batch_ends(batch), batch[HEADER.size + ROW.size - 1 :: ROW.size]
-    numbers, sequences = (first.number, last.number), (first.topic_sequence, last.topic_sequence)
-    is_hole = (
-        last.number - first.number + 1 == last.topic_sequence - first.topic_sequence + 1 == len(flags)
+    low, high, shift = first.topic_sequence, last.topic_sequence, first.number - first.topic_sequence
+    holes = stream.missing.present(low, high)
+    is_plain = (
+        last.number - first.number + 1 == high - low + 1 == len(flags)
+        and high < stream.next
         and not any(flag & BACKFILL for flag in set(flags))
-        and stream.missing.count(*sequences) == len(flags)
-        and ids.wanted(*numbers) == [numbers]
-        and not ids.lost.present(*numbers)
+        and all(batch[HEADER.size + at :: ROW.size].isascii() for at in _SIGN_BYTES)
+        and ids.wanted(first.number, last.number) == [(start + shift, end + shift) for start, end in holes]
+        and not (ids.lost.present(first.number, last.number) or stream.lost.present(low, high))
+        and not ids.declared.present(first.number, last.number)
     )
-    if is_hole:
-        stream.missing.remove_span(*sequences)
-        ids.take_span(*numbers)
-    return is_hole
+    if not is_plain:
+        return None
+    for start, end in holes:
+        stream.missing.remove_span(start, end)
+        ids.take_span(start + shift, end + shift)
+    rows = batch[HEADER.size :]
+    return [rows[(start - low) * ROW.size : (end + 1 - low) * ROW.size] for start, end in holes]
 
 
 def messages_of(ticker: str, batch: bytes) -> list[market_pb2.Tick]:

@@ -21,7 +21,8 @@ from relay_client.engine.feeds.tick_feed import TickFeed, TopicLane
 from relay_client.values.feed_events import FeedState, Gap, StateChanged
 from relay_client.values.statistics import ExchangeStatistics, statistics_of
 from relay_client.values.symbols import Symbol
-from relay_client.values.tick import TickRun, bar_of
+from relay_client.values.tick import bar_of
+from relay_client.values.tick_runs import LiveRun
 
 if TYPE_CHECKING:
     from relay_accel import Batch
@@ -176,7 +177,7 @@ class FeedGroup:
     def take_run(self, bodies: Batch) -> None:
         """Deliver ticks that lanes have accepted."""
         self.lane_ticks += len(bodies)
-        self.out.append(TickRun(bodies, self._is_scaled))
+        self.out.append(LiveRun(bodies, self._is_scaled))
 
     def deliver_books(self) -> None:
         """Put the newest state of each book that has changed into :attr:`out`."""
@@ -301,6 +302,8 @@ class FeedGroup:
             for feed in line.all_feeds():
                 if isinstance(feed, PlainFeed):
                     feed.on_heartbeat(heartbeat.stamp.published_at)
+            if line.gaps is not None and heartbeat.gap_sequence:
+                line.gaps.on_last_stamp(heartbeat.stamp.publisher_epoch, heartbeat.gap_sequence, now_ns)
             if line.ticks is not None:
                 line.ticks.on_heartbeat(heartbeat, now_ns)
             for book in line.books.values():

@@ -149,9 +149,9 @@ class LossTracker:
             )
 
     def end_probe(self, epoch: int) -> None:
-        """Live ticks of an epoch arrive again, so stamps and heartbeats show what is missing."""
+        """Messages of an epoch arrive again, so stamps and heartbeats show what is missing."""
         if self._gaps:
-            self._gaps = [gap for gap in self._gaps if not (gap.is_probe and gap.was_asked and gap.epoch == epoch)]
+            self._gaps = [gap for gap in self._gaps if not (gap.is_probe and gap.epoch == epoch)]
 
     def is_waiting_for(self, first: int, last: int) -> bool:
         """Return whether trade ids of a span are still being looked for."""
@@ -171,7 +171,9 @@ class LossTracker:
             gaps = self._run_of(head, due)
             last = max(gap.last for gap in gaps)
         for gap in gaps:
-            gap.was_asked = True
+            if not gap.was_asked:
+                # The time that it has waited for its turn does not count.
+                gap.was_asked, gap.renewed_ns = True, max(gap.renewed_ns, now_ns - self._rules.settle_ns)
         self._asked = _Asked(gaps, sum(map(self._left, gaps)), last)
         question = RepairQuestion(
             self._topic,
@@ -189,9 +191,6 @@ class LossTracker:
         if asked is None:
             return
         has_progressed = sum(map(self._left, asked.gaps)) < asked.left
-        if has_progressed or asked.gaps[0].is_probe:
-            for gap in self._gaps:
-                gap.renewed_ns = gap.renewed_ns if gap.was_asked else now_ns
         for gap in asked.gaps:
             if has_progressed:
                 gap.renewed_ns, gap.failures = now_ns, 0
@@ -227,7 +226,7 @@ class LossTracker:
             if not self._left(gap):
                 self._gaps.remove(gap)
                 repaired += gap.size if gap.was_asked else 0
-            elif self._asked is not None and not gap.was_asked:
+            elif not gap.was_asked:
                 continue  # It waits for its turn.
             elif now_ns - gap.renewed_ns >= self._rules.repair_ns and not self.is_away:
                 self._drop(gap)

@@ -11,6 +11,8 @@ from relay_client.engine.feeds.sequences import Arrival, SequenceLedger, Stream
 
 __all__ = ["PlainFeed"]
 
+_HEARTBEAT_WAIT_NS = 2_500_000_000
+
 
 class PlainFeed:
     """State of one topic of one subscription.
@@ -33,7 +35,7 @@ class PlainFeed:
         deliver: Callable[[Any, int], None],
     ) -> None:
         self.topic, self._deliver, self._counters = topic, deliver, counters
-        self._ledger = SequenceLedger()
+        self._ledger, self._announcing_epoch = SequenceLedger(), 0
         self.is_stale = True
         """Whether a newer message than the last delivered one may have been published."""
         self._losses = LossTracker(topic, rules=rules, ledger=self._ledger, ids=None, counters=counters, out=out)
@@ -73,8 +75,20 @@ class PlainFeed:
         if was_cut:
             self.is_stale = True
             self._losses.on_resync(now_ns)
-        if was_cut and self._ledger.current is not None:
-            self._probe(self._ledger.current, now_ns)
+        if was_cut and (stream := self._ledger.current) is not None:
+            # A probe reads every tick of its time in the log, so the next heartbeat gets the chance to answer it.
+            self._probe(stream, now_ns + (_HEARTBEAT_WAIT_NS if stream.epoch == self._announcing_epoch else 0))
+
+    def on_last_stamp(self, epoch: int, sequence: int, now_ns: int) -> None:
+        """Take the stamp of the publisher's last message, as a heartbeat names it."""
+        if (stream := self._ledger.stream(epoch)) is None:
+            return
+        self._announcing_epoch = epoch
+        self._losses.end_probe(epoch)
+        if (first := stream.next) <= sequence:
+            stream.missing.add_span(first, sequence)
+            stream.next = sequence + 1
+            self._losses.open_sequences(epoch, (first, sequence), between=(None, None), now_ns=now_ns)
 
     def on_heartbeat(self, published_ns: int) -> None:
         """Note a heartbeat of the topic's publisher."""

@@ -31,6 +31,11 @@ class RepairQuestion:
     limit: int = 5_000
     published_after_ns: int = 0
 
+    @property
+    def size(self) -> int:
+        """How many lost messages the answer can bring. A replay by time brings history, which paces itself."""
+        return 0 if self.by == "time" else min(self.limit, self.last - self.first + 1)
+
     def to_wire(self) -> request_pb2.ReplayRequest:
         """Return the message."""
         asked = request_pb2.ReplayRequest(topic=self.topic, limit=self.limit, published_after=self.published_after_ns)

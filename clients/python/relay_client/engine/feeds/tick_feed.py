@@ -9,7 +9,7 @@ from typing import Any, Protocol
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.tick_batch import batch_epoch
 from relay.protocol.v1 import market_pb2
-from relay_client.engine.feeds.batch_repair import fill_hole, messages_of
+from relay_client.engine.feeds.batch_repair import fill_holes, messages_of
 from relay_client.engine.feeds.history_join import Join, JoinPhase
 from relay_client.engine.feeds.loss_tracker import FeedCounters, LossTracker
 from relay_client.engine.feeds.reorder_buffer import StrictOrder
@@ -17,8 +17,8 @@ from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 from relay_client.engine.feeds.sequences import Arrival, SequenceLedger, Stream
 from relay_client.engine.feeds.trade_ids import TradeIds, number_of
 from relay_client.values.feed_events import HistoryJoined
-from relay_client.values.repaired_tick import repaired_ticks
 from relay_client.values.tick import Origin, Tick
+from relay_client.values.tick_runs import RepairedRun
 
 __all__ = ["TickFeed", "TopicLane"]
 
@@ -186,14 +186,14 @@ class TickFeed:
         self.on_timer(now_ns)
 
     def _unpacked(self, record: market_pb2.Tick | bytes) -> Sequence[market_pb2.Tick]:
-        """Return the messages of a repair's record. A tick batch that only fills a hole is delivered whole instead."""
+        """Return the messages of a repair's record. A tick batch that only fills holes is delivered as runs instead."""
         if not isinstance(record, bytes):
             return [record]
         ticker, stream = self.topic.rpartition("|")[0], self._ledger.stream(batch_epoch(record))
         is_plain = self._is_direct and not self._is_rejoining and self._first_live is not None
-        if is_plain and stream is not None and fill_hole(record, stream, self._ids):
-            self._out += (ticks := repaired_ticks(ticker, record, is_scaled=self._is_scaled))
-            self._count(Origin.REPAIR, len(ticks))
+        if is_plain and stream is not None and (spans := fill_holes(record, stream, self._ids)) is not None:
+            self._out += (runs := [RepairedRun(ticker, stream.epoch, rows, self._is_scaled) for rows in spans])
+            self._count(Origin.REPAIR, sum(map(len, runs)))
             return []
         return messages_of(ticker, record)
 

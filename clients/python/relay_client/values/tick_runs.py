@@ -1,0 +1,70 @@
+"""Ticks that stay encoded until a reader wants objects, so that the receiving thread does no work for each."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from relay.protocol.tick_batch import ROW, TickRow, tick_of_row
+from relay.protocol.v1 import market_pb2
+from relay_client.values.tick import Origin, Tick
+
+if TYPE_CHECKING:
+    from relay_accel import Batch
+
+__all__ = ["LiveRun", "RepairedRun", "TickRun"]
+
+
+class TickRun:
+    """Ticks that were checked and counted together."""
+
+    __slots__ = ()
+
+    def __len__(self) -> int:
+        raise NotImplementedError
+
+    def ticks(self) -> list[Tick]:
+        """Return them as objects."""
+        raise NotImplementedError
+
+    def part(self, start: int, end: int) -> TickRun:
+        """Return the ticks from ``start`` up to ``end``."""
+        raise NotImplementedError
+
+
+@dataclass(slots=True)
+class LiveRun(TickRun):
+    """Serialized messages that a lane has accepted."""
+
+    bodies: Batch
+    is_scaled: bool
+
+    def __len__(self) -> int:
+        return len(self.bodies)
+
+    def ticks(self) -> list[Tick]:
+        parse, origin, is_scaled = market_pb2.Tick.FromString, Origin.LIVE, self.is_scaled
+        return [Tick(parse(body), origin, is_scaled) for body in self.bodies.payloads()]
+
+    def part(self, start: int, end: int) -> LiveRun:
+        return LiveRun(self.bodies.part(start, end), self.is_scaled)
+
+
+@dataclass(slots=True)
+class RepairedRun(TickRun):
+    """Valid rows of one of the log's tick batches."""
+
+    ticker: str
+    epoch: int
+    rows: bytes
+    is_scaled: bool
+
+    def __len__(self) -> int:
+        return len(self.rows) // ROW.size
+
+    def ticks(self) -> list[Tick]:
+        rows = map(TickRow._make, ROW.iter_unpack(self.rows))
+        return [Tick(tick_of_row(self.ticker, self.epoch, row), Origin.REPAIR, self.is_scaled) for row in rows]
+
+    def part(self, start: int, end: int) -> RepairedRun:
+        return replace(self, rows=self.rows[start * ROW.size : end * ROW.size])
