@@ -34,6 +34,8 @@ and a step that reaches much too far back would be full before it comes to what 
 _RECENT_WINDOWS_NS = _WINDOWS_NS[:4]
 _CLOCK_SLACK_NS = 60 * NANOSECONDS
 """An exchange's clock may run ahead of ours by less than this, so a record may be older than its trade."""
+_OPEN_END = 2**62
+"""The last sequence of a probe, whose ``published_after`` is far too early."""
 _STEP_RECORDS = 20_000
 """Each step connects to the log again, which takes as long as reading thousands of records."""
 _BATCH_STEP_RECORDS = 5_000
@@ -172,8 +174,7 @@ def _replay_together(
         scan(from_offset=cursor // ROWS_MAX or None, from_time_ns=from_ns)
         yield {wanted: collector.answer() for wanted, collector in pending.items()}
         return
-    for window_ns in windows_ns:
-        from_ns = None if window_ns is None else time.time_ns() - window_ns
+    for from_ns in _starts_ns(replays, windows_ns):
         scan(from_offset=None, from_time_ns=from_ns)
         yield {
             wanted: pending.pop(wanted).answer()
@@ -183,6 +184,20 @@ def _replay_together(
         if not pending:
             return
     yield dict.fromkeys(pending)
+
+
+def _starts_ns(replays: Sequence[RepairWanted], windows_ns: Sequence[int | None]) -> Iterator[int | None]:
+    """Yield where to begin each scan. A loss that is dated needs no search, which on a busy log takes seconds."""
+    now_ns, longest_ns = time.time_ns(), _RECENT_WINDOWS_NS[-1] or 0
+    dated = [one.published_after_ns for one in replays if one.takes_batches and one.last < _OPEN_END]
+    first_ns = min((time_ns - NANOSECONDS for time_ns in dated if time_ns > now_ns - longest_ns), default=None)
+    if first_ns is not None:
+        yield first_ns
+    for window_ns in windows_ns:
+        if window_ns is None:
+            yield None
+        elif first_ns is None or time.time_ns() - window_ns < first_ns:
+            yield time.time_ns() - window_ns
 
 
 def _scan(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import TYPE_CHECKING, Protocol
@@ -63,7 +64,7 @@ class PublisherSink:
     """A :class:`TickSink` over ZeroMQ, with a publisher of its own for every relay, and a ring for each on this host.
 
     One socket a relay, so that a connection that has to be reopened takes nothing from the others. A relay that can
-    share memory says so by a subscription; while its ring is read and has room, messages go there, not to the socket.
+    share memory says so by a subscription; while its ring is read, messages go there, not to the socket.
 
     Args:
         endpoints: fast-path endpoints of the relays.
@@ -157,6 +158,8 @@ class _Link:
         self._ring_topic = b""
         self._native = open_forwarder()
         self._offered: list[bytes] = []
+        self._waiting: deque[Batch | list[bytes]] = deque()
+        self._waiting_count, self._waiting_max = 0, limits.send_queue_max
         self.subscribed: set[bytes] = set()
         self.changed: set[bytes] = set()
         self._socket = open_socket(context, SocketKind.XPUB, limits=limits, server="gateway")
@@ -172,24 +175,62 @@ class _Link:
         return self._ring is not None and self._ring.is_read
 
     def publish(self, topic: bytes, body: bytes) -> None:
-        """Send by the ring; through the socket where there is none, or no room in it."""
-        if self._ring is not None and self._ring.offer(topic, body):
+        """Send by the ring, or through the socket where there is none."""
+        if self._ring is None or not self._ring.is_read:
+            self._send(topic, body)
+        elif not self._waiting and self._ring.offer(topic, body):
             self._counters.add("live.publish.by_ring")
-        elif send(self._socket, (topic, VERSION_FRAME, body)) is not SendOutcome.SENT:
-            self._counters.add("live.publish.dropped")
+        else:
+            self.publish_records([record_of(topic, body)])
 
     def publish_records(self, records: Batch | list[bytes]) -> None:
-        """As :meth:`publish`, for a batch."""
-        sent = 0 if self._ring is None else self._ring.offer_records(records)
-        if sent:
-            self._counters.add("live.publish.by_ring", sent)
-        if sent == len(records):
-            return
+        """As :meth:`publish`, for a batch.
+
+        What finds no room in the ring waits here. Through the socket it would reach the relay mixed with older and
+        newer messages of the ring, and every client would have to sort them out one by one.
+        """
+        self._write_waiting()
+        if not self._waiting:
+            records = self._write(records)
+        kept = min(len(records), self._waiting_max - self._waiting_count)
+        if kept:
+            self._waiting.append(_part(records, 0, kept))
+            self._waiting_count += kept
+        if kept < len(records):
+            self._counters.add("live.publish.dropped", len(records) - kept)
+
+    def _write_waiting(self) -> None:
+        while self._waiting:
+            left = self._write(records := self._waiting.popleft())
+            self._waiting_count -= len(records) - len(left)
+            if len(left):
+                self._waiting.appendleft(left)
+                return
+
+    def _write(self, records: Batch | list[bytes]) -> Batch | list[bytes]:
+        """Return the records for which the ring has no room now."""
+        while self._ring is not None and self._ring.is_read:
+            if sent := self._ring.offer_records(records):
+                self._counters.add("live.publish.by_ring", sent)
+            if sent == len(records):
+                return []
+            if self._ring.can_hold(records[sent]):
+                return _part(records, sent, len(records))
+            self._send_records([records[sent]])
+            records = _part(records, sent + 1, len(records))
+        self._send_records(records)
+        return []
+
+    def _send(self, topic: bytes, body: bytes) -> None:
+        if send(self._socket, (topic, VERSION_FRAME, body)) is not SendOutcome.SENT:
+            self._counters.add("live.publish.dropped")
+
+    def _send_records(self, records: Batch | list[bytes]) -> None:
         if self._native is None or isinstance(records, list):
-            for index in range(sent, len(records)):
+            for index in range(len(records)):
                 topic, _, body = split_record(records[index])
-                self.publish(topic, body)
-        elif dropped := len(records) - sent - self._native.send_records(self._socket.underlying, records, sent):
+                self._send(topic, body)
+        elif dropped := len(records) - self._native.send_records(self._socket.underlying, records, 0):
             self._counters.add("live.publish.dropped", dropped)
 
     def turn(self, now_ns: int, *, is_due: bool) -> None:
@@ -203,12 +244,15 @@ class _Link:
                 self.changed.add(topic)
         if self._ring is not None and (is_due or not self._ring.is_read) and not self._ring.poll():
             self._forget(self._ring_topic)
+        self._write_waiting()
         if is_due and self._watch.turn(now_ns):
             self._counters.add("live.publish.reconnects")
 
     def close(self) -> None:
         """Close both ways."""
+        self._write_waiting()
         self._end_ring()
+        self._write_waiting()
         self._watch.close()
         self._socket.close(200)
 
@@ -246,3 +290,7 @@ class _Link:
         ring, self._ring = self._ring, None
         if ring is not None:
             ring.close()
+
+
+def _part(records: Batch | list[bytes], start: int, end: int) -> Batch | list[bytes]:
+    return records[start:end] if isinstance(records, list) else records.part(start, end)

@@ -77,6 +77,10 @@ class RingWriter:
         """Write records while there is room; return how many."""
         return self._producer.offer_batch(records)[0] if self._is_read else 0
 
+    def can_hold(self, record: bytes) -> bool:
+        """Return whether a record fits once there is room."""
+        return len(record) <= self._producer.payload_length_max
+
     def poll(self) -> bool:
         """Note that this side lives, and look at the other; False when the ring is of no use any more."""
         self._producer.heartbeat()

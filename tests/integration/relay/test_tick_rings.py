@@ -33,10 +33,12 @@ BTC = b"BTC/USDT.BINANCE|tick"
 class Ingestor:
     """A sink towards a gateway, with a clock of its own."""
 
-    def __init__(self, context: Context, gateway: Gateway, *, shared_memory: str | None = "") -> None:
+    def __init__(
+        self, context: Context, gateway: Gateway, *, shared_memory: str | None = "", queue_max=100_000
+    ) -> None:
         self.counters, self.epoch = Counters(), time.monotonic_ns()
         self.sink = PublisherSink(
-            context, [gateway.address("fast_path")], queue_max=100_000, counters=self.counters,
+            context, [gateway.address("fast_path")], queue_max=queue_max, counters=self.counters,
             epoch=self.epoch, shared_memory=shared_memory,
         )  # fmt: skip
         self.stamper, self.sent = Stamper(7), 0
@@ -148,16 +150,32 @@ def test_what_may_not_pass_the_socket_may_not_pass_the_ring_either(gateway: Gate
     assert not everything.poll(0)
 
 
-def test_a_relay_that_stands_still_loses_nothing_that_its_ring_has_no_room_for(
-    gateway: Gateway, ingestor: Ingestor
-) -> None:
-    reader = subscriber(gateway)
+@pytest.mark.parametrize("queue_max", [100_000, 100])
+def test_what_a_full_ring_cannot_take_waits_in_order_up_to_the_limit(context, gateway, queue_max) -> None:
+    ingestor, reader = Ingestor(context, gateway, queue_max=queue_max), subscriber(gateway)
     wait_until(ingestor.has_ring, what="the ring to be read")
     os.kill(gateway.process.pid, signal.SIGSTOP)
     ingestor.send(4_000, ticker="x" * 1_000)
-    assert 0 < ingestor.by_ring() < 4_000, "the rest went to the socket"
+    kept = min(4_000, ingestor.by_ring() + queue_max)
+    assert 0 < ingestor.by_ring() < 3_900
+    assert ingestor.counters.get("live.publish.dropped") == 4_000 - kept
     os.kill(gateway.process.pid, signal.SIGCONT)
-    assert sorted(numbers(reader, 4_000)) == list(range(1, 4_001))
+    wait_until(lambda: ingestor.has_ring() and ingestor.by_ring() == kept, what="the waiting messages to be written")
+    ingestor.send(1)
+    wait_until(lambda: ingestor.has_ring() and ingestor.by_ring() == kept + 1, what="the next message to be written")
+    assert numbers(reader, kept + 1) == [*range(1, kept + 1), 4_001]
+    ingestor.sink.close()
+
+
+def test_a_message_that_is_too_long_for_the_ring_holds_up_no_other(gateway: Gateway, ingestor: Ingestor) -> None:
+    reader = subscriber(gateway)
+    wait_until(ingestor.has_ring, what="the ring to be read")
+    with ingestor.sink.batched():
+        ingestor.send(1)
+        ingestor.send(1, ticker="x" * 500_000)
+        ingestor.send(1)
+    assert sorted(numbers(reader, 3)) == [1, 2, 3]
+    assert ingestor.by_ring() == 2
 
 
 def test_a_relay_that_is_killed_is_served_by_a_new_ring_when_it_is_back(gateway: Gateway, ingestor: Ingestor) -> None:

@@ -33,9 +33,9 @@ def subscribed():
 def test_a_probe_is_paged_until_live_ticks_arrive():
     receive(group := subscribed(), 1)
     group.on_in_force(0, was_cut=True)
-    [(feed, first)] = group.questions(0)
-    feed.on_records(first, [tick(2)], 3, 0)
-    [(feed, second)] = group.questions(0)
+    [(feed, first)] = group.questions(SECOND)
+    feed.on_records(first, [tick(2)], 3, SECOND)
+    [(feed, second)] = group.questions(SECOND)
     assert (first.limit, second.first, second.limit) == (50, 3, 5_000)
     receive(group, 3)
     feed.on_records(second, [tick(3)], 4, 0)
@@ -51,7 +51,7 @@ def test_a_probe_reaches_back_before_the_cut_but_not_to_the_last_message(kind):
         heartbeat = market_pb2.Heartbeat(source="INGESTOR", stamp={"published_at": second * SECOND})
         group.handlers[f"{BTC}|heartbeat".encode()](heartbeat, 0)
     group.on_in_force(0, was_cut=True)
-    [(_, question)] = group.questions(0)
+    [(_, question)] = group.questions(SECOND)
     assert question.to_wire().published_after == 73 * SECOND
 
 
@@ -76,3 +76,55 @@ def test_the_timeout_of_a_replay_covers_those_that_are_asked_with_it():
         receive(feed.group, 1, 3, ticker=ticker)
     live.on_timer(SECOND)
     assert timeouts == [30 * SECOND] * 101
+
+
+def heartbeat(group, second, **fields):
+    stamp = {"publisher_epoch": 7, "published_at": second * SECOND}
+    message = market_pb2.Heartbeat(source="INGESTOR", epoch=7, stamp=stamp, **fields)
+    group.handlers[f"{BTC}|heartbeat".encode()](message, 0)
+
+
+def test_a_cut_needs_no_probe_once_ticks_arrive_again():
+    receive(group := subscribed(), 1)
+    group.on_in_force(0, was_cut=True)
+    assert not list(group.questions(0))
+    receive(group, 2)
+    assert not list(group.questions(60 * SECOND))
+
+
+@pytest.mark.parametrize(("named", "asked"), [(1, []), (3, [(2, 3)]), (None, [(2, 2**62)])])
+def test_a_heartbeat_says_which_gap_messages_a_cut_has_cost(named, asked):
+    group = subscribed()
+    group.handlers[f"{BTC}|gap".encode()](market_pb2.Gap(ticker=BTC, state="FILLED", stamp=tick(1).stamp), 0)
+    heartbeat(group, 1, gap_sequence=1)
+    group.on_in_force(0, was_cut=True)
+    assert not list(group.questions(SECOND))
+    if named:
+        heartbeat(group, 2, gap_sequence=named)
+    assert [(question.first, question.last) for _, question in group.questions(3 * SECOND)] == asked
+
+
+@pytest.mark.parametrize(("sequence", "after_s"), [(10, 100), (11, 0)])
+def test_a_loss_without_backfill_is_dated_by_the_last_heartbeat_before_it(sequence, after_s):
+    receive(group := subscribed(), 1, 2)
+    heartbeat(group, 100, last_trade_id="2")
+    heartbeat(group, 101, last_trade_id="5")
+    message = tick(10)
+    message.stamp.topic_sequence = sequence
+    group.handlers[f"{BTC}|tick".encode()](message, 0)
+    [(_, question)] = group.questions(SECOND)
+    assert (question.first, question.to_wire().published_after) == (3, after_s * SECOND)
+
+
+def test_repairs_wait_for_room_in_the_buffer_and_are_not_given_up_meanwhile():
+    asked, tickers = [], [f"C{n}/USDT.BINANCE" for n in range(20)]
+    live = LiveFeeds(lambda request: asked.append(request) or Future(), lambda _: None)
+    feed = LiveFeed(FeedGroup(FeedRules()), ItemBuffer(20_000, BufferPolicy.DROP_OLDEST))
+    for ticker in tickers:
+        live.add(feed, parse_market_topic(f"{ticker}|tick"), None, 0)
+        receive(feed.group, 1, 2_002, ticker=ticker)
+    live.on_timer(SECOND)
+    assert len(asked) == 5
+    live.on_timer(2**61)
+    assert len(asked) == 5
+    assert not [one for one in feed.buffer.take(timeout_s=0, items_max=1_000) if isinstance(one, Loss)]

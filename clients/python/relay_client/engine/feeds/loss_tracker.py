@@ -125,12 +125,20 @@ class LossTracker:
         between: tuple[int | None, int | None],
         now_ns: int,
         is_quiet: bool = False,
+        level_ns: int = 0,
     ) -> None:
-        """Sequences of an epoch are missing, between the trades of two ids where known; a quiet one is not reported."""
+        """Sequences of an epoch are missing, between the trades of two ids where known; a quiet one is not reported.
+
+        ``level_ns`` is a time at which the publisher had no later trade than the first of the two.
+        """
         before, after = between
         ids = (before + 1, after - 1) if before is not None and after is not None and after - before > 1 else None
         due_ns, open_after = now_ns + self._rules.settle_ns, before if after is None else None
-        self._add(_Gap(epoch, *span, now_ns, due_ns, ids, is_quiet=is_quiet, open_after=open_after))
+        gap = _Gap(epoch, *span, now_ns, due_ns, ids, is_quiet=is_quiet, open_after=open_after)
+        # More stamps than ids mean backfill, which may have been published at any time.
+        if ids is not None and _size([ids]) == _size([span]):
+            gap.published_after_ns = level_ns
+        self._add(gap)
 
     def open_ids(self, first: int, last: int, *, now_ns: int) -> None:
         """Trade ids are missing."""

@@ -79,7 +79,7 @@ class TickFeed:
         self._is_rejoining = False
         self._lane: TopicLane | None = None
         self._lane_start: tuple[Stream, int] | None = None
-        self._lane_ticks = 0
+        self._lane_ticks = self._level_ns = 0
 
     @property
     def is_busy(self) -> bool:
@@ -138,7 +138,9 @@ class TickFeed:
         elif self._ids.newest is None:
             # Subscribed in silence: whatever is published after this heartbeat is ours.
             self._ids.newest = number
-        elif number > max(self._ids.newest, self._claimed or 0):
+        elif number <= self._ids.newest:
+            self._level_ns = heartbeat.stamp.published_at if number == self._ids.newest else self._level_ns
+        elif number > (self._claimed or 0):
             self._tail = (number, now_ns) if self._tail is None else (max(number, self._tail[0]), self._tail[1])
         self._open_lane()
 
@@ -150,7 +152,8 @@ class TickFeed:
         if self._join is not None:
             self._join.begin(now_ns)
         if was_cut and self._stream is not None:
-            self._losses.probe(self._stream.epoch, self._stream.next, now_ns=now_ns)
+            # On a busy topic the next tick makes the probe needless.
+            self._losses.probe(self._stream.epoch, self._stream.next, now_ns=now_ns + self._rules.tail_ns)
 
     def on_relay_away(self) -> None:
         """The relay is silent: nothing can be asked, and waiting for it is nobody's fault."""
@@ -266,6 +269,7 @@ class TickFeed:
                 ),
                 now_ns=now_ns,
                 is_quiet=is_passed or (self._is_rejoining and number is not None),
+                level_ns=self._level_ns,
             )
         elif arrival is Arrival.FOUND and (number is None or number not in self._ids.lost):
             self._counters.lost -= 1
