@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import tempfile
+import time
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -17,7 +18,7 @@ from benchmarks.tick_paths import TickPath
 
 __all__ = ["run"]
 
-_TICKERS = 200
+_TICKERS, _WARM_UP_S, _CLUSTER_S = 200, 30, 40
 
 
 def run(*, quick: bool) -> Report:
@@ -45,10 +46,28 @@ def run(*, quick: bool) -> Report:
 
 
 def _driver_us(report: Report, name: str, release: Mapping[str, str] | None, rate: int) -> float:
-    with Contender(f"{name} on a cluster", _TICKERS, lambda path: path.start_platform(release, spark_workers=2)) as one:
-        one.trial(report, rate // 4, 2)
-        seconds, ticks = one.path.driver_python_seconds(), one.path.received()["ticks"]
-        one.trial(report, rate, 20)
-        each_us = (one.path.driver_python_seconds() - seconds) * 1e6 / (one.path.received()["ticks"] - ticks)
-        report.add(f"{one.name}, the driver's Python", us_a_tick=each_us, on_executors=one.path.executor_shares())
+    """The workers share the cores with everything else, so the lag of bars is reported, but ends no trial."""
+    with TickPath(_TICKERS) as path:
+        path.start_platform(release, spark_workers=2)
+        with path.consumer("shm batches"):
+            # Executors load classes and start Python for their first micro-batches.
+            path.exchange.set_rate(rate)
+            time.sleep(_WARM_UP_S)
+            seconds, stored, lag_s = path.driver_python_seconds(), _stored(path), 0.0
+            for _ in range(_CLUSTER_S):
+                time.sleep(1)
+                lag_s = max(lag_s, time.time() - (path.job_counters() or {})["bars.watermark.oldest_ms"] / 1000)
+            ticks = _stored(path) - stored
+            each_us = (path.driver_python_seconds() - seconds) * 1e6 / ticks
+            report.add(
+                f"{name} on a cluster, {rate:,} a second",
+                driver_python_us_a_tick=each_us,
+                stored_a_second=ticks // _CLUSTER_S,
+                bars_lag_max_s=lag_s,
+                on_executors=path.executor_shares(),
+            )
     return each_us
+
+
+def _stored(path: TickPath) -> int:
+    return (path.job_counters() or {}).get("ticks.rows", 0)

@@ -55,7 +55,7 @@ class StreamRunner:
         self._inputs: list[TopicReader] = []
         self._lock = threading.Lock()
         self._is_consistent, self._is_closed, self._is_saved = False, False, True
-        self._saved_at = self._processed_at = time.monotonic()
+        self._saved_at = time.monotonic()
         self.progress: QueryProgress | None = None
         self.records = 0
         self._ticks_a_record = 1.0
@@ -79,6 +79,7 @@ class StreamRunner:
             self._readers[topic] = TopicReader(log, topic, identity, starts[topic], self._counters, spec.name)
         self._inputs = [self._readers[topic] for topic in spec.topics]
         for reader in self._inputs:
+            reader.is_patient = spec.trigger_ms >= _PATIENT_MS
             if spec.save_seconds and (before := len(starts[reader.topic])) < len(reader.cursor.offsets):
                 _LOG.warning("log_has_grown", topic=reader.topic, before=before, partitions=len(reader.cursor.offsets))
                 self._catch_up(reader)
@@ -105,14 +106,8 @@ class StreamRunner:
 
     def has_news(self, timeout_s: float) -> bool:
         """Wait for records without asking the log. Not concurrently with :meth:`process` or :meth:`close`."""
-        is_patient = self.job.is_idle or self._spec.trigger_ms >= _PATIENT_MS
-        for reader in self._inputs:
-            if reader.is_patient != is_patient:
-                reader.is_patient = is_patient
-                reader.close()
         if self.job.is_idle and self._spec.control_topic:
-            is_due = time.monotonic() - self._processed_at > _PATIENT_MS / 1000 and self._inputs[0].has_news()
-            return is_due or self._readers[self._spec.control_topic].has_news(timeout_s)
+            return self._readers[self._spec.control_topic].has_news(timeout_s)
         return any(reader.has_news() for reader in self._readers.values()) or self._inputs[0].has_news(timeout_s)
 
     def is_behind(self) -> bool:
@@ -199,7 +194,7 @@ class StreamRunner:
                 self._saved_at, self._is_saved = time.monotonic(), True
 
     def _report(self, batch_id: int, rows: int, started: float, refreshed: float) -> None:
-        now = self._processed_at = time.monotonic()
+        now = time.monotonic()
         self.records += rows
         self.progress = QueryProgress(
             batch_id=batch_id,
@@ -216,6 +211,14 @@ class StreamRunner:
         self, batch_id: int, open_batch: OpenBatch | None, *, is_in_driver: bool
     ) -> tuple[Sequence[Any], BatchEnd] | None:
         job, spec = self.job, self._spec
+        if job.is_idle:
+            results = job.step_in_driver(job.parameters(self._read_control(), 0), NO_RECORDS)
+            if job.is_idle:
+                # Nobody wants these records, so neither the driver nor an executor reads them.
+                for reader in self._inputs:
+                    reader.close()
+                return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
+            job.publish(results, BatchEnd(batch_id, self.cursors))
         pending = sum(reader.pending for reader in self._inputs)
         if is_in_driver:
             records = pa.concat_tables([reader.read() for reader in self._inputs])
@@ -258,7 +261,7 @@ class StreamRunner:
     def _driver_records_max(self) -> int:
         """The log tells only how many records wait. They are taken to be as full as those of the last micro-batch."""
         spec = self._spec
-        if not spec.driver_ticks_max or self.job.is_idle:
+        if not spec.driver_ticks_max:
             return spec.driver_records_max
         return min(spec.driver_records_max, max(1, int(spec.driver_ticks_max / self._ticks_a_record)))
 

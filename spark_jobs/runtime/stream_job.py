@@ -123,7 +123,7 @@ class StreamJob(ABC, Generic[Parameters, Result]):
 
     @property
     def is_idle(self) -> bool:
-        """Whether it only skips records until new parameters come, so that nobody waits for a micro-batch."""
+        """Whether it needs no records until new parameters come."""
         return False
 
     @abstractmethod

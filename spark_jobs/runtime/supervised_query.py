@@ -91,7 +91,8 @@ class SupervisedQuery:
             # The last micro-batch that succeeded says nothing of one that keeps failing.
             self._lag = running.lag if self._cause or running.error else {}
             if running.error is None and self._is_active(running):
-                self._cause = "" if running.progress else self._cause
+                if running.progress:
+                    self._cause, self._failures = "", 0
                 self._progress = running.progress or self._progress
                 return
             error = running.error or running.query.exception() or RetryableError("the query was stopped")

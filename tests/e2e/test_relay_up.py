@@ -47,13 +47,14 @@ def test_status_shows_every_part_and_a_second_supervisor_is_refused_with_the_hol
     assert all(Path(part["log"]).is_file() for part in parts.values())
     queries = parts["history"]["queries"]
     assert set(queries) == {"history", "past", "ticks", "books", "quotes", "bars", "triggers"}
-    assert all(query["running"] and not query["failures"] for query in queries.values())
 
-    def lag() -> dict[str, int]:
-        told = json.loads(platform.command("status", "--json").stdout)["parts"]
-        return next(p["queries"]["history"].get("lag", {}) for p in told if p["name"] == "history")
+    def jobs() -> dict[str, dict]:
+        shown = json.loads(platform.command("status", "--json").stdout)["parts"]
+        return next(part["queries"] for part in shown if part["name"] == "history")
 
-    wait_until(lambda: "market-ohlc" in lag(), what="the first word of Spark about its lag", deadline_s=60)
+    # Other tests kill this platform's broker, so a job may have had to restart.
+    wait_until(lambda: all(job["running"] and not job["failures"] for job in jobs().values()), what="every job to work")
+    wait_until(lambda: "market-ohlc" in jobs()["history"].get("lag", {}), what="Spark to report its lag", deadline_s=60)
     second = platform.command("up", "--no-first-request")
     assert second.returncode == 2
     assert f"pid {platform.process.pid}" in second.stderr

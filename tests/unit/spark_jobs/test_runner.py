@@ -103,3 +103,16 @@ def test_a_cluster_archives_on_executors_and_one_setting_sends_every_job_there()
     assert JobContext(JobSettings(), None, None, Counters(), is_cluster=True).driver_limits("archive") == (0, 0)
     forced = JobContext(JobSettings(driver_ticks_max=0), None, None, Counters())
     assert {forced.driver_limits(job) for job in ("archive", "bars", "triggers")} == {(0, 0)}
+
+
+def test_an_idle_job_skips_any_backlog_unread_and_gets_the_records_that_come_with_its_parameters(driven, monkeypatch):
+    monkeypatch.setattr(OffsetsJob, "is_idle", True, raising=False)
+    append(driven, 45)
+    driven.runner.process(0, lambda _: pytest.fail("skipping needs no Spark task"))
+    append(driven, 2)
+    monkeypatch.setattr(
+        OffsetsJob, "parameters", lambda *_: monkeypatch.setattr(OffsetsJob, "is_idle", False) or [None]
+    )
+    driven.turn()
+    assert driven.job.seen == [45, 46]
+    assert counted(driven, "records.followed", "records") == [2, 47]
