@@ -65,22 +65,22 @@ class IngestorSettings(_Base):
     exchanges: tuple[ExchangeName, ...] = Field(default=BUILT_IN_EXCHANGES, min_length=1)
     """Exchanges to serve. A name without an adapter of its own goes through the extra ``ccxt``."""
     ingestor_id: str = Field(default="", max_length=128)
-    """Stable name; empty for the host's name with the exchanges."""
+    """Stable name; empty to derive it from the host name and the exchanges."""
     historical_slots: dict[ExchangeName, SlotCount] = Field(
         default_factory=lambda: {name: definition_of(name).historical_slots for name in registered_exchanges()}
     )
-    """History jobs at once, by exchange."""
+    """Concurrent history jobs, by exchange."""
     other_historical_slots: SlotCount = 1
-    """History jobs at once for an exchange that ``historical_slots`` does not name."""
+    """Concurrent history jobs for an exchange that ``historical_slots`` does not name."""
     bar_settling_seconds: dict[ExchangeName, SettlingSeconds] = Field(default_factory=dict)
     """How long a closed candle stays provisional, by exchange. Default: the adapter's, 300 or 600."""
     trade_settling_seconds: dict[ExchangeName, SettlingSeconds] = Field(default_factory=dict)
     """How long a trade may be missing from the REST trade pages, by exchange. Default: 60."""
 
     realtime_slots: dict[ExchangeName, SlotCount] = Field(default_factory=dict)
-    """Live tickers at once, by exchange; a slot is a ticker, connections are shared."""
+    """Concurrent live tickers, by exchange; each takes a slot, and they share connections."""
     other_realtime_slots: SlotCount = 200
-    """Live tickers at once for an exchange that ``realtime_slots`` does not name."""
+    """Concurrent live tickers for an exchange that ``realtime_slots`` does not name."""
     relay_endpoints: tuple[str, ...] = ("tcp://127.0.0.1:5556",)
     """Fast-path endpoints of the gateways; each gets every tick."""
     fast_path_queue_max: int = Field(default=100_000, ge=1, le=10_000_000)
@@ -103,9 +103,9 @@ class IngestorSettings(_Base):
     exchange: _ExchangeTables = Field(default_factory=_ExchangeTables)
     """Each exchange's own settings, by its name in lower case."""
     simulation_url: str = Field("", pattern=r"^(https?://[^\s/?#]+/?)?$")
-    """Address of ``relay simulation``. If set, all exchanges are asked there, except at URLs on loopback."""
+    """Address of ``relay simulation``. If set, it replaces every exchange URL that is not on loopback."""
     socket_tickers_max: int = Field(default=200, ge=1, le=1_024)
-    """Markets on one connection, when the exchange allows as many."""
+    """Most markets on one connection, if the exchange allows that many."""
     socket_message_bytes_max: int = Field(default=32 * 1024 * 1024, ge=64 * 1024, le=256 * 1024 * 1024)
     """A larger WebSocket message ends its connection, or makes its order book unavailable."""
     socket_backlog_bytes_max: int = Field(default=512 * 1024 * 1024, ge=64 * 1024)
@@ -133,7 +133,7 @@ class IngestorSettings(_Base):
     """Most bytes in one log record."""
 
     drain_seconds: int = Field(default=3, ge=0, le=3_600)
-    """How long running jobs may go on after SIGTERM before they are given back."""
+    """How long running jobs may continue after SIGTERM before they return to the manager."""
     status_hosts: tuple[str, ...] = ()
     """Further ``Host`` names that the status endpoint answers to when it is bound to loopback."""
     status_address: str = "127.0.0.1"

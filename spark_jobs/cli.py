@@ -41,7 +41,7 @@ _ONLY_FOR = {
 @click.option("--start", help="Batch jobs: bars that start at or after this ISO time (UTC unless it has a zone).")
 @click.option("--end", help="Batch jobs: bars that start before this time.")
 @click.option("--json", "as_json", is_flag=True, help="Batch jobs: print the report as JSON.")
-@click.option("--output", metavar="FOLDER", help="Batch jobs but audit: export to a new folder of Parquet files.")
+@click.option("--output", metavar="FOLDER", help="Batch jobs except audit: export to a new folder of Parquet files.")
 @click.option("--every", default="1s", show_default=True, help="sample-books: the interval, such as 100ms or 1m.")
 @click.option("--depth", default=10, show_default=True, type=click.IntRange(1, 1_000), help="sample-books: levels.")
 @click.option("--store", is_flag=True, help="rebuild-bars: store new and changed bars; the bars job must be stopped.")

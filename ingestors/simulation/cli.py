@@ -49,7 +49,7 @@ _PARENT_CHECK_SECONDS = 1
     help="Send the recording over the sockets: a factor of real time (0.5, 60), max, or step (by /control/clock).",
 )
 @click.option(
-    "--live-from", help="Where a live replay begins, ISO 8601 with zone; default: where the recording goes live."
+    "--live-from", help="Start of a live replay, ISO 8601 with a zone; default: where the recording goes live."
 )
 @click.option(
     "--drive",

@@ -19,9 +19,9 @@ __all__ = ["command"]
 @click.command("config")
 @click.argument("application", type=click.Choice(sorted(APPLICATIONS)))
 @click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML).")
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def command(application: str, config: Path | None, as_json: bool) -> None:
-    """Show an application's settings as they are in force, with the variable that sets each.
+    """Show an application's current settings, and the environment variable for each.
 
     Order: command line, environment, settings file (--config or RELAY_CONFIG), defaults.
     Secrets are masked. Exit code 2 when a setting is invalid.

@@ -33,13 +33,13 @@ class _Finding(NamedTuple):
 @click.option("--live", is_flag=True, help="Check the configured exchanges instead, in under a minute.")
 @click.option("--record", type=click.Path(path_type=Path), help="With --live: keep the traffic in a new .gz file.")
 @click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML); else RELAY_CONFIG.")
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def command(fetch: bool, config: Path | None, as_json: bool, live: bool = False, record: Path | None = None) -> None:
     """Check Python, ZeroMQ, Java, jars, packages, memory, disk and settings; explain how to fix what is missing.
 
-    With --live, ask the exchanges themselves with the real adapters; no platform is needed.
+    With --live, test the real exchanges instead; no platform is needed.
 
-    Exit codes: 0 everything for `relay up` is there, 1 something is missing or wrong.
+    Exit codes: 0 `relay up` has everything it needs, 1 something is missing or wrong.
     """
     if record is not None and not live:
         raise click.UsageError("--record keeps the traffic of --live; add --live")

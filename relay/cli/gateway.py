@@ -12,13 +12,13 @@ __all__ = ["command"]
 @click.command("gateway")
 @click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [gateway]).")
 @click.option("--log-level", default="INFO", type=click.Choice(["DEBUG", "INFO", "WARNING", "ERROR"]))
-@click.option("--parent-pid", type=int, help="End when this parent process has died.")
+@click.option("--parent-pid", type=int, help="Exit when this parent process has died.")
 def command(config: Path | None, log_level: str, parent_pid: int | None) -> None:
-    """Run the gateway: the one address that clients know.
+    """Run the gateway, which is the address that clients connect to.
 
     \b
     ROUTER 5559   client requests          XPUB 5558   market data and notifications
-    XSUB   5556   ingestors' fast path     it owns no state: kill it any time
+    XSUB   5556   ingestors' fast path     it is stateless and safe to kill
     Exits with 0 on SIGTERM or Ctrl-C (after replies in flight), 2 for wrong settings or a taken port.
     """
     from relay.config import load_settings

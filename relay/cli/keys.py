@@ -32,7 +32,7 @@ from relay.transport.curve import new_key_pair
 __all__ = ["command"]
 
 _PATH = click.Path(path_type=Path)
-_DAYS = click.option("--days", type=click.IntRange(0, 36_500), default=0, help="Expire after so many days.")
+_DAYS = click.option("--days", type=click.IntRange(0, 36_500), default=0, help="Expire after this many days.")
 _TICKERS = click.option("--tickers", help="Ticker list, such as '*.BINANCE,BTC/*'; '*' is all.")
 _OUTPUT = click.option("--output", type=_PATH, help="Key file to write.  [default: USER-DEVICE.key]")
 _STREAM = click.option("--stream", help="Apply the flags to this stream of the event log.")
@@ -61,7 +61,7 @@ def command(context: click.Context, folder: Path | None, data: Path | None) -> N
 @click.option("--no-install", is_flag=True, help="Do not make root's key this account's default key.")
 @click.pass_obj
 def init(admin: Admin, host: str, password_file: Path | None, *, if_missing: bool, no_install: bool) -> None:
-    """Create the keys of the parts and the user root. From the next start on, every port demands a key."""
+    """Create keys for the processes and the user root. From the next start on, every port requires a key."""
     if if_missing and admin.folder.table_path.exists():
         return
     password = _checked(password_file.read_text()) if password_file else secrets.token_urlsafe(18)
@@ -118,7 +118,7 @@ def request(name: str, output: Path | None) -> None:
 
 @command.command("list")
 @click.option("--parts", is_flag=True, help="Include the platform's own users.")
-@click.option("--json", "as_json", is_flag=True, help="For machines; includes limits and permission flags.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON, including limits and permission flags.")
 @click.pass_obj
 def list_users(admin: Admin, *, parts: bool, as_json: bool) -> None:
     """List users with their roles, tickers, keys and tokens."""
@@ -182,7 +182,7 @@ def allow(admin: Admin, /, user: str, rights: tuple[str, ...], stream: str, topi
 @_TOPIC
 @click.pass_obj
 def deny(admin: Admin, user: str, rights: tuple[str, ...], stream: str, topic: str) -> None:
-    """Take roles or permission flags away."""
+    """Remove roles or permission flags."""
     admin.withdraw(user, _split(",".join(rights)), stream=stream, topic=topic)
 
 

@@ -49,7 +49,7 @@ def root() -> None:
     Start here:
       relay up                                  the whole platform on this machine
       relay history BTC/USDT.BINANCE --last 1h  bars of the last hour
-      relay status                              every part, its health, its log
+      relay status                              each process, its health and its log
 
     \b
     Exit codes: 0 done, 1 failed, 2 wrong arguments or settings, 3 the request was refused,

@@ -22,15 +22,15 @@ _SCHEMA = click.argument("schema", type=click.Path(path_type=Path, dir_okay=Fals
 def command() -> None:
     """Inspect Simple Binary Encoding schemas, and write typed modules for them.
 
-    A schema that is refused: exit code 2, and a line for every fault.
+    An invalid schema gives exit code 2 and one line per error.
     """
 
 
 @command.command("show")
 @_SCHEMA
-@click.option("--warnings", is_flag=True, help="What is allowed but doubtful, too.")
+@click.option("--warnings", is_flag=True, help="Also show warnings.")
 def show(*, schema: Path, warnings: bool) -> None:
-    """Show where each byte of a schema's messages is."""
+    """Show the byte layout of a schema's messages."""
     found = _loaded(schema)
     click.echo(str(found), nl=False)
     if warnings:
@@ -45,10 +45,10 @@ def show(*, schema: Path, warnings: bool) -> None:
     "--output", type=click.Path(path_type=Path, dir_okay=False), help="File to write.  [default: the terminal]"
 )
 def generate(*, schema: Path, language: str, output: Path | None) -> None:
-    """Write a module with the schema's messages, their fields typed for editors and compilers.
+    """Write a typed Python or Rust module for a schema's messages.
 
-    A Python module loads the schema's file from where it is now, as seen from the module. A Rust module is whole:
-    decoders over bytes and encoders into bytes, with every offset in it; it needs nothing but core.
+    A Python module loads the schema file by its current path, relative to the module. A Rust module is
+    self-contained: it has the decoders, encoders and offsets, and depends only on core.
     """
     from relay_accel import sbe
 

@@ -24,14 +24,18 @@ Values = Mapping[str, int]
 
 @click.command("stat")
 @click.option("--data", "data_folder", type=click.Path(path_type=Path), help="Data folder.  [default: .data]")
-@click.option("--url", "urls", multiple=True, help="Status endpoint of a part elsewhere (http://HOST:PORT/status).")
-@click.option("--part", "wanted", multiple=True, help="Only these parts.")
-@click.option("--match", help="Only counters whose name has this in it.")
+@click.option("--url", "urls", multiple=True, help="Status endpoint of another process (http://HOST:PORT/status).")
+@click.option("--part", "wanted", multiple=True, help="Only these processes.")
+@click.option("--match", help="Only counters whose name contains this.")
 @click.option("--watch", is_flag=True, help="Refresh until Ctrl-C, with rates.")
 @click.option(
-    "--interval", type=click.FloatRange(0.1, 3_600), default=1.0, show_default=True, help="Seconds of --watch."
+    "--interval",
+    type=click.FloatRange(0.1, 3_600),
+    default=1.0,
+    show_default=True,
+    help="Seconds between refreshes of --watch.",
 )
-@click.option("--json", "as_json", is_flag=True, help="For machines; with --watch a line each time.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON; with --watch, one line per refresh.")
 def command(
     *,
     data_folder: Path | None,
@@ -42,14 +46,14 @@ def command(
     interval: float,
     as_json: bool,
 ) -> None:
-    """Show the counters of every part, under the same names as the metrics endpoint (/metrics).
+    """Show the counters of every process, under the same names as the metrics endpoint (/metrics).
 
-    Parts of this machine are read out of shared memory where the accelerator is installed, clients among them; others
-    by their status endpoints.
+    With the accelerator, local processes and clients are read from shared memory. Others are read
+    from their status endpoints.
 
-    A job that was started alone is not part of `relay up`: pass its status port with --url.
+    A job that was started alone is not part of `relay up`: pass its status endpoint with --url.
 
-    Exit codes: 0 shown, 1 nothing answers, or there is no such part.
+    Exit codes: 0 shown, 1 nothing answers, or there is no such process.
     """
     source = _Source(data_folder, urls, wanted, match)
     found = source.read()

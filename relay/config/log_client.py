@@ -21,7 +21,7 @@ class LogClientSettings(PartSettings):
     log_sasl_mechanism: Literal["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"] = "SCRAM-SHA-512"
     """Kafka's ``sasl.mechanism``."""
     log_user: str = ""
-    """SASL user name; empty: the login in this part's key file."""
+    """SASL user name; empty: the login in this process's key file."""
     log_password: SecretStr = SecretStr("")
     """Password of ``log_user``."""
     log_ca_file: FilePath | None = None

@@ -20,11 +20,11 @@ class PartSettings(ApplicationSettings):
     """Where a part finds its keys."""
 
     keys_folder: Path | None = None
-    """Folder from ``relay keys init``; with it, every port demands keys. ``RELAY_KEYS`` sets it for all parts."""
+    """Folder from ``relay keys init``; with it, every port requires keys. ``RELAY_KEYS`` sets it for all processes."""
     key: Path | None = None
-    """This part's key file, if it is not in ``parts/`` of the keys folder."""
+    """This process's key file, if it is not in ``parts/`` of the keys folder."""
     trusted_network: bool = False
-    """Serve a closed network without keys. ``RELAY_TRUSTED_NETWORK`` sets it for all parts."""
+    """Serve a closed network without keys. ``RELAY_TRUSTED_NETWORK`` sets it for all processes."""
 
     @model_validator(mode="before")
     @classmethod

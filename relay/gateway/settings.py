@@ -24,8 +24,8 @@ class GatewaySettings(PartSettings):
     )
 
     source_id: str = Field("relay", min_length=1, max_length=64, description="name in heartbeats")
-    request_endpoint: Endpoint = Field("tcp://127.0.0.1:5559", description="ROUTER that clients know")
-    subscribe_endpoint: Endpoint = Field("tcp://127.0.0.1:5558", description="XPUB that clients know")
+    request_endpoint: Endpoint = Field("tcp://127.0.0.1:5559", description="ROUTER for clients' requests")
+    subscribe_endpoint: Endpoint = Field("tcp://127.0.0.1:5558", description="XPUB for clients' subscriptions")
     fast_path_endpoint: Endpoint = Field("tcp://127.0.0.1:5556", description="XSUB for ingestors' publishers")
     manager_publish_endpoint: Endpoints = Field(
         "tcp://127.0.0.1:5557", description="the manager's XPUB; comma-separated for a cluster"
@@ -50,20 +50,20 @@ class GatewaySettings(PartSettings):
     """ZeroMQ's I/O threads. With keys, they encrypt each message once for every subscriber."""
     heartbeat_ms: int = Field(5_000, ge=100, le=600_000)
     """ZeroMQ heartbeat interval; a peer that misses three is disconnected."""
-    native_forwarding: bool = Field(True, description="pass market data on by the accelerator, where it is installed")
+    native_forwarding: bool = Field(True, description="forward market data in the accelerator, if it is installed")
     tick_rings: bool = Field(
         True,
-        description="take ticks of ingestors on this host through shared memory, where the accelerator is installed",
+        description="receive ticks from local ingestors through shared memory, if the accelerator is installed",
     )
     idle: Literal["sleep", "spin"] = Field(
-        "sleep", description="waiting for ticks in shared memory: sleep, or spin, which keeps a processor busy"
+        "sleep", description="how to wait for ticks in shared memory: sleep, or spin, which keeps a processor busy"
     )
     processors: tuple[Annotated[int, Field(ge=0)], ...] = Field(
-        (), description="numbers of the processors that the loop is pinned to; none leaves that to the system"
+        (), description="CPUs to pin the gateway's loop to; empty for no pinning"
     )
     client_broadcast: bool = Field(
         True,
-        description="serve clients on this host through shared memory, where the accelerator is installed",
+        description="serve clients on this host through shared memory, if the accelerator is installed",
     )
     client_broadcast_bytes: int = Field(16 * 1024 * 1024, ge=4096, le=1024 * 1024 * 1024)
     """How far a shared-memory client may lag; rounded up to a power of two that holds 8 of the largest messages."""
@@ -88,7 +88,7 @@ class GatewaySettings(PartSettings):
     object_store_endpoint: str = ""
     """S3 endpoint, as announced to clients."""
     simulated: bool = False
-    """Tell clients that the prices are invented, because the ingestors ask the simulated exchange."""
+    """Tell clients that prices are simulated, because the ingestors use the simulated exchange."""
     recorded_ticker: str = ""
     """The ticker that the simulated exchange serves from a recording."""
     status_hosts: tuple[str, ...] = ()

@@ -53,7 +53,7 @@ def _import_structlog_without_rich() -> None:
 @click.option("--tls-self-signed", is_flag=True, default=None, help="Create the two files if neither exists.")
 @click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [eventlog]).")
 @click.option("--log-level", default="INFO", type=click.Choice(["DEBUG", "INFO", "WARNING", "ERROR"]))
-@click.option("--parent-pid", type=int, help="End when this parent process has died.")
+@click.option("--parent-pid", type=int, help="Exit when this parent process has died.")
 def command(*, config: Path | None, log_level: str, parent_pid: int | None, **overrides: Any) -> None:
     """Run a persistent log that Kafka clients can use, without a JVM.
 

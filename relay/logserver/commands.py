@@ -32,7 +32,7 @@ _ADVICE = {
     "NOT_FOUND": "; `relay log list` shows the topics",
     "OFFSET_OUT_OF_RANGE": "; --from first starts at the oldest message",
 }
-_json = click.option("--json", "as_json", is_flag=True, help="Print one JSON object a line.")
+_json = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 _folder = click.option(
     "--data", type=click.Path(path_type=Path), default=".data/eventlog", show_default=True, help="The folder."
 )
@@ -76,7 +76,9 @@ def _require_log(folder: Path) -> None:
 
 
 def _with_log(function: Callable[..., None]) -> Callable[..., None]:
-    @click.option("--server", envvar="EVENTLOG_URL", show_envvar=True, help="Its URL.  [default: 127.0.0.1:9092]")
+    @click.option(
+        "--server", envvar="EVENTLOG_URL", show_envvar=True, help="The server's URL.  [default: 127.0.0.1:9092]"
+    )
     @click.option("--user", help="Log in, and ask for the password.")
     @click.option("--data", type=click.Path(path_type=Path), help="Open this folder instead of connecting to a server.")
     @wraps(function)
@@ -121,7 +123,7 @@ def _show(columns: Sequence[str], rows: Iterable[Sequence[object]], as_json: boo
 
 @command.command()
 @click.argument("topic")
-@click.option("--partitions", type=click.IntRange(1, 1000), default=1, show_default=True, help="How many.")
+@click.option("--partitions", type=click.IntRange(1, 1000), default=1, show_default=True, help="Number of partitions.")
 @click.option("--set", "settings", multiple=True, callback=_pairs, metavar="NAME=VALUE", help="A topic setting.")
 @_with_log
 def create(log: Log | RemoteLog, topic: str, partitions: int, settings: dict[str, str]) -> None:
@@ -338,9 +340,9 @@ def stats(log: Log | RemoteLog, as_json: bool) -> None:
 
 @command.command()
 @_folder
-@click.option("--dry-run", is_flag=True, help="Only say what is damaged and what would be lost.")
+@click.option("--dry-run", is_flag=True, help="Only report what is damaged and what would be lost.")
 def repair(data: Path, dry_run: bool) -> None:
-    """Repair a stopped log: keep every readable message at its offset, and say what is lost."""
+    """Repair a stopped log: keep every readable message at its offset, and report what is lost."""
     with _reported(busy_advice=""):
         from relay_accel import log
 

@@ -30,9 +30,9 @@ class EventLogSettings(PartSettings):
     port: int = Field(9092, ge=0, le=65_535)
     """Kafka port of the first shard; further shards take the following ports. 0 picks free ones."""
     advertised_host: str = Field("", max_length=255)
-    """Host that clients are told; empty for the address at which they reached the server."""
+    """Host announced to clients; empty for the address that they connected to."""
     advertised_port: int | None = Field(None, ge=1, le=65_535)
-    """First port that clients are told, behind a port mapping."""
+    """First port announced to clients, for use behind a port mapping."""
     shards: str = "auto"
     """``auto`` (one, not pinned), a count, ``all``, CPUs ``a..b``, ``numa:auto`` or ``numa:nodes=0;cores=4``."""
     io_backend: Literal["syscalls", "io_uring"] = "syscalls"
@@ -76,7 +76,7 @@ class EventLogSettings(PartSettings):
     transport_host: _Host = "127.0.0.1"
     """Address that those five ports bind; beyond loopback it needs keys and a certificate."""
     transport_names: tuple[_Host, ...] = ()
-    """Names or addresses by which clients reach those ports. Kafka clients on the TLS port are told the first."""
+    """Names or addresses by which clients reach those ports. Kafka clients on the TLS port are given the first."""
     transport_origins: tuple[str, ...] = ()
     """Web pages that may use HTTP and WebSocket, such as ``https://charts.example``."""
     transport_connections_max: int = Field(256, ge=1, le=4096)

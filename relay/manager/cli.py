@@ -24,13 +24,13 @@ __all__ = ["command"]
 @click.option("--store", "store_path", type=click.Path(path_type=Path), help="File of the job table.")
 @click.option("--catalog-uri", help="Iceberg catalog: sqlite:///PATH, postgresql+psycopg2://… or http(s)://…")
 @click.option("--warehouse", help="Where the tables' files are: file://PATH or s3://BUCKET/PREFIX.")
-@click.option("--cluster", is_flag=True, default=None, help="Found a cluster from this job table, or resume it.")
+@click.option("--cluster", is_flag=True, default=None, help="Create a cluster from this job table, or resume it.")
 @click.option("--join", multiple=True, metavar="HOST:PORT", help="Join the cluster of this manager; may be repeated.")
 @click.option("--address", "cluster_address", metavar="HOST:PORT", help="Where the other managers reach this one.")
 @click.option("--secret-file", "cluster_secret_file", type=click.Path(path_type=Path), help="The cluster's secret.")
 @click.option("--rejoin", is_flag=True, help="Set this member's files aside and join as a new node.")
 @click.option("--leave-cluster", is_flag=True, help="Turn a stopped member's files into a single job table, and exit.")
-@click.option("--remove", metavar="HOST:PORT", help="Beside the running leader: remove that member, and exit.")
+@click.option("--remove", metavar="HOST:PORT", help="On the running leader's host: remove that member, and exit.")
 @click.option("--parent-pid", type=int, help="Exit when this process is no longer the parent.")
 def command(
     config: Path | None,

@@ -51,7 +51,7 @@ class ManagerSettings(LogClientSettings):
     """Lowest level that is logged."""
 
     store_path: Path = Path("data/manager/jobs.sqlite")
-    """Job table; one manager to a file."""
+    """Job table; each manager needs its own file."""
     catalog_uri: str = Field(repr=False)
     """Iceberg catalog. It may hold a password, so it is never printed."""
     catalog_name: str = "lake"
@@ -62,7 +62,7 @@ class ManagerSettings(LogClientSettings):
     """Further PyIceberg properties, such as object-store credentials."""
 
     cluster: bool = False
-    """Found a cluster from this manager's job table, unless it is a member already or one answers at cluster_join."""
+    """Create a cluster from this manager's job table, unless it is already a member or one answers at cluster_join."""
     cluster_join: tuple[str, ...] = ()
     """``HOST:PORT`` of other managers of the cluster."""
     cluster_address: str = "127.0.0.1:5563"
@@ -138,7 +138,7 @@ class ManagerSettings(LogClientSettings):
     inbox_total_bytes_max: int = Field(default=96 * 1024 * 1024, ge=128 * 1024)
     """Most bytes of all users' events; a cluster holds them in memory while it takes a snapshot."""
     simulated: bool = False
-    """The ingestors ask the simulated exchange, so tickers with imported rows are neither fetched nor fed live."""
+    """The ingestors use the simulated exchange, so tickers with imported rows are neither fetched nor fed live."""
     repair_jobs_max: int = Field(default=1_000, ge=0, le=100_000)
     """Most jobs, of up to 1,000 bars each, that a start schedules for bars that format version 1 stored too early."""
     retention_days: int = Field(default=7, ge=1, le=3650)

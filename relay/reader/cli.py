@@ -11,7 +11,7 @@ __all__ = ["command"]
 
 @click.command("reader")
 @click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [reader]).")
-@click.option("--parent-pid", type=int, help="End when this parent process has died.")
+@click.option("--parent-pid", type=int, help="Exit when this parent process has died.")
 def command(config: Path | None, parent_pid: int | None) -> None:
     """Serve the tables to clients as Arrow.
 

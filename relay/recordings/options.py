@@ -12,14 +12,14 @@ __all__ = ["ReadOptions", "read_options"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 _HELP = {
-    "timezone": "Zone of times that name none, such as UTC, Europe/Berlin or +02:00.",
+    "timezone": "Zone of times without one, such as UTC, Europe/Berlin or +02:00.",
     "layout": "Name of a known layout, such as kraken-ohlcvt; an unknown name lists them all.",
     "columns": "Columns by role (time=Date,volume=Volume BTC,id=none), or all roles in order (time,price,amount).",
-    "symbol": "The market to take from a file that names others, as the file spells it.",
+    "symbol": "The market to take from a file that holds several, as the file spells it.",
     "date_order": "dmy or mdy, for dates such as 01/02/2024.",
     "decimal": "The decimal mark, point or comma, for numbers such as 1,234.",
     "period": "Period of the bars, such as 1m, if the file does not show it.",
-    "bar_time": "start or end: the moment of a bar that its time marks.",
+    "bar_time": "Whether a bar's time is its start or end.",
     "volume_unit": "What a volume or amount counts: base, quote, or a contract's size such as 0.01BTC or 100USD.",
     "buy": "The value of the side column that means a purchase, such as 2; or positive, for signed amounts.",
     "sheet": "The sheet of a workbook that has several.",

@@ -70,17 +70,17 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 @click.option("--managers", type=int, metavar="N", help="Run a cluster of N managers; 3 survive the loss of one.")
 @click.option("--listen", metavar="ADDRESS", help="Serve clients on this address, such as 0.0.0.0; needs keys.")
 @click.option("--once", is_flag=True, help="Exit after the first result.")
-@click.option("--no-first-request", is_flag=True, help="Only start the parts.")
+@click.option("--no-first-request", is_flag=True, help="Only start the processes.")
 @read_options
 def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: Any) -> None:
     """Run the whole platform on this machine, without a container engine.
 
     Starts the simulated exchange (or --live, or --replay FILE --ticker T), Kafka, gateway, manager, ingestor and the
-    Spark job under one data folder, asks for a first piece of history, and stays until Ctrl-C. A second start
+    Spark job under one data folder, requests some history, and runs until Ctrl-C. A second start
     continues with the same data.
 
     \b
-    Exit codes: 0 stopped (or --once: first result shown), 1 a part failed, 2 wrong settings or a taken port,
+    Exit codes: 0 stopped (or --once: first result shown), 1 a process failed, 2 wrong settings or a taken port,
     4 not ready in time.
     """
     overrides["replay_options"] = {name: text for name, text in asdict(ReadOptions.take(overrides)).items() if text}
@@ -119,7 +119,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
 @_DATA
 @_CONFIG
 def down(*, config: Path | None, **overrides: Any) -> None:
-    """Stop a running ``relay up`` and wait until all its parts have ended."""
+    """Stop a running ``relay up`` and wait until all its processes have exited."""
     settings = load_settings(UpSettings, overrides=overrides, config_file=config)
     state = read_state(settings.data_folder)
     if state is None:
@@ -144,9 +144,9 @@ def down(*, config: Path | None, **overrides: Any) -> None:
 @click.command("status")
 @_DATA
 @_CONFIG
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
-    """Show each part's health, memory and restarts, each job's rate and lag, and how long the disk will last.
+    """Show each process's health, memory and restarts, each job's rate and lag, and how long the disk will last.
 
     If no platform runs here and no data folder is named, it describes the relay that the client is set to use.
 

@@ -59,7 +59,7 @@ class UpSettings(ApplicationSettings):
     model_config = SettingsConfigDict(frozen=True, extra="forbid", env_prefix="RELAY_UP_", env_nested_delimiter="__")
 
     data_folder: Path = Field(Path(".data"), description="holds the tables, the event log, all state and the logs")
-    host: str = Field("127.0.0.1", description="address that every part binds")
+    host: str = Field("127.0.0.1", description="address that every process binds")
     listen: str = Field("", description="with keys: address that the clients' ports bind instead, such as 0.0.0.0")
     keys_folder: Path | None = Field(None, description="default: RELAY_KEYS, or keys in the data folder if it exists")
     ports: Ports = Ports()
@@ -76,7 +76,7 @@ class UpSettings(ApplicationSettings):
     replay_options: ReadOptions = Field(default_factory=ReadOptions)
     """How the recording is read: the options of ``relay import``, such as ``{"timezone": "UTC"}``."""
     ready_seconds: int = Field(default=180, ge=5, le=3_600, description="how long the start may take")
-    stop_seconds: int = Field(default=40, ge=2, le=300, description="how long the parts may take to stop")
+    stop_seconds: int = Field(default=40, ge=2, le=300, description="how long the processes may take to stop")
     jobs: tuple[JobName, ...] = Field(
         ("history", "ticks", "bars", "triggers"),
         min_length=1,

@@ -39,7 +39,7 @@ __all__ = ["command", "undo_import"]
 @click.option("--period", help="Only the bars of this period, such as 1m.")
 @click.option("--start", help="Only from this date or time on.")
 @click.option("--end", help="Only before this date or time.  [default: now]")
-@click.option("--dry-run", is_flag=True, help="Show what would go; delete nothing.")
+@click.option("--dry-run", is_flag=True, help="Show what would be deleted, and delete nothing.")
 @click.option("--yes", is_flag=True, help="Do not ask.")
 @click.option("--data", type=click.Path(path_type=Path), help="Data folder of `relay up`.  [default: .data]")
 @click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [job]).")

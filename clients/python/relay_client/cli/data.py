@@ -40,7 +40,7 @@ def command() -> None:
 @command.command("list")
 @click.argument("tickers", default="*")
 @click.option("--kind", help="Only this data kind, such as tick, or ohlc for bars.")
-@click.option("--since", help="Only what lies after this date or time; quicker on a large archive.")
+@click.option("--since", help="Only data from this date or time on; faster on a large archive.")
 @json_option
 @connection_options
 def list_(

@@ -32,7 +32,7 @@ def command(
     as_json: bool,
     **options: Any,
 ) -> None:
-    """Show and acknowledge the events that wait for you.
+    """Show and acknowledge your pending events.
 
     \b
     Strategies send them with UserEvents, and so do triggers with notify=True.

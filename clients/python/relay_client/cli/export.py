@@ -47,7 +47,7 @@ _Sources = dict[MarketTopic, "StoredBatches"]
 @click.option("--period", help="Export bars of this period, such as 1m.")
 @click.option("--kind", help="Export this data kind. [default: tick]")
 @click.option("--start", help="ISO 8601 with Z or an offset, or a UTC date. [default: the first stored row]")
-@click.option("--end", help="Rows lie before it. [default: now]")
+@click.option("--end", help="Export rows before this time. [default: now]")
 @click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")
 @click.option("--strict", is_flag=True, help=f"Exit with {EXIT_PARTIAL} when a part of the range is missing.")
 @connection_options

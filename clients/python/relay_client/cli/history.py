@@ -26,13 +26,13 @@ _RANGES_SHOWN = 5
 @click.option(
     "--output",
     type=click.Path(path_type=Path, dir_okay=False),
-    help="Write to FILE.csv, .parquet, .arrow or .json instead of showing.",
+    help="Write to FILE.csv, .parquet, .arrow or .json instead of the terminal.",
 )
 @click.option("--refresh", is_flag=True, help="Ask the exchange again for stored bars, and report how many changed.")
 @click.option("--fetch/--no-fetch", default=True, help="With --no-fetch, show only what is stored.")
 @json_option
 @click.option("--chart/--no-chart", default=None, help="[default: only in a terminal]")
-@click.option("--strict", is_flag=True, help=f"Exit with {EXIT_PARTIAL} when something is missing that could exist.")
+@click.option("--strict", is_flag=True, help=f"Exit with {EXIT_PARTIAL} if closed bars are missing.")
 @connection_options
 def command(
     ticker: tuple[str, ...],

@@ -16,7 +16,7 @@ from relay_client.client import Client
 __all__ = ["connection_options", "json_option", "note_simulation", "open_client", "range_options"]
 
 _PATIENCE_S = 2.0
-_DEADLINES = "Deadline of the command. [default: 30 until the relay answers, 900 until bars are there; settings]"
+_DEADLINES = "Timeout. [default: 30 for the relay to answer, 900 for bars; see the client's settings]"
 F = TypeVar("F", bound=Callable[..., Any])
 
 
@@ -40,7 +40,7 @@ def range_options(command: F) -> F:
     options = (
         click.argument("ticker", metavar="TICKER...", nargs=-1, required=True),
         click.option("--start", help=f"First bar start: {times}."),
-        click.option("--end", help="Bars start before it. [default: now]"),
+        click.option("--end", help="Only bars that start before this time. [default: now]"),
         click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end."),
         click.option("--period", default="1m", show_default=True, help="1m, 4h, 1d, 1w or whole seconds."),
         click.option("--limit", type=click.IntRange(1), help="Only the first N bars from the start."),
@@ -50,7 +50,7 @@ def range_options(command: F) -> F:
     return command
 
 
-json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON for machines; numbers as text.")
+json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON, with exact numbers as strings.")
 
 
 def open_client(

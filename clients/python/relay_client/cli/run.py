@@ -22,7 +22,9 @@ _WAIT_S = 10
 
 @click.command("run", context_settings={"allow_interspersed_args": False})
 @click.argument("program", metavar="-- PROGRAM [ARGS]...", nargs=-1, required=True, type=click.UNPROCESSED)
-@click.option("--simulated", is_flag=True, help="Accept invented prices; every call to an exchange then raises.")
+@click.option(
+    "--simulated", is_flag=True, help="Accept simulated prices; every call to an exchange then raises an error."
+)
 @connection_options
 def command(program: tuple[str, ...], timeout: int | None, *, simulated: bool, **options: Any) -> None:
     """Run a Python program whose ccxt objects take candles, trades and order books from the relay.

@@ -32,7 +32,7 @@ _EXIT_PARTIAL = 5
 @click.option("--end", help="[default: now]")
 @click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")
 @click.option("--fetch/--no-fetch", default=True, help="With --no-fetch, report only what is stored.")
-@click.option("--dry-run", is_flag=True, help="Only say what the fetch would take.")
+@click.option("--dry-run", is_flag=True, help="Only report how much would be fetched.")
 @click.option("--output", type=click.Path(path_type=Path, dir_okay=False), help="Write to FILE.parquet or .csv.")
 @json_option
 @click.option("--strict", is_flag=True, help=f"Exit with {_EXIT_PARTIAL} if the range is not complete.")

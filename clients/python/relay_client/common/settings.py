@@ -37,21 +37,23 @@ class ClientSettings(ApplicationSettings):
     """The gateway's port for requests."""
     subscribe_port: int = Field(5558, ge=1, le=65_535)
     """The gateway's port for subscriptions."""
-    request_endpoint: str = Field("", description="tcp://HOST:PORT; empty: made of host and request_port")
-    subscribe_endpoint: str = Field("", description="tcp://HOST:PORT; empty: made of host and subscribe_port")
+    request_endpoint: str = Field("", description="tcp://HOST:PORT; empty: built from host and request_port")
+    subscribe_endpoint: str = Field("", description="tcp://HOST:PORT; empty: built from host and subscribe_port")
 
     transport: Transport = "auto"
     """For market data: tcp, shm, udp, or auto, which tries shared memory, then the gateway's multicast, then TCP."""
     udp_interface: str = ""
     """Local IPv4 address that receives UDP; empty: the one that reaches the gateway."""
     encoding: Encoding = Field(
-        "protobuf", description="of ticks, bars and gaps that come by shared memory: protobuf or sbe"
+        "protobuf", description="encoding of ticks, bars and gaps in shared memory: protobuf or sbe"
     )
-    idle: Idle = Field("sleep", description="waiting for shared memory: sleep, or spin, which keeps a processor busy")
+    idle: Idle = Field(
+        "sleep", description="how to wait on shared memory: sleep, or spin, which keeps a processor busy"
+    )
 
     processors: tuple[Annotated[int, Field(ge=0)], ...] = Field(
         (),
-        description="numbers of the processors that the client's thread is pinned to; none leaves that to the system",
+        description="CPUs to pin the client's thread to; empty for no pinning",
     )
 
     history_timeout_seconds: int = Field(900, ge=1, le=86_400)
@@ -64,7 +66,9 @@ class ClientSettings(ApplicationSettings):
         3_000, ge=100, le=600_000, description="silence after which the client reconnects"
     )
     beat_timeout_ms: int = Field(3_000, description="alias of heartbeat_timeout_ms")
-    status_query_ms: int = Field(10_000, ge=100, le=600_000, description="how often a waiting client asks the status")
+    status_query_ms: int = Field(
+        10_000, ge=100, le=600_000, description="how often a waiting client asks for the status"
+    )
     receive_queue_max: int = Field(10_000, ge=1, le=10_000_000)
     """Messages buffered by the subscriber socket."""
     published_bytes_max: int = Field(1024 * 1024, ge=1024, le=64 * 1024 * 1024)
@@ -79,7 +83,9 @@ class ClientSettings(ApplicationSettings):
     """How long stored provisional bars answer a history call without a new request to the exchange."""
     progress: bool = True
     """Show a progress bar, in a terminal or notebook, for history calls that take longer than two seconds."""
-    requests_max: int = Field(8, ge=1, le=1_000, description="requests for one history; closest gaps are merged")
+    requests_max: int = Field(
+        8, ge=1, le=1_000, description="most requests for one history call; beyond that, the closest gaps are merged"
+    )
     rows_per_request_max: int = Field(1_000_000, ge=1, le=10_000_000)
     """Longer histories are split into several requests."""
 
@@ -91,7 +97,7 @@ class ClientSettings(ApplicationSettings):
     catalog_name: str = Field("", description="empty: the gateway's value")
     warehouse: str = Field("", description="empty: the gateway's value")
     object_store_endpoint: str = Field("", description="empty: the gateway's value")
-    catalog_user: str = Field("", description="put into an SQL catalog's address that has no user")
+    catalog_user: str = Field("", description="user for an SQL catalog whose address has none")
     catalog_password: SecretStr = SecretStr("")
     """Password of ``catalog_user``."""
     catalog_properties: dict[str, SecretStr] = Field(

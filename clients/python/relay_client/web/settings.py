@@ -26,7 +26,7 @@ class WebSettings(PartSettings):
     address: str = Field("127.0.0.1", min_length=1, description="address to bind")
     port: int = Field(5500, ge=1, le=65_535, description="port to bind")
     hosts: tuple[str, ...] = Field((), description="host names that are accepted besides loopback and the address")
-    tokens_file: Path | None = Field(None, description="without keys: file of access tokens, one a line, for a login")
+    tokens_file: Path | None = Field(None, description="without keys: file of access tokens, one per line, for a login")
     certificate_file: Path | None = Field(None, description="PEM certificate chain; turns TLS on")
     key_file: Path | None = Field(None, description="PEM private key, unless it is in the certificate file")
     behind_proxy: tuple[IPvAnyAddress, ...] = Field(
