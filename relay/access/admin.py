@@ -25,7 +25,9 @@ __all__ = ["PARTS", "Admin", "describe_user", "part_of", "split_key_name"]
 _SERVERS = ("gateway", "manager", "reader")
 _PART_KEY = "part"
 _LOG_USER = Permissions(server=("read_topics", "poll_messages", "send_messages"))
-_MARKET_TOPICS = (*(f"*{topic}" for topic in LOG_TOPICS), "*market-ohlc", "*symbol-metadata", "*market-ticker")
+_MARKET_TOPICS = tuple(
+    f"*{topic}" for topic in (*LOG_TOPICS, "market-ohlc", "market-past", "symbol-metadata", "market-ticker")
+)
 PARTS: dict[str, tuple[tuple[Role, ...], Permissions]] = {
     "gateway": ((Role.GATEWAY,), Permissions()),
     "manager": ((), _LOG_USER),
