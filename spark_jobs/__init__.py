@@ -1,1 +1,1 @@
-"""The manager and the Spark jobs."""
+"""The Spark jobs: streams from the event log into the tables, batch jobs, imports and maintenance."""

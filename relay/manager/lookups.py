@@ -203,7 +203,7 @@ def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Seque
         log_ends: where the log ended, newest first; the first that the tables have reached counts.
 
     Raises:
-        RetryableError: the tables are away.
+        RetryableError: the tables are unavailable.
     """
     log_read_ns = _log_read_ns(tables, log_ends)
     started = [job.job_id for job in jobs if job.attempt]

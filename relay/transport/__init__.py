@@ -1,4 +1,4 @@
-"""ZeroMQ's one home: sockets with bounded queues, heartbeats and outcomes as values."""
+"""The transports: ZeroMQ sockets with bounded queues and heartbeats, shared memory and UDP."""
 
 from relay.transport.broadcast import BroadcastReader, ClientBroadcast, split_record
 from relay.transport.canary import SubscriptionCanary

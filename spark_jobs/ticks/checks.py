@@ -89,7 +89,7 @@ def quote_of(tick: market_pb2.Tick) -> tuple[int | None, int]:
 
 @lru_cache(_TICKERS_MAX)
 def ticker_of(key: bytes) -> str | None:
-    """Return the ticker that a key is; None when it is none in its one form. Remembered: keys come again and again."""
+    """Return a key's ticker, or None if the key is not a ticker in canonical form."""
     try:
         text = key.decode()
         return text if str(parse_ticker(text)) == text else None

@@ -158,7 +158,7 @@ def _characters(field: Field, length: int, *, is_text: bool) -> Field:
 
 def _padded(value: bytes, length: int, *, zeros: bool) -> bytes:
     if len(value) > length or zeros:
-        raise ValueError("it would not come back as it is")
+        raise ValueError("it would not read back unchanged")
     return value
 
 

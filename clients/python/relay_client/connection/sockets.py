@@ -14,7 +14,7 @@ _HEARTBEAT_MS = 1_000
 
 def open_sockets(context: Context, settings: ClientSettings) -> tuple[Socket, SocketReader]:
     """Connect the request socket and the subscriber."""
-    # IMMEDIATE: nothing is queued for a relay that is away, to arrive when nobody waits for it any more.
+    # IMMEDIATE: a request queued for an unavailable relay would arrive after its caller has given up.
     asking = SocketLimits(frame_bytes_max=settings.published_bytes_max, heartbeat_ms=_HEARTBEAT_MS, immediate=True)
     receiver = SocketLimits(
         receive_queue_max=settings.receive_queue_max,
