@@ -177,7 +177,9 @@ class Worker:
             self._engine.on_notice(key, self._live.problem(request) if self._live else "")
 
         if request.type in LIVE_TYPES and self._live is not None:
-            return await self._live.run(request, live_progress)
+            return await self._live.run(
+                request, live_progress, lambda: self._engine.holds(key, self._clock.monotonic_ns())
+            )
         return await self._runner.run(request, progress, lambda text: self._engine.on_notice(key, text))
 
     def _on_job_done(self, key: JobKey, ticker: str, task: asyncio.Task[JobResult]) -> None:

@@ -118,6 +118,7 @@ def open_live_service(
         log=log,
         markets=markets,
         source_id=source_id,
+        ended_epoch=spill.claim(epoch),
         rules=GapFillRules(hold_ns=settings.gap_wait_ms * 1_000_000, fill_trades_max=settings.fill_trades_max),
         clock=clock,
     )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import structlog
@@ -24,43 +24,46 @@ from ingestors.engine.feeds.values import (
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.exchanges.definition import LocalNumbers
 from ingestors.live.feed_runtime import FeedRuntime
+from relay.protocol.v1 import work_pb2
 
-__all__ = ["NumberedFeed"]
+__all__ = ["NumberedFeed", "takeover_wait_ns"]
 
 _LOG = structlog.get_logger(__name__)
 _SECOND_NS = 10**9
 _RETRY_NS = _SECOND_NS // 2
 _HOLD_MAX_NS = 5 * _SECOND_NS
-_PAUSE_NS = 2 * _SECOND_NS
+_IN_FLIGHT_NS = _SECOND_NS
+"""A new subscription may begin with trades that happened a moment before it."""
+
+
+def takeover_wait_ns(asked: work_pb2.RealtimeParams, *, ended_epoch: int) -> int:
+    """Return how long an attempt waits before it subscribes, so that no earlier one publishes the same trades."""
+    if not asked.predecessor_lease_ms or 0 != asked.predecessor_epoch == ended_epoch:
+        return 0
+    return asked.predecessor_lease_ms * 1_000_000 + _IN_FLIGHT_NS
 
 
 class NumberedFeed(FeedRuntime):
-    """Takes the arguments of :class:`FeedRuntime`. Its engine must be set to fill no gap."""
+    """Takes the arguments of :class:`FeedRuntime`. Its engine must be set to fill no gap.
 
-    def __init__(self, ordering: LocalNumbers, numbering: LocalNumbering, **arguments: Any) -> None:
+    Args:
+        is_leased: whether the attempt's lease still holds. The next attempt gives the same trades other numbers, so
+            this is asked before each publication: a paused process reads its sockets before a timer can end its jobs.
+    """
+
+    def __init__(
+        self, ordering: LocalNumbers, numbering: LocalNumbering, is_leased: Callable[[], bool], **arguments: Any
+    ) -> None:
         super().__init__(filler=None, **arguments)
-        self._ordering, self._numbering = ordering, numbering
+        self._ordering, self._numbering, self._is_leased = ordering, numbering, is_leased
         self._fetch: asyncio.Task[None] | None = None
-        self._due_ns = self._held_ns = self._awake_ns = self._failures = 0
-        self._turned_ns = self._shared.monotonic_ns()
-        self._deferred: list[SocketEvent] = []
-
-    def on_event(self, event: SocketEvent) -> None:
-        if self._is_waking(self._shared.monotonic_ns()) or self._deferred:
-            self._deferred.append(event)
-        else:
-            self._take(event)
+        self._due_ns = self._held_ns = self._failures = 0
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
-        # Deferred trades are not published yet, so the frames that carried them prove nothing.
-        super().on_alive(0 if self._deferred else wall_ns, lag_ns=lag_ns)
+        # Without a lease trades are discarded, so the frames that carried them prove nothing.
+        super().on_alive(wall_ns if self._is_leased() else 0, lag_ns=lag_ns)
 
     def on_timer(self, now_ns: int) -> None:
-        if self._is_waking(now_ns):
-            return
-        deferred, self._deferred = self._deferred, []
-        for event in deferred:
-            self._take(event)
         if self._numbering.is_holding and now_ns - self._held_ns >= _HOLD_MAX_NS:
             self._restart()
         # REST may lag by any time, so only a trade that the stream has delivered shows how far it must reach.
@@ -73,18 +76,7 @@ class NumberedFeed(FeedRuntime):
         self._cancel_fetch()
         super().stop()
 
-    def _is_waking(self, now_ns: int) -> bool:
-        """Return whether the process was paused a moment ago.
-
-        Another attempt may have published the same trades under its own numbers since. The wait lets the lease end
-        this one first.
-        """
-        if now_ns - self._turned_ns > _PAUSE_NS:
-            self._awake_ns = now_ns + _SECOND_NS
-        self._turned_ns = now_ns
-        return now_ns < self._awake_ns
-
-    def _take(self, event: SocketEvent) -> None:
+    def on_event(self, event: SocketEvent) -> None:
         numbering, now_ns = self._numbering, self._shared.monotonic_ns()
         if isinstance(event, Trades):
             if not event.is_snapshot:
@@ -125,7 +117,8 @@ class NumberedFeed(FeedRuntime):
             self._shared.counters.add("feed.backfilled", len(missed))
             self._publish_trades(missed, is_past=True)
             self._publish_trades(held)
-            super().on_event(LatestTrade(self._records.ticker, self._engine.last_number or 0, recent[-1].time_ns))
+            if self._is_leased():
+                super().on_event(LatestTrade(self._records.ticker, self._engine.last_number or 0, recent[-1].time_ns))
         return bridge
 
     def _restart(self) -> None:
@@ -133,7 +126,7 @@ class NumberedFeed(FeedRuntime):
         self._publish_trades(self._numbering.restart())
 
     def _publish_trades(self, trades: Sequence[LiveTrade], *, is_past: bool = False) -> None:
-        if trades:
+        if trades and self._is_leased():
             super().on_event(Trades(self._records.ticker, trades, is_past))
 
     def _cancel_fetch(self) -> None:

@@ -28,7 +28,7 @@ from ingestors.live.connections import LiveConnections
 from ingestors.live.feed import LISTING_CHECK_NS, Feed, FeedDependencies
 from ingestors.live.feed_runtime import FeedRuntime
 from ingestors.live.message_feed import MessageFeed
-from ingestors.live.numbered_feed import NumberedFeed
+from ingestors.live.numbered_feed import NumberedFeed, takeover_wait_ns
 from ingestors.live.spill import LogEntry
 from ingestors.live.state_feed import StateFeed
 from relay.errors import RelayError
@@ -83,6 +83,7 @@ class LiveService:
     Args:
         markets: by ``EXCHANGE|kind``; for ticks, by the exchange alone. A segment is named ``EXCHANGE:segment``.
         source_id: name of this ingestor.
+        ended_epoch: of an earlier process that is known to have ended.
     """
 
     def __init__(
@@ -94,8 +95,9 @@ class LiveService:
         source_id: str,
         rules: GapFillRules,
         clock: Clock,
+        ended_epoch: int = 0,
     ) -> None:
-        self._shared, self._log, self._markets = shared, log, markets
+        self._shared, self._log, self._markets, self._ended_epoch = shared, log, markets, ended_epoch
         self._source_id, self._rules, self._clock = source_id, rules, clock
         self._feeds: dict[str, Feed] = {}
         self._failures: dict[str, tuple[str, int]] = {}
@@ -143,7 +145,9 @@ class LiveService:
         what = "no book" if isinstance(feed, BookFeed) else "no connection to the exchange"
         return f"{what}: {status['reason'] or 'connecting'}"
 
-    async def run(self, request: work_pb2.DataRequest, progress: LiveProgress) -> JobResult:
+    async def run(
+        self, request: work_pb2.DataRequest, progress: LiveProgress, is_leased: Callable[[], bool] = lambda: True
+    ) -> JobResult:
         """Run one live attempt until it is cancelled or the exchange refuses the ticker.
 
         Raises:
@@ -169,7 +173,10 @@ class LiveService:
         try:
             listing = await market.find(ticker)
             self._failures.pop(name, None)
-            result = await self._serve(name, listing, market, request, progress)
+            if isinstance(market.ordering, LocalNumbers):
+                await self._clock.sleep_ns(takeover_wait_ns(request.realtime, ended_epoch=self._ended_epoch))
+            feed = self._feeds[name] = self._new_feed(listing, market, request, is_leased)
+            result = await self._serve(name, feed, listing, market, progress)
         except RelayError as error:
             self._note_failure(name, error.code, str(error))
             raise
@@ -191,10 +198,9 @@ class LiveService:
         return {name: failure for name, failure in self._failures.copy().items() if failure[1] > since_ns}
 
     async def _serve(
-        self, name: str, listing: Listing, market: LiveMarket, request: work_pb2.DataRequest, progress: LiveProgress
+        self, name: str, feed: Feed, listing: Listing, market: LiveMarket, progress: LiveProgress
     ) -> JobResult:
-        ticker, connections = request.ticker, market.connections
-        feed = self._feeds[name] = self._new_feed(listing, market, request)
+        ticker, connections = str(listing.ticker), market.connections
 
         def heartbeat() -> None:
             feed.on_alive(connections.alive_ns(ticker), lag_ns=connections.lag_ns(ticker))
@@ -231,7 +237,9 @@ class LiveService:
         self._shared.sink.close()
         self._shared.forwarder.close()
 
-    def _new_feed(self, listing: Listing, market: LiveMarket, request: work_pb2.DataRequest) -> Feed:
+    def _new_feed(
+        self, listing: Listing, market: LiveMarket, request: work_pb2.DataRequest, is_leased: Callable[[], bool]
+    ) -> Feed:
         kind = request.realtime.kind or TICK.name
         unit = None if listing.unit.is_base else listing.unit
         records = FeedRecords(request.ticker, self._source_id, self._shared.stamper.epoch, request.attempt, kind, unit)
@@ -254,6 +262,7 @@ class LiveService:
             return NumberedFeed(
                 market.ordering,
                 LocalNumbering(resume_after, resumed_ns),
+                is_leased,
                 listing=listing,
                 engine=FeedEngine(resume_after=resume_after, resumed_ns=resumed_ns, rules=rules, count=counters.add),
                 records=records,

@@ -93,6 +93,16 @@ class Spill:
         """Bytes on disk that are not forwarded yet, read segments included."""
         return sum(self._sizes.values())
 
+    def claim(self, epoch: int) -> int:
+        """Record the holder's epoch, and return the one before it, or 0. The lock proves that its process has ended."""
+        with contextlib.suppress(OSError):
+            self._lock.seek(0)
+            before = self._lock.read(8)
+            self._lock.truncate(0)
+            os.write(self._lock.fileno(), epoch.to_bytes(8, "little"))
+            return int.from_bytes(before, "little")
+        return 0
+
     def __bool__(self) -> bool:
         return bool(self._segments)
 
@@ -205,7 +215,7 @@ def _payload(data: bytes, at: int) -> bytes | None:
 def _locked(folder: Path) -> BinaryIO:
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        lock = (folder / "lock").open("ab")
+        lock = (folder / "lock").open("a+b")
     except OSError as error:
         raise SettingsError(f"cannot use {folder} for records that wait: {error}") from error
     try:

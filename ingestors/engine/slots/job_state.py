@@ -63,7 +63,6 @@ class WorkerSlot:
     offer_sequence: int = 1
     job: JobKey | None = None
     offered_ns: int | None = None
-    is_parked: bool = False
     is_retired: bool = False
 
     def renew(self) -> None:

@@ -42,6 +42,8 @@ HEARTBEAT_INTERVAL_NS = 5 * NANOSECONDS
 _LEASE_DEFAULT_MS = 15_000
 _MILLISECOND_NS = 1_000_000
 _ENDED_JOBS_MAX = 1_000
+_PAUSE_NS = 2 * NANOSECONDS
+"""The timer comes several times a second, so a longer break is a pause of the process."""
 
 
 @dataclass(slots=True)
@@ -80,6 +82,8 @@ class SlotEngine:
         self._ended: dict[JobKey, Message] = {}
         self._broker_epoch: int | None = None
         self._drain: _Drain | None = None
+        self._awake_ns: int | None = None
+        self._pause: Range | None = None
         self.counts = SlotCounts()
 
     @property
@@ -89,7 +93,7 @@ class SlotEngine:
 
     @property
     def free_slots(self) -> int:
-        """Slots that are on offer."""
+        """Slots without a job."""
         return self._slots.free
 
     @property
@@ -102,8 +106,13 @@ class SlotEngine:
         """Whether no new job is taken."""
         return self._drain is not None
 
+    def holds(self, key: JobKey, now_ns: int) -> bool:
+        """Return whether an attempt's lease holds. Once it has ended, it never does again."""
+        return (job := self._jobs.get(key)) is not None and now_ns < job.lease_until_ns
+
     def on_timer(self, now_ns: int) -> list[SlotCommand]:
         """Do what is due: lost leases, heartbeats, offers, the end of a drain."""
+        self._arrived_ns(now_ns)
         commands = self._lose_leases(now_ns)
         commands += self._heartbeats(now_ns, every_ns=HEARTBEAT_INTERVAL_NS)
         commands += self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)
@@ -190,12 +199,20 @@ class SlotEngine:
             ]
         self._slots.take(slot, key)
         lease_ns = (request.lease_ms or _LEASE_DEFAULT_MS) * _MILLISECOND_NS
-        job = RunningJob(slot.slot_id, slot.exchange, lease_ns, now_ns + lease_ns, now_ns, now_ns)
+        since_ns = self._arrived_ns(now_ns) if slot.is_realtime else now_ns
+        job = RunningJob(slot.slot_id, slot.exchange, lease_ns, since_ns + lease_ns, since_ns, since_ns)
         job.is_realtime = slot.is_realtime
         job.logged = Logged(request.realtime.resume_after_trade_id, request.realtime.resume_after_time)
         self._jobs[key] = job
         self.counts.started += 1
         return [StartJob(key, request)]
+
+    def _arrived_ns(self, now_ns: int) -> int:
+        """Note that the process runs. Return the earliest time at which a message that is read now may have arrived."""
+        if self._awake_ns is not None and now_ns - self._awake_ns > _PAUSE_NS:
+            self._pause = Range(self._awake_ns, now_ns)
+        self._awake_ns = now_ns
+        return self._pause.start_ns if self._pause is not None and now_ns - self._pause.end_ns < _PAUSE_NS else now_ns
 
     def _refusal(
         self, request: work_pb2.DataRequest, slot: WorkerSlot | None, now_ns: int
@@ -216,7 +233,8 @@ class SlotEngine:
         while self._unanswered:
             _, job = self._unanswered.popitem()
             # The ping may answer an offer sent before the newest heartbeat, so only the one before it is proven.
-            job.lease_until_ns = max(job.lease_until_ns, job.previous_heartbeat_ns + job.lease_ns)
+            if now_ns < job.lease_until_ns:
+                job.lease_until_ns = max(job.lease_until_ns, job.previous_heartbeat_ns + job.lease_ns)
         if not is_restart:
             return []
         self.counts.broker_restarts += 1

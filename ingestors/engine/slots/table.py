@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import islice
 
 from ingestors.engine.slots.job_state import ExchangeSlots, JobKey, WorkerSlot
 
-__all__ = ["OFFERS_MAX", "SlotTable"]
+__all__ = ["LIVE_OFFERS_MAX", "OFFERS_MAX", "SlotTable"]
 
 OFFERS_MAX = 50
+LIVE_OFFERS_MAX = 8
+"""Free live slots of an exchange that are kept on offer. Each that is taken makes room for the next."""
 
 
 class SlotTable:
@@ -20,6 +23,8 @@ class SlotTable:
 
     def __init__(self, slots: Iterable[ExchangeSlots]) -> None:
         self._slots: dict[int, WorkerSlot] = {}
+        self._kinds: dict[tuple[str, bool], list[WorkerSlot]] = {}
+        self._released: dict[int, WorkerSlot] = {}
         self._next_slot_id = 0
         self._parked_until_ns: dict[str, int] = {}
         for wanted in slots:
@@ -40,6 +45,7 @@ class SlotTable:
     def take(self, slot: WorkerSlot, job: JobKey) -> None:
         """Give a job to a free slot."""
         slot.job = job
+        self._released.pop(slot.slot_id, None)
 
     def release(self, slot_id: int) -> None:
         """Free a slot under its next offer, or drop it when there are to be fewer."""
@@ -50,13 +56,11 @@ class SlotTable:
             del self._slots[slot_id]
             return
         slot.renew()
+        self._released[slot_id] = slot
 
     def park(self, exchange: str, until_ns: int) -> None:
         """Offer no slot of an exchange before this time."""
         self._parked_until_ns[exchange] = max(self._parked_until_ns.get(exchange, 0), until_ns)
-        for slot in self._slots.values():
-            if slot.exchange == exchange:
-                slot.is_parked = True
 
     def parked_ns(self, exchange: str, now_ns: int) -> int:
         """Return how long an exchange stays parked, 0 when it is not."""
@@ -70,21 +74,28 @@ class SlotTable:
     def due_offers(self, now_ns: int, *, every_ns: int) -> list[WorkerSlot]:
         """Return free slots whose offer is to go out, and note that it goes.
 
-        At most ``OFFERS_MAX`` at once, historical slots before live ones, so that hundreds of live slots delay nobody;
-        the rest is due at the next call.
+        At most ``OFFERS_MAX`` at once, historical slots before live ones; the rest is due at the next call. A released
+        slot is always offered once, which tells the broker that its job has ended.
         """
-        due: list[WorkerSlot] = []
-        for slot in self._slots.values():
-            if slot.is_parked and not self.parked_ns(slot.exchange, now_ns):
-                slot.is_parked = False
-                if slot.job is None:
+        for exchange in [name for name in self._parked_until_ns if not self.parked_ns(name, now_ns)]:
+            del self._parked_until_ns[exchange]
+            for slot in self._slots.values():
+                if slot.exchange == exchange and slot.job is None:
                     slot.renew()
-            is_due = slot.offered_ns is None or now_ns - slot.offered_ns >= every_ns
-            if slot.job is None and not slot.is_parked and is_due:
-                due.append(slot)
+        offered = dict(self._released)
+        for (_, is_realtime), slots in self._kinds.items():
+            free = islice((slot for slot in slots if slot.job is None), LIVE_OFFERS_MAX if is_realtime else None)
+            offered.update((slot.slot_id, slot) for slot in free)
+        due = [
+            slot
+            for slot in offered.values()
+            if slot.exchange not in self._parked_until_ns
+            and (slot.offered_ns is None or now_ns - slot.offered_ns >= every_ns)
+        ]
         due.sort(key=lambda slot: (slot.is_realtime, slot.offered_ns or 0))
         for slot in due[:OFFERS_MAX]:
             slot.offered_ns = now_ns
+            self._released.pop(slot.slot_id, None)
         return due[:OFFERS_MAX]
 
     def resize(self, wanted: ExchangeSlots) -> None:
@@ -93,19 +104,15 @@ class SlotTable:
         self._resize(wanted.exchange, wanted.realtime_slots, is_realtime=True)
 
     def _resize(self, exchange: str, count: int, *, is_realtime: bool) -> None:
-        alike = [
-            s
-            for s in self._slots.values()
-            if s.exchange == exchange and s.is_realtime == is_realtime and not s.is_retired
-        ]
+        alike = self._kinds.setdefault((exchange, is_realtime), [])
         for _ in range(count - len(alike)):
-            slot = WorkerSlot(self._next_slot_id, exchange, is_realtime)
-            slot.is_parked = exchange in self._parked_until_ns
+            alike.append(slot := WorkerSlot(self._next_slot_id, exchange, is_realtime))
             self._slots[slot.slot_id] = slot
             self._next_slot_id += 1
-        surplus = sorted(alike, key=lambda slot: slot.job is not None)
-        for slot in surplus[: max(0, len(alike) - count)]:
+        for slot in sorted(alike, key=lambda slot: slot.job is not None)[: len(alike) - count]:
+            alike.remove(slot)
             if slot.job is None:
                 del self._slots[slot.slot_id]
+                self._released.pop(slot.slot_id, None)
             else:
                 slot.is_retired = True

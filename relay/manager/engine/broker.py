@@ -84,6 +84,7 @@ class Broker:
         self._queue_of: dict[str, tuple[str, int]] = {}
         self._epochs: dict[str, int] = {}
         self._superseded: dict[str, tuple[int, ...]] = {}
+        self._revoked: dict[str, tuple[int, int]] = {}
         self.offers_superseded = 0
         self.offers_over_bound = 0
 
@@ -205,10 +206,18 @@ class Broker:
         old = [s for s in self._slots if s.assignment.ingestor_id == offer.ingestor_id]
         lost = tuple((s.job_id, s.attempt) for s in old if s.state is SlotState.BUSY)
         for job_id, _ in lost:
-            del self._leases[job_id]
+            self._revoked[job_id] = 0 if job_id in self._revoked else before or 0, self._leases.pop(job_id).expires_ns
         for slot in old:
             self._slots.drop(slot.key)
         return lost
+
+    def predecessor_of(self, lease: Lease) -> tuple[int, int]:
+        """Return the epoch of a superseded process that may still run the job, and how long its lease lasts.
+
+        The epoch is 0 if there are several, and the time counts from the start of ``lease``.
+        """
+        epoch, expires_ns = self._revoked.get(lease.job_id, (0, 0))
+        return epoch, min(max(0, expires_ns - lease.expires_ns + self._limits.lease_ns), self._limits.lease_ns)
 
     def on_heartbeat(self, job_id: str, attempt: int, route: Route, *, now_ns: int) -> bool:
         """A heartbeat arrived; return False when that attempt holds no lease."""
@@ -263,6 +272,7 @@ class Broker:
         ended = [lease for lease in self._leases.values() if lease.expires_ns <= now_ns]
         for lease in ended:
             self._lapse(lease, now_ns=now_ns)
+        self._revoked = {job_id: one for job_id, one in self._revoked.items() if one[1] > now_ns}
         self._slots.prune(now_ns=now_ns, free_ttl_ns=self._limits.offer_ttl_ns, spent_ttl_ns=self._limits.spent_ttl_ns)
         return ended
 

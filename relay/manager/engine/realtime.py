@@ -187,6 +187,8 @@ class RealtimeTable:
         elif job.resume_after:
             message.realtime.resume_after_trade_id = job.resume_after
             message.realtime.resume_after_time = job.resume_after_ns
+        epoch, left_ns = self._broker.predecessor_of(lease)
+        message.realtime.predecessor_epoch, message.realtime.predecessor_lease_ms = epoch, -(-left_ns // 10**6)
         if job.kind == TICK.name and self.is_recorded(job.feed):
             message.realtime.fill_trades_min = _RECORDED_FILL_TRADES
         return SendWork(lease.route, message, job.job_id, lease.attempt)

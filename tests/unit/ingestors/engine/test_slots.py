@@ -306,19 +306,6 @@ def _live_started(engine: SlotEngine, **fields: Any) -> JobKey:
     return start.key
 
 
-def test_hundreds_of_live_slots_are_offered_in_turns_and_delay_no_historical_one() -> None:
-    engine = _live_engine(500)
-    first = _offers(engine.on_timer(0))
-    assert first[0].slot_type == work_pb2.WorkerReady.HISTORICAL
-    assert len(first) == 50
-    told = {o.slot_id for o in first}
-    for turn in range(1, 11):
-        told |= {o.slot_id for o in _offers(engine.on_timer(turn * S // 4))}
-    assert len(told) == 501
-    again = {o.slot_id for turn in range(20, 31) for o in _offers(engine.on_timer(turn * S // 4))}
-    assert again == told
-
-
 def test_a_live_job_takes_a_live_slot_only() -> None:
     engine = _live_engine()
     historical = next(o for o in _offers(engine.on_timer(0)) if o.slot_type == work_pb2.WorkerReady.HISTORICAL)

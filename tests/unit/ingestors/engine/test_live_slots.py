@@ -1,0 +1,65 @@
+"""Live slots: few are on offer, all can be used, and a lease never lasts longer than the manager believes."""
+
+import pytest
+
+from ingestors.engine.slots.job_state import ExchangeSlots, JobKey, JobResult
+from ingestors.engine.slots.leases import SlotEngine
+from ingestors.engine.slots.table import LIVE_OFFERS_MAX
+from ingestors.live.numbered_feed import takeover_wait_ns
+from relay.protocol.v1 import work_pb2
+from tests.unit.ingestors.engine.test_slots import S, _offers, _ping, _request
+from tests.unit.relay.manager.world import BTC, World
+
+LIVE, KEY = work_pb2.DataRequest.REALTIME_TICKS, JobKey("a", 1)
+
+
+def live_engine(count):
+    return SlotEngine(ingestor_id="i", ingestor_epoch=7, slots=[ExchangeSlots("BINANCE", 0, count)])
+
+
+def test_few_live_slots_are_on_offer_and_all_can_be_taken():
+    engine = live_engine(200)
+    first, offers = _offers(engine.on_timer(0)), _offers(engine.on_timer(5 * S))
+    assert len(first) == len(offers) == LIVE_OFFERS_MAX
+    while offers:
+        offer = offers.pop()
+        engine.on_message(_request(offer, str(offer.slot_id), type=LIVE), 5 * S)
+        offers += _offers(engine.on_timer(5 * S))
+    assert len(engine.running) == 200
+    ended = [engine.on_finished(JobKey(str(number), 1), JobResult(True), 6 * S) for number in range(20)]
+    assert [[one.slot_id for one in _offers(commands)] for commands in ended] == [[number] for number in range(20)]
+    assert len(_offers(engine.on_timer(11 * S))) == LIVE_OFFERS_MAX
+
+
+def test_a_lease_ends_without_the_timer_and_no_late_ping_renews_it():
+    engine = live_engine(1)
+    engine.on_message(_request(_offers(engine.on_timer(0))[0], type=LIVE), 0)
+    engine.on_timer(5 * S), engine.on_timer(10 * S)
+    assert (engine.holds(KEY, 15 * S - 1), engine.holds(KEY, 15 * S)) == (True, False)
+    engine.on_message(_ping(), 16 * S)
+    assert not engine.holds(KEY, 16 * S)
+
+
+@pytest.mark.parametrize("is_timer_first", [False, True])
+@pytest.mark.parametrize(("pause_s", "holds"), [(4, True), (30, False)])
+def test_a_request_that_waited_during_a_pause_has_used_up_its_lease(pause_s, holds, is_timer_first):
+    engine = live_engine(1)
+    [offer] = _offers(engine.on_timer(0))
+    if is_timer_first:
+        engine.on_timer(pause_s * S)
+    engine.on_message(_request(offer, type=LIVE), pause_s * S)
+    assert (engine.holds(KEY, pause_s * S), engine.holds(KEY, 15 * S)) == (holds, False)
+
+
+def test_an_attempt_waits_for_the_leases_of_processes_that_may_be_alive():
+    world = World()
+    world.run(world.realtime.demand(frozenset({BTC}), now_ns=world.now_ns))
+
+    def waits_s(epoch, after_s):
+        """Return the wait of a new process, if the one before it has ended and if that is unknown."""
+        world.advance(after_s)
+        world.offer(slot_type=work_pb2.WorkerReady.REALTIME, ingestor_epoch=epoch)
+        world.run(world.work.assign(world.now_ns))
+        return [takeover_wait_ns(world.sent[-1].message.realtime, ended_epoch=one) / S for one in (epoch - 1, 0)]
+
+    assert [waits_s(1, 0), waits_s(2, 5), waits_s(3, 1), waits_s(4, 15)] == [[0, 0], [0, 11], [15, 15], [0, 0]]
