@@ -34,21 +34,28 @@ class SocketCapture:
 
 
 class Capture:
-    """All connections, then all REST answers. Headers are never kept, because they may hold a key."""
+    """All connections and REST answers. Headers are never kept, because they may hold a key."""
 
     def __init__(self) -> None:
-        self.sockets: list[SocketCapture] = []
-        self._answers: list[tuple[str, int, bytes]] = []
+        self._sockets: list[tuple[SocketCapture, list[bytes]]] = []
+        self._answers: dict[str, list[bytes]] = {}
 
-    def answered(self, url: str, body: bytes, wall_ns: int) -> None:
+    def add(self, exchange: str, socket: SocketCapture) -> None:
+        """Keep a connection. The exchange's answers so far come before its messages, which may need the market list."""
+        self._sockets.append((socket, self._answers.pop(exchange, [])))
+
+    def answered(self, exchange: str, url: str, body: bytes, wall_ns: int) -> None:
         """A REST answer came."""
-        self._answers.append((without_credentials(url), wall_ns, body))
+        line = b"%s -> %s: %s" % (without_credentials(url).encode(), _seconds(wall_ns), _text(body))
+        self._answers.setdefault(exchange, []).append(line)
 
     def write(self, file: BinaryIO, secrets: Iterable[str]) -> None:
         """Write it with gzip; ``secrets`` are taken out, in case that an exchange has repeated one."""
         hidden = [secret.encode() for secret in secrets if secret]
-        lines = [line for socket in self.sockets for line in socket.lines]
-        lines += [b"%s -> %s: %s" % (url.encode(), _seconds(ns), _text(body)) for url, ns, body in self._answers]
+        opened = [(socket.lines, answers) for socket, answers in self._sockets if socket.lines]
+        lines = [line for own, answers in opened for line in (own[0], *answers, *own[1:])]
+        lines += [line for socket, answers in self._sockets if not socket.lines for line in answers]
+        lines += [line for answers in self._answers.values() for line in answers]
         with gzip.GzipFile(filename="", fileobj=file, mode="wb", compresslevel=6) as packed:
             for line in lines:
                 clean = line

@@ -92,7 +92,7 @@ class Examination:
 
     def _on_answer(self, url: str, body: bytes) -> None:
         self._answers, self._answered_bytes = self._answers + 1, self._answered_bytes + len(body)
-        self._capture.answered(url, body, self._clock.wall_ns())
+        self._capture.answered(self._name, url, body, self._clock.wall_ns())
 
     async def _markets(self) -> Verdict:
         started_ns = self._clock.monotonic_ns()
@@ -174,7 +174,7 @@ class Examination:
 
     async def _stream(self, kind: str, side: LiveSide, listing: Listing, listen_ns: int) -> None:
         heard = Listener(SocketCapture(self._socket_url(side), self._name), self._clock)
-        self._capture.sockets.append(heard.capture)
+        self._capture.add(self._name, heard.capture)
         opening = partial(open_live, clock=self._clock, counters=self._counters, jitter=random.randrange)
 
         async def listen() -> Verdict:

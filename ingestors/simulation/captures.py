@@ -1,7 +1,7 @@
 """Raw exchange traffic as it was captured, made into recordings: one line a message with the time it was received.
 
-A connection's URL, or its fragment, names the exchange. Its stand-ins read the trades that follow, counting those
-without ids from 1, and its adapter reads the books. The lines are described in ``relay.recordings.captures``.
+A connection's URL, or its fragment, names the exchange. Its adapter reads the books, and the trades unless its
+stand-ins do. Trades without ids count from 1. The lines are described in ``relay.recordings.captures``.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import gzip
 import re
 import zlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from decimal import Decimal
 from itertools import chain
@@ -20,6 +20,7 @@ import msgspec
 from ingestors.simulation.books.recorded import RecordedBook
 from ingestors.simulation.replay import Recording, TradeRow, recording_of_trades
 from ingestors.simulation.stand_in import StandIn, stand_ins
+from relay.config.exchanges import registered_exchanges
 from relay.errors import PeerError, SettingsError
 from relay.protocol.contracts import is_contract
 from relay.protocol.kinds.registry import BOOK
@@ -45,18 +46,21 @@ def load_captures(path: Path) -> list[Recording]:
     for exchange, one in stand_ins().values():
         if one.read_captured:
             readers.setdefault(exchange, []).append(one)
-    expected = f"expected captured traffic of {', '.join(map(str.title, readers))} (gzip, one line a message)"
+    expected = f"expected captured traffic of {', '.join(registered_exchanges())} (gzip, one line a message)"
     if not path.is_file():
         raise SettingsError(f"{expected}; there is no file {path}")
     try:
         with gzip.open(path) as lines:
             first = lines.readline()
-            if not _CONNECTED.match(first) or not (b"#" in first or _exchange_of(first, readers)):
+            if not _CONNECTED.match(first) or not (b"#" in first or _exchange_of(first, registered_exchanges())):
                 raise SettingsError(f"{expected}; {path} begins with {first[:60]!r}")
-            rows, live_ns = _rows_of(readers, chain([first], lines))
+            rows, repeats_ns = _rows_of(readers, chain([first], lines))
     except (OSError, EOFError, zlib.error, msgspec.DecodeError, PeerError, LookupError, ValueError) as error:
         raise SettingsError(f"{expected}; {path} cannot be read: {error}") from error
-    read_captures([path], CaptureOptions(), found := _Books())
+    read_captures([path], CaptureOptions(), found := _Read(ignored=readers))
+    rows |= {ticker: _trade_rows(ticks) for ticker, ticks in found.ticks.items()}
+    first_ns = min((row.time_ns for own in rows.values() for row in own), default=1)
+    live_ns = max(repeats_ns, default=first_ns - 1)
     books = {
         ticker: RecordedBook(own)
         for ticker, own in found.rows.items()
@@ -67,7 +71,13 @@ def load_captures(path: Path) -> list[Recording]:
     # A subscriber starts at the book's snapshot, which may share its time with the first delta.
     live_ns = min([*([live_ns] if rows else []), *(book.times_ns[0] - 1 for book in books.values())])
     return [
-        recording_of_trades(parse_ticker(ticker), rows.get(ticker, ()), live_ns=live_ns, book=books.get(ticker))
+        recording_of_trades(
+            parse_ticker(ticker),
+            rows.get(ticker, ()),
+            live_ns=live_ns,
+            book=books.get(ticker),
+            contract_size=found.sizes.get(ticker),
+        )
         for ticker in dict.fromkeys([*rows, *books])
     ]
 
@@ -76,10 +86,20 @@ def _exchange_of(line: bytes, names: Iterable[str]) -> str:
     return exchange_of(line.partition(b" ")[0].decode(errors="replace"), names)
 
 
-class _Books:
-    """Collects the rows of a capture's books."""
+def _trade_rows(ticks: Iterable[CapturedTick]) -> list[TradeRow]:
+    return [
+        TradeRow(count if one.number is None else one.number, one.time_ns, one.price, one.amount, one.taker_buy)
+        for count, one in enumerate(sorted(ticks, key=lambda one: one.time_ns), 1)
+    ]
 
-    def __init__(self) -> None:
+
+class _Read:
+    """Collects what the adapters read: the rows of books, and the trades of all but the ``ignored`` exchanges."""
+
+    def __init__(self, *, ignored: Container[str]) -> None:
+        self._ignored = ignored
+        self.ticks: dict[str, list[CapturedTick]] = {}
+        self.sizes: dict[str, Decimal] = {}
         self.rows: dict[str, list[BookUpdate]] = {}
 
     def on_row(self, ticker: str, kind: str, body: bytes) -> None:
@@ -87,13 +107,21 @@ class _Books:
             self.rows.setdefault(ticker, []).append(BookUpdate.FromString(body))
 
     def on_tick(self, ticker: str, tick: CapturedTick) -> None:
-        """The stand-ins read the trades."""
+        if ticker.rpartition(".")[2] in self._ignored:
+            return
+        self.ticks.setdefault(ticker, []).append(tick)
+        if tick.quote_amount and ticker not in self.sizes:
+            is_inverse = (parsed := parse_ticker(ticker)).settle_asset == parsed.base
+            self.sizes[ticker] = tick.quote_amount / tick.amount / (1 if is_inverse else tick.price)
 
     def on_count(self, ticker: str, name: str) -> None:
         """Nothing is reported."""
 
 
-def _rows_of(readers: Mapping[str, Sequence[StandIn]], lines: Iterable[bytes]) -> tuple[dict[str, list[TradeRow]], int]:
+def _rows_of(
+    readers: Mapping[str, Sequence[StandIn]], lines: Iterable[bytes]
+) -> tuple[dict[str, list[TradeRow]], list[int]]:
+    """Return the trades that the stand-ins read, and the times of those that the exchange only repeats."""
     rows: dict[str, list[TradeRow]] = {}
     repeats_ns: list[int] = []
     for exchange, url, value in _received(lines, readers):
@@ -106,8 +134,7 @@ def _rows_of(readers: Mapping[str, Sequence[StandIn]], lines: Iterable[bytes]) -
         # A contract's single trades repeat its aggregates, which have the ids.
         kept = [row for row in own if row.trade_id or not is_contract(ticker)] or own
         rows[ticker] = [row if row.trade_id else replace(row, trade_id=n) for n, row in enumerate(kept, 1)]
-    first_ns = min((row.time_ns for own in rows.values() for row in own), default=1)
-    return rows, max(repeats_ns, default=first_ns - 1)
+    return rows, repeats_ns
 
 
 def _received(lines: Iterable[bytes], names: Iterable[str]) -> Iterator[tuple[str, str, object]]:

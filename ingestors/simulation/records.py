@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from datetime import UTC, datetime
+from decimal import Decimal
 from typing import NamedTuple, Protocol
 
 from ingestors.simulation.grids import Grid
@@ -19,6 +21,7 @@ class SimulatedListing:
         listed_ns: when its history starts.
         halted_ns: when trading stopped for good, else None.
         alias_of: symbol whose book this market shares, else None.
+        contract_size: of a recorded contract, if the exchange gives each a size of its own.
     """
 
     symbol: str
@@ -27,6 +30,7 @@ class SimulatedListing:
     listed_ns: int
     halted_ns: int | None = None
     alias_of: str | None = None
+    contract_size: Decimal | None = None
 
     @property
     def base(self) -> str:
@@ -40,8 +44,14 @@ class SimulatedListing:
 
     @property
     def settle(self) -> str:
-        """Settle asset of a perpetual; empty for spot."""
-        return self.symbol.partition(":")[2]
+        """Settle asset of a contract; empty for spot."""
+        return self.symbol.partition(":")[2].partition("-")[0]
+
+    @property
+    def expiry(self) -> datetime | None:
+        """Of a dated contract. The exchanges that are served let them expire at 08:00 UTC."""
+        terms = self.symbol.partition(":")[2].split("-")[1:]
+        return datetime.strptime(terms[0], "%y%m%d").replace(hour=8, tzinfo=UTC) if terms else None
 
     @property
     def quote_decimals(self) -> int:

@@ -165,7 +165,12 @@ def load_recording(path: Path, ticker: str, options: ReadOptions | None = None) 
 
 
 def recording_of_trades(
-    ticker: Ticker, rows: Sequence[TradeRow], *, live_ns: int | None = None, book: RecordedBook | None = None
+    ticker: Ticker,
+    rows: Sequence[TradeRow],
+    *,
+    live_ns: int | None = None,
+    book: RecordedBook | None = None,
+    contract_size: Decimal | None = None,
 ) -> Recording:
     """Return the recording of a book or at least one trade; repeats of an id count once.
 
@@ -189,7 +194,7 @@ def recording_of_trades(
     trades = sorted(by_id.values(), key=lambda trade: (trade.time_ns, trade.trade_id))
     times_ns = [*(trade.time_ns for trade in trades), *(book.times_ns if book else ())]
     end_ns = (max(times_ns) // _MINUTE_NS + 1) * _MINUTE_NS  # the minute of the last row counts as complete
-    listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, min(times_ns))
+    listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, min(times_ns), contract_size=contract_size)
     return Recording(ticker=ticker, listing=listing, end_ns=end_ns, trades=trades, live_ns=live_ns, book=book)
 
 

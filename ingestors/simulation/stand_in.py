@@ -34,7 +34,7 @@ class StandIn:
         feeds: returns the markets by the names that its sessions look up.
         session: answers a handshake with a session, or with a refusal.
         socket_tails: routes below each base path.
-        read_captured: returns the trades in a decoded message of a capture.
+        read_captured: returns the trades in a decoded message of a capture. Without it the adapter reads them.
         reads: whether it reads a captured connection to its exchange, by the URL.
         serves: whether it serves a recording of its exchange, by the symbol.
     """

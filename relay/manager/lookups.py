@@ -63,13 +63,18 @@ class Answered:
 
 @dataclass(frozen=True, slots=True)
 class SymbolsFound:
-    """Markets that match, and how many are stored: of each exchange that was asked about when none matches."""
+    """Markets that match, and how many are stored: of each exchange that was asked about when none matches.
+
+    Attributes:
+        lacks_contracts: contracts are asked for, and the table has none of those exchanges.
+    """
 
     question: SymbolsQuestion
     markets: tuple[market_pb2.Market, ...]
     snapshot_id: int
     stored: Mapping[str, int]
     advice: str = ""
+    lacks_contracts: bool = False
 
     @property
     def stored_count(self) -> int:
@@ -161,17 +166,19 @@ def _find_symbols(tables: TableReader, question: SymbolsQuestion) -> SymbolsFoun
 
     markets, snapshot_id = matching()
     stored = Counter(market.exchange_id for market in markets)
-    advice = ""
-    if not markets:
+    advice, wants_contracts = "", query.with_contracts or is_contract(query.ticker + query.text)
+    lacks_contracts = wants_contracts and not any(is_contract(one.market_id) for one in markets)
+    if not markets or lacks_contracts:
         everything, _ = tables.markets(exchange=question.exchange, limit=_MARKETS_MAX)
         stored = Counter(market.exchange_id for market in everything)
+        lacks_contracts = lacks_contracts and not any(is_contract(one.market_id) for one in everything)
         advice = suggestion(query.ticker or query.text, (market.market_id for market in everything))
         # Counted before the last read, so that a record that arrived since is never reported as unknown.
         markets, snapshot_id = matching()
     # Not for a query by ticker: that one asks whether an exchange serves the market.
     if not query.ticker and len(markets) < limit:
         markets = [*markets, *_imported(tables, question, markets)][:limit]
-    return SymbolsFound(question, tuple(markets), snapshot_id, stored, advice)
+    return SymbolsFound(question, tuple(markets), snapshot_id, stored, advice, lacks_contracts)
 
 
 def _imported(tables: TableReader, question: SymbolsQuestion, listed: Sequence[Market]) -> Iterable[Market]:

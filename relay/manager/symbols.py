@@ -100,6 +100,8 @@ class SymbolService:
         question = found.question
         exchanges = [question.exchange] if question.exchange else sorted(self._exchanges)
         due = question.query.refresh and any(self._is_due(e, now_ns=now_ns) for e in exchanges)
+        # The stored list may be that of a version without contracts, or of a time when their host refused.
+        due = due or (found.lacks_contracts and any(e not in self._started_ns for e in exchanges))
         if question.query.refresh:
             self._awaited.update(exchanges)
         is_arriving = self._is_arriving(found, exchanges, now_ns=now_ns)
@@ -138,7 +140,7 @@ class SymbolService:
 
     def _is_arriving(self, found: SymbolsFound, exchanges: list[str], *, now_ns: int) -> bool:
         """Return whether what was not found may be among markets that are on their way into the table."""
-        if found.markets:
+        if found.markets and not found.lacks_contracts:
             return False
         # All are looked at: looking is also how an exchange becomes known.
         waits = [self._is_pending(e, found.stored.get(e, 0), now_ns=now_ns) for e in exchanges]

@@ -10,7 +10,7 @@ from relay.errors import SettingsError
 from relay.protocol.tickers import Ticker
 from relay.recordings.tardis_books import TARDIS_HEAD, first_lines
 
-__all__ = ["check_tardis_market", "check_trades_header", "counts_contracts", "has_own_size"]
+__all__ = ["check_tardis_market", "check_trades_header", "counts_contracts", "has_local_numbers", "has_own_size"]
 
 _CONTRACT_VENUES = {
     "BINANCE": r"binance-(futures|delivery),",
@@ -58,6 +58,11 @@ def counts_contracts(ticker: Ticker) -> bool:
     is_inverse = ticker.settle_asset == ticker.base and ticker.exchange in ("BYBIT", "DERIBIT")
     # An option's suffix also has its strike and its type.
     return ticker.settle is not None and ticker.settle.count("-") < 2 and (is_inverse or has_own_size(ticker))
+
+
+def has_local_numbers(ticker: Ticker) -> bool:
+    """Return whether the exchange's trade ids do not count up, so that they neither order trades nor prove anything."""
+    return ticker.exchange in ("BYBIT", "HYPERLIQUID")
 
 
 def has_own_size(ticker: Ticker) -> bool:

@@ -26,7 +26,7 @@ from relay.recordings.bad_rows import BAD_ROWS, BadRows, BadRowsError
 from relay.recordings.clock_changes import Turns, find_turns
 from relay.recordings.columns import ColumnPlan, candidate_plans
 from relay.recordings.containers import open_raw_table
-from relay.recordings.contracts import check_trades_header
+from relay.recordings.contracts import check_trades_header, has_local_numbers
 from relay.recordings.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
 from relay.recordings.layouts import REQUIRED, SIDES
 from relay.recordings.numbers import cleaned, decimal_mark
@@ -196,6 +196,8 @@ class RecordedFile:
             cell.lstrip("-").replace(",", "").replace(".", "").isdecimal() for cell in sample[positions["id"]]
         ):
             self._note(f"column {self._name(positions.pop('id'))!r} holds no numbers, so it is not used as trade id")
+        if "id" in positions and has_local_numbers(self._ticker):
+            self._note(f"column {self._name(positions.pop('id'))!r} is not used: this exchange's ids do not count up")
         self.plan = replace(plan, positions=positions)
         numbers = (head[positions[role]] for role in (*REQUIRED[plan.kind][1:], "volume") if role in positions)
         cells = (

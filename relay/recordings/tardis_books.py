@@ -195,8 +195,8 @@ class TardisBooks:
     def _states(self, rows: pa.Table) -> Iterator[int]:
         for row in rows.to_pylist():
             numbers = {name: _checked(row[name]) for name in DERIVATIVE_NUMBERS if row[name]}
-            if row["exchange"] == "bybit" and row["open_interest"]:
-                # Bybit counts both sides.
+            if row["exchange"] in ("bybit", "hyperliquid") and row["open_interest"]:
+                # They count both sides.
                 numbers["open_interest"] = plain_text(stored_number(row["open_interest"]) / 2)
             if not 0 <= (funding_ns := int(row["funding_timestamp"] or 0) * 1000) <= TIME_NS_MAX:
                 raise ValueError(f"expected a funding_timestamp in microseconds, got {row['funding_timestamp'][:40]}")
@@ -206,7 +206,7 @@ class TardisBooks:
         for row in rows.to_pylist():
             if row["side"] not in ("buy", "sell"):
                 raise ValueError(f"expected the side buy or sell, got {row['side'][:40]!r}")
-            # Bybit sent one a second until 25 February 2025.
+            # Tardis reads Bybit's complete channel from 26 February 2025 on (tardis-node, mappers/index.ts).
             is_old_bybit = row["exchange"] == "bybit" and row["timestamp"] < 1_740_528_000 * 10**6
             is_sample = row["exchange"].startswith(("binance", "okex")) or is_old_bybit
             numbers = {name: _checked(row[name]) for name in ("price", "amount")}

@@ -14,9 +14,13 @@ from ingestors.engine.feeds.values import BadTrade, BookChange, Connected, Disco
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.books import BinanceBookProtocol, read_snapshot
 from ingestors.exchanges.binance.stand_in.books import depth_answer
+from ingestors.exchanges.bybit.socket import BybitBooks
 from ingestors.exchanges.coinbase.advanced.books import CoinbaseAdvancedBookProtocol
 from ingestors.exchanges.coinbase.books import CoinbaseBookProtocol
+from ingestors.exchanges.deribit.socket import DeribitBooks
+from ingestors.exchanges.hyperliquid.socket import HyperliquidBooks
 from ingestors.exchanges.kraken.books import KrakenBookProtocol
+from ingestors.exchanges.okx.socket import OkxBooks
 from ingestors.simulation.driven_market import DrivenMarket
 from ingestors.simulation.market import modelled_markets
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind, SocketFaultSchedule
@@ -34,7 +38,13 @@ PROTOCOLS = {
     "kraken": lambda: KrakenBookProtocol(25),
     "coinbase": CoinbaseBookProtocol,
     "coinbase-advanced": CoinbaseAdvancedBookProtocol,
+    "okx": OkxBooks,
+    "bybit": BybitBooks,
+    "deribit": DeribitBooks,
 }
+"""Those that send deltas."""
+_ALL = PROTOCOLS | {"hyperliquid": HyperliquidBooks}
+_QUOTES = {"kraken": "USD", "coinbase": "USD", "coinbase-advanced": "USD", "hyperliquid": "USDC:USDC"}
 
 
 class _Connection:
@@ -63,25 +73,43 @@ class Kept:
 class BookWorld:
     """``fetch_turns`` is how long a snapshot takes, and ``fetch_age_ns`` how old it is when it is served."""
 
-    def __init__(self, api, bases=("BTC", "ETH"), *, seed=1, limit=1_000, bytes_max=2**25, tickers_max=16):
+    def __init__(
+        self, api, bases=("BTC", "ETH"), *, seed=1, limit=1_000, bytes_max=2**25, tickers_max=16, recordings=()
+    ):
         exchange, self._stand_in = stand_ins()[api]
         self.now_ns, self.limit, self.fetch_turns, self.fetch_age_ns = START_NS, limit, 2, 0
         self.faults, self.counts, self.fetches = SocketFaultSchedule(seed=seed), Counter(), []
         markets = {symbol: DrivenMarket(one, seed=1) for symbol, one in modelled_markets(api, seed=1).items()}
+        symbols = [f"{base}/{_QUOTES.get(api, 'USDT')}" for base in bases]
+        if recordings:
+            # The subscriptions are made before the recording begins.
+            self.now_ns = min(one.live_ns for one in recordings) - 20 * TURN_NS
+            markets = {one.ticker.symbol: one.listed_by(self.now_ns) for one in recordings}
+            symbols = list(markets)
+        self._path = "/stream" if api != "bybit" else "/linear" if ":" in symbols[0] else "/spot"
         self.hub = SocketHub(api, self._stand_in.feeds(markets), limits=SessionLimits(), faults=self.faults)
         self.plan = ConnectionPlan(
-            lambda: IsolatedBooks(PROTOCOLS[api](), bytes_max=bytes_max),
+            lambda: IsolatedBooks(_ALL[api](), bytes_max=bytes_max),
             rules=PlanRules(tickers_max=tickers_max),
             jitter=random.Random(seed).randrange,
         )
         self.connections, self.books, self.markets = {}, {}, {}
-        for base in bases:
-            symbol = f"{base}/{'USDT' if api == 'binance' else 'USD'}"
+        for symbol in symbols:
             ticker, own = f"{symbol}.{exchange}", markets[symbol].listing
-            native = symbol.replace("/", {"BINANCE": "", "KRAKEN": "/", "COINBASE": "-"}[exchange])
+            name = next(feed.name for feed in self.hub.feeds.values() if feed.source is markets[symbol])
+            native = name.partition("/")[2] if api == "bybit" else name
             decimals = own.price_decimals, own.size_decimals
             steps = [Decimal(1).scaleb(-one) for one in decimals]
-            self.plan.add(Listing(parse_ticker(ticker), native, price_increment=steps[0], amount_increment=steps[1]), 0)
+            self.plan.add(
+                Listing(
+                    parse_ticker(ticker),
+                    native,
+                    price_increment=steps[0],
+                    amount_increment=steps[1],
+                    socket_symbol=native,
+                ),
+                0,
+            )
             count = lambda name: self.counts.update([name])  # noqa: E731
             self.books[ticker] = Kept(ticker, decimals, is_fetched=api == "binance", count=count)
             self.markets[ticker] = markets[symbol]
@@ -130,7 +158,7 @@ class BookWorld:
         for command in commands:
             match command:
                 case OpenSocket(number):
-                    request = SimpleNamespace(match_info={}, path="/stream", query={})
+                    request = SimpleNamespace(match_info={}, path=self._path, query={})
                     session = self._stand_in.session(self.hub.feeds, self.hub.limits, request)
                     self.connections[number] = _Connection(session)
                     self.hub.add(self.connections[number], self._moment)

@@ -32,6 +32,7 @@ from ingestors.engine.history.values import BarsWanted, ReadCounts, Settled
 from ingestors.engine.values import BarsPage, Capabilities, TradesPage
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.contracts import AmountUnit
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, format_period
 from relay.protocol.ranges import Range, subtract
 from relay.protocol.settling import NO_SETTLING, SettlingTimes
@@ -233,10 +234,8 @@ class HistoryEngine:
     def _open(self, segment: PlanSegment) -> None:
         self._segment, self._settled_ns, self._cost = segment, segment.span.start_ns, None
         if segment.kind is SegmentKind.TRADES:
-            self._reader, self._roller = (
-                TradesReader(segment, counts=self.counts, unsettled_ns=self._unsettled_ns),
-                None,
-            )
+            unit, self._roller = AmountUnit.of(self._market), None
+            self._reader = TradesReader(segment, counts=self.counts, unsettled_ns=self._unsettled_ns, unit=unit)
         else:
             self._reader = BarsReader(
                 segment,

@@ -107,10 +107,14 @@ class RowSearch:
 
     def _first_traded(self, from_ns: int) -> Search[Sequence[int] | None]:
         """Return the first answer of the longest period that has rows. Bisection would miss a market that paused."""
-        from_ns = align_down_ns(from_ns, self._longest)
-        step_ns = max(self._length_ns(self._longest), (self._now_ns - from_ns) // _SCAN_WINDOWS_MAX)
+        from_ns, length_ns = align_down_ns(from_ns, self._longest), self._length_ns(self._longest)
+        step_ns = max(length_ns, (self._now_ns - from_ns) // _SCAN_WINDOWS_MAX)
         for start_ns in range(from_ns, self._now_ns, step_ns):
             if starts := (yield self._from(self._longest, start_ns)):
+                # A step may be longer than a window, and the listing may lie in the part that was skipped.
+                for skipped_ns in range(max(from_ns, start_ns - step_ns + length_ns), start_ns, length_ns):
+                    if earlier := (yield self._from(self._longest, skipped_ns)):
+                        return earlier
                 return starts
         return None
 

@@ -8,6 +8,7 @@ from decimal import Decimal
 from ingestors.engine.history.rows import bar_problem, is_sane_time
 from ingestors.engine.history.values import ReadCounts, Settled
 from ingestors.engine.values import EXACT, BarOrigin, FetchedBar, Trade
+from relay.protocol.contracts import BASE_UNIT, AmountUnit
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range, intersect, subtract
 from relay.protocol.scaled import STORED_DECIMALS, decimals_needed
@@ -37,9 +38,11 @@ class TradeBars:
 
     Args:
         span: what is wanted; trades outside are counted and dropped.
+        unit: of the trades' amounts.
     """
 
-    def __init__(self, span: Range, *, period_seconds: int, counts: ReadCounts) -> None:
+    def __init__(self, span: Range, *, period_seconds: int, counts: ReadCounts, unit: AmountUnit = BASE_UNIT) -> None:
+        self._unit = unit
         self._period_seconds = period_seconds
         self._period_ns = period_seconds * NANOSECONDS
         self._span = span
@@ -73,6 +76,7 @@ class TradeBars:
             price = trade.price
             bucket = self._buckets[start_ns] = _Bucket(start_ns, key, key, price, price, price, price)
         _extend(bucket, trade, key)
+        bucket.quote = EXACT.add(bucket.quote, self._unit.quote_amount(trade.amount, trade.price))
 
     def note_bad(self, time_ns: int | None, reason: str) -> None:
         """Take note of a trade that cannot be used: its bucket, or all when its time is unknown, is not proven."""
@@ -129,7 +133,6 @@ def _extend(bucket: _Bucket, trade: Trade, key: tuple[int, int, str]) -> None:
         bucket.buy = EXACT.add(bucket.buy, trade.amount)
     else:
         bucket.sell = EXACT.add(bucket.sell, trade.amount)
-    bucket.quote = EXACT.fma(trade.price, trade.amount, bucket.quote)
     bucket.trades += 1
 
 

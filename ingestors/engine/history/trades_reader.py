@@ -23,6 +23,7 @@ from ingestors.engine.history.values import ReadCounts, Settled
 from ingestors.engine.values import Trade, TradesPage
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.contracts import BASE_UNIT, AmountUnit
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, intersect, subtract
 from relay.protocol.times import format_ns
@@ -49,12 +50,14 @@ class TradesWanted:
 class TradesReader:
     """State of one trade segment: :meth:`wanted` says what to ask, :meth:`on_page` takes the answer."""
 
-    def __init__(self, segment: PlanSegment, *, counts: ReadCounts, unsettled_ns: int = 2**63) -> None:
+    def __init__(
+        self, segment: PlanSegment, *, counts: ReadCounts, unsettled_ns: int = 2**63, unit: AmountUnit = BASE_UNIT
+    ) -> None:
         self._unsettled_ns = align_down_ns(unsettled_ns, segment.fetch_period_seconds)
         self._period_seconds = segment.fetch_period_seconds
         self._span = segment.span
         self._counts = counts
-        self._bars = TradeBars(segment.span, period_seconds=segment.fetch_period_seconds, counts=counts)
+        self._bars = TradeBars(segment.span, period_seconds=segment.fetch_period_seconds, counts=counts, unit=unit)
         self._lookback_ns = _LOOKBACK_NS
         self._listed_ns: int | None = None
         self._last: Trade | None = None

@@ -31,7 +31,7 @@ class DeribitSettings(CcxtSettings):
     """Deribit's hosts. Markets and candles come through ccxt."""
 
     simulated_paths: ClassVar[Mapping[str, str]] = {"socket_url": "/deribit-ws/ws/api/v2"}
-    # Days begin at 08:00 UTC.
+    # Its documents do not say when a day begins, and it settles at 08:00 UTC. Shorter bars are right either way.
     off_grid_periods: ClassVar[frozenset[int]] = frozenset({86_400})
 
     trades_url: str = "https://www.deribit.com"

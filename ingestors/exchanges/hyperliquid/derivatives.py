@@ -9,6 +9,7 @@ import msgspec
 from ingestors.engine.feeds.values import FeedEvent, Messages
 from ingestors.exchanges.derivatives import make_derivative
 from ingestors.exchanges.hyperliquid.socket import HyperliquidProtocol
+from relay.protocol.scaled import plain_text, stored_number
 
 __all__ = ["HyperliquidDerivatives"]
 
@@ -32,7 +33,7 @@ _MESSAGES = msgspec.json.Decoder(_Message)
 
 
 class HyperliquidDerivatives(HyperliquidProtocol):
-    """Messages have no time, so that of their receipt is used. Funding is settled every hour."""
+    """Messages have no time, so that of their receipt is used. Funding is hourly; open interest counts both sides."""
 
     channel = "activeAssetCtx"
 
@@ -46,7 +47,7 @@ class HyperliquidDerivatives(HyperliquidProtocol):
             received_ns=received_ns,
             mark_price=row.ctx.mark_px,
             index_price=row.ctx.oracle_px,
-            open_interest=row.ctx.open_interest,
+            open_interest=plain_text(stored_number(row.ctx.open_interest) / 2),
             funding_rate=row.ctx.funding,
             funding_interval_seconds=_HOUR_SECONDS,
             funding_time_ns=(received_ns // _HOUR_NS + 1) * _HOUR_NS,

@@ -94,7 +94,7 @@ class HyperliquidProtocol(ChannelProtocol):
 
     def __init__(self) -> None:
         super().__init__()
-        self._just_subscribed: set[str] = set()
+        self._just_subscribed: dict[str, bool] = {}
 
     def _requests(self, action: str, symbols: Sequence[str]) -> list[bytes]:
         subscriptions = ({"type": self.channel, "coin": symbol} for symbol in symbols)
@@ -115,7 +115,7 @@ class HyperliquidProtocol(ChannelProtocol):
         scale = self._scales.get(response.subscription.coin)
         if scale is None or (response.method, response.subscription.type) != ("subscribe", self.channel):
             return ()
-        self._just_subscribed.add(response.subscription.coin)
+        self._just_subscribed[response.subscription.coin] = True
         return (Subscribed(scale.ticker),)
 
     @abstractmethod
@@ -130,6 +130,9 @@ class HyperliquidTrades(HyperliquidProtocol):
 
     def _events(self, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
         rows = _TRADES.decode(data)
+        if not rows and self._just_subscribed:
+            # A market without recent trades. The message names none, but it follows its subscription's answer.
+            self._just_subscribed.popitem()
         if not rows or (scale := self._scales.get(coin := rows[0].coin)) is None:
             return ()
         if any(row.coin != coin for row in rows):
@@ -146,9 +149,7 @@ class HyperliquidTrades(HyperliquidProtocol):
             )
             for row in rows
         ]
-        is_snapshot = coin in self._just_subscribed
-        self._just_subscribed.discard(coin)
-        return (Trades(scale.ticker, trades, is_snapshot),)
+        return (Trades(scale.ticker, trades, self._just_subscribed.pop(coin, False)),)
 
 
 class HyperliquidBooks(HyperliquidProtocol):

@@ -2,10 +2,17 @@
 
 from decimal import Decimal
 
+import pyarrow as pa
 import pytest
 
 from relay.errors import SettingsError
 from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION, TICK
+from relay.protocol.tickers import parse_ticker
+from relay.recordings.options import ReadOptions
+from relay.recordings.reader import RecordedFile
+from relay.tables.bulk import BulkWriter
+from relay.tables.schema import TICKS_TABLE
+from spark_jobs.imports.resolve import as_ticks
 from tests.integration.spark_jobs.test_import_books import HEAD, T0_US, Lake
 
 PERPETUAL, TRADES = "BTC/USDT:USDT.BINANCE", f"{HEAD},id,side,price,amount"
@@ -72,3 +79,46 @@ def test_a_captures_market_list_gives_its_contracts_their_size(lake, recorded_da
     found = values(lake, TICK, "UNI/USD:UNI.OKX", "amount", "quote_amount")
     assert found
     assert all(quote == 10 * amount for amount, quote in found)
+
+
+@pytest.mark.parametrize(
+    ("market", "ticker", "ids"),
+    [
+        ("bybit,BTCUSDT", "BTC/USDT:USDT.BYBIT", ["a-1", "b-2", "c-3", "d-4"]),
+        ("bybit-spot,BTCUSDT", "BTC/USDT.BYBIT", [229 * 10**16 + step for step in (1, 4, 5, 9)]),
+        ("hyperliquid,BTC", "BTC/USDC:USDC.HYPERLIQUID", [2**50 - 1, 7, 10**15, 99]),
+    ],
+)
+def test_an_import_over_locally_numbered_trades_is_refused_or_replaces_them(lake, market, ticker, ids):
+    path = written(lake, "a.csv", TRADES, market, *(f"{one},buy,{100 + at},1" for at, one in enumerate(ids)))
+    options = ["--ticker", ticker, "--symbol", market.partition(",")[2]]
+    # The feed has recorded the second and the third trade.
+    rows = RecordedFile(path, parse_ticker(ticker), ReadOptions(symbol=options[-1])).read().slice(1, 2)
+    rows = rows.set_column(rows.schema.get_field_index("id"), "id", pa.array([T0_US + 1, T0_US + 2]))
+    writer = BulkWriter(lake.settings)
+    view = writer.view(TICKS_TABLE, ticker)
+    writer.commit(
+        view, view.write(as_ticks(rows.append_column("imported_from", pa.nulls(2, pa.string())), ticker=ticker))
+    )
+    with pytest.raises(SettingsError, match="which the import would double; pass --replace"):
+        lake.load(path, *options)
+    assert values(lake, TICK, ticker, "price") == [(101,), (102,)]
+    for more in (["--replace"], []):
+        lake.load(path, *options, *more)
+        found = values(lake, TICK, ticker, "price", "trade_number")
+        assert [(price, number < 0) for price, number in found] == [(100 + at, True) for at in range(4)]
+
+
+@pytest.mark.parametrize(
+    ("market", "ticker", "one_side"),
+    [
+        ("bybit,BTCUSDT", "BTC/USDT:USDT.BYBIT", 4),
+        ("hyperliquid,BTC", "BTC/USDC:USDC.HYPERLIQUID", 4),
+        ("binance-futures,BTCUSDT", PERPETUAL, 8),
+    ],
+)
+def test_open_interest_counts_one_side(lake, market, ticker, one_side):
+    lake.load(
+        written(lake, "a.csv", STATES, market, ",,,8,,,"), "--ticker", ticker, "--symbol", market.partition(",")[2]
+    )
+    assert values(lake, DERIVATIVE, ticker, "open_interest") == [(one_side,)]

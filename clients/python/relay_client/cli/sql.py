@@ -36,7 +36,7 @@ def command(
 
     \b
     relay sql "SHOW TABLES"
-    relay sql "SELECT ticker, sum(price * amount) FROM ticks WHERE time > now() - INTERVAL 1 HOUR GROUP BY 1"
+    relay sql "SELECT ticker, sum(quote_amount) FROM ticks WHERE time > now() - INTERVAL 1 HOUR GROUP BY 1"
 
     \b
     Exit codes: 0 done, 2 wrong arguments or query, 3 refused, 4 try again.

@@ -28,7 +28,8 @@ class BybitRest(PlainRest):
     def name_of(listing: SimulatedListing) -> str:
         """Return ``category/symbol``, because a symbol names a spot market and a contract."""
         category = "spot" if not listing.settle else "inverse" if is_inverse(listing) else "linear"
-        return f"{category}/{listing.base}{listing.quote}"
+        suffix = f"-{listing.expiry:%d%b%y}".upper() if listing.expiry else ""
+        return f"{category}/{listing.base}{listing.quote}{suffix}"
 
     def routes(self) -> Mapping[str, Handler]:
         """Return the handlers by path."""
@@ -63,7 +64,8 @@ class BybitRest(PlainRest):
             row |= {"quoteCoin": own.quote, "priceFilter": {"tickSize": price}}
             row["lotSizeFilter"] = {"qtyStep" if own.settle else "basePrecision": amount, "minOrderQty": amount}
             if own.settle:
-                kind = "InversePerpetual" if is_inverse(own) else "LinearPerpetual"
+                kind = ("Inverse" if is_inverse(own) else "Linear") + ("Futures" if own.expiry else "Perpetual")
+                row["deliveryTime"] = f"{own.expiry.timestamp():.0f}000" if own.expiry else "0"
                 row |= {"contractType": kind, "settleCoin": own.settle, "fundingInterval": 480}
             rows.append(row)
         return _answer(call, rows)

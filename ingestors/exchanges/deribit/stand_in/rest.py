@@ -35,6 +35,9 @@ class DeribitRest(PlainRest):
     def name_of(listing: SimulatedListing) -> str:
         """Return a market's ``instrument_name``."""
         pair = listing.base if is_inverse(listing) else f"{listing.base}_{listing.quote}"
+        if listing.expiry:
+            strike_and_type = listing.symbol.split("-")[2:]
+            return "-".join([pair, f"{listing.expiry.day}{listing.expiry:%b%y}".upper(), *strike_and_type])
         return f"{pair}-PERPETUAL" if listing.settle else pair
 
     def routes(self) -> Mapping[str, Handler]:
@@ -57,16 +60,19 @@ class DeribitRest(PlainRest):
         return json_answer({"jsonrpc": "2.0", "error": error}, status=status or 400)
 
     def _instruments(self, call: RestRequest) -> RestResponse:
+        """Recorded options are left out, as the adapter would leave them out."""
         rows = []
         for name, source in self._listed(call).items():
             own, (price, amount) = source.listing, steps_of(source.listing)
             row: dict[str, object] = {"instrument_name": name, "kind": "future" if own.settle else "spot"}
             row |= {"base_currency": own.base, "counter_currency": own.quote, "is_active": True}
             row |= {"tick_size": _bare(price), "min_trade_amount": _bare(amount), "contract_size": _bare(amount)}
-            row |= {"creation_timestamp": own.listed_ns // MS_NS, "expiration_timestamp": _NEVER_MS}
-            rows.append(
-                row | {"settlement_currency": own.settle, "settlement_period": "perpetual"} if own.settle else row
-            )
+            end_ms, period = (int(own.expiry.timestamp()) * 1_000, "month") if own.expiry else (_NEVER_MS, "perpetual")
+            row |= {"creation_timestamp": own.listed_ns // MS_NS, "expiration_timestamp": end_ms}
+            if not name.endswith(("-C", "-P")):
+                rows.append(
+                    row | {"settlement_currency": own.settle, "settlement_period": period} if own.settle else row
+                )
         return _answer(rows)
 
     def _bars(self, call: RestRequest) -> RestResponse:

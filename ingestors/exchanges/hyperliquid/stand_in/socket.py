@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from decimal import Decimal
 
 import msgspec
 
@@ -47,7 +48,7 @@ class HyperliquidSession(ChannelSession):
 
     def _state(self, name: str, state: StateTexts) -> list[bytes]:
         context = {"markPx": state.price, "oraclePx": state.price, "funding": state.rate}
-        data = {"coin": name, "ctx": context | {"openInterest": state.open_interest}}
+        data = {"coin": name, "ctx": context | {"openInterest": str(2 * Decimal(state.open_interest))}}
         return [msgspec.json.encode({"channel": "activeAssetCtx", "data": data})]
 
     def _book(self, name: str, sent: BookStep, view: BookStep) -> bytes:  # noqa: ARG002 - the base's signature

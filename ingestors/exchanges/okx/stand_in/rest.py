@@ -30,7 +30,8 @@ class OkxRest(PlainRest):
     @staticmethod
     def name_of(listing: SimulatedListing) -> str:
         """Return a market's ``instId``."""
-        return f"{listing.base}-{listing.quote}{'-SWAP' if listing.settle else ''}"
+        suffix = f"-{listing.expiry:%y%m%d}" if listing.expiry else "-SWAP" if listing.settle else ""
+        return f"{listing.base}-{listing.quote}{suffix}"
 
     def routes(self) -> Mapping[str, Handler]:
         """Return the handlers by path."""
@@ -51,9 +52,7 @@ class OkxRest(PlainRest):
 
     def _of_type(self, call: RestRequest) -> list[str]:
         wanted = call.parameters.get("instType")
-        return [
-            name for name, one in self._listed(call).items() if wanted == ("SWAP" if one.listing.settle else "SPOT")
-        ]
+        return [name for name, one in self._listed(call).items() if wanted == _type_of(one.listing)]
 
     def _instruments(self, call: RestRequest) -> RestResponse:
         rows = []
@@ -63,9 +62,10 @@ class OkxRest(PlainRest):
             row = {"instId": name, "instType": call.parameters["instType"], "state": "live", "tickSz": price}
             row |= {"lotSz": amount, "minSz": amount, "listTime": str(own.listed_ns // MS_NS)}
             if own.settle:
-                size, asset = (_INVERSE_SIZE, own.quote) if is_inverse(own) else (_LINEAR_SIZE, own.base)
+                size, asset = _size_of(own), own.quote if is_inverse(own) else own.base
                 row |= {"uly": f"{own.base}-{own.quote}", "settleCcy": own.settle, "baseCcy": "", "quoteCcy": ""}
-                row |= {"ctVal": str(size), "ctValCcy": asset, "ctMult": "1"}
+                row |= {"ctVal": f"{size:f}", "ctValCcy": asset, "ctMult": "1"}
+                row |= {"expTime": f"{own.expiry.timestamp():.0f}000"} if own.expiry else {}
             else:
                 row |= {"baseCcy": own.base, "quoteCcy": own.quote}
             rows.append(row)
@@ -107,13 +107,21 @@ class OkxRest(PlainRest):
         return _answer([trade_row(name, trade) for trade in reversed(trades)])
 
 
+def _type_of(listing: SimulatedListing) -> str:
+    return "FUTURES" if listing.expiry else "SWAP" if listing.settle else "SPOT"
+
+
+def _size_of(listing: SimulatedListing) -> Decimal:
+    return listing.contract_size or (_INVERSE_SIZE if is_inverse(listing) else _LINEAR_SIZE)
+
+
 def _volumes(listing: SimulatedListing, row: CandleTexts) -> tuple[str, str]:
     """Return ``volCcy`` and ``volCcyQuote``."""
     if not listing.settle:
         return row.value, row.value
     if not is_inverse(listing):
-        return f"{Decimal(row.volume) * _LINEAR_SIZE:f}", f"{Decimal(row.value) * _LINEAR_SIZE:f}"
-    dollars = Decimal(row.volume) * _INVERSE_SIZE
+        return f"{Decimal(row.volume) * _size_of(listing):f}", f"{Decimal(row.value) * _size_of(listing):f}"
+    dollars = Decimal(row.volume) * _size_of(listing)
     return f"{dollars / (Decimal(row.close) or 1):.8f}", f"{dollars:f}"
 
 

@@ -36,12 +36,8 @@ BYBIT = "BTC/USDT:USDT.BYBIT"
 async def attempt(server, log, folder, ticker, *, epoch, is_leased=lambda: True, **realtime):
     """Run the live side of an ingestor with one feed."""
     name, context = ticker.rpartition(".")[2], new_context()
-    settings = IngestorSettings(
-        simulation_url=server.url,
-        spill_path=folder,
-        exchange={"deribit": {"socket_url": server.url.replace("http", "ws") + "/deribit-ws"}},
-        relay_endpoints=(f"ipc://{folder.parent}/none",),
-    )
+    relay = f"ipc://{folder.parent}/none"
+    settings = IngestorSettings(simulation_url=server.url, spill_path=folder, relay_endpoints=(relay,))
     shared = {"clock": system_clock(), "jitter": no_jitter, "counters": Counters()}
     exchange = open_exchange(name, settings, **shared)
     live = open_live_service(settings, {name: exchange}, context=context, log=log, source_id="a", epoch=epoch, **shared)
@@ -119,6 +115,7 @@ async def test_trades_through_ccxts_client_are_numbered_and_a_reconnect_is_bridg
     own, ticker, log = registry.definition_of("DERIBIT"), "BTC/USDT.DERIBIT", new_log()
     plain = ExchangeDefinition(own.settings, own.open_rest, open_stream=CcxtStream)
     monkeypatch.setattr("ingestors.exchanges.deribit.DEFINITION", plain)
+    monkeypatch.setattr(own.settings, "simulated_paths", {"socket_url": "/deribit-ws"})
     async with SimulatedExchange() as server:
         server.drive("deribit", "BTC/USDT", 50)
         async with attempt(server, log, tmp_path / "a", ticker, epoch=1) as live:

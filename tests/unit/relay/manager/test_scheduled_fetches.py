@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import itertools
+from types import SimpleNamespace
 
 import pytest
 
 from relay.manager.engine.commands import AddJob, Command, PublishMarket, SendReply
 from relay.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
 from relay.manager.engine.model import JobKind
-from relay.manager.lookups import SymbolsFound
+from relay.manager.lookups import SymbolsFound, _find_symbols
 from relay.manager.statistics import StatisticsRules, StatisticsService
 from relay.manager.statistics_reader import StatisticsFound
 from relay.manager.symbols import SymbolService
 from relay.protocol.v1 import market_pb2, request_pb2
-from tests.unit.relay.manager.world import SECOND, World
+from tests.unit.relay.manager.world import BTC, SECOND, World
 
 HOUR, DAY = 3_600 * SECOND, 86_400 * SECOND
 
@@ -234,3 +235,32 @@ def test_a_clock_that_is_set_back_neither_stops_fetches_nor_lets_anybody_wait(wo
     world.offer()
     asked = desk.desk.ask(request_pb2.StatsQuery(exchange="BINANCE"), (b"e",), now_ns=world.now_ns)
     assert started(asked) == [(JobKind.STATISTICS, "BINANCE")], "what comes from the future is not fresh"
+
+
+@pytest.mark.parametrize(
+    "query", [{"ticker": "BTC/USDT:USDT.BINANCE"}, {"exchange": "BINANCE", "with_contracts": True}]
+)
+def test_a_stored_list_without_contracts_is_fetched_again_once_when_contracts_are_asked_for(
+    world: World, query
+) -> None:
+    desk = SymbolService(world.table, world.exchanges, lambda: "s", ExchangeSchedule(DAY, now_ns=world.now_ns))
+    question, listed = desk.ask(request_pb2.SymbolQuery(**query), (b"c",)), [BTC]
+
+    def markets(*, ticker: str = "", **_: object) -> tuple[list[market_pb2.Market], int]:
+        return [market_pb2.Market(market_id=one, exchange_id="BINANCE") for one in listed if ticker in ("", one)], 1
+
+    def answer() -> request_pb2.SymbolReply:
+        found = _find_symbols(SimpleNamespace(markets=markets, imported_markets=set), question)
+        commands = desk.answer(found, now_ns=world.now_ns)
+        world.run([c for c in commands if not isinstance(c, SendReply)])
+        return commands[-1].message
+
+    assert answer().status == request_pb2.SymbolReply.PENDING
+    world.complete(world.dispatch())
+    desk.fetched("BINANCE", 2)
+    assert answer().status == request_pb2.SymbolReply.PENDING
+    listed.append("ETH/USDT.BINANCE")
+    world.now_ns += HOUR
+    assert answer().status != request_pb2.SymbolReply.PENDING, "the exchange has none"
+    listed.append("BTC/USDT:USDT.BINANCE")
+    assert answer().markets[-1].market_id == listed[-1]
