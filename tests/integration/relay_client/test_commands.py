@@ -220,3 +220,11 @@ def test_the_sdk_and_status_work_without_unix_only_modules(world, tmp_path, monk
     monkeypatch.chdir(tmp_path)
     done = run(world, "-c", WITHOUT_UNIX, BTC, *SPAN)
     assert (done.returncode, done.stdout.split()[:2]) == (0, ["20", "relay"]), done.stderr
+
+
+def test_a_recording_that_times_out_during_the_start_says_what_to_do(world: GatewayWorld):
+    reply = request_pb2.SymbolReply
+    world.manager.symbols = lambda _: reply(status=reply.PENDING, error_message="symbols are being fetched")
+    done = relay(world, "record", "add", BTC, "--timeout", "1")
+    assert done.returncode == 4
+    assert "if the platform is still starting" in " ".join(done.stderr.split())
