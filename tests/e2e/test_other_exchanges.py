@@ -13,7 +13,7 @@ from ingestors.simulation.server import SimulatedExchange
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
 from tests.e2e.test_chaos import assert_becomes, failing
-from tests.support.books import expected_books, levels_of, model_levels
+from tests.support.books import expected_books, levels_of, step_levels
 from tests.support.captured_trades import RECORDINGS, captured_trades
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
@@ -35,10 +35,14 @@ def fields(tick):
     return tick.time_ns, tick.price, tick.amount, tick.taker_buy
 
 
-def true_trades(ticker, since_ns, span):
+def driven_market(ticker, since_ns):
     symbol, _, name = ticker.rpartition(".")
     source = SimulatedExchange().markets(name.lower())[symbol]
     source.drive(RATE, from_ns=since_ns)
+    return source
+
+
+def true_trades(source, span):
     trades = source.trades(source.position_at(span.start_ns), source.position_at(span.end_ns))
     texts = (trade_texts(source.listing, one) for one in trades)
     return [(one.time_ms * 10**6, Decimal(one.price), Decimal(one.amount), one.taker_buy) for one in texts]
@@ -104,11 +108,13 @@ def test_after_random_failures_nothing_is_doubled_or_wrong_and_what_is_lost_is_r
         span = Range(start_ns, until_stored(platform) + 2 * PERIOD * SECOND_NS)
         until_stored(platform), until_stored(platform)
         for ticker in QUOTE_AMOUNTS:
-            check_ticks_and_bars(platform, client, ticker, span, true_trades(ticker, since_ns, span))
+            source = driven_market(ticker, since_ns)
+            check_ticks_and_bars(platform, client, ticker, span, true_trades(source, span))
             samples = client.book_samples(ticker, start=span.start_ns, end=span.end_ns, unit="ns", every="1s", depth=10)
             books = [book for book in samples if book is not None]
             assert books
-            assert all(levels_of(book) == model_levels(ticker, book.time_ns, 10) for book in books), ticker
+            for book in books:
+                assert levels_of(book) == step_levels(source.book.state(source.book.position_at(book.time_ns)), 10)
 
 
 @pytest.mark.parametrize("name", RECORDINGS)
