@@ -8,6 +8,7 @@ import time
 from collections import Counter
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 import psutil
 
@@ -25,18 +26,25 @@ _SCALING = ("ingestor", "manager")
 """The parts that know of exchanges. The JVMs' compilers are still busy after a start, which hides a difference."""
 
 
+class _Run(NamedTuple):
+    """``start`` and ``idle`` are CPU milliseconds by part."""
+
+    ready_s: float
+    start: Counter[str]
+    idle: Counter[str]
+
+
 def measure_idle(report: Report, *, quick: bool) -> None:
     """Start the platform with three exchanges and with all, and let it rest."""
     names = list(registered_exchanges())
     few, many = (_measure(report, one, seconds=5 if quick else 15) for one in (names[:3], names))
-    report.ratio("start_cpu_to_three_exchanges", many[0].total() / few[0].total())
-    report.ratio("idle_cpu_to_three_exchanges", many[1].total() / few[1].total(), goal_max=1.2)
-    for name, ours, base in zip(("start", "idle"), many, few, strict=True):
-        report.ratio(f"{name}_cpu_of_ingestor_and_manager", _scaling(ours) / _scaling(base), goal_max=1.2)
+    report.ratio("start_time_to_three_exchanges", many.ready_s / few.ready_s, goal_max=1.0)
+    report.ratio("start_cpu_to_three_exchanges", many.start.total() / few.start.total())
+    report.ratio("idle_cpu_to_three_exchanges", many.idle.total() / few.idle.total(), goal_max=1.2)
+    report.ratio("idle_cpu_of_ingestor_and_manager", _scaling(many.idle) / _scaling(few.idle), goal_max=1.2)
 
 
-def _measure(report: Report, exchanges: list[str], *, seconds: int) -> tuple[Counter[str], Counter[str]]:
-    """Return each part's CPU milliseconds until the platform is ready, and at rest."""
+def _measure(report: Report, exchanges: list[str], *, seconds: int) -> _Run:
     settings, began = _QUIET | {"RELAY_UP_EXCHANGES": json.dumps(exchanges)}, time.monotonic()
     with (
         tempfile.TemporaryDirectory() as folder,
@@ -50,7 +58,7 @@ def _measure(report: Report, exchanges: list[str], *, seconds: int) -> tuple[Cou
         idle = _cpu_ms() - before
     report.add(f"start, {len(exchanges)} exchanges", ready_s=round(ready_s, 1), cpu_ms=dict(start))
     report.add(f"idle for {seconds} s, {len(exchanges)} exchanges", cpu_ms=dict(idle))
-    return start, idle
+    return _Run(ready_s, start, idle)
 
 
 def _cpu_ms() -> Counter[str]:
