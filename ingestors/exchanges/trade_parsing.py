@@ -91,9 +91,10 @@ def ticks_ns(value: int) -> int:
     Raises:
         ValueError: it is a time of 1985 to 2100 in neither.
     """
-    for unit_ns in (1_000, 1_000_000):
-        if TIME_NS_MIN <= value * unit_ns <= TIME_NS_MAX:
-            return value * unit_ns
+    if TIME_NS_MIN <= (time_ns := value * 1_000_000) <= TIME_NS_MAX:
+        return time_ns
+    if TIME_NS_MIN <= (time_ns := value * 1_000) <= TIME_NS_MAX:
+        return time_ns
     raise ValueError(f"time {value} is out of range in ms and in us")
 
 

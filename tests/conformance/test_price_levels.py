@@ -3,6 +3,7 @@
 import json
 import random
 import zlib
+from contextlib import suppress
 from decimal import Decimal
 
 import numpy as np
@@ -141,7 +142,8 @@ def test_a_book_and_its_copy_from_the_wire_equal_a_dictionary(module, seed):
     levels, copy, model = module.PriceLevels(0, 0), module.PriceLevels(0, 0), [{}, {}]
     for step in range(60):
         sides = [random_side(rng, step // 25) for _ in model]
-        if levels.apply_json(*(json.dumps(side).encode() for side in sides), depth):
+        separators = rng.choice([(",", ":"), (", ", ": ")])
+        if levels.apply_json(*(json.dumps(side, separators=separators).encode() for side in sides), depth):
             copy, parts = module.PriceLevels(*levels.decimals), levels.encode(0)
         else:
             parts = levels.take_changes()
@@ -154,6 +156,24 @@ def test_a_book_and_its_copy_from_the_wire_equal_a_dictionary(module, seed):
             assert levels.side(bool(is_ask), 0, 10**6) == [(p.scaleb(prices), a.scaleb(amounts)) for p, a in best]
         assert state(copy) == state(levels)
         assert state(levels.copy(3))[1] == levels.side(False, 0, 3)
+
+
+@needs_native
+def test_both_agree_on_plain_pairs_of_every_length_at_every_decimals():
+    rng = random.Random(1)
+
+    def number():
+        whole, fraction = ("".join(rng.choices("00123456789", k=rng.randrange(10))) for _ in range(2))
+        return (whole or "0") + f".{fraction.ljust(rng.randrange(10), '0')}" * bool(fraction)
+
+    for _ in range(4_000):
+        decimals, found = (rng.randrange(19), rng.randrange(19)), []
+        text = json.dumps([[number(), number()] for _ in range(rng.randrange(3))], separators=(",", ":")).encode()
+        for levels in (native.PriceLevels(*decimals), twin.PriceLevels(*decimals)):
+            with suppress(ValueError):
+                levels.apply_json(text, b"", 0)
+            found.append((state(levels), levels.take_changes()))
+        assert found[0] == found[1], (text, decimals)
 
 
 def outcome(module, call):
@@ -179,6 +199,7 @@ def mutated(rng, data, alphabet):
 def test_both_agree_on_damaged_input(rounds):
     rng = random.Random(rounds)
     seeds = [
+        b'[["100.50000000","2"],["99","0.00000000"],["12345678.1","7.5"]]',
         b'[["100.50","2"],["99","0","3"],[1.5e2,0.001]]',
         b'[["new",100.5,2],["delete",99,0.0],["sell","7","8"]]',
         b'[{"side":"bid","price_level":"100.5","new_quantity":"2"},{"px":"1e-3","sz":4,"n":true}]',

@@ -1,19 +1,15 @@
 //! Both sides of a book as sorted arrays. The best level is last, because most changes are near it.
 
 use std::cmp::Reverse;
+use std::hint::select_unpredictable;
 
 use super::scan::{POWERS, Scanned, scan};
-use super::{DECIMALS_MAX, Fault, LEVELS_MAX, TOO_MANY, TOO_WIDE, wire};
+use super::{DECIMALS_MAX, Fault, LEVELS_MAX, TOO_MANY, TOO_WIDE, pairs, wire};
 
 /// Price and amount, in units of the book's decimals.
 pub type Level = (i64, i64);
 /// Bids and asks.
 pub(super) type Sides = [Vec<Level>; 2];
-
-/// A larger update is merged in one pass, since each insertion may move the whole side.
-const INSERTS_MAX: usize = 256;
-/// Most searches end among this many of the best levels, which are in the cache.
-const NEAR: usize = 64;
 
 /// Grows towards the best level of a side.
 fn rank(side: usize, price: i64) -> i64 {
@@ -70,22 +66,11 @@ impl PriceLevels {
     /// # Errors
     /// The text cannot be read, or a limit is exceeded.
     pub fn apply_json(&mut self, bids: &[u8], asks: Option<&[u8]>, depth: usize) -> Result<bool, Fault> {
-        let mut scanned: Scanned =
-            [bids, asks.unwrap_or(bids)].map(|text| Vec::with_capacity((text.len() / 24).min(1024)));
-        scan(bids, asks.map(|_| 0), &mut scanned)?;
-        scan(asks.unwrap_or_default(), Some(1), &mut scanned)?;
-        let decimals = scanned.iter().flatten().fold(self.decimals, |(prices, amounts), (price, amount)| {
-            (prices.max(price.decimals()), amounts.max(amount.decimals()))
-        });
-        if decimals.0.max(decimals.1) > DECIMALS_MAX {
-            return Err(TOO_WIDE);
-        }
-        let mut changes = scanned.each_ref().map(|levels| Vec::with_capacity(levels.len()));
-        for (levels, scaled) in scanned.iter().zip(&mut changes) {
-            for (price, amount) in levels {
-                scaled.push((price.units(decimals.0)?, amount.units(decimals.1)?));
-            }
-        }
+        let plain = || Some([pairs::read(bids, self.decimals)?, pairs::read(asks?, self.decimals)?]);
+        let (mut changes, decimals) = match plain() {
+            Some(changes) => (changes, self.decimals),
+            None => self.scanned(bids, asks)?,
+        };
         self.check_room([&changes[0], &changes[1]])?;
         let is_rescaled = decimals != self.decimals;
         if is_rescaled {
@@ -163,6 +148,27 @@ impl PriceLevels {
         within.map(|level| i128::from(level.1)).sum()
     }
 
+    /// Returns the levels of any layout, and the decimals that they and the book need.
+    fn scanned(&self, bids: &[u8], asks: Option<&[u8]>) -> Result<(Sides, (u32, u32)), Fault> {
+        let mut scanned: Scanned =
+            [bids, asks.unwrap_or(bids)].map(|text| Vec::with_capacity((text.len() / 24).min(1024)));
+        scan(bids, asks.map(|_| 0), &mut scanned)?;
+        scan(asks.unwrap_or_default(), Some(1), &mut scanned)?;
+        let decimals = scanned.iter().flatten().fold(self.decimals, |(prices, amounts), (price, amount)| {
+            (prices.max(price.decimals()), amounts.max(amount.decimals()))
+        });
+        if decimals.0.max(decimals.1) > DECIMALS_MAX {
+            return Err(TOO_WIDE);
+        }
+        let mut changes = scanned.each_ref().map(|levels| Vec::with_capacity(levels.len()));
+        for (levels, scaled) in scanned.iter().zip(&mut changes) {
+            for (price, amount) in levels {
+                scaled.push((price.units(decimals.0)?, amount.units(decimals.1)?));
+            }
+        }
+        Ok((changes, decimals))
+    }
+
     fn apply_both(&mut self, changes: [&[Level]; 2]) -> Result<(), Fault> {
         self.check_room(changes)?;
         for (side, changes) in changes.into_iter().enumerate() {
@@ -217,38 +223,66 @@ fn normalize(side: usize, changes: &mut Vec<Level>) {
     }
 }
 
+/// Applies changes that are best first, each price once.
 fn apply(side: usize, levels: &mut Vec<Level>, changes: &[Level]) {
-    if changes.len() > INSERTS_MAX {
-        let mut merged = Vec::with_capacity(levels.len() + changes.len());
-        let mut old = levels.iter().copied().peekable();
-        for &change in changes.iter().rev() {
-            merged.extend(std::iter::from_fn(|| old.next_if(|level| rank(side, level.0) < rank(side, change.0))));
-            old.next_if(|level| level.0 == change.0);
-            merged.extend((change.1 != 0).then_some(change));
+    let mut edits: Vec<_> = changes.iter().map(|change| (0, *change)).collect();
+    // All binary searches take their steps together, so that they wait for memory at the same time.
+    let mut size = levels.len();
+    while size > 0 {
+        let (half, step) = (size / 2, size.div_ceil(2));
+        for (index, change) in &mut edits {
+            let is_after = rank(side, levels[*index + half].0) < rank(side, change.0);
+            *index += select_unpredictable(is_after, step, 0);
         }
-        merged.extend(old);
-        *levels = merged;
-        return;
+        size = half;
     }
-    // The changes get worse, so each lies before the one before.
-    let mut end = levels.len();
-    for &(price, amount) in changes {
-        let (wanted, near) = (rank(side, price), end.saturating_sub(NEAR));
-        let start = if near > 0 && rank(side, levels[near].0) <= wanted { near } else { 0 };
-        end = start + levels[start..end].partition_point(|level| rank(side, level.0) < wanted);
-        match (levels.get(end).is_some_and(|level| level.0 == price), amount) {
-            (true, 0) => drop(levels.remove(end)),
-            (true, _) => levels[end].1 = amount,
-            (false, 0) => {}
-            (false, _) => {
-                // Doubling would waste most of the memory of a deep book.
-                if levels.len() == levels.capacity() {
-                    levels.reserve_exact(levels.len() / 8 + 16);
-                }
-                levels.insert(end, (price, amount));
-            }
+    edits.retain(|&(index, (price, amount))| match levels.get_mut(index).filter(|level| level.0 == price) {
+        Some(level) => {
+            level.1 = amount;
+            amount == 0
+        }
+        None => amount != 0,
+    });
+    splice(levels, &edits);
+}
+
+/// Inserts each level before its index, or with the amount 0 removes the one there. The indexes fall.
+///
+/// Every other level moves once at most: first the stretches that move down, lowest first, then those that move up.
+fn splice(levels: &mut Vec<Level>, edits: &[(usize, Level)]) {
+    let step = |level: Level| if level.1 == 0 { -1 } else { 1 };
+    let (count, growth) = (levels.len(), edits.iter().map(|edit| step(edit.1)).sum::<isize>());
+    let new_count = count.wrapping_add_signed(growth);
+    if new_count > levels.capacity() {
+        // Doubling would waste most of the memory of a deep book.
+        levels.reserve_exact(new_count - count + count / 16 + 16);
+    }
+    levels.resize(count.max(new_count), (0, 0));
+    let mut move_stretch_after = |at: usize, shift: isize| {
+        let start = edits[at].0 + usize::from(edits[at].1.1 == 0);
+        let end = if at == 0 { count } else { edits[at - 1].0 };
+        levels.copy_within(start..end, start.wrapping_add_signed(shift));
+    };
+    let mut shift = 0;
+    for (at, edit) in edits.iter().enumerate().rev() {
+        shift += step(edit.1);
+        if shift < 0 {
+            move_stretch_after(at, shift);
         }
     }
+    for (at, edit) in edits.iter().enumerate() {
+        if shift > 0 {
+            move_stretch_after(at, shift);
+        }
+        shift -= step(edit.1);
+    }
+    for &(index, level) in edits.iter().rev() {
+        if level.1 != 0 {
+            levels[index.wrapping_add_signed(shift)] = level;
+        }
+        shift += step(level);
+    }
+    levels.truncate(new_count);
 }
 
 fn put_digits(units: i64, decimals: u32, wanted: u32, out: &mut Vec<u8>) -> Option<()> {

@@ -1,6 +1,7 @@
 //! The price levels of an order book. `relay/protocol/books/twin.py` does the same in Python, and sequence rules live there too.
 
 mod levels;
+mod pairs;
 mod scan;
 mod wire;
 

@@ -110,18 +110,19 @@ class BookJournal:
             low, high = (None if bound is None else min(bound * factor, INT64_MAX) for bound in self.bounds)
             self.snapshot(levels, time_ns, received_ns, sequence, (low, high))
             return
+        self._row_ns = max(self._row_ns, time_ns)
         head = self._delta
-        head.timestamp = self.time_ns = self._row_ns = max(self._row_ns, time_ns)
+        head.timestamp = self.time_ns = self._row_ns
         head.received_at = self.received_ns = received_ns
         if sequence is not None:
             head.sequence = self.sequence = sequence
         if len(parts) == 1:
-            head.number = self._number = self._number + 1
-            bodies = [head.SerializeToString() + parts[0]]
+            head.number = self.published = self._number = self._number + 1
+            parts[0] = head.SerializeToString() + parts[0]
         else:
-            bodies = self._numbered(self._head(BookUpdate.DELTA, self.time_ns), parts)
-        self.published = self._number
-        for body in bodies:
+            parts = self._numbered(self._head(BookUpdate.DELTA, self.time_ns), parts)
+            self.published = self._number
+        for body in parts:
             self._publish(body)
             self._store(body)
             self._room_bytes -= len(body)
