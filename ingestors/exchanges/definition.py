@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
@@ -110,14 +111,17 @@ class LocalNumbers(NamedTuple):
         return trades[-1].number if trades else None
 
 
-class BookSync(NamedTuple):
+@dataclass(frozen=True)
+class BookSync:
     """The ordering of a protocol that returns ``BookChange`` events. For the kind "quote", the book gives the quotes.
 
     Attributes:
         fetch: gets a snapshot by REST. Without it, one comes on the stream after each subscription.
+        turns: admits a few fetches at a time, because a book keeps all its deltas while its fetch lasts.
     """
 
     fetch: Callable[[Listing], Awaitable[BookChange]] | None = None
+    turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(4), init=False, compare=False)
 
 
 @dataclass(frozen=True)

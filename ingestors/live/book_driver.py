@@ -42,6 +42,7 @@ class BookDriver:
             count=lambda name: shared.counters.add(f"live.book.{name}"),
         )
         self._fetching: asyncio.Task[None] | None = None
+        self._is_requesting = False
 
     def on_event(self, event: SocketEvent) -> None:
         """Take what the ticker's socket delivered."""
@@ -67,7 +68,10 @@ class BookDriver:
         """Do what is due."""
         if not self._engine.has_deadline:
             return
-        action = self._engine.on_timer(self._shared.wall_ns(), is_trading=status is ListingStatus.ACTIVE)
+        now_ns = self._shared.wall_ns()
+        if not self._is_requesting:
+            self._engine.on_unrequested(now_ns)
+        action = self._engine.on_timer(now_ns, is_trading=status is ListingStatus.ACTIVE)
         if action is BookAction.RESUBSCRIBE:
             self._resubscribe()
         elif action is BookAction.FETCH:
@@ -83,7 +87,9 @@ class BookDriver:
         if self._sync.fetch is None:
             return
         try:
-            snapshot = await self._sync.fetch(self._listing)
+            async with self._sync.turns:
+                self._is_requesting = True
+                snapshot = await self._sync.fetch(self._listing)
         except Exception as error:  # noqa: BLE001 - the engine must hear of every failure, or it would wait for ever
             _LOG.warning(
                 "book_snapshot_failed",
@@ -94,3 +100,5 @@ class BookDriver:
             self._engine.on_fetch_failed(f"no snapshot from the exchange: {error}", self._shared.wall_ns())
         else:
             self._engine.on_fetched(snapshot)
+        finally:
+            self._is_requesting = False

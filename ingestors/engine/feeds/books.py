@@ -23,6 +23,8 @@ __all__ = ["BookAction", "BookEngine"]
 _SECOND_NS = 10**9
 BUFFERED_MAX, BUFFERED_BYTES_MAX = 10_000, 16 * 2**20
 """Deltas that wait for a snapshot. Beyond that the oldest go, which only a newer snapshot can make up for."""
+_STALE_NS = 2 * _SECOND_NS
+"""How much older than its request a snapshot may be."""
 _RETRY_MAX_NS = 60 * _SECOND_NS
 _SETTLED_NS = 5 * _SECOND_NS
 """A book that was valid for this long is resynchronized at once."""
@@ -102,10 +104,12 @@ class BookEngine:
             # While a connection is replaced, the book follows the newer one from its snapshot on.
             if change.connection >= self._connection or self.journal.levels is None:
                 self._start(change)
-        elif self._is_fetched:
-            self._on_buffered_delta(change)
-        elif self.journal.levels is not None and change.connection == self._connection:
-            self._on_delta(self.journal.levels, change)
+            return
+        journal = self.journal
+        if journal.levels is not None and (self._is_fetched or change.connection == self._connection):
+            self._on_delta(journal.levels, change)
+        if self._is_fetched and (self._wants_refresh or journal.levels is None):
+            self._buffer(change)
 
     def on_fetched(self, snapshot: BookChange) -> None:
         """Take a snapshot from REST. It is used once the stream has reached it."""
@@ -116,6 +120,12 @@ class BookEngine:
         """The snapshot could not be had. A valid book stays."""
         self._is_fetching = False
         self._reject(reason, now_ns)
+
+    def on_unrequested(self, now_ns: int) -> None:
+        """No request is under way, so the next snapshot will not need old deltas. The last one shows if it does."""
+        buffered = self._buffered
+        while len(buffered) > 1 and now_ns - buffered[0].received_ns > _STALE_NS:
+            self._buffered_bytes -= _size(buffered.popleft())
 
     def on_timer(self, now_ns: int, *, is_trading: bool = True) -> BookAction | None:
         """Do what is due. The book of a market that is not trading may be crossed."""
@@ -142,11 +152,7 @@ class BookEngine:
     def _pause_ns(self) -> int:
         return min((_SECOND_NS // 8) << min(self._failures, 16), _RETRY_MAX_NS) if self._failures else 0
 
-    def _on_buffered_delta(self, change: BookChange) -> None:
-        if self.journal.levels is not None:
-            self._on_delta(self.journal.levels, change)
-            if self.journal.levels is not None and not self._wants_refresh:
-                return
+    def _buffer(self, change: BookChange) -> None:
         self._buffered.append(change)
         self._buffered_bytes += _size(change)
         while len(self._buffered) > BUFFERED_MAX or self._buffered_bytes > BUFFERED_BYTES_MAX:
@@ -202,7 +208,7 @@ class BookEngine:
             snapshot.connection = later[0].connection
             self._start(snapshot)
             for change in later:
-                self._on_buffered_delta(change)
+                self.on_change(change)
 
     def _refresh(self, snapshot: BookChange, later: list[BookChange]) -> None:
         """Bring a snapshot up to the book's sequence and replace the book with it, without a gap."""

@@ -186,6 +186,20 @@ def test_a_quiet_fetched_book_is_shown_after_a_second():
     assert kept.journal.sequence == 50
 
 
+def test_until_a_snapshot_is_requested_only_recent_deltas_wait_and_the_last_still_shows_an_old_snapshot():
+    kept = Kept("T", (0, 0), is_fetched=True, count=lambda _: None)
+    kept.engine.on_connected(START_NS)
+    for second in range(10):
+        kept.engine.on_change(delta(second + 1, second, seconds=second))
+    kept.engine.on_unrequested(START_NS + 9 * S)
+    assert [change.sequence for change in kept.engine._buffered] == [8, 9, 10]
+    kept.engine.on_unrequested(now_ns := START_NS + 60 * S)
+    kept.engine.on_fetched(BookChange("T", b"[[99,1]]", b"", 0, now_ns, True, 8))
+    assert kept.journal.reason == "the exchange's snapshot is older than its stream"
+    kept.engine.on_fetched(BookChange("T", b"[[99,1]]", b"", 0, now_ns, True, 9))
+    assert kept.journal.sequence == 10
+
+
 def test_a_book_that_stays_crossed_is_resynchronized_unless_its_market_is_halted():
     kept = started()
     kept.engine.on_change(delta(51, 50, price=105))
