@@ -72,6 +72,7 @@ class LiveConnections:
         proxy_url: empty for the proxy of the environment.
         setting: the setting that holds ``base_url``, named when the host blocks us.
         lanes: get every message first.
+        batched: surrounds the work on several messages of one read, where there are no lanes.
     """
 
     def __init__(
@@ -91,8 +92,9 @@ class LiveConnections:
         proxy_url: str = "",
         setting: str = "",
         lanes: ExchangeLanes | None = None,
+        batched: Callable[[], contextlib.AbstractContextManager[None]] | None = None,
     ) -> None:
-        self.lanes = lanes
+        self.lanes, self._batched = lanes, batched
         self._exchange, self._base_url, self._clock = exchange, base_url.rstrip("/"), clock
         self._counters, self._deliver, self._fetch_latest = counters, deliver, fetch_latest
         self._bounds, self._headers = bounds or SocketBounds(), headers
@@ -184,6 +186,11 @@ class LiveConnections:
 
     def _on_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
         start = end = 0
+        if self._batched is not None and len(messages) > 1:
+            with self._batched():
+                for data in messages:
+                    self._on_message(number, data, received_ns)
+            start = len(messages)
         while start < len(messages):
             if self.lanes is not None:
                 end, time_ns = self.lanes.publish(messages, start, received_ns, self._clock.wall_ns())

@@ -110,6 +110,7 @@ def open_live(
         bounds=bounds,
         headers=parts.headers,
         lanes=lanes,
+        batched=shared.sink.batched if is_book and shared is not None else None,
     )
     return LiveMarket(
         connections, parts.ordering, exchange.markets.find, parts.feed, exchange.settling.trades_seconds * NANOSECONDS

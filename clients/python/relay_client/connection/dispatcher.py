@@ -24,6 +24,8 @@ __all__ = ["LiveFeed", "LiveFeeds", "Topic"]
 
 _TICK_NS = 20_000_000
 _IDLE_TICK_NS = 500_000_000
+_BOOK_TICK_NS = 100_000_000
+"""A book needs the timer only to ask for a snapshot, and those are answered at this pace."""
 _TICK_SHARE = 20
 """Ticks take at most one part in so many of the thread's time, however many topics there are."""
 _DOUBLES_MAX = 100_000
@@ -111,6 +113,8 @@ class _Route:
     """Version and type id, as they are in a record."""
     is_sbe: bool
     """Whether its records are those of version 0x02; others of the topic are for other clients."""
+    pause_ns: int
+    """After a message, the timer may wait this long."""
     refusal: RelayError | None = None
 
 
@@ -181,7 +185,7 @@ class LiveFeeds:
         route = self._routes.get(frames[0])
         if route is None:
             return False
-        self._tick_due_ns = min(self._tick_due_ns, now_ns + self._pause_ns)
+        self._tick_due_ns = min(self._tick_due_ns, now_ns + max(self._pause_ns, route.pause_ns))
         if len(frames) != 3 or frames[1] != VERSION_FRAME or frames[2][:1] != bytes((route.type_id,)):
             self._count("rejected.wrong_type")
             return True
@@ -224,7 +228,7 @@ class LiveFeeds:
             route = routes.get(record[2:body_at])
             if route is None:
                 continue
-            self._tick_due_ns = min(self._tick_due_ns, now_ns + self._pause_ns)
+            self._tick_due_ns = min(self._tick_due_ns, now_ns + max(self._pause_ns, route.pause_ns))
             try:
                 if route.is_sbe or record[body_at : body_at + 2] != route.head:
                     message = self._converted(route, record, body_at)
@@ -330,7 +334,9 @@ class LiveFeeds:
         if is_new:
             type_id = type_of(name)
             is_sbe = self._sbe is not None and is_whole_in_sbe(name)
-            self._routes[name] = _Route(type_id, PARSERS[type_id], [], VERSION_FRAME + bytes((type_id,)), is_sbe)
+            pause_ns = _BOOK_TICK_NS if name.endswith((b"|book", b"|state:book")) else 0
+            head = VERSION_FRAME + bytes((type_id,))
+            self._routes[name] = _Route(type_id, PARSERS[type_id], [], head, is_sbe, pause_ns)
         self._routes[name].handlers.append((feed, feed.group.handlers[name]))
         self._update_lane(name)
         if error := self._routes[name].refusal:
