@@ -1,6 +1,7 @@
 """The durable event log behind a port; Kafka's client has its one home here."""
 
 from relay.eventlog.port import (
+    BOOK_TOPICS,
     CONTROL_TOPIC,
     HISTORY_TOPIC,
     PAST_TOPIC,
@@ -20,6 +21,7 @@ from relay.eventlog.port import (
 )
 
 __all__ = [
+    "BOOK_TOPICS",
     "CONTROL_TOPIC",
     "HISTORY_TOPIC",
     "PAST_TOPIC",

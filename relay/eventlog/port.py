@@ -8,9 +8,10 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from relay.protocol.kinds.registry import LOG_TOPICS, TICK
+from relay.protocol.kinds.registry import BOOK, LOG_TOPICS, QUOTE, TICK
 
 __all__ = [
+    "BOOK_TOPICS",
     "CONTROL_TOPIC",
     "HISTORY_TOPIC",
     "PAST_TOPIC",
@@ -38,6 +39,8 @@ SYMBOL_TOPIC = "symbol-metadata"
 """Market, key = ticker."""
 TICK_TOPIC = TICK.log_topic
 """Tick, Gap and Heartbeat of a ticker, key = ticker, so that they stay in order."""
+BOOK_TOPICS = BOOK.log_topic, QUOTE.log_topic
+"""Books, and quotes with the data of contracts, key = ticker. They are far larger than trades."""
 PAST_TOPIC = "market-past"
 """PastTrades, key = ticker. Not the topic of ticks, so that a large fetch delays neither bars nor triggers."""
 TICKER_STATS_TOPIC = "market-ticker"

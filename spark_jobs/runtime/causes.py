@@ -12,7 +12,10 @@ _CHARACTERS_MAX = 400
 _CAUSE = re.compile(r"^(?:Caused by)?: (?:\w+\.)*(\w+(?:Exception|Error)\b.*)$", re.MULTILINE)
 _DAMAGE = re.compile(r"is corrupt|CorruptRecordException|InvalidRecordException")
 _LOSSES = {
-    "records.lost_to_retention": "retention removed {} records before they were read; raise topic_retention_hours",
+    "records.lost_to_retention": (
+        "retention removed {} records before they were read; raise topic_retention_hours, or "
+        "book_topic_retention_hours for books and quotes"
+    ),
     "records.skipped_by_the_log": "{} records were damaged or lost in the log, and were skipped",
     "partitions.emptied": "{} partitions of the log were emptied, and their unread records are lost",
     "tables.rewound": "the log has lost its newest records, and {} tables continue where it ends",

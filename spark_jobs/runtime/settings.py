@@ -14,7 +14,7 @@ from relay.config.forms import BootstrapServers, Endpoints, TopicPrefix
 from relay.config.log_client import LogClientSettings
 from relay.config.retention import RetentionDays
 from relay.errors import PeerError
-from relay.eventlog import TopicSpec, platform_topics
+from relay.eventlog import BOOK_TOPICS, TopicSpec, platform_topics
 from relay.protocol.periods import check_period
 from relay.tables import TableSettings
 
@@ -34,6 +34,9 @@ class JobSettings(LogClientSettings):
     topic_partitions: int = Field(6, ge=1, le=1000, description="partitions of topics that are created")
     topic_retention_hours: int = Field(
         168, ge=1, le=24 * 3650, description="how long the log keeps records; if set, it also changes existing topics"
+    )
+    book_topic_retention_hours: int = Field(
+        24, ge=1, le=24 * 3650, description="the same for books and quotes; if unset, at most topic_retention_hours"
     )
     catalog_uri: str = Field(
         "sqlite:///.data/lake/catalog.db", repr=False, description="Iceberg catalog (PyIceberg's form)"
@@ -175,7 +178,15 @@ class JobSettings(LogClientSettings):
         topics = platform_topics(
             prefix=self.topic_prefix, partitions=self.topic_partitions, retention_hours=self.topic_retention_hours
         )
-        return [replace(one, updates_retention="topic_retention_hours" in self.model_fields_set) for one in topics]
+        is_set, is_set_for_books = (f"{of}topic_retention_hours" in self.model_fields_set for of in ("", "book_"))
+        hours = self.book_topic_retention_hours
+        book_ms = 3_600_000 * (hours if is_set_for_books else min(hours, self.topic_retention_hours))
+        return [
+            replace(one, retention_ms=book_ms, updates_retention=is_set or is_set_for_books)
+            if one.name.removeprefix(self.topic_prefix) in BOOK_TOPICS
+            else replace(one, updates_retention=is_set)
+            for one in topics
+        ]
 
     def tables(self) -> TableSettings:
         """Return where the tables are."""

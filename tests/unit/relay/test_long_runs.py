@@ -59,3 +59,17 @@ def test_only_a_retention_that_is_set_is_enforced(hours, monkeypatch):
         monkeypatch.setenv("RELAY_JOB_TOPIC_RETENTION_HOURS", hours)
     settings = load_settings(JobSettings, overrides={"catalog_uri": "sqlite:///x", "warehouse": "file:///x"})
     assert {topic.updates_retention for topic in settings.topics()} == {bool(hours)}
+
+
+@pytest.mark.parametrize(
+    ("given", "hours"),
+    [
+        ({}, [168, 24, 24]),
+        ({"topic_retention_hours": 2}, [2, 2, 2]),
+        ({"book_topic_retention_hours": 200}, [168, 200, 200]),
+    ],
+)
+def test_books_and_quotes_have_a_retention_of_their_own(given, hours):
+    topics = {one.name: one for one in JobSettings(topic_prefix="p.", **given).topics()}
+    assert [topics[f"p.market-{kind}"].retention_ms / 3_600_000 for kind in ("tick", "book", "quote")] == hours
+    assert topics["p.market-book"].updates_retention == bool(given)
