@@ -41,6 +41,8 @@ _LAYOUTS = {
 _LEVEL = re.compile(r"(asks|bids)\[[0-9]+\]\.(price|amount)")
 _UPDATE_ROWS_MAX = 1_000_000
 _CLOCK_STEP_MAX_US = 1_000_000
+_SILENCE_MAX_NS = 10 * 10**9
+"""The files do not mark disconnections. A delta proves a longer silence before it; a whole book or quote cannot."""
 
 
 def first_lines(path: Path) -> tuple[str, str]:
@@ -80,7 +82,7 @@ class TardisBooks:
     def __init__(self, ticker: Ticker, symbol: str, store: Callable[[str, bytes], None]) -> None:
         self._ticker, self._symbol, self._is_named, self._store = ticker, symbol, bool(symbol), store
         self._journal = BookJournal(str(ticker), store=lambda body: store(BOOK.name, body))
-        self._number, self._follows_delta = 0, False
+        self._number, self._quoted_ns, self._follows_delta = 0, 0, False
         self.counts: Counter[str] = Counter()
 
     def read(self, path: Path) -> None:
@@ -89,7 +91,7 @@ class TardisBooks:
         Raises:
             SettingsError: it is damaged, or of another market.
         """
-        layout, received_ns = tardis_layout(path), 0
+        layout, received_ns, self._quoted_ns = tardis_layout(path), 0, 0
         read = {
             "incremental_book_L2": self._increments,
             "book_snapshot": self._snapshots,
@@ -186,7 +188,9 @@ class TardisBooks:
         quote = Quote(ticker=str(self._ticker))
         for bid, ask, quote.timestamp, quote.received_at in zip(*sides, *_times(rows), strict=True):
             (levels := PriceLevels(0, 0)).apply_json(bid, ask, 0)
-            quote.number = self._number = self._number + 1
+            is_after_gap = self._quoted_ns > 0 and self._is_gap(quote.received_at - self._quoted_ns)
+            quote.number = self._number = self._number + 1 + is_after_gap
+            self._quoted_ns = quote.received_at
             quote.price_decimals, quote.amount_decimals = levels.decimals
             quote.bid_price, quote.bid_amount, quote.ask_price, quote.ask_amount = levels.best()
             self._store(QUOTE.name, quote.SerializeToString())
@@ -221,8 +225,15 @@ class TardisBooks:
 
     def _replace(self, bids: bytes, asks: bytes | None, time_ns: int, received_ns: int) -> None:
         (levels := PriceLevels(0, 0)).apply_json(bids, asks, 0)
+        if self._journal.levels is not None and self._is_gap(received_ns - self._journal.received_ns):
+            self._journal.invalidate("the file is silent", received_ns)
         self._journal.snapshot(levels, time_ns, received_ns, None)
         self.counts["book snapshots"] += 1
+
+    def _is_gap(self, silence_ns: int) -> bool:
+        if silence_ns > _SILENCE_MAX_NS:
+            self.counts["silences of over 10 s, stored as gaps"] += 1
+        return silence_ns > _SILENCE_MAX_NS
 
 
 def _checked(text: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
@@ -20,6 +21,8 @@ __all__ = ["StagedSeries", "without_overlaps"]
 
 _WAITING_MAX, _WAITING_BYTES_MAX = 4_096, 2**20
 _FILE_BYTES = 128 * 2**20
+_EDGE_NS = 5 * 10**9
+"""Files are cut by the time of receipt, so the exchange's times of two that follow one another may overlap a little."""
 _MIX = np.uint64(0x9E3779B97F4A7C15)
 
 
@@ -62,6 +65,13 @@ class StagedSeries:
         with pa.ipc.new_stream(str(self._parts[-1]), rows.schema, options=options) as writer:
             writer.write_table(rows)
 
+    def overlaps(self, later: StagedSeries) -> bool:
+        """Return whether a series that starts later shares more with this one than their edges."""
+        is_next = later._received.start_ns >= self._received.end_ns
+        edge_ns = _EDGE_NS if is_next and later.span.end_ns >= self.span.end_ns else 0
+        is_same = (self.ticker, self.kind) == (later.ticker, later.kind)
+        return is_same and later.span.start_ns < self.span.end_ns - edge_ns
+
     def absorb(self, other: StagedSeries) -> None:
         """Take over the rows of another file.
 
@@ -85,7 +95,7 @@ class StagedSeries:
         Raises:
             SettingsError: other rows are in its time and ``replace`` is off, or rows that stay have its numbers.
         """
-        count, digest = _digest(self._stored(view))
+        count, digest = _digest(rows.filter(~self._is_adjacent(rows)) for rows in self._stored(view))
         if count and (count, digest) == _digest(self._staged()):
             return "equal"
         if count and not replace:
@@ -110,7 +120,9 @@ class StagedSeries:
         if (outcome := self.outcome(view, replace=replace)) == "equal":
             return outcome
         files: list[DataFile] = []
-        tables: list[pa.Table] = []
+        # A replacement removes all rows of its time, so those of the adjacent files are written again.
+        stored = self._stored(view) if outcome == "replaced" else ()
+        tables = [kept for rows in stored if len(kept := rows.filter(self._is_adjacent(rows)))]
         for rows in self._staged():
             tables.append(rows)
             if sum(one.nbytes for one in tables) > _FILE_BYTES:
@@ -120,6 +132,12 @@ class StagedSeries:
             view.discard(files)
             raise RetryableError(f"the platform is writing {self.ticker} in the files' range; try again later")
         return outcome
+
+    def _is_adjacent(self, rows: pa.Table) -> Any:
+        """Return which stored rows in its time belong to the file before or after it."""
+        times, received = rows["time_ns"].to_numpy(), rows["received_ns"].to_numpy()
+        is_before = (received < self._received.start_ns) & (times < self.span.start_ns + _EDGE_NS)
+        return is_before | ((received >= self._received.end_ns) & (times >= self.span.end_ns - _EDGE_NS))
 
     def _widen(self, *ranges: Range) -> None:
         self.span, self._numbers, self._received = (
@@ -144,9 +162,8 @@ def without_overlaps(staged: Iterable[StagedSeries]) -> list[StagedSeries]:
     """Join the series of files that overlap. The others stay apart, so that rows stored between them are left alone."""
     kept: list[StagedSeries] = []
     for one in sorted(staged, key=lambda one: (one.ticker, one.kind.name, one.span.start_ns)):
-        last = kept[-1] if kept else None
-        if last and (last.ticker, last.kind) == (one.ticker, one.kind) and one.span.start_ns < last.span.end_ns:
-            last.absorb(one)
+        if kept and kept[-1].overlaps(one):
+            kept[-1].absorb(one)
         else:
             kept.append(one)
     return kept

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import zlib
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 from itertools import zip_longest
 
 import msgspec
@@ -35,15 +36,22 @@ _CHECKED = msgspec.json.Decoder(list[_Checked])
 
 
 class _AnyBooks(OkxBooks):
-    """Without ``seqId``, only the checksum shows a lost update."""
+    """Without ``seqId``, only the checksum shows a lost update, and only its time shows a late one."""
 
     needs_sequence = False
+
+    @cached_property
+    def _newest_ns(self) -> dict[str, int]:
+        return {}
 
     def _events(self, scale: Scale, message: OkxMessage, received_ns: int) -> Sequence[FeedEvent]:
         changes = super()._events(scale, message, received_ns)
         for change, row in zip(changes, _CHECKED.decode(message.data), strict=True):
             if isinstance(change, BookChange) and change.sequence is None:
                 change.verify, change.checksum = _agrees, row.checksum
+                if not change.is_snapshot and change.time_ns < self._newest_ns.get(change.ticker, 0):
+                    raise ValueError("expected updates in the order of their times")
+                self._newest_ns[change.ticker] = change.time_ns
         return changes
 
 

@@ -125,6 +125,16 @@ def test_a_lost_update_in_an_okx_capture_without_sequence_numbers_fails_its_chec
     assert any("checksum" in name and "lost" in name for name in counts)
 
 
+def test_a_late_update_in_an_okx_capture_without_sequence_numbers_ends_the_book(lake, recorded_data):
+    """The later update overwrites what the earlier one changes among the best levels, so both checksums agree."""
+    lines = gzip.decompress((recorded_data / "books" / "okx-2022.gz").read_bytes()).splitlines(True)
+    early, late = [at for at, line in enumerate(lines) if b'"instId":"UNI-USD-SWAP"},"action"' in line][37:39]
+    lines[early], lines[late] = lines[late], lines[early]
+    (path := lake.folder / "altered.gz").write_bytes(gzip.compress(b"".join(lines)))
+    counts = lake.load(path, "--dry-run")["counts"]["UNI/USD:UNI.OKX"]
+    assert (counts["checksums that agree"], counts["book invalidated"]) == (38, 1)
+
+
 def test_a_late_snapshot_does_not_replace_a_newer_one_and_no_level_outlives_its_snapshot(lake):
     def line(second, price):
         levels = [[{"px": str(price), "sz": "1", "n": 1}], [{"px": "99", "sz": "1", "n": 1}]]
@@ -197,8 +207,46 @@ def test_rows_between_two_files_stay_and_a_longer_list_adds_only_its_new_files(l
     assert lake.bids(2, 5, 10, 12, 22, 32) == [[6, 5], None, [5], [6, 5], [6, 5], [6, 5]]
 
 
+SNAPSHOTS = "asks[0].price,asks[0].amount,bids[0].price,bids[0].amount"
+QUOTES = "ask_amount,ask_price,bid_price,bid_amount"
+
+
+def timed_file(lake, name, layout, rows):
+    """Each row is exchange and local seconds, then the rest."""
+    lines = [f"binance,BTCUSDT,{T0_US + round(a * 10**6)},{T0_US + round(b * 10**6)},{rest}" for a, b, rest in rows]
+    (path := lake.folder / f"{name}.csv").write_text("\n".join([f"{HEAD},{layout}", *lines]))
+    return path
+
+
+def test_a_long_silence_between_whole_books_or_quotes_is_a_gap(lake):
+    for layout in (SNAPSHOTS, QUOTES):
+        path = timed_file(lake, "silent", layout, [(at, at, f"99,1,{at + 1},1") for at in (0, 10, 21, 22)])
+        assert lake.load(path, "--ticker", BTC)["counts"][BTC]["silences of over 10 s, stored as gaps"] == 1
+    assert lake.bids(9, 10, 11, 20, 21.5) == [[1], [11], None, None, [22]]
+    numbers = sorted(lake.rows(QUOTE, BTC)["number"].to_pylist())
+    assert [number - numbers[0] for number in numbers] == [0, 1, 3, 4]
+
+
+@pytest.mark.parametrize("order", [(0, 1), (1, 0)])
+@pytest.mark.parametrize(("kind", "layout"), [(BOOK, SNAPSHOTS), (QUOTE, QUOTES)])
+def test_days_whose_exchange_times_overlap_at_midnight_leave_each_other_alone(lake, order, kind, layout):
+    days = [[(0, 0, "99,1,1,1"), (8.998, 8.999, "99,1,2,1")], [(8.997, 9.001, "99,1,3,1"), (18, 18, "99,1,4,1")]]
+    paths = [timed_file(lake, at, layout, rows) for at, rows in enumerate(days)]
+
+    def outcomes(*arguments):
+        return [one["outcome"] for one in lake.load(*arguments, "--ticker", BTC)["series"]]
+
+    assert outcomes(paths[order[0]]) == ["new"]
+    assert outcomes(*paths) == [("equal", "new")[at] for at in order]
+    count, rows = len(lake.rows(kind, BTC)), days[order[0]]
+    timed_file(lake, order[0], layout, [(*row[:2], row[2] + "0") for row in rows])
+    assert outcomes(paths[order[0]], "--replace") == ["replaced"]
+    assert (outcomes(*paths), len(lake.rows(kind, BTC))) == (["equal", "equal"], count)
+    assert kind is QUOTE or lake.bids(8, 9, 18) == [[1], [3], [4]]
+
+
 def test_quotes_of_overlapping_files_are_not_doubled(lake):
-    quotes = "ask_amount,ask_price,bid_price,bid_amount", ["1,9,8,1", "1,9,8,2", "1,9,8,3"]
+    quotes = QUOTES, ["1,9,8,1", "1,9,8,2", "1,9,8,3"]
     first, second = day_file(lake, "a", 0, *quotes), day_file(lake, "b", 2, *quotes)
     with pytest.raises(SettingsError, match="doubled"):
         lake.load(first, second, "--ticker", BTC)
