@@ -1,6 +1,7 @@
 """A stand-in for Binance whose books all play the same deltas forwards and backwards, at a rate that is set.
 
-``python -m benchmarks.book_exchange PORT TICKERS``. Every delta raises its book's sequence by one.
+``python -m benchmarks.book_exchange PORT TICKERS``. Every delta raises its book's sequence by one. Deltas that are due
+leave together each millisecond, or after ``/api/v3/pause/MS`` at that interval.
 """
 
 from __future__ import annotations
@@ -82,9 +83,15 @@ class _Books(Server):
         self._tails = list(map(_tail, self._deltas))
         self._played: dict[bytes, int] = {}
         self._streams: list[tuple[asyncio.Transport, bytes, bool]] = []
+        self._pause_s = 0.001
         self._sender: asyncio.Task[None] | None = None
 
     async def rest(self, request: web.Request) -> web.Response:
+        if request.match_info["name"] == "exchangeInfo":
+            limit = {"rateLimitType": "REQUEST_WEIGHT", "interval": "MINUTE", "limit": 6_000}
+            return web.json_response(json.loads((await super().rest(request)).text or "") | {"rateLimits": [limit]})
+        if request.match_info["name"].startswith("pause/"):
+            self._pause_s = int(request.match_info["name"].partition("/")[2]) / 1000
         if request.match_info["name"] != "depth":
             return await super().rest(request)
         played, sides = self._played.get(request.query["symbol"].encode(), 0), [dict[str, str]() for _ in "ba"]
@@ -116,7 +123,7 @@ class _Books(Server):
     async def _send_all(self) -> None:
         due, then = 0.0, time.time()
         while True:
-            await asyncio.sleep(0.001)
+            await asyncio.sleep(self._pause_s)
             now = time.time()
             due, then = due + (now - then) * self._rate * len(self._streams) / self._tickers, now
             frames: dict[asyncio.Transport, list[bytes]] = {}

@@ -11,6 +11,7 @@ import os
 import statistics
 import tempfile
 import time
+import urllib.request
 from collections.abc import Callable, Mapping
 from itertools import cycle, islice
 from pathlib import Path
@@ -33,6 +34,8 @@ __all__ = ["run"]
 
 _STEP_MS, _HOUR_NS = 100, 3_600 * 10**9
 _LIVE_PATH = ("ingestor", "gateway", "client")
+_BURST_MS = 10
+"""Fewer wake-ups for the same updates show how much of the CPU time is spent on waking."""
 _LAG_MAX_S = {"client": 1.0, "archive": 12.0}
 
 
@@ -58,7 +61,7 @@ def run(*, quick: bool) -> Report:
             _size(report, Path(name) / "size", book, deltas[: len(deltas) // 2])
             _stored(report, Path(name) / "day", book, deltas, hours=1 if quick else 24)
     if "live" in parts:
-        _live(report, tickers=10 if quick else 200, seconds=3 if quick else 60, is_searching=not quick)
+        _live(report, tickers=10 if quick else 200, seconds=3 if quick else 20, is_searching=not quick)
     return report
 
 
@@ -161,42 +164,65 @@ def _live(report: Report, *, tickers: int, seconds: int, is_searching: bool) -> 
     for kind in ("books", "ccxt books"):
         with TickPath(tickers, "benchmarks.book_exchange") as path:
             if kind == "books":
-                # Lighter snapshots let all books start within a minute.
+                # Lighter snapshots let all books start within half a minute.
                 path.start_platform(more={"RELAY_INGESTOR_EXCHANGE__BINANCE__BOOK_DEPTH": "100"})
             before = path.memory_mib().get("ingestor", 0)
             path.exchange.set_rate(rate)
             with path.consumer(kind):
-                _trial(report, path, f"{kind}, warm-up", rate, seconds // 3)
-                failure, cpu = _trial(report, path, kind, rate, seconds)
+                time.sleep(seconds / 4)
+                trials = _Trials(report, path)
+                cpu = trials.cpu_us(kind, rate, seconds)
                 ingestor, client = path.memory_mib().get("ingestor", 0) - before, path.received()["added_kib"] / 1024
                 report.add(f"{kind}, MiB that {tickers} add", ingestor=ingestor, client=client)
-                found[kind] = sum(cpu.get(name, 0) for name in _LIVE_PATH), ingestor + client
-                if failure:
-                    raise RuntimeError(f"{kind}: {failure} at {rate} updates a second")
+                trials.send_every(_BURST_MS)
+                burst_cpu = trials.cpu_us(f"{kind}, {_BURST_MS} ms bursts", rate, seconds // 2)
+                found[kind] = cpu, burst_cpu, ingestor + client
+                trials.send_every(1)
                 if kind == "books" and is_searching:
-                    best = rate
-                    while not _trial(report, path, kind, int(best * 1.4), seconds // 2)[0]:
-                        best = int(best * 1.4)
-                    report.notes["highest sustained updates a second, in steps of 1.4x"] = best
-    ours, theirs = found.values()
-    report.ratio("live_cpu_to_ccxt", ours[0] / theirs[0], goal_max=0.5)
-    report.ratio("added_memory_to_ccxt", ours[1] / theirs[1], goal_max=1.0)
+                    best, tried = rate, 2 * rate
+                    while not trials.run(kind, tried, seconds)[0]:
+                        best, tried = tried, int(tried * 1.5)
+                    report.notes["highest sustained updates a second, in steps of 1.5x"] = best
+    cpu, burst_cpu, memory = (ours / theirs for ours, theirs in zip(*found.values(), strict=True))
+    report.ratio("live_cpu_to_ccxt", cpu, goal_max=0.5)
+    report.ratio("live_cpu_to_ccxt_in_bursts", burst_cpu)
+    report.ratio("added_memory_to_ccxt", memory, goal_max=1.0)
 
 
-def _trial(report: Report, path: TickPath, name: str, rate: int, seconds: int) -> tuple[str, dict[str, float]]:
-    """Return what lagged, and each process's CPU time an update."""
+class _Trials:
+    """Loads a path. A trial inherits the backlog of those before, so that short ones also find a slow part."""
 
-    def counts() -> dict[str, int]:
-        jobs = path.job_counters()
-        return {"client": path.received()["ticks"]} | ({} if jobs is None else {"archive": jobs.get("books.rows", 0)})
+    def __init__(self, report: Report, path: TickPath) -> None:
+        self._report, self._path = report, path
+        self._first, self._due, self._rate, self._since = self._counts(), 0.0, 0, time.monotonic()
 
-    first, cpu, sent, began = counts(), path.cpu_seconds(), path.exchange.set_rate(rate), time.monotonic()
-    failure, updates = "", 1
-    while not failure and (elapsed := time.monotonic() - began) < seconds:
-        time.sleep(max(0, min(5, seconds - elapsed)))
-        updates, elapsed = path.exchange.set_rate(rate) - sent, time.monotonic() - began
-        lags = {part: elapsed - (count - first[part]) / rate for part, count in counts().items()}
-        failure = " ".join(f"{part} lags" for part, lag in lags.items() if lag > _LAG_MAX_S[part])
-    cpu_us = {part: round((used - cpu[part]) * 1e6 / max(updates, 1), 1) for part, used in path.cpu_seconds().items()}
-    report.add(f"{name}, {rate:,} a second", result=failure or "sustained", cpu_us_an_update=cpu_us)
-    return failure, cpu_us
+    def send_every(self, pause_ms: int) -> None:
+        """Set how often the exchange writes."""
+        urllib.request.urlopen(f"http://127.0.0.1:{self._path.exchange.port}/api/v3/pause/{pause_ms}").close()
+
+    def cpu_us(self, name: str, rate: int, seconds: int) -> float:
+        """Return the live path's CPU time an update, at a rate that must be sustained."""
+        failure, cpu = self.run(name, rate, seconds)
+        if failure:
+            raise RuntimeError(f"{name}: {failure} at {rate} updates a second")
+        return sum(cpu.get(part, 0) for part in _LIVE_PATH)
+
+    def run(self, name: str, rate: int, seconds: int) -> tuple[str, dict[str, float]]:
+        """Return what lagged, and each process's CPU time an update."""
+        path = self._path
+        cpu, sent, began = path.cpu_seconds(), path.exchange.set_rate(rate), time.monotonic()
+        self._due, self._rate, self._since = self._due + (began - self._since) * self._rate, rate, began
+        failure, updates = "", 1
+        while not failure and (elapsed := time.monotonic() - began) < seconds:
+            time.sleep(min(5, seconds - elapsed))
+            updates, due = path.exchange.set_rate(rate) - sent, self._due + (time.monotonic() - began) * rate
+            lags = {part: (due - count + self._first[part]) / rate for part, count in self._counts().items()}
+            failure = " ".join(f"{part} lags" for part, lag in lags.items() if lag > _LAG_MAX_S[part])
+        used = {part: round((now - cpu[part]) * 1e6 / max(updates, 1), 1) for part, now in path.cpu_seconds().items()}
+        self._report.add(f"{name}, {rate:,} a second", result=failure or "sustained", cpu_us_an_update=used)
+        return failure, used
+
+    def _counts(self) -> dict[str, int]:
+        jobs = self._path.job_counters()
+        archived = {} if jobs is None else {"archive": jobs.get("books.rows", 0)}
+        return {"client": self._path.received()["ticks"]} | archived
