@@ -15,7 +15,16 @@ from importlib.metadata import entry_points
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
-__all__ = ["CaptureOptions", "CaptureSink", "CapturedTick", "ReadCapture", "exchange_of", "is_capture", "read_captures"]
+__all__ = [
+    "CaptureOptions",
+    "CaptureSink",
+    "CapturedTick",
+    "ReadCapture",
+    "captured_tickers",
+    "exchange_of",
+    "is_capture",
+    "read_captures",
+]
 
 
 class CaptureOptions(NamedTuple):
@@ -82,3 +91,20 @@ def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureS
     """Pass on what the adapters read in captures. They lie above both callers, so an entry point names them."""
     read: ReadCapture = entry_points(group="relay.readers")["captures"].load()
     read(paths, options, sink)
+
+
+class _Tickers(set[str]):
+    def on_tick(self, ticker: str, tick: CapturedTick) -> None:  # noqa: ARG002 - the port's signature
+        self.add(ticker)
+
+    def on_row(self, ticker: str, kind: str, body: bytes) -> None:  # noqa: ARG002 - the port's signature
+        self.add(ticker)
+
+    def on_count(self, ticker: str, name: str) -> None:
+        """Nothing is reported."""
+
+
+def captured_tickers(path: Path) -> list[str]:
+    """Return the markets of which a capture holds anything."""
+    read_captures([path], CaptureOptions(), found := _Tickers())
+    return sorted(found)

@@ -29,6 +29,7 @@ from relay.observability.disk import disk_state, folder_sizes
 from relay.protocol.periods import align_down_ns
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import format_ns, parse_iso_ns
+from relay.recordings.captures import captured_tickers, is_capture
 from relay.recordings.options import ReadOptions, read_options
 from relay.supervisor.children import get_json
 from relay.supervisor.data_folder import killed_parts, read_state
@@ -58,8 +59,13 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 @_DATA
 @_CONFIG
 @click.option("--live", is_flag=True, default=None, help="Fetch from the real exchanges (needs the internet).")
-@click.option("--replay", "replay_file", type=click.Path(path_type=Path), help="Serve a recording instead.")
+@click.option("--replay", "replay_file", type=click.Path(path_type=Path), help="Serve a recording or capture instead.")
 @click.option("--ticker", "replay_ticker", help="Ticker of the recording, e.g. XRP/ETH.BINANCE.")
+@click.option(
+    "--live-speed",
+    "replay_speed",
+    help="Pace of a capture: a factor of real time, max, or step (by the simulation's /control/clock).  [default: 1]",
+)
 @click.option(
     "--event-log",
     type=click.Choice(["kafka", "embedded"]),
@@ -86,7 +92,11 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     overrides["replay_options"] = {name: text for name, text in asdict(ReadOptions.take(overrides)).items() if text}
     settings = load_settings(UpSettings, overrides=overrides, config_file=config)
     _check_replay(settings)
-    if settings.replay_file is not None:
+    if settings.replay_file is not None and is_capture(settings.replay_file):
+        _check_capture(settings.replay_file, settings)
+        # Its past is only what has been played.
+        settings, no_first_request = settings.model_copy(update={"replay_speed": settings.replay_speed or "1"}), True
+    elif settings.replay_file is not None:
         _read_recording(settings.replay_file, settings)
     console = Console(stderr=True, highlight=False, soft_wrap=True)
     started_s = time.monotonic()
@@ -201,11 +211,21 @@ def _read_recording(path: Path, settings: UpSettings) -> None:
         click.echo(f"{path.name}: {note}", err=True)
 
 
+def _check_capture(path: Path, settings: UpSettings) -> None:
+    ticker, tickers = parse_ticker(settings.replay_ticker), captured_tickers(path)
+    if str(ticker) not in tickers:
+        raise SettingsError(f"expected --ticker to be in {path.name}, which has {', '.join(tickers) or 'no market'}")
+    if ticker.exchange not in settings.exchanges:
+        raise SettingsError(f"expected {ticker.exchange} among the served exchanges; add it to `exchanges` in [up]")
+
+
 def _check_replay(settings: UpSettings) -> None:
     if settings.replay_file is not None and not settings.replay_file.is_file():
         raise SettingsError(f"expected a recording at {settings.replay_file}, but there is no such file")
     if (settings.replay_file is None) != (not settings.replay_ticker):
         raise SettingsError("--replay FILE and --ticker T must be given together")
+    if settings.replay_speed and not (settings.replay_file and is_capture(settings.replay_file)):
+        raise SettingsError("--live-speed is the pace of a capture; pass one with --replay")
     if settings.live and settings.replay_file is not None:
         raise SettingsError("--live and --replay cannot be combined")
 
@@ -249,7 +269,7 @@ def _first_range(settings: UpSettings) -> list[str]:
 
 
 def _first_view(settings: UpSettings) -> str:
-    if settings.replay_file is None:
+    if settings.replay_file is None or settings.replay_speed:
         return ""
     _, _, _, end, _, period = _first_range(settings)
     return "markets?" + urlencode({"ticker": settings.replay_ticker, "end": end, "period": period})
@@ -279,7 +299,9 @@ def _print_next_steps(settings: UpSettings, console: Console) -> None:
         f"watch {' '.join(tickers)}",
         f"symbols --exchange {settings.exchanges[-1]}",
     ]
-    if settings.replay_file is not None:
+    if settings.replay_speed:
+        commands = [shlex.join(["watch", settings.replay_ticker, f"{settings.replay_ticker}|depth:5:1000"])]
+    elif settings.replay_file is not None:
         commands = [
             shlex.join(["history", settings.replay_ticker, *_first_range(settings), "--output", "bars.parquet"])
         ]

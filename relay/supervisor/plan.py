@@ -84,7 +84,9 @@ def platform_parts(
     if not settings.live:
         simulation = ["simulation", "--host", host, "--port", str(ports.simulation), "--seed", str(settings.seed)]
         simulation += ["--model", market_model_of(settings.data_folder)]
-        if settings.replay_file is not None:
+        if settings.replay_speed:
+            simulation += ["--replay", str(settings.replay_file), "--live-speed", settings.replay_speed]
+        elif settings.replay_file is not None:
             simulation += ["--replay", str(settings.replay_file), "--ticker", settings.replay_ticker]
             simulation += settings.replay_options.arguments()
         parts.append(

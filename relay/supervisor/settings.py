@@ -73,6 +73,9 @@ class UpSettings(ApplicationSettings):
     seed: int = Field(default=1, ge=0, description="seed of the simulated market")
     replay_file: Path | None = Field(None, description="recording that the simulated exchange serves")
     replay_ticker: str = Field("", description="ticker of the recording")
+    replay_speed: str = Field(
+        "", pattern=r"^(|step|max|[0-9]+(\.[0-9]+)?)$", description="pace of a capture: a factor (1), max or step"
+    )
     replay_options: ReadOptions = Field(default_factory=ReadOptions)
     """How the recording is read: the options of ``relay import``, such as ``{"timezone": "UTC"}``."""
     ready_seconds: int = Field(default=180, ge=5, le=3_600, description="how long the start may take")

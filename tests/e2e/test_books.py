@@ -35,7 +35,10 @@ SECOND_NS = 10**9
 
 @pytest.fixture(scope="module")
 def platform(tmp_path_factory):
-    with closing(Platform(tmp_path_factory.mktemp("data"), "--event-log", "embedded")) as running:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("RELAY_GATEWAY_UDP_UNICAST_CLIENTS", "4")
+        running = Platform(tmp_path_factory.mktemp("data"), "--event-log", "embedded")
+    with closing(running):
         with running.client() as client:
             for ticker in TICKERS:
                 client.recordings.add(ticker, kinds=["book", "quote", "tick"])
@@ -76,7 +79,7 @@ def stored_span(client, ticker, seconds=3):
     return found()
 
 
-@pytest.mark.parametrize("transport", ["shm", "tcp"])
+@pytest.mark.parametrize("transport", ["shm", "tcp", "udp"])
 def test_a_late_joiner_gets_the_exchanges_books(platform, monkeypatch, transport):
     monkeypatch.setenv("RELAY_CLIENT_TRANSPORT", transport)
     with platform.client() as client, client.books(TICKERS, depth=10, conflate=False) as books:

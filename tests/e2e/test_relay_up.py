@@ -92,6 +92,7 @@ def test_a_killed_supervisor_leaves_no_orphan_and_the_next_start_shows_bars_and_
     [
         (["--replay", "/nowhere.csv", "--ticker", "A/B.BINANCE"], "no such file"),
         (["--ticker", "A/B.BINANCE"], "given together"),
+        (["--live-speed", "2"], "pace of a capture"),
     ],
 )
 def test_wrong_arguments_are_told_before_anything_starts(tmp_path: Path, arguments, words):

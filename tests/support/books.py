@@ -85,3 +85,28 @@ def expected_books(path):
                 levels,
                 found["final_levels"] if book["message"] + 1 == found["messages"] else None,
             )
+
+
+def check_played_books(books, path, play):
+    """Wait for a subscription's first books, ``play`` the recording to its end, and compare with the expected ones."""
+    expected = {row[:2]: row[2] for row in expected_books(path)}
+    ends, seen, newest = dict(sorted(expected)), {}, {}
+
+    def take_until(is_done):
+        while not is_done():
+            book = books.next(timeout=120)
+            assert book, (books.events(), newest)
+            seen[book.ticker, book.time_ns] = newest[book.ticker] = book
+
+    def is_reached(ticker, end_ns):
+        # A message that changes no level within the subscribed depth is not sent.
+        book = newest[ticker]
+        return end_ns - 10**9 < book.time_ns <= end_ns and levels_of(book) == expected[ticker, end_ns]
+
+    take_until(lambda: newest.keys() == ends.keys())
+    first = dict(newest)
+    play()
+    take_until(lambda: all(is_reached(*end) for end in ends.items()))
+    for (ticker, time_ns), levels in expected.items():
+        known = [key for key in seen if key[0] == ticker and key[1] <= time_ns]
+        assert levels_of(seen[known[-1]] if known else first[ticker]) == levels, (ticker, time_ns)
