@@ -27,7 +27,7 @@ from relay.eventlog import EventLog
 from relay.observability import StatusServer, configure_logging, new_counters, watch_parent
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
-from relay.transport import new_context
+from relay.transport import new_context, shorten_time_slice
 
 __all__ = ["command", "serve"]
 
@@ -71,6 +71,7 @@ def command(
         configure_logging(process="ingestor", level=settings.log_level)
         watch_parent(parent_pid, lambda: None)
         log = _open_log(settings)
+        shorten_time_slice()
         try:
             uvloop.run(serve(settings, log, parent_pid=parent_pid))
         finally:

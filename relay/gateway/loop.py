@@ -50,6 +50,7 @@ from relay.transport import (
     receive,
     reconnect,
     send,
+    shorten_time_slice,
     subscribe,
     unsubscribe,
 )
@@ -182,6 +183,7 @@ class GatewayLoop:
     def run(self, stopping: Callable[[], bool], waker: Waker) -> None:
         """Run until ``stopping``; then let replies in flight go out, up to the drain time."""
         now_ns = time.time_ns
+        shorten_time_slice()
         if reason := pin_loop(self._settings.processors):
             _LOG.warning("loop_not_pinned", processors=self._settings.processors, reason=reason)
         handlers: list[tuple[Socket, Callable[[list[bytes]], Iterable[Command]]]] = [

@@ -3,7 +3,7 @@
 from relay.transport.broadcast import BroadcastReader, ClientBroadcast, split_record
 from relay.transport.canary import SubscriptionCanary
 from relay.transport.connection_watch import ConnectionWatch
-from relay.transport.cpu_affinity import pin_loop
+from relay.transport.cpu_affinity import pin_loop, shorten_time_slice
 from relay.transport.forwarder import SocketForwarder
 from relay.transport.poller import Poller
 from relay.transport.sockets import (
@@ -56,6 +56,7 @@ __all__ = [
     "receive",
     "reconnect",
     "send",
+    "shorten_time_slice",
     "split_record",
     "subscribe",
     "try_send",

@@ -11,7 +11,7 @@ from tests.support.accelerator import accelerator
 
 accelerator()
 import relay_accel  # noqa: E402
-from relay.transport import pin_loop  # noqa: E402
+from relay.transport import pin_loop, shorten_time_slice  # noqa: E402
 
 ALLOWED = os.sched_getaffinity(0)
 
@@ -81,3 +81,14 @@ def test_the_platforms_loops_say_why_they_are_not_pinned(monkeypatch):
     monkeypatch.setitem(__import__("sys").modules, "relay_accel", None)
     assert pin_loop([0]) == "the accelerator is not installed"
     assert pin_loop([]) == ""
+
+
+def test_a_short_time_slice_leaves_priority_and_policy_as_they_were():
+    def shortened(policy):
+        os.nice(1)
+        os.sched_setscheduler(0, policy, os.sched_param(0))
+        nice = os.nice(0)
+        return shorten_time_slice(), os.nice(0) - nice, os.sched_getscheduler(0)
+
+    assert on_a_thread(lambda: shortened(os.SCHED_OTHER))[0] == (True, 0, os.SCHED_OTHER)
+    assert on_a_thread(lambda: shortened(os.SCHED_BATCH))[0] == (False, 0, os.SCHED_BATCH)

@@ -30,6 +30,7 @@ from relay.transport import (
     pin_loop,
     receive,
     send,
+    shorten_time_slice,
     split_record,
     subscribe,
     unsubscribe,
@@ -252,6 +253,7 @@ class Session:
                 feed.end(None if ended.code == ErrorCode.CANCELLED else ended)
 
     def _loop(self) -> None:
+        shorten_time_slice()
         if pin_loop(self._settings.processors):
             self.counters.add("thread.not_pinned")
         poller = self._receiver.poller
