@@ -1,7 +1,7 @@
 """What do order books cost, live and stored, beside ccxt, cryptofeed, NautilusTrader and Tardis's files?
 
 The deltas are those of Binance's recording in ``MARKET_RELAY_RECORDED_DATA``, played forwards and backwards, or
-invented ones without it. ``BOOKS_PARTS`` selects among ``text``, ``trades``, ``stored`` and ``live``.
+invented ones without it. ``BOOKS_PARTS`` selects among ``text``, ``trades``, ``idle``, ``stored`` and ``live``.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from typing import Any
 
 from benchmarks.book_exchange import RECORDING, Levels, book_cycle, delta_text
 from benchmarks.book_peers import TICKER, Work, by_ccxt, by_cryptofeed, by_nautilus, by_relay, install_peers
+from benchmarks.idle_exchanges import measure_idle
 from benchmarks.report import Report
 from benchmarks.tick_paths import TickPath
 from benchmarks.trade_peers import measure_trades
@@ -47,7 +48,9 @@ def run(*, quick: bool) -> Report:
         layout="text and stored: one process; live: relay up and one client with books(depth=10), or ccxt alone",
         durability="live: every update goes to the log and to Iceberg; ccxt stores nothing",
     )
-    parts = os.environ.get("BOOKS_PARTS", "text trades stored live")
+    parts = os.environ.get("BOOKS_PARTS", "text trades idle stored live")
+    if "idle" in parts:
+        measure_idle(report, quick=quick)
     if "trades" in parts:
         measure_trades(report, quick=quick)
     report.notes["deltas"] = RECORDING.name if RECORDING.exists() else "invented"
