@@ -75,9 +75,13 @@ class Table:
         return self.counters.get("history.tick_bars.replaced"), self.counters.get("history.tick_bars.refused")
 
 
-@pytest.fixture(params=["driver", "spark"])
+@pytest.fixture(params=["driver", pytest.param("spark", marks=pytest.mark.soak)])
 def table(request, spark, tmp_path) -> Table:
     return Table(request.param, spark, tmp_path)
+
+
+# A merge takes seconds in Spark, so only the cases with this mark run on it outside `make soak`.
+on_both = pytest.mark.parametrize("table", ["driver", "spark"], indirect=True)
 
 
 def prices(table: Table) -> list[int]:
@@ -103,6 +107,7 @@ def test_across_batches_the_later_fetch_wins_and_equal_times_go_by_log_position(
     assert prices(table) == [500, 501, 500]
 
 
+@on_both
 def test_a_replayed_batch_changes_nothing(table):
     values = [record(batch(range(3), fetched_at=5))]
     table.merge(*values, first_offset=0)
@@ -171,6 +176,7 @@ def test_of_bars_made_from_ticks_the_last_revision_stays_and_incomplete_yields_t
     assert table.contradicted() == (0, 0)
 
 
+@on_both
 def test_any_order_of_both_kinds_leaves_what_the_rule_says(table):
     dice = random.Random(5)
     messages = [_any_message(dice) for _ in range(60)]
@@ -203,6 +209,7 @@ def _expected(messages: Iterable[market_pb2.OHLC | market_pb2.OHLCBatch]) -> Ite
     return [(start_ns / 10**9, close, rank[-1]) for start_ns, (rank, close) in best.items()]
 
 
+@on_both
 def test_a_table_from_before_the_column_is_read_and_written_and_its_bars_count_as_fetched(table):
     table.merge(record(batch(range(2), price=500)), first_offset=0)
     name = (NAMESPACE, OHLC_TABLE)
