@@ -29,9 +29,7 @@ class Exchange:
     """An adapter with what all jobs of the exchange share.
 
     Args:
-        adapter: the port's implementation.
         host: its HTTP client; None when the adapter brings its own.
-        clock: time.
         settling: overrides the exchange's default settling times.
         gate: of its host, for limits that the broker sets.
         past: its past trades and its archive.

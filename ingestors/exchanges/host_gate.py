@@ -25,8 +25,6 @@ class HostGate:
     Args:
         name: of the exchange; the prefix of its counters.
         budget: shared by all slots.
-        clock: time.
-        counters: counted per outcome.
         setting: the setting that holds the host's URL; empty when there is none.
     """
 

@@ -72,9 +72,6 @@ class HostClient:
         name: prefix of its counters.
         dialect: how the exchange says what went wrong.
         budget: shared by all slots.
-        clock: time.
-        counters: counted per outcome.
-        timeout_seconds: of one request.
         transport: replaces the network in tests.
         setting: the setting that holds ``base_url``, named when the host blocks us.
         fallback_url: asked instead when the host blocks us or cannot be reached; empty for none.
@@ -133,7 +130,6 @@ class HostClient:
 
         Args:
             path: below the base URL.
-            params: query.
             weight: of the endpoint as documented; the learned one wins.
             endpoint: name under which its weight is learned and its refusals are counted, else the path.
             headers: beside the usual ones.

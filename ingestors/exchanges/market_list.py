@@ -64,7 +64,6 @@ class MarketList:
 
     Args:
         fetch: the adapter's ``markets``.
-        clock: time.
     """
 
     def __init__(self, fetch: Callable[[], Awaitable[Listings]], *, clock: Clock) -> None:

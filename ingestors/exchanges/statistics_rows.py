@@ -32,7 +32,6 @@ def read_statistics(entries: Iterable[tuple[str, R]], listings: Mapping[str, Lis
     Args:
         entries: native symbol and row.
         listings: by native symbol.
-        read: reads a row.
     """
     rows, bad_count = [], 0
     for symbol, entry in entries:

@@ -61,12 +61,10 @@ class LiveConnections:
         exchange: upper-case name.
         make_protocol: makes one connection's protocol.
         base_url: ``ws`` or ``wss``.
-        clock: time.
         counters: of the process, under ``live.{exchange}``.
         jitter: returns a whole number of [0, n).
         deliver: gets the events of markets that are added without a consumer of their own.
         fetch_latest: asks REST for a silent market's newest trade; None to trust silence.
-        rules: bounds of the plan.
         bounds: of each connection.
         headers: of each handshake.
         proxy_url: empty for the proxy of the environment.

@@ -50,15 +50,10 @@ def open_live_service(
     """Open the live side; nothing connects to an exchange before a ticker is wanted.
 
     Args:
-        settings: of the ingestor.
         exchanges: REST sides by name.
-        context: ZeroMQ's.
-        log: event log.
         source_id: name of this ingestor in heartbeats.
         epoch: of its publisher, random for each start.
-        clock: time.
         jitter: randomness of back-off.
-        counters: of the process.
 
     Raises:
         SettingsError: the spill folder is in use or cannot be made, or a relay's address does not fit.

@@ -41,8 +41,6 @@ class FeedDependencies:
 
     Attributes:
         sink: fast path.
-        stamper: of this process's publisher.
-        forwarder: towards the event log.
         topic_prefix: of the event log's topics.
         lagging_after_ns: a feed that is further behind reports it in its heartbeats.
         is_batched: the log gets tick batches instead of one record for each tick.

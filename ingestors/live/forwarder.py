@@ -21,10 +21,8 @@ class LogForwarder:
     """Appends in order for every key; never blocks for the log's sake.
 
     Args:
-        log: the event log.
         spill: where records wait on disk.
         acknowledged: called in :meth:`turn` with each entry that the log has.
-        counters: of the process.
     """
 
     def __init__(

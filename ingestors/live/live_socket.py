@@ -66,7 +66,6 @@ class LiveSocket(WSListener):
 
     Args:
         number: of the connection, handed back with every call.
-        owner: receives its events.
         wall_ns: the clock that messages are stamped with, before anything reads them.
         bounds: of the connection.
     """

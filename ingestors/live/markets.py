@@ -54,7 +54,6 @@ def open_live(
 
     Args:
         name: upper-case name of the exchange.
-        settings: URLs, modes and bounds.
         exchange: its REST side, whose budget the filler shares.
         jitter: returns a whole number of [0, n).
         deliver: gets the events of markets that are added without a consumer of their own.

@@ -82,7 +82,6 @@ class LiveService:
 
     Args:
         markets: by ``EXCHANGE|kind``; for ticks, by the exchange alone. A segment is named ``EXCHANGE:segment``.
-        source_id: name of this ingestor.
         ended_epoch: of an earlier process that is known to have ended.
     """
 

@@ -115,7 +115,6 @@ class Spill:
         """Keep an entry; return False when the bound is reached.
 
         Args:
-            entry: what to keep.
             is_kept: may exceed the bound by a tenth, for the few records that explain the others.
 
         Raises:

@@ -145,7 +145,7 @@ def replay(log: EventLog, topic: str, wanted: RepairWanted) -> request_pb2.Repla
     """Return the records that a replay asks for.
 
     Raises:
-        RetryableError: the log is away.
+        RetryableError: the log is unavailable.
     """
     steps = _replay_together(log, topic, None, [wanted], _WINDOWS_NS)
     return next(answer for answers in steps if (answer := answers.get(wanted)) is not None)

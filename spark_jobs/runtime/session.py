@@ -35,8 +35,6 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
     """Open a session with the lake's catalog and Kafka's connector.
 
     Args:
-        settings: of the job.
-        name: application name.
         archiving: write the classes that were loaded to ``settings.class_archive`` when the JVM ends.
         is_batch: the job may shuffle a whole table, and runs long enough for Java's optimizing compiler.
 

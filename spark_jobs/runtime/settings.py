@@ -39,11 +39,11 @@ class JobSettings(LogClientSettings):
         24, ge=1, le=24 * 3650, description="the same for books and quotes; if unset, at most topic_retention_hours"
     )
     catalog_uri: str = Field(
-        "sqlite:///.data/lake/catalog.db", repr=False, description="Iceberg catalog (PyIceberg's form)"
+        "sqlite:///.data/lake/catalog.db", repr=False, description="Iceberg catalog URI, as PyIceberg takes it"
     )
-    catalog_jdbc_uri: str = Field("", repr=False, description="the same for Spark's JDBC catalog; empty: derived")
+    catalog_jdbc_uri: str = Field("", repr=False, description="URI for Spark's JDBC catalog; empty: from catalog_uri")
     catalog_name: str = Field(
-        "lake", pattern=r"^[A-Za-z0-9_]+$", description="name of the catalog; the same in every part"
+        "lake", pattern=r"^[A-Za-z0-9_]+$", description="name of the catalog; the same in every process"
     )
     catalog_properties: dict[str, str] = Field(
         default_factory=dict,
@@ -62,14 +62,14 @@ class JobSettings(LogClientSettings):
         min_length=1,
         description="folder or s3:// address for the state snapshots of bars and triggers",
     )
-    master: str = Field("", description="Spark master; empty leaves it to spark-submit, else local[2] or spark://…")
+    master: str = Field("", description="Spark master; local[2], spark://…, or empty to leave it to spark-submit")
     spark_properties: dict[str, str] = Field(default_factory=dict, description="further Spark settings")
     jars_folder: Path | None = Field(None, description="folder with the connector jars; None leaves it to Spark")
     driver_memory_mebibytes: int = Field(640, ge=256, le=262_144, description="Java heap of the driver")
     driver_compiler: Literal["c1", "c2"] = Field(
         "c1", description="the driver's Java compiler: c1 starts fastest, c2 is faster after some minutes"
     )
-    class_archive: Path | None = Field(None, description="AppCDS archive for a faster start; used when it is there")
+    class_archive: Path | None = Field(None, description="AppCDS archive for a faster start; used if it exists")
     records_per_batch_max: int = Field(
         2_000, ge=1, le=1_000_000, description="size limit of a micro-batch of the history job"
     )
@@ -93,7 +93,7 @@ class JobSettings(LogClientSettings):
         5_000, ge=1, le=1_000_000, description="this many buffered bars are committed without waiting"
     )
     ticks_trigger_seconds: int = Field(
-        5, ge=1, le=600, description="how long ticks are collected for one commit; fewer commits are fewer files"
+        5, ge=1, le=600, description="how long ticks are collected for one commit; fewer commits make fewer files"
     )
     ticks_per_batch_max: int = Field(
         30_000,
@@ -105,7 +105,7 @@ class JobSettings(LogClientSettings):
         (60,), description="periods in seconds that are made for every live ticker, besides the subscribed ones"
     )
     bars_lateness_ms: int = Field(
-        0, ge=0, le=600_000, description="how long after its end a bar waits, by the ticker's own time"
+        0, ge=0, le=600_000, description="how long a bar waits for late trades, in exchange time"
     )
     bars_trigger_ms: int = Field(250, ge=1, le=60_000, description="how often bars are brought up to date")
     bars_records_per_batch_max: int = Field(
@@ -119,7 +119,7 @@ class JobSettings(LogClientSettings):
         6, ge=0, le=24 * 30, description="how far back the log is read again when the state of bars is lost"
     )
     triggers_lateness_ms: int = Field(
-        0, ge=0, le=600_000, description="how long triggers wait for late events, by the ticker's own time"
+        0, ge=0, le=600_000, description="how long triggers wait for late events, in exchange time"
     )
     triggers_trigger_ms: int = Field(250, ge=1, le=60_000, description="how often triggers are brought up to date")
     triggers_records_per_batch_max: int = Field(

@@ -26,7 +26,6 @@ class JobSnapshot(msgspec.Struct, frozen=True):
     """All shards of a job at one position in the log.
 
     Attributes:
-        cluster_id, topic_id: of the tick topic.
         cursors: by topic, without prefix. Of the job's output topic: everything before has been announced.
         shards: their encoded states.
         pending: bars that wait for the tick archive: ticker, period, start, trade offset, gap offset, partition.

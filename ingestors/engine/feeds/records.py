@@ -25,8 +25,6 @@ class FeedRecords:
     """Encodes what one attempt at a ticker says.
 
     Attributes:
-        ticker: of everything.
-        source_id: name of the ingestor.
         epoch: of the ingestor's publisher.
         attempt: of the job; lower ones are ignored by readers of heartbeats.
         unit: of amounts that are not in the base asset.

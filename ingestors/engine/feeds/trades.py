@@ -42,7 +42,6 @@ class FeedEngine:
     Args:
         resume_after: highest id that earlier attempts settled; None for a ticker's first attempt.
         resumed_ns: exchange time of that trade, or of one before it; 0 where it is not known.
-        rules: bounds.
         count: called with a counter's name and an amount.
     """
 

@@ -29,7 +29,6 @@ class BinanceFiller:
 
     Args:
         host: with the shared budget.
-        clock: time.
         stream: whose ids the range is given in.
     """
 

@@ -26,28 +26,28 @@ class BinanceSettings(ExchangeSettings):
     base_url: str = "https://api.binance.com"
     """REST URL."""
     fallback_url: str | None = None
-    """Asked when Binance blocks this location or cannot be reached; empty for none.
+    """Used when Binance blocks this location or is unreachable; empty for none.
 
-    Unset, it is ``https://data-api.binance.vision`` as long as ``base_url`` has its default.
+    If unset, it is ``https://data-api.binance.vision`` as long as ``base_url`` has its default.
     """
     archive_url: str | None = None
     """Where whole days and months of trades and candles are downloaded; empty for none.
 
-    Unset, it is ``https://data.binance.vision`` as long as ``base_url`` has its default.
+    If unset, it is ``https://data.binance.vision`` as long as ``base_url`` has its default.
     """
     socket_url: str = "wss://data-stream.binance.vision"
     """WebSocket URL."""
     stream: Literal["trade", "aggTrade"] = "trade"
-    """Single trades, or aggregates with ids of their own where single ones are unavailable.
+    """Single trades, or aggregates where those are unavailable. Aggregates have their own ids.
 
-    All ingestors of the exchange need the same, also later ones: a ticker's log continues by the ids that it has.
+    All ingestors of the exchange must use the same value and keep it, because a ticker's log continues by its ids.
     """
     book_depth: Annotated[Literal[100, 500, 1_000, 5_000], BeforeValidator(int)] = 1_000
     """Levels of a book's snapshot on each side. A deeper one weighs more, and is fetched again less often."""
     transport: Literal["json", "sbe"] = "json"
-    """How live trades come: JSON, or Simple Binary Encoding, which needs a key and the accelerator.
+    """The encoding of live trades: JSON, or Simple Binary Encoding, which needs a key and the accelerator.
 
-    Both have the same single trades and ids, so it may be changed at any time; aggregates come as JSON only.
+    Both have the same single trades and ids, so it can be changed at any time. Aggregates are JSON only.
     """
     api_key: SecretStr = SecretStr("")
     """An Ed25519 key of any account, without permissions; sent to ``sbe_socket_url`` alone."""

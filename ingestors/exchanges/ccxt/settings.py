@@ -37,15 +37,15 @@ class CcxtSettings(ExchangeSettings):
     """Periods in seconds whose candles do not begin where ours do, so they are made of shorter ones."""
 
     base_url: str = Field("", pattern=r"^(https?://[^\s?#]+)?$")
-    """Replaces scheme and host in every URL that ccxt asks; empty for ccxt's own."""
+    """Replaces scheme and host in every URL that ccxt requests; empty for ccxt's own."""
     socket_url: str = Field("", pattern=r"^(wss?://[^\s?#]+)?$")
     """The same for its WebSocket URLs."""
     page_rows: int | None = Field(None, ge=10, le=10_000)
     """Bars asked for in one request."""
     retention_days: dict[_Period, PositiveInt] | None = None
-    """By period, for how long the exchange keeps bars."""
+    """How long the exchange keeps bars, by period."""
     depth_bars: int | None = Field(None, ge=10)
-    """How many bars of any period the exchange reaches back."""
+    """How many of the newest bars of a period the exchange serves."""
 
     def with_known(self, exchange: str) -> CcxtSettings:
         """Return these settings, with what is known of the exchange where they say nothing."""

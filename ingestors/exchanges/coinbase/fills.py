@@ -25,7 +25,6 @@ class CoinbaseFiller:
 
     Args:
         host: with the shared budget.
-        clock: time.
     """
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:

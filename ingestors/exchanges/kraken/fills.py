@@ -25,7 +25,6 @@ class KrakenFiller:
 
     Args:
         host: with the shared budget.
-        clock: time.
     """
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:

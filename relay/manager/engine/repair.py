@@ -139,11 +139,7 @@ def _trade_id(text: str) -> int:
 
 
 class RepairCollector:
-    """Picks the records that answer a replay out of the ticker's log, in any number of steps.
-
-    Args:
-        wanted: what is asked.
-    """
+    """Picks the records that answer a replay out of the ticker's log, in any number of steps."""
 
     def __init__(self, wanted: RepairWanted) -> None:
         self._wanted = wanted

@@ -49,7 +49,7 @@ class Node(Generic[T]):
         snapshot_every: entries between snapshots. A state above 1 MiB also waits for a log of half its size.
         background: apply on a thread of the node's own. Otherwise one thread uses the node and calls :meth:`tick`
             whenever :meth:`fileno` is readable.
-        stall_timeout: if :meth:`tick` does not run for so many seconds, the node leaves the leadership to others
+        stall_timeout: if :meth:`tick` does not run for this many seconds, the node leaves the leadership to others
             until it runs again. Without ``background``, call :meth:`tick` more often than that, also when idle.
 
     Raises:

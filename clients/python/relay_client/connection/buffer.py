@@ -1,4 +1,4 @@
-"""The bounded buffer between the client's thread and a subscription's user, who may be slow."""
+"""The bounded buffer between the client's thread and a subscription's reader."""
 
 from __future__ import annotations
 
@@ -40,7 +40,6 @@ class ItemBuffer:
     """Items in order, at most ``items_max`` of them; a :class:`TickRun` counts as its ticks.
 
     Args:
-        items_max: bound.
         policy: what happens beyond it.
         is_conflating: keep only the newest tick, bar, quote or book of each topic.
     """
@@ -95,9 +94,9 @@ class ItemBuffer:
     def take(
         self, *, timeout_s: float | None = None, items_max: int = _CHUNK, keeps_runs: bool = False, items_min: int = 1
     ) -> Sequence[Any] | None:
-        """Return the next items, waiting for the first; empty after the time, None when closed and empty.
+        """Return the next items, waiting for the first; empty on timeout, None when closed and empty.
 
-        With ``items_min``, the reader sleeps until so many have come, or the buffer is half full.
+        With ``items_min``, the reader sleeps until that many have arrived, or the buffer is half full.
 
         Raises:
             RelayError: what ended the subscription, once everything before it has been taken; or this process was
@@ -118,13 +117,13 @@ class ItemBuffer:
         return taken if keeps_runs or not taken else _expanded(taken)
 
     def on_change(self, call: Callable[[], None] | None) -> None:
-        """Have something called, in the client's thread, whenever items have come or the end."""
+        """Set a callback that runs in the client's thread when items arrive or the buffer closes."""
         self._on_change = call
 
     def pass_to(self, call: Callable[[Sequence[Any]], None]) -> None:
-        """Keep nothing from now on: have items passed on in the client's thread, at once.
+        """Stop buffering, and pass items to a callback in the client's thread.
 
-        What is buffered is passed on by this call. The call must neither wait nor use the client.
+        This call passes on what is already buffered. The callback must neither wait nor use the client.
         """
         with self._changed:
             while taken := self._take(_CHUNK):
@@ -132,7 +131,7 @@ class ItemBuffer:
             self._direct = call
 
     def close(self, error: RelayError | None = None) -> None:
-        """End; what is buffered may still be taken. Harmless when repeated, and in a forked process."""
+        """Close; buffered items can still be taken. Safe to repeat, and in a forked process."""
         if self._pid != os.getpid():
             return
         with self._changed:

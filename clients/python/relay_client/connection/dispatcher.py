@@ -1,4 +1,4 @@
-"""The live side of the client's thread: messages to the feeds of the subscriptions, their replays to the session."""
+"""Routes live messages to the subscriptions' feeds, and their repair requests to the session."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ _IDLE_TICK_NS = 500_000_000
 _BOOK_TICK_NS = 100_000_000
 """A book needs the timer only to ask for a snapshot, and those are answered at this pace."""
 _TICK_SHARE = 20
-"""Ticks take at most one part in so many of the thread's time, however many topics there are."""
+"""Timer calls take at most this fraction (1/n) of the thread's time, however many topics there are."""
 _DOUBLES_MAX = 100_000
-"""What is not remembered comes twice, and is dropped and counted by the feeds."""
+"""Duplicates beyond this many reach the feeds, which drop and count them."""
 _NEVER_NS = 2**62
 Topic = MarketTopic | StatisticsTopic | TriggerTopic
 
@@ -97,7 +97,7 @@ class LiveFeed:
                 group.on_overrun()
 
     def end(self, error: RelayError | None) -> None:
-        """The client has ended, well or with an error."""
+        """The client has closed or failed."""
         self.flush()
         self.buffer.close(error)
 
@@ -122,7 +122,7 @@ class LiveFeeds:
     """All subscriptions of one client; every method is called in the client's thread.
 
     Args:
-        ask: puts a question and returns the future of its answer.
+        ask: sends a request and returns the future of its reply.
         count: called with a counter's name.
     """
 
@@ -141,7 +141,7 @@ class LiveFeeds:
         return self._repairs.timeout_ns
 
     def due_ns(self) -> int:
-        """Return when the next tick matters."""
+        """Return when the next timer call is due."""
         return self._tick_due_ns
 
     def add(self, feed: LiveFeed, topic: Topic, start_ns: int | None, now_ns: int) -> list[bytes]:
@@ -209,17 +209,17 @@ class LiveFeeds:
                 feed.end(error)
 
     def use_sbe(self, reader: SbeReader | None) -> None:
-        """From now on take records of topics that have a form in SBE in that, by a reader; or in protobuf again."""
+        """Decode the topics that support SBE with this reader from now on, or as protobuf again."""
         self._sbe = reader
         for name, route in self._routes.items():
             route.is_sbe = reader is not None and is_whole_in_sbe(name)
 
     def expect_doubles(self, *, on: bool) -> None:
-        """From now on messages of the socket will come by the broadcast again, once that is read; or no longer."""
+        """Set whether the socket's messages will arrive again in the broadcast."""
         self._doubles, self._has_broadcast = set() if on else None, on
 
     def take_records(self, records: list[bytes] | Batch, now_ns: int) -> None:
-        """Take records of the relay's broadcast (proto/spec/0013), in which other clients' topics are, too."""
+        """Take records of the relay's broadcast (proto/spec/0013), which also holds other clients' topics."""
         routes = self._routes
         if self._doubles is not None:
             records = self._without_doubles(records if isinstance(records, list) else records.payloads())
@@ -258,7 +258,7 @@ class LiveFeeds:
             feed.flush()
 
     def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
-        """The subscriptions are in force at the relay; after a cut, frames may have been lost."""
+        """The subscriptions are in force at the relay; after a disconnect, frames may have been lost."""
         for feed in self._feeds:
             feed.group.on_in_force(now_ns, was_cut=was_cut)
         self._tick_due_ns = now_ns if self._feeds else _NEVER_NS
@@ -297,7 +297,7 @@ class LiveFeeds:
         self._tick_due_ns = now_ns
 
     def _converted(self, route: _Route, record: bytes, body_at: int) -> Any:
-        """Read a record of version 0x02; None for what is no message, or for clients that take another form."""
+        """Read a record of version 0x02; return None if it is not a message, or is meant for other clients."""
         version = record[body_at : body_at + 1]
         if route.is_sbe and self._sbe is not None and version == SBE_VERSION_FRAME:
             return self._sbe.read(record[body_at:], route.type_id)
@@ -306,7 +306,7 @@ class LiveFeeds:
         return None
 
     def _key(self, record: bytes) -> bytes | None:
-        """By which a record is known as a double; None for one that is no message of this client's."""
+        """Return the key that identifies a duplicate record; None if it is not a message for this client."""
         body_at = 2 + int.from_bytes(record[:2], "little")
         topic, version = record[2:body_at], record[body_at : body_at + 1]
         route = self._routes.get(topic)
@@ -318,7 +318,7 @@ class LiveFeeds:
         return None if message is None else self._sbe.key(topic, message)
 
     def _without_doubles(self, records: Iterable[bytes]) -> list[bytes]:
-        """Both ways have one order, so from the first message on that is no double there is none any more."""
+        """Socket and broadcast have the same order, so the first new message ends the duplicates."""
         kept, doubles = [], self._doubles
         for record in records:
             if doubles is not None and (key := self._key(record)) is not None:

@@ -54,7 +54,7 @@ SCALED_COLUMNS = pa.schema(
 
 
 class Batcher:
-    """Collects one kind's items until a batch is full or its time is over."""
+    """Collects one kind's items until a batch is full or due."""
 
     def __init__(self, kind: Kind, *, is_scaled: bool, max_rows: int = 1, max_seconds: float = 1.0) -> None:
         check_limits(max_rows, max_seconds)

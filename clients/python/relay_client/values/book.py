@@ -136,7 +136,7 @@ class Book(Tabular):
 
     @property
     def complete_range(self) -> tuple[Decimal | None, Decimal | None]:
-        """The prices between which no level is missing: those of a snapshot that was cut short. None is no bound."""
+        """The prices between which no level is missing: the ends of a truncated snapshot. None means unbounded."""
         low, high = (None if one is None else from_scaled(one, self._levels.decimals[0]) for one in self._bounds)
         return low, high
 

@@ -116,7 +116,7 @@ class Tick:
 
     @property
     def message(self) -> market_pb2.Tick:
-        """The wire message itself, everything in scaled integers; not to be changed."""
+        """The protobuf message, with scaled integers. Do not modify it."""
         return self._message
 
     @property

@@ -27,7 +27,7 @@ __all__ = ["book_routes"]
 
 _SECONDS_MAX = 86_400
 _LEVELS_PER_UPDATE = 20
-"""The updates are counted before they are read, and each becomes about so many rows."""
+"""The updates are counted before they are read, and each becomes about this many rows."""
 
 
 class BookQuery(BaseModel):

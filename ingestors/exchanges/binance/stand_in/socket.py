@@ -30,7 +30,6 @@ class BinanceSession(SocketSession):
 
     Args:
         feeds: by lower-case symbol.
-        limits: bounds.
         streams: subscribed by the address.
         is_wrapped: ``{stream, data}`` around every event.
         unit_ns: of times; microseconds when asked for.

@@ -11,11 +11,7 @@ _MINUTE_SECONDS = 60
 
 
 class WeightWindow:
-    """Weight used in the current minute; a client that ignores refusals is banned.
-
-    Args:
-        limits: the limits.
-    """
+    """Weight used in the current minute; a client that ignores refusals is banned."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits

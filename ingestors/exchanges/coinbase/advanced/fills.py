@@ -31,7 +31,6 @@ class CoinbaseAdvancedFiller:
 
     Args:
         host: with the shared budget.
-        clock: time.
     """
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:

@@ -25,7 +25,6 @@ class CoinbaseSession(PlainSession):
 
     Args:
         feeds: by product id.
-        limits: bounds.
     """
 
     def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits) -> None:

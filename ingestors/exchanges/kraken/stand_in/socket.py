@@ -33,7 +33,6 @@ class KrakenSession(PlainSession):
 
     Args:
         feeds: by unified symbol.
-        limits: bounds.
     """
 
     def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits) -> None:

@@ -79,7 +79,7 @@ class Connection:
         return []
 
     def due_ns(self) -> int:
-        """Return when the next tick matters."""
+        """Return when the next timer call is due."""
         silent_ns = self._last_seen_ns + self._times.heartbeat_ns
         return silent_ns if self.in_force else min(self._probe_due_ns, silent_ns)
 

@@ -84,7 +84,7 @@ class RequestTracker:
         self._paced_until_ns = self._interval_ns = 0
 
     def due_ns(self) -> int | None:
-        """Return when the next tick matters; None when nothing is in flight."""
+        """Return when the next timer call is due; None when nothing is in flight."""
         times = [t for a in self._asks.values() for t in (a.due_ns, a.deadline_ns)]
         times += [t for w in self._watches.values() for t in (w.query_due_ns, w.deadline_ns)]
         return min(times, default=None)

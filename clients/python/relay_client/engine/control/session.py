@@ -62,7 +62,7 @@ class SessionEngine:
         return self._connection.start(now_ns)
 
     def due_ns(self) -> int:
-        """Return when the next tick matters."""
+        """Return when the next timer call is due."""
         dues = [self._connection.due_ns(), *self._located.values(), *self._updates.values()]
         requests_ns = self._requests.due_ns()
         return min(dues if requests_ns is None else [*dues, requests_ns])

@@ -1,6 +1,6 @@
-"""The feed of a ticker's bars: each revision of a final bar once, and those that were lost on the way asked for again.
+"""The feed of a ticker's bars. It delivers each revision of a final bar once, and repairs losses.
 
-Running bars are not kept anywhere: the next one, or the final one, says all that a lost one said.
+Running bars are not stored, because the next one includes everything that a lost one had.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ __all__ = ["BarFeed"]
 _SEEN_MAX = 10_000
 """Final bars whose last revision is remembered, against repeats."""
 _SPAN_NS = 120_000_000_000
-"""Bars come in the order in which they were made, but clocks and ways differ by less than this."""
+"""Bars arrive in the order of their creation, within this margin for clocks and delays."""
 
 
 class BarFeed:
@@ -30,8 +30,7 @@ class BarFeed:
         topic: exact.
         is_repairing: ask the log for what was lost; else it is only reported.
         out: events are appended.
-        counters: of the topic.
-        deliver: called with each message that is news.
+        deliver: called with each message that is new.
     """
 
     def __init__(
@@ -54,7 +53,7 @@ class BarFeed:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a replay is to be asked for."""
+        """Whether a replay must be requested."""
         return self._replay.is_busy
 
     def take(self, message: market_pb2.OHLC, now_ns: int) -> None:
@@ -82,7 +81,7 @@ class BarFeed:
         self._deliver(message)
 
     def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
-        """The subscription is in force (again); after a cut, look for what was published meanwhile."""
+        """The subscription is in force (again); after a disconnect, recover what was published meanwhile."""
         self._replay.on_in_force()
         if was_cut and self._since_ns:
             self._lost(0, self._since_ns, now_ns)
@@ -98,7 +97,7 @@ class BarFeed:
     def on_records(
         self, question: RepairQuestion, messages: Sequence[market_pb2.OHLC], next_from: int, now_ns: int
     ) -> None:
-        """Take the answer to a replay: final bars as they are in the log, whose stamps count nothing here."""
+        """Take the answer to a replay: final bars as they are in the log, whose stamps are ignored."""
         for message in messages:
             # Buckets from before the subscription's first are nobody's loss.
             if message.timestamp >= (self._first_start_ns or 0) and self._is_new(message):
@@ -111,12 +110,12 @@ class BarFeed:
             self._missing = self._found = 0
 
     def on_failed(self, question: RepairQuestion, text: str, now_ns: int, *, is_final: bool) -> None:
-        """A replay was refused for good, or not answered in time: then it is asked for again."""
+        """A replay was refused, or timed out; in that case it is requested again."""
         if self._replay.on_failed(question, now_ns, is_final=is_final):
             self._report(text)
 
     def on_timer(self, now_ns: int) -> None:
-        """Nothing is due by the clock but replays."""
+        """Only replays depend on the timer."""
 
     def _lost(self, count: int, since_ns: int, now_ns: int) -> None:
         self._missing += count
@@ -132,7 +131,7 @@ class BarFeed:
         self._missing = 0
 
     def _is_new(self, message: market_pb2.OHLC) -> bool:
-        """Return whether a bar says more than the last final one of its bucket; note a final one."""
+        """Return whether a bar is newer than the last final one of its bucket; note a final one."""
         reported = self._seen.get(message.timestamp)
         if reported is not None and message.revision <= reported:
             return False

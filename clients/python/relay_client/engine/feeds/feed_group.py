@@ -53,7 +53,6 @@ class FeedGroup:
     """State of one subscription; called by one thread.
 
     Args:
-        rules: bounds.
         is_scaled: numbers of ticks.
         is_strict: ticks in the order of their ids.
         shape: of books, if they are delivered instead of their updates.
@@ -329,7 +328,7 @@ class FeedGroup:
 
 
 class _PartsJoiner:
-    """Puts the parts of statistics together; whole ones are delivered once each, newer after older."""
+    """Assembles the parts of statistics, and delivers each complete set once, in order."""
 
     def __init__(self, deliver: Callable[[ExchangeStatistics], None]) -> None:
         self._deliver = deliver

@@ -28,15 +28,13 @@ class JoinPhase(Enum):
 
 
 class Join:
-    """What one ticker's history is up to; live ticks are held meanwhile.
+    """The progress of one ticker's history; live ticks are held meanwhile.
 
-    History continues while live ticks come, so its last page may overtake them: trades behind a held one are held, too.
-    What the ingestor fetched after a gap comes live with an id of long ago, and says nothing of how far history is.
+    History continues while live ticks come, so its last page may overtake them: trades after a held one are held, too.
+    What the ingestor fetched after a gap arrives live with an old id, and does not show the history's progress.
 
     Args:
-        topic: of the ticks.
         start_ns: exchange time of the first tick.
-        rules: bounds.
 
     Attributes:
         held: ticks, as they came, with their numbers; :meth:`in_order` puts them in order.
@@ -75,7 +73,7 @@ class Join:
         self._expects_ticks = self._expects_ticks or time_ns >= max(self._start_ns, 1)
 
     def hold(self, tick: Tick, number: int | None) -> list[tuple[Tick, int | None]]:
-        """Hold a tick; returns those that must be forgotten, for there are too many: history will bring them."""
+        """Hold a tick; return those that exceed the limit, which history will deliver instead."""
         self.held.append((tick, number))
         self.on_published(tick.time_ns)
         self._is_mixed = self._is_mixed or tick.origin is not Origin.LIVE
@@ -101,7 +99,7 @@ class Join:
         self._has_met = self._has_met or trade_id in self._texts
 
     def is_behind(self, number: int | None, *, is_repair: bool) -> bool:
-        """Return whether a trade that history or a repair brings belongs behind one that is held."""
+        """Return whether a trade that history or a repair brings belongs after one that is held."""
         if is_repair and (number is None or self._lowest is None):
             return bool(self.held)
         if number is None:

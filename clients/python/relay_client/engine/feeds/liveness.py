@@ -1,4 +1,4 @@
-"""A silent market or a dead feed: what the heartbeats of one ticker say."""
+"""Distinguishes a quiet market from a dead feed, by one ticker's heartbeats."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Liveness:
 
     Args:
         feed: the feed's name; for ticks, the ticker.
-        silence_ns: without a heartbeat or data for so long nobody speaks.
+        silence_ns: time without a heartbeat or data after which the feed counts as silent.
         now_ns: monotonic.
     """
 

@@ -1,4 +1,4 @@
-"""What a topic has lost: which replays to ask for, when to try again, and when to call it lost."""
+"""Tracks a topic's losses: which replays to request, when to retry, and when to give up."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _END = 2**62
 
 @dataclass(slots=True)
 class FeedCounters:
-    """What became of the messages of a subscription's feeds.
+    """Counts of the messages of a subscription's feeds.
 
     Attributes:
         received: new ones; ``repaired``, ``history`` and ``late`` are among them.
@@ -85,12 +85,10 @@ class LossTracker:
     """Losses of one topic, oldest first; one replay in flight at a time.
 
     A replay by sequences repairs whole runs of losses; what it does not bring is asked for by trade ids. A message may
-    not have reached the log yet, so both are repeated with back-off for a bounded time. What counts is what came,
-    never the status of an answer.
+    not have reached the log yet, so both are repeated with back-off for a bounded time. Only the records that arrive
+    count, not an answer's status.
 
     Args:
-        topic: of everything.
-        rules: bounds.
         ledger, ids: say what is still missing; ``ids`` of ticks only.
         counters: ``lost`` is kept here.
         out: events are appended.
@@ -149,7 +147,7 @@ class LossTracker:
         self._heartbeats_ns.append(published_ns)
 
     def probe(self, epoch: int, next_sequence: int, *, now_ns: int) -> None:
-        """Look whether an epoch went on behind the newest sequence: after a cut nothing else would show it."""
+        """Check whether an epoch continued past the newest sequence, which only this reveals after a disconnect."""
         if self._rules.is_repairing and not any(h.is_probe and h.epoch == epoch for h in self._gaps):
             after_ns = min(self._heartbeats_ns)
             self._gaps.append(
@@ -322,7 +320,7 @@ class LossTracker:
             self.lost_ids.append(gap.ids)
 
     def _mark_lost(self, gap: _Gap, count: int) -> None:
-        """Where it is plain which trades the lost messages were, no other gap may report them again."""
+        """Where it is certain which trades the lost messages were, no other gap may report them again."""
         if self._ids is None or gap.ids is None or gap.is_quiet:
             return
         spans = [s for w in self._ids.wanted(*gap.ids) for s in self._ids.lost.absent(*w)]

@@ -22,7 +22,7 @@ class PlainFeed:
         rules: bounds; a topic that cannot be replayed comes with ``is_repairing`` off.
         out: events are appended.
         counters: shared by the subscription's feeds.
-        deliver: called with each message that is no repeat, and the time.
+        deliver: called with each message that is not a repeat, and the time.
     """
 
     def __init__(
@@ -42,7 +42,7 @@ class PlainFeed:
 
     @property
     def is_busy(self) -> bool:
-        """Whether ticks of the clock matter now."""
+        """Whether it needs timer calls now."""
         return bool(self._losses)
 
     def take(self, message: Any, now_ns: int) -> None:

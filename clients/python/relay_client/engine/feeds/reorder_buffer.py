@@ -17,7 +17,6 @@ class StrictOrder:
     """Holds ticks back until those before them have come, are declared unfillable, or were waited for long enough.
 
     Args:
-        topic: for events.
         rules: bounds of time and size.
         counters: ``late`` is kept here.
         out: ticks and events are appended, in order.
@@ -34,7 +33,7 @@ class StrictOrder:
         return bool(self._buffered)
 
     def take(self, tick: Tick, number: int | None, now_ns: int) -> None:
-        """Take a tick that is no repeat; one without a number has no place in the order and passes."""
+        """Take a tick that is not a repeat; one without a number has no place in the order and passes."""
         if number is None:
             self._out.append(tick)
         elif self._next is None or number == self._next:
@@ -54,7 +53,7 @@ class StrictOrder:
                 self._skip(now_ns, f"{self._rules.order_max} ticks were held")
 
     def skip(self, spans: Sequence[Span], now_ns: int) -> None:
-        """Ids that will never come, as somebody has said already."""
+        """Skip ids that are already reported as lost."""
         for first, last in spans:
             self._never.add_span(first, last)
         self._advance(now_ns)

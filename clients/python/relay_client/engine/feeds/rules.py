@@ -56,16 +56,16 @@ class FeedRules:
     Attributes:
         settle_ns: wait before the first replay of a loss; the log is a moment behind.
         backoff_ns, backoff_max_ns: wait after a replay that brought nothing, doubled each time.
-        repair_ns: so long after its discovery a loss is reported.
+        repair_ns: how long after its discovery a loss is reported.
         repair_max: a bigger loss is reported at once, not repaired.
-        tail_ns: so long may a heartbeat name a newer trade than the newest received.
-        silence_ns: without a heartbeat for so long a feed is NO_BEATS.
+        tail_ns: how long a heartbeat may name a newer trade than the newest received.
+        silence_ns: time without a heartbeat until a feed is NO_BEATS.
         order_wait_ns, order_max: what ``order="strict"`` holds back, at most.
         hold_max: live ticks held while history is read; more are dropped and read as history.
         join_wait_ns: after the end of history, how long a first heartbeat or tick is awaited.
         log_delay_ns: how long an empty history waits for a tick or heartbeat that shows the log to be behind.
-        spans_max: islands of trade ids remembered against repeats.
-        is_repairing: else losses are only reported.
+        spans_max: ranges of trade ids remembered against repeats.
+        is_repairing: if false, losses are only reported.
     """
 
     settle_ns: int = 50 * _MS

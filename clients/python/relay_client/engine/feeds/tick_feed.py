@@ -38,12 +38,10 @@ class TopicLane(Protocol):
 class TickFeed:
     """State of one topic ``{ticker}|tick`` of one subscription; one call for each message, answer or tick.
 
-    A tick passes three stations: the stamp tells what is missing, the trade id whether it is new; then it is held
+    A tick's stamp shows what is missing, and its trade id whether it is new. It is then held
     (until history has met it, or until its turn) or appended to ``out``.
 
     Args:
-        topic: of the ticks.
-        rules: bounds.
         out: ticks and events are appended in the order in which the user gets them.
         counters: shared by the subscription's feeds.
         is_scaled: numbers of the ticks.
@@ -83,7 +81,7 @@ class TickFeed:
 
     @property
     def is_busy(self) -> bool:
-        """Whether ticks of the clock matter now."""
+        """Whether it needs timer calls now."""
         return bool(self._losses or self._tail or self._join or self._order)
 
     def use_lane(self, lane: TopicLane | None) -> None:
@@ -117,7 +115,7 @@ class TickFeed:
             self._since_ns = published_ns - _HEARTBEAT_NS
 
     def on_gap(self, gap: market_pb2.Gap, now_ns: int) -> None:
-        """Note what the ingestor declares: its ids come as backfill or never, so they are no loss of the way."""
+        """Note a gap that the ingestor declares. Its ids arrive as backfill or never, so they are not a loss."""
         first, last = number_of(gap.from_trade_id or "0"), number_of(gap.to_trade_id)
         if first is None or last is None or last < first:
             return
@@ -126,7 +124,7 @@ class TickFeed:
             self._order.skip([(first, last)], now_ns)
 
     def on_heartbeat(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
-        """Compare the newest trade with the one that a heartbeat names: the tail of a loss shows no other way."""
+        """Compare the newest trade with the one that a heartbeat names: nothing else reveals a loss at the end."""
         self._losses.on_heartbeat(heartbeat.stamp.published_at)
         number = number_of(heartbeat.last_trade_id)
         if number is None:
@@ -156,7 +154,7 @@ class TickFeed:
             self._losses.probe(self._stream.epoch, self._stream.next, now_ns=now_ns + self._rules.tail_ns)
 
     def on_relay_away(self) -> None:
-        """The relay is silent: nothing can be asked, and waiting for it is nobody's fault."""
+        """The relay is silent: nothing can be requested, and repair deadlines pause."""
         self._losses.is_away = True
 
     def next_question(self, now_ns: int) -> RepairQuestion | None:

@@ -29,7 +29,7 @@ class TimeReplay:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a replay is to be asked for."""
+        """Whether a replay must be requested."""
         return self._asked_ns is not None and self._question is None and self._is_in_force
 
     def on_in_force(self) -> None:

@@ -11,7 +11,7 @@ _DIGITS_MAX = 18
 
 
 def number_of(trade_id: str) -> int | None:
-    """Return the number of an id; None for one that is no plain number."""
+    """Return the number of an id; None if it is not a plain number."""
     return int(trade_id) if trade_id.isascii() and trade_id.isdigit() and len(trade_id) <= _DIGITS_MAX else None
 
 
@@ -19,7 +19,7 @@ class TradeIds:
     """What has been seen, by number where ids are numbers (contiguous within a market), else by text.
 
     Args:
-        spans_max: islands of numbers to remember; what lies below the oldest counts as seen.
+        spans_max: ranges of numbers to remember; what lies below the oldest counts as seen.
 
     Attributes:
         newest: highest number seen or said by a heartbeat before the first trade; None before.
@@ -68,7 +68,7 @@ class TradeIds:
             self.declared.remove_span(*span)
 
     def forget(self, trade_id: str, number: int | None) -> None:
-        """Take a trade for not seen again."""
+        """Mark a trade as unseen again."""
         if number is None:
             self._texts.pop(trade_id, None)
             return
@@ -86,7 +86,7 @@ class TradeIds:
         return [span for low, high in self.awaited.spans for span in self._seen.absent(low, high)]
 
     def outstanding(self, first: int, last: int) -> int:
-        """Return how many numbers from first to last have not been seen but as backfill."""
+        """Return how many numbers from first to last have not been seen, except as backfill."""
         unseen = sum(high - low + 1 for low, high in self._seen.absent(first, last))
         return unseen + self.backfilled.count(first, last)
 

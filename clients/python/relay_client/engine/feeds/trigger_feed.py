@@ -1,4 +1,4 @@
-"""Firings of triggers as they come: repeats dropped, and what was lost on the way asked for again."""
+"""Receives the firings of triggers, drops repeats and repairs losses."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class TriggerEvent:
     """A trigger has fired.
 
     Attributes:
-        match_id: the same for the same trigger and matched events, also after a restart of whatever made it.
+        match_id: the same for the same trigger and matched events, also after a restart.
         fired_at_ns: exchange time of what completed the match.
         ticker: of the last matched event.
         matched: the events, in order.
@@ -78,7 +78,7 @@ class TriggerEvent:
 
     @classmethod
     def of(cls, message: trigger_pb2.CEPTriggerEvent, *, is_replayed: bool) -> TriggerEvent:
-        """Return the value of a message.
+        """Convert a protobuf message.
 
         Raises:
             ArithmeticError: a number is invalid.
@@ -107,7 +107,6 @@ class TriggerFeed:
     """State of one trigger of one subscription.
 
     Args:
-        trigger_id: of the trigger.
         since_ns: firings from this time on are wanted (exchange time).
         is_history: those that are in the log already, too.
         out: events are appended.
@@ -122,7 +121,7 @@ class TriggerFeed:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a replay is to be asked for."""
+        """Whether a replay must be requested."""
         return self._replay.is_busy
 
     def take(self, message: trigger_pb2.CEPTriggerEvent, now_ns: int) -> None:
@@ -148,7 +147,7 @@ class TriggerFeed:
         self._out.append(event)
 
     def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
-        """The subscription is in force (again); after a cut, look for what was published meanwhile."""
+        """The subscription is in force (again); after a disconnect, recover what was published meanwhile."""
         self._replay.on_in_force()
         if was_cut:
             self._replay.ask_from(self._since_ns, now_ns)
@@ -168,7 +167,7 @@ class TriggerFeed:
         self._replay.on_answer(question, next_from, now_ns)
 
     def on_failed(self, question: RepairQuestion, text: str, now_ns: int, *, is_final: bool) -> None:
-        """A replay was refused for good, or not answered in time: then it is asked for again."""
+        """A replay was refused, or timed out; in that case it is requested again."""
         if self._replay.on_failed(question, now_ns, is_final=is_final):
             self._out.append(TriggerLoss(self._trigger_id, question.first, text))
 
@@ -177,8 +176,8 @@ class TriggerGroup:
     """The triggers of one subscription; called by one thread.
 
     Args:
-        began_ns: wall time of its begin.
-        heirs: what earlier subscriptions of these triggers have and nobody has read, by trigger id.
+        began_ns: wall time of its start.
+        heirs: the unread firings of earlier subscriptions, by trigger id.
 
     Attributes:
         out: firings and losses, in order; the caller clears the list.
@@ -223,7 +222,7 @@ class TriggerGroup:
             feed.on_relay_away()
 
     def on_timer(self, now_ns: int) -> None:
-        """Nothing is due by the clock but replays."""
+        """Only replays depend on the timer."""
 
     def questions(self, now_ns: int) -> Iterable[tuple[TriggerFeed, RepairQuestion]]:
         """Return the replays to ask for now."""

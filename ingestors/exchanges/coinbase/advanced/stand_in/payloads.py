@@ -31,7 +31,6 @@ def product_entry(source: MarketSource, *, aliases: Sequence[str], now_ns: int) 
     """Return an entry of ``products``; the "24 h" figures are of the last 200 trades, which is enough for a shape.
 
     Args:
-        source: the market.
         aliases: products that share its book.
         now_ns: the exchange's time.
     """

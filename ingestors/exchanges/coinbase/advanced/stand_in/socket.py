@@ -31,7 +31,6 @@ class CoinbaseAdvancedSession(PlainSession):
 
     Args:
         feeds: by product id.
-        limits: bounds.
     """
 
     def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits) -> None:
