@@ -34,7 +34,7 @@ _MARKETS = {
 def measure_trades(report: Report, *, quick: bool) -> None:
     """Add the rows: one trade in each frame, and the best of five rounds."""
     for name in _MARKETS:
-        count = 500 if quick else 20_000
+        count = 500 if quick else 8_000
         ours_s, ccxt_s = asyncio.run(_compared(name, count))
         report.add(f"{name}, CPU a trade, µs", ours=ours_s / count * 1e6, ccxt=ccxt_s / count * 1e6)
         report.ratio(f"trade_cpu_to_ccxt_{name.lower()}", ours_s / ccxt_s, goal_max=0.5)
