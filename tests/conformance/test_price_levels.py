@@ -90,6 +90,18 @@ def test_a_cut_level_is_published_as_a_removal_and_the_last_change_of_a_price_co
     assert state(levels) == ((0, 0), [(4, 7), (3, 1)], [])
 
 
+@pytest.mark.parametrize("head", [(0, 0, None, 0), (1, 2**55, 0, 2**56), (2**63, 127, 2**64 - 1, 128)])
+def test_a_delta_that_fits_one_message_gets_its_head(module, head):
+    levels, start = module.PriceLevels(1, 0), BookUpdate(ticker="T").SerializeToString()
+    levels.apply_json(b"[[3,1]]", b"", 0)
+    fields = dict(zip(("timestamp", "received_at", "sequence", "number"), head, strict=True))
+    expected = BookUpdate(ticker="T", price_decimals=1, bid_prices=[30], bid_amounts=[1], **fields)
+    assert BookUpdate.FromString(levels.take_delta(start, *head)) == expected
+    assert levels.take_changes() == module.PriceLevels(1, 0).encode(0)
+    levels.apply_json(json.dumps([[price, 1] for price in range(3_001)]).encode(), b"", 0)
+    assert (levels.take_delta(start, *head), len(levels.take_changes())) == (None, 2)
+
+
 def test_the_checksum_writes_numbers_at_the_given_precisions(module):
     levels = module.PriceLevels(2, 3)
     levels.apply_json(b"[[0.5,0.001],[0.4,12]]", b"[[0.6,1]]", 0)

@@ -81,6 +81,19 @@ impl PriceLevels {
         self.0.take_changes().iter().map(|part| PyBytes::new(py, part)).collect()
     }
 
+    fn take_delta<'py>(
+        &mut self,
+        start: &Bound<'py, PyBytes>,
+        time_ns: u64,
+        received_ns: u64,
+        sequence: Option<u64>,
+        number: u64,
+    ) -> Option<Bound<'py, PyBytes>> {
+        let set = |value| (value > 0).then_some(value);
+        let body = self.0.take_delta(start.as_bytes(), [set(time_ns), set(received_ns), sequence, set(number)])?;
+        Some(PyBytes::new(start.py(), &body))
+    }
+
     fn crc32(&self, depth: usize, price_decimals: u8, amount_decimals: u8) -> Option<u32> {
         self.0.crc32(depth, (price_decimals.into(), amount_decimals.into()))
     }

@@ -132,6 +132,13 @@ impl PriceLevels {
         wire::encode(self.decimals, &std::mem::take(&mut self.changes))
     }
 
+    /// Returns the last `apply_json` as one whole message and forgets it; `None` if it needs several.
+    pub fn take_delta(&mut self, start: &[u8], head: [Option<u64>; 4]) -> Option<Vec<u8>> {
+        let body = wire::encode_delta(start, head, self.decimals, &self.changes)?;
+        self.changes = Sides::default();
+        Some(body)
+    }
+
     /// The CRC-32 of the best asks, then the best bids, as digits at the given decimals; `None` if they need more.
     pub fn crc32(&self, depth: usize, decimals: (u32, u32)) -> Option<u32> {
         let mut text = Vec::with_capacity(512);

@@ -1,8 +1,8 @@
-//! Fields 6 to 11 of a `BookUpdate` (`proto/spec/0032-order-books.md`).
+//! The levels of a `BookUpdate`, in fields 6 to 11, and the head of a delta (`proto/spec/0032-order-books.md`).
 
 use relay_accel_codec::market::protobuf::{DELIMITED, Reader, VARINT, put_tag, put_varint};
 
-use super::levels::Sides;
+use super::levels::{Level, Sides};
 
 /// At up to 19 bytes each, they keep a message below 64 KiB.
 const PART_LEVELS_MAX: usize = 3_000;
@@ -12,25 +12,52 @@ pub(super) fn encode(decimals: (u32, u32), sides: &Sides) -> Vec<Vec<u8>> {
     let (mut parts, mut rest) = (Vec::with_capacity(1), sides.each_ref().map(Vec::as_slice));
     loop {
         let mut out = Vec::with_capacity(32 + 8 * (rest[0].len() + rest[1].len()).min(PART_LEVELS_MAX));
-        for (number, value) in [(6, decimals.0), (7, decimals.1)] {
-            if value > 0 {
-                put_tag(number, VARINT, &mut out);
-                put_varint(value.into(), &mut out);
-            }
-        }
-        let mut room = PART_LEVELS_MAX;
-        for (number, rest) in [8, 10].into_iter().zip(&mut rest) {
-            let levels;
-            (levels, *rest) = rest.split_at(rest.len().min(room));
-            room -= levels.len();
-            let steps = levels.iter().scan(0, |before, level| Some(level.0 - std::mem::replace(before, level.0)));
-            put_packed(number, steps.map(|step| ((step << 1) ^ (step >> 63)) as u64), &mut out);
-            put_packed(number + 1, levels.iter().map(|level| level.1 as u64), &mut out);
-        }
+        put_part(decimals, &mut rest, &mut out);
         parts.push(out);
         if rest.iter().all(|levels| levels.is_empty()) {
             return parts;
         }
+    }
+}
+
+/// Returns `start`, then `timestamp`, `received_at`, `sequence` and `number`, then the levels, if they fit one part.
+pub(super) fn encode_delta(
+    start: &[u8],
+    head: [Option<u64>; 4],
+    decimals: (u32, u32),
+    sides: &Sides,
+) -> Option<Vec<u8>> {
+    let count = sides[0].len() + sides[1].len();
+    (count <= PART_LEVELS_MAX).then(|| {
+        let mut out = Vec::with_capacity(start.len() + 80 + 8 * count);
+        out.extend_from_slice(start);
+        for (number, value) in [3, 4, 5, 18].into_iter().zip(head) {
+            if let Some(value) = value {
+                put_tag(number, VARINT, &mut out);
+                put_unforeseen(value, &mut out);
+            }
+        }
+        put_part(decimals, &mut sides.each_ref().map(Vec::as_slice), &mut out);
+        out
+    })
+}
+
+/// Writes the decimals and takes as many levels as one message holds.
+fn put_part(decimals: (u32, u32), rest: &mut [&[Level]; 2], out: &mut Vec<u8>) {
+    for (number, value) in [(6, decimals.0), (7, decimals.1)] {
+        if value > 0 {
+            put_tag(number, VARINT, out);
+            put_varint(value.into(), out);
+        }
+    }
+    let mut room = PART_LEVELS_MAX;
+    for (number, rest) in [8, 10].into_iter().zip(rest) {
+        let levels;
+        (levels, *rest) = rest.split_at(rest.len().min(room));
+        room -= levels.len();
+        let steps = levels.iter().scan(0, |before, level| Some(level.0 - std::mem::replace(before, level.0)));
+        put_packed(number, steps.map(|step| ((step << 1) ^ (step >> 63)) as u64), out);
+        put_packed(number + 1, levels.iter().map(|level| level.1 as u64), out);
     }
 }
 

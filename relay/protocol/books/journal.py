@@ -55,7 +55,7 @@ class BookJournal:
         self._number = self._row_ns = self._whole_ns = self._room_bytes = 0
         self._decimals = 0, 0
         self._undated: list[bytes] = []
-        self._delta = BookUpdate(ticker=ticker)
+        self._start = BookUpdate(ticker=ticker).SerializeToString()
 
     @property
     def is_dated(self) -> bool:
@@ -104,25 +104,22 @@ class BookJournal:
 
     def delta(self, levels: PriceLevels, time_ns: int, received_ns: int, sequence: int | None) -> None:
         """Publish and store what ``apply_json`` has changed in :attr:`levels`, after :meth:`advance`."""
-        parts = levels.take_changes()
         if levels.decimals != self._decimals:
             factor = 10 ** (levels.decimals[0] - self._decimals[0])
             low, high = (None if bound is None else min(bound * factor, INT64_MAX) for bound in self.bounds)
             self.snapshot(levels, time_ns, received_ns, sequence, (low, high))
             return
         self._row_ns = max(self._row_ns, time_ns)
-        head = self._delta
-        head.timestamp = self.time_ns = self._row_ns
-        head.received_at = self.received_ns = received_ns
+        self.time_ns, self.received_ns = self._row_ns, received_ns
         if sequence is not None:
-            head.sequence = self.sequence = sequence
-        if len(parts) == 1:
-            head.number = self.published = self._number = self._number + 1
-            parts[0] = head.SerializeToString() + parts[0]
+            self.sequence = sequence
+        if whole := levels.take_delta(self._start, self._row_ns, received_ns, sequence, self._number + 1):
+            self._number += 1
+            bodies = [whole]
         else:
-            parts = self._numbered(self._head(BookUpdate.DELTA, self.time_ns), parts)
-            self.published = self._number
-        for body in parts:
+            bodies = self._numbered(self._head(BookUpdate.DELTA, self.time_ns), levels.take_changes())
+        self.published = self._number
+        for body in bodies:
             self._publish(body)
             self._store(body)
             self._room_bytes -= len(body)

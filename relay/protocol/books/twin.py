@@ -145,6 +145,15 @@ class PriceLevels:
         (bids, asks), self._changes = self._changes, [{}, {}]
         return self._encoded(sorted(bids.items(), reverse=True), sorted(asks.items()))
 
+    def take_delta(
+        self, start: bytes, time_ns: int, received_ns: int, sequence: int | None, number: int
+    ) -> bytes | None:
+        """Return :meth:`take_changes` as a whole delta after ``start``. If it needs parts, keep it and return None."""
+        if sum(map(len, self._changes)) > _PART_LEVELS_MAX:
+            return None
+        head = BookUpdate(timestamp=time_ns, received_at=received_ns, sequence=sequence, number=number)
+        return start + head.SerializeToString() + self.take_changes()[0]
+
     def crc32(self, depth: int, price_decimals: int, amount_decimals: int) -> int | None:
         """Return the CRC-32 of the best asks, then the best bids, as digits; None if they need more decimals."""
         text = []
