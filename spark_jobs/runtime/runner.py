@@ -211,14 +211,8 @@ class StreamRunner:
         self, batch_id: int, open_batch: OpenBatch | None, *, is_in_driver: bool
     ) -> tuple[Sequence[Any], BatchEnd] | None:
         job, spec = self.job, self._spec
-        if job.is_idle:
-            results = job.step_in_driver(job.parameters(self._read_control(), 0), NO_RECORDS)
-            if job.is_idle:
-                # Nobody wants these records, so neither the driver nor an executor reads them.
-                for reader in self._inputs:
-                    reader.close()
-                return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
-            job.publish(results, BatchEnd(batch_id, self.cursors))
+        if job.is_idle and (skipped := self._skip(batch_id)):
+            return skipped
         pending = sum(reader.pending for reader in self._inputs)
         if is_in_driver:
             records = pa.concat_tables([reader.read() for reader in self._inputs])
@@ -251,6 +245,17 @@ class StreamRunner:
         return results, BatchEnd(
             batch_id, {reader.topic: reader.cursor_after(ranges) for reader in self._inputs}, frame
         )
+
+    def _skip(self, batch_id: int) -> tuple[Sequence[Any], BatchEnd] | None:
+        """Give an idle job its parameters. If it stays idle, pass the pending records without reading them."""
+        job = self.job
+        results = job.step_in_driver(job.parameters(self._read_control(), 0), NO_RECORDS)
+        if not job.is_idle:
+            job.publish(results, BatchEnd(batch_id, self.cursors))
+            return None
+        for reader in self._inputs:
+            reader.close()
+        return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
 
     def _count_ticks(self, where: str, records: int, ticks: int) -> None:
         self._counters.add(f"{self._spec.name}.ticks.{where}", ticks)
