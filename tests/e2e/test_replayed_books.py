@@ -21,6 +21,8 @@ pytestmark = pytest.mark.soak
         "coinbase-advanced-btc-usd-2026",
         "coinbase-exchange-2021",
         "binance-spot-btcusdt-2024",
+        "binance-usdm-alts-2021",
+        "binance-usdm-btcusdt-2024",
     ],
 )
 def test_a_replayed_capture_gives_its_expected_books_live_and_stored(recorded_data, tmp_path, monkeypatch, name):

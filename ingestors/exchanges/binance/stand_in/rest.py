@@ -32,7 +32,7 @@ from ingestors.simulation.candle_pages import newest_candles, oldest_candles
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.limits import Limits
-from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, SimulatedTrade
+from ingestors.simulation.records import BookStep, Candle, MarketSource, SimulatedListing, SimulatedTrade
 
 __all__ = ["BinanceRest"]
 
@@ -117,7 +117,10 @@ class BinanceRest:
     def _depth(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "limit")
         book, limit = self._market(symbol_of(call), call).book, min(integer_of(call, "limit") or 100, 5_000)
-        return RestResponse(200, depth_answer(book.fetched(call.visible.until_ns - 1, limit)))
+        return RestResponse(200, self._depth_answer(book.fetched(call.visible.until_ns - 1, limit)))
+
+    def _depth_answer(self, book: BookStep) -> bytes:
+        return depth_answer(book)
 
     def _exchange_info(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "symbols", "permissions", "symbolStatus", "showPermissionSets")

@@ -59,6 +59,10 @@ class UsdmRest(BinanceRest):
     def _weight(self, call: RestRequest) -> int:
         return _WEIGHTS.get(call.path.rpartition("/")[2], 1)
 
+    def _depth_answer(self, book: BookStep) -> bytes:
+        """Unlike spot's, it has a time."""
+        return b'%s,"T":%d}' % (super()._depth_answer(book)[:-1], book.time_ns // _MILLISECOND_NS)
+
     def _exchange_info(self, call: RestRequest) -> RestResponse:
         listings = [source.listing for source in self._markets.values() if source.listing.listed_ns <= call.now_ns]
         terms = {"contractType": "PERPETUAL", "deliveryDate": 4_133_404_800_000}
