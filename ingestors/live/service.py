@@ -34,8 +34,8 @@ from ingestors.live.state_feed import StateFeed
 from relay.errors import RelayError
 from relay.eventlog import EventLog
 from relay.protocol.codes import ErrorCode
-from relay.protocol.contracts import is_contract
-from relay.protocol.kinds.registry import BOOK, DERIVATIVE, LIQUIDATION, LOG_TOPICS, TICK
+from relay.protocol.kinds.feeds import feed_fault
+from relay.protocol.kinds.registry import BOOK, LOG_TOPICS, TICK
 from relay.protocol.topics import feed_name, feed_type_id
 from relay.protocol.v1 import market_pb2, work_pb2
 
@@ -156,11 +156,8 @@ class LiveService:
         ticker, exchange = request.ticker, segment_name(request.ticker)
         kind = request.realtime.kind or TICK.name
         name, market = feed_name(ticker, kind), self._markets.get(feed_name(exchange, kind))
-        if kind in (DERIVATIVE.name, LIQUIDATION.name) and not is_contract(ticker):
-            text = (
-                f"expected a contract such as BTC/USDT:USDT.BINANCE for the kind {kind}, got the spot market {ticker}"
-            )
-            raise RelayError(text, code=ErrorCode.UNKNOWN_SYMBOL)
+        if fault := feed_fault(ticker, kind):
+            raise RelayError(fault, code=ErrorCode.UNKNOWN_SYMBOL)
         if market is None:
             what = "a live feed" if kind == TICK.name else f"a live feed of the kind {kind}"
             raise RelayError(f"expected an exchange with {what}, got {exchange}", code=ErrorCode.UNKNOWN_EXCHANGE)

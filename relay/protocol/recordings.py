@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.feeds import feed_fault
 from relay.protocol.kinds.registry import TICK, series_kind
 from relay.protocol.periods import WANTED_PERIODS_MAX, check_bar_count, check_period
 from relay.protocol.tickers import check_ticker_pattern
@@ -27,6 +28,9 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
     """
     name = check_ticker_pattern(entry.name)
     kinds, periods = sorted({series_kind(kind).name for kind in entry.kinds}), sorted(set(entry.periods))
+    for kind in kinds:
+        if fault := feed_fault(name, kind):
+            raise PeerError(fault, code=ErrorCode.INVALID_TOPIC)
     if len(periods) > WANTED_PERIODS_MAX:
         raise PeerError(
             f"expected at most {WANTED_PERIODS_MAX} periods, got {len(periods)}", code=ErrorCode.INVALID_PERIOD

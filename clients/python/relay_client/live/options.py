@@ -9,6 +9,7 @@ from typing import Literal
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.feeds import feed_fault
 from relay.protocol.periods import BARS_MAX, NANOSECONDS, align_down_ns, check_bar_count, parse_period
 from relay.protocol.tickers import check_exchange
 from relay.protocol.times import TIME_NS_MIN
@@ -153,6 +154,9 @@ def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan, warmup: i
         SettingsError: a topic cannot be subscribed, or not from ``start``.
     """
     parsed = topics_of(topics, like.bare_kind)
+    for topic in parsed:
+        if isinstance(topic, MarketTopic) and (fault := feed_fault(str(topic.ticker), topic.kind)):
+            raise SettingsError(fault, code=ErrorCode.INVALID_TOPIC)
     if like.is_conflating and like.shape is None and any(topic.kind == "book" for topic in parsed):
         raise SettingsError(
             "expected conflate without TICKER|book, whose updates are all needed; client.books() gives the newest book",

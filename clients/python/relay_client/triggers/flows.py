@@ -16,8 +16,9 @@ from relay.access.owners import owned_id
 from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
 from relay.patterns.compile import PatternError, check_registration
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.feeds import feed_fault
 from relay.protocol.times import TimeUnit
-from relay.protocol.topics import TriggerTopic, is_uuid_text
+from relay.protocol.topics import TriggerTopic, is_uuid_text, split_feed
 from relay.protocol.v1 import trigger_pb2
 from relay_client.common.acting import ACTING_MARK
 from relay_client.common.arguments import flag, items, seconds, text, whole
@@ -199,7 +200,9 @@ def new_registration(
         one_shot=flag("one_shot", one_shot),
         expires_at=0 if expires is None else _expiry_ns(expires, unit),
     )
-    check_registration(request)
+    for feed in check_registration(request).feeds:
+        if fault := feed_fault(*split_feed(feed)):
+            raise PatternError("steps", fault)
     return request
 
 

@@ -1,0 +1,20 @@
+"""Which feeds can exist, as far as the ticker and the kind alone decide it."""
+
+from __future__ import annotations
+
+from relay.protocol.contracts import is_contract
+from relay.protocol.kinds.registry import DERIVATIVE, FUNDING, LIQUIDATION
+
+__all__ = ["feed_fault"]
+
+
+def feed_fault(ticker: str, kind: str) -> str:
+    """Return why a ticker or a pattern can never have a live feed of a kind, or empty text."""
+    if kind in (DERIVATIVE.name, LIQUIDATION.name) and not is_contract(ticker):
+        return f"expected a contract such as BTC/USDT:USDT.BINANCE for the kind {kind}, got the spot market {ticker}"
+    if kind == FUNDING.name:
+        return (
+            f"expected a kind with a live feed, got {kind}; funding() fetches past settlements, "
+            f"and the kind {DERIVATIVE.name} has the current rate"
+        )
+    return ""
