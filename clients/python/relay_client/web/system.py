@@ -84,7 +84,9 @@ async def read_system(http: httpx.AsyncClient, urls: Mapping[str, str], folder: 
 def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
     """Return the report of status pages by process name; None stands for a process that did not answer."""
     answers = [page for page in pages.values() if page]
-    feeds: dict[str, list[Mapping[str, Any]]] = {name: [] for page in answers for name in page.get("feeds", ())}
+    # An ingestor names a source for each segment and kind, such as EXCHANGE:linear|book.
+    sources = (name for page in answers for name in page.get("feeds", ()))
+    feeds: dict[str, list[Mapping[str, Any]]] = {name.partition("|")[0].partition(":")[0]: [] for name in sources}
     for page in answers:
         for ticker, feed in page.get("tickers", {}).items():
             feeds.setdefault(ticker.partition("|")[0].rpartition(".")[2], []).append(feed)

@@ -100,3 +100,10 @@ def test_the_system_report_shows_roles_and_failures_and_counts_the_leader_only()
         ("not ready", "bars: damaged"),
     ]
     assert (report.unfinished_requests, report.free_slots) == (3, None)
+
+
+def test_the_system_report_has_one_row_for_each_exchange():
+    feed = {"state": "UP", "lagging": False, "open_gaps": 0, "data_age_ms": 5}
+    sources = dict.fromkeys(["OKX", "OKX|book", "OKX:contracts", "OKX:contracts|book", "KRAKEN"], "")
+    report = summarize({"ingestor": {"feeds": sources, "tickers": {"BTC/USDT:USDT.OKX|book": feed}}})
+    assert [(one.name, one.tickers) for one in report.exchanges] == [("KRAKEN", 0), ("OKX", 1)]
