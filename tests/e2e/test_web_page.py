@@ -88,9 +88,14 @@ def test_any_period_can_be_scrolled_back_while_fetches_fail(page, platform):
         until(page, lambda: of_chart(page, "series.buckets.length") >= 600, "the second page")
     finally:
         platform.simulation("/control/faults", method="DELETE")
-    page.goto("/markets?ticker=BTC/USD.NOWHERE")
+    page.goto("/markets?ticker=binance:eth/usdt&period=4H&end=2022-05-10&fetch=false&log=false")
+    expect(page.locator("#ticker")).to_have_text(PAST)
+    assert (of_chart(page, "series.period"), page.get_by_label("Log scale").is_checked()) == (14_400, False)
+    page.goto("/markets?ticker=BTC/USD.NOWHERE&period=1M&end=yesterday")
     expect(page.locator("#placeholder")).to_contain_text("The bars could not be loaded")
-    expect(page.locator("#notice")).to_contain_text("NOWHERE")
+    for typo in ("NOWHERE", "1M", "yesterday"):
+        expect(page.locator("#notice")).to_contain_text(typo)
+    expect(page.locator("#feed")).to_have_text("No feed")
 
 
 def test_a_live_bar_moves_firings_are_marked_and_ticks_are_served(page, platform):
@@ -135,6 +140,7 @@ def test_a_contract_shows_its_book_its_funding_its_alerts_and_stored_depth(page,
         with client.subscribe(f"{ticker}|derivative") as states:
             rate = next(one.funding_rate for one in states if getattr(one, "funding_rate", None) is not None)
         expect(page.locator("#contract")).to_contain_text(f"{float(rate) * 100:.4f}%")
+        expect(page.locator("#contract")).to_contain_text("Unit of amounts1 BTC")
         until(page, lambda: of_chart(page, "candles.priceLines().map(l => l.options().price)") == [1234.5], "the alert")
         client.triggers.cancel(alert)
         columns = "import('/static/markets.js').then(({heat}) => [...heat.columns])"
@@ -158,6 +164,10 @@ def test_a_day_of_the_calendar_is_fetched_and_a_recording_is_started_and_stopped
         bars = client.history(ticker, start="2024-10-02", end="2024-10-03", period="2h", fetch=False)
         rows = csv.DictReader(download.value.path().read_text().splitlines())
         assert [Decimal(row["close"]) for row in rows] == [bar.close for bar in bars]
+        page.tolerated = ("Failed to load resource: the server responded with a status of 400",)
+        page.get_by_label("From").fill("2024-10-05")
+        page.locator("#range-csv").click()
+        expect(page.locator("#notice")).to_contain_text("2024-10-05")
         page.get_by_label("Market or pattern").fill(ticker.lower())
         page.get_by_role("button", name="Start recording").click()
         expect(page.locator("#recording-list")).to_contain_text(ticker)

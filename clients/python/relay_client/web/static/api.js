@@ -23,6 +23,16 @@ export async function send(method, path, body) {
 /** @template {keyof Answers} P @param {P} path @param {Record<string, string>} query @returns {Promise<Answers[P]>} */
 export const get = async (path, query = {}) => (await send("GET", `${path}?${new URLSearchParams(query)}`)).json();
 
+/** Saves what a link points to. Following the link would replace the page with an error's JSON. @param {string} href */
+export async function download(href) {
+  const response = await send("GET", href.replace("/api/", ""));
+  const anchor = document.createElement("a");
+  anchor.download = /filename="(.*?)"/.exec(response.headers.get("Content-Disposition") ?? "")?.[1] ?? "";
+  anchor.href = URL.createObjectURL(await response.blob());
+  anchor.click();
+  setTimeout(() => URL.revokeObjectURL(anchor.href), 60_000);
+}
+
 /**
  * Fetches bars from the exchange; returns why some are still missing, or empty text.
  * @param {object} query @param {(share: number) => void} onProgress @returns {Promise<string>}

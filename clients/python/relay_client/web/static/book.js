@@ -1,6 +1,6 @@
 // The live order book as a ladder and a depth chart, and a contract's state.
-import { OFFLINE, subscribe } from "./api.js";
-import { byId, element, fillFigures, patch } from "./dom.js";
+import { get, OFFLINE, subscribe } from "./api.js";
+import { attempt, byId, element, fillFigures, patch } from "./dom.js";
 import { column, decimalsOf, grouped } from "./numbers.js";
 import { area } from "./plot.js";
 import { local, seconds } from "./time.js";
@@ -10,6 +10,8 @@ const LADDER_LEVELS = 10;
 /** @param {string} ticker @param {(liquidation: Liquidation) => void} onLiquidation */
 export function showBook(ticker, onLiquidation) {
   const [prices, amounts, depthTopic] = [column(), column(), `${ticker}|depth:100:1000`];
+  /** What a contract's amounts count, such as "0.01 BTC". @type {string | undefined} */
+  let unit;
 
   /** @param {string} reason */
   function clear(reason) {
@@ -40,7 +42,7 @@ export function showBook(ticker, onLiquidation) {
   /** @param {Update} update */
   function apply(update) {
     if (update.type === "book") draw(update);
-    else if (update.type === "derivative") drawState(update);
+    else if (update.type === "derivative") drawState(update, unit);
     else if (update.type === "liquidation") onLiquidation(update);
     else if (update.type === "book_unavailable") clear(`Unavailable: ${update.reason}`);
     else if (update.type === "error" && update.topic === depthTopic) clear(update.message);
@@ -49,6 +51,12 @@ export function showBook(ticker, onLiquidation) {
 
   clear("Waiting for the book…");
   const contract = ticker.includes(":") ? [`${ticker}|derivative`, `${ticker}|liquidation`] : [];
+  if (contract.length) {
+    attempt("unit", async () => {
+      const market = (await get("symbols", { text: ticker, contracts: "true" })).rows.find((one) => one.ticker === ticker);
+      if (market?.contract_size) unit = `${grouped(market.contract_size)} ${market.contract_asset}`;
+    });
+  }
   subscribe([depthTopic, ...contract], (updates) => updates.forEach(apply), () => clear(OFFLINE));
 }
 
@@ -66,8 +74,8 @@ function drawDepth(bids, asks) {
   byId("depth-range").textContent = `${grouped(low)} to ${grouped(high)}`;
 }
 
-/** @param {DerivativeTicker} state */
-function drawState({ mark_price, index_price, funding_rate, funding_interval_seconds, funding_time, open_interest }) {
+/** @param {DerivativeTicker} state @param {string | undefined} unit */
+function drawState({ mark_price, index_price, funding_rate, funding_interval_seconds, funding_time, open_interest }, unit) {
   const interval = funding_interval_seconds ? ` / ${funding_interval_seconds / 3600} h` : "";
   byId("contract").hidden = false;
   fillFigures("contract", {
@@ -76,5 +84,6 @@ function drawState({ mark_price, index_price, funding_rate, funding_interval_sec
     Funding: funding_rate && `${(Number(funding_rate) * 100).toFixed(4)}%${interval}`,
     "Next funding": funding_time && local(seconds(funding_time)).slice(11, 16),
     "Open interest": grouped(open_interest),
+    "Unit of amounts": unit,
   });
 }

@@ -1,5 +1,5 @@
 // The data view: a calendar of what is stored, and the recordings.
-import { fetchBars, get, send } from "./api.js";
+import { download, fetchBars, get, send } from "./api.js";
 import { attempt, byId, element, field, fillFigures, fillTable, link, notify, onSubmit, poll, toned } from "./dom.js";
 import { parameter, remember, urlWith } from "./location.js";
 import { bytes, periodName, whole } from "./numbers.js";
@@ -10,6 +10,8 @@ const DAY = 86_400;
 const dayOf = (time) => iso(time).slice(0, 10);
 /** @param {StoredSeries} series */
 const kindOf = ({ kind, period_seconds }) => (period_seconds ? `${periodName(period_seconds)} bars` : kind);
+/** The end is exclusive, so one at midnight belongs to the day before. @param {StoredSeries} series */
+const daysOf = ({ start, end }) => [...new Set([start.slice(0, 10), dayOf(Math.max(seconds(start), seconds(end) - 0.001))])].join(" to ");
 
 /** @type {StoredSeries | undefined} */
 let chosen;
@@ -25,6 +27,12 @@ export function show({ roles }) {
   byId("range").addEventListener("input", drawLinks);
   byId("range-fetch").hidden = !roles.includes("submit");
   onSubmit("range", fetchRange);
+  for (const anchor of [byId("range-csv"), byId("range-parquet")]) {
+    anchor.onclick = (event) => {
+      event.preventDefault();
+      attempt("range", () => download(anchor.getAttribute("href") ?? ""));
+    };
+  }
   poll("inventory", 15, drawCalendar);
   byId("recordings").hidden = !roles.includes("admin");
   if (!roles.includes("admin")) return;
@@ -46,7 +54,7 @@ async function drawCalendar() {
   const rows = calendar.series.map((series) => [
     link(series.ticker, urlWith({ ticker: series.ticker }, "/markets")),
     kindOf(series),
-    `${series.start.slice(0, 10)} to ${series.end.slice(0, 10)}`,
+    daysOf(series),
     whole(series.rows),
     element("div", { class: "days" }, ...series.days.map((share, at) => dayCell(series, first + at * DAY, share))),
   ]);

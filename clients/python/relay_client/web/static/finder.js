@@ -39,7 +39,10 @@ export function showFinder(ticker, { exchanges, tickers }) {
   function draw() {
     const row = statistics.get(ticker);
     const range = { "24 h change": change(row), "24 h high": grouped(row?.high), "24 h low": grouped(row?.low) };
-    fillFigures("statistics", { ...range, "24 h volume": grouped(row?.volume), "As of": row && local(row.at).slice(0, 16) });
+    const volume = row?.volume && `${grouped(row.volume)} ${row.base}`;
+    fillFigures("statistics", { ...range, "24 h volume": volume, "As of": row && local(row.at).slice(0, 16) });
+    // Stands in for the price until a quiet market trades.
+    byId("price").dataset.last = row?.last ? grouped(row.last) : "";
     if (!markets) return;
     /** @param {Market} market */
     const turnover = (market) => Number(statistics.get(market.ticker)?.usd_volume ?? 0);

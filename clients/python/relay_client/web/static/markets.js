@@ -1,7 +1,7 @@
 // The markets view.
 import { get } from "./api.js";
 import { Chart } from "./chart.js";
-import { attempt, byId, field, link, onSubmit, patch, poll } from "./dom.js";
+import { attempt, byId, field, link, notify, onSubmit, patch, poll } from "./dom.js";
 import { showFeed } from "./feed.js";
 import { mayUse, showFinder } from "./finder.js";
 import { HeatMap } from "./heat.js";
@@ -28,8 +28,13 @@ export function show(session) {
   const { exchanges, roles, tickers } = session;
   const usual = exchanges.map((name) => `BTC/${USUAL_QUOTES[name] ?? "USDT"}.${name}`);
   const own = [...usual, ...tickers].find((one) => !one.includes("*") && mayUse(tickers, one));
-  const ticker = parameter("ticker").trim().toUpperCase() || (own ?? usual[0]);
-  const series = new Series(periodSeconds(parameter("period")));
+  const ticker = parameter("ticker").trim().toUpperCase().replace(/^(\w+):([^/]+\/[^.]+)$/, "$2.$1") || (own ?? usual[0]);
+  const period = periodSeconds(parameter("period") || "1m");
+  if (!(period >= 60)) notify("period", `Expected a period such as 1m, 4h or 1d, got “${parameter("period")}”. The chart shows 1m.`);
+  if (parameter("end") && Number.isNaN(seconds(parameter("end")))) {
+    notify("end", `Expected an end such as 2024-03-01, got “${parameter("end")}”. The chart shows the newest bars.`);
+  }
+  const series = new Series(Math.max(60, period || 0));
   const end = seconds(parameter("end")) < now() ? seconds(parameter("end")) : Infinity;
   const loader = new Loader(ticker, series, end, draw);
   const strip = () => drawStrip(chart, (run) => attempt("fetch", () => loader.fetch(run.from, run.to)));
@@ -78,6 +83,7 @@ export function show(session) {
   });
   poll("bars", 1, () => loader.refresh().catch((error) => {
     byId("placeholder").textContent = "The bars could not be loaded.";
+    if (!hasFeed) byId("feed").textContent = "No feed";
     throw error;
   }));
   poll("depth", 2, () => heat.refresh(field("heat").checked));
@@ -90,10 +96,10 @@ export function show(session) {
   });
 }
 
-/** Reads a period as the API does. The shortest on the chart is a minute. @param {string} text */
+/** Reads a period as the API does, or returns NaN. 1M would be a month. @param {string} text */
 function periodSeconds(text) {
-  const [, count, unit] = /^(\d{1,8})([smhdw]?)$/.exec(text) ?? ["", "1", "m"];
-  return Math.max(60, Number(count) * UNIT_SECONDS[unit]);
+  const [, count, unit] = /^(\d{1,8})([smhdwSHDW]?)$/.exec(text) ?? ["", "NaN", ""];
+  return Number(count) * UNIT_SECONDS[unit.toLowerCase()];
 }
 
 /** @param {number} period @param {number} end */
@@ -106,7 +112,7 @@ function showControls(period, end) {
   field("date").value = iso(Math.min(end - 1, now())).slice(0, 10);
   onSubmit("go", async () => location.assign(urlWith({ end: iso(seconds(field("date").value) + 86_400) })));
   for (const id of ["log", "heat"]) {
-    field(id).checked = Boolean(parameter(id));
+    field(id).checked = !["", "false", "0"].includes(parameter(id));
     field(id).onchange = () => remember({ [id]: field(id).checked ? "true" : "" });
   }
   field("heat").disabled = period > 3600;

@@ -16,7 +16,7 @@ interface Liquidation { time: string; price: string; amount: string; position_si
 interface StoredSeries { ticker: string; kind: string; period_seconds: number; start: string; end: string; rows: number; days: number[] }
 interface Calendar { first_day: string; count: number; rows: number; size_bytes: number; series: StoredSeries[] }
 interface Recording { name: string; kinds: string[]; periods: number[]; markets: number; problems: string[] }
-interface Market { ticker: string; status: string }
+interface Market { ticker: string; status: string; contract_size: string | null; contract_asset: string | null }
 interface Statistics {
   ticker: string; base: string; last: string | null; change_percent: string | null; high: string | null;
   low: string | null; volume: string | null; usd_volume: string | null;
