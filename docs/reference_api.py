@@ -14,21 +14,28 @@ from typing import Any
 import relay_client
 from relay import errors
 from relay.protocol.codes import ErrorCode
+from relay_client.pattern_builder import BarField, SeriesSubject, Subject
+from relay_client.recordings.api import AsyncRecordings, Recordings
 
 __all__ = ["api_page", "errors_page"]
 
 _SECTION = re.compile(r"^(Args|Attributes|Raises|Returns|Yields):\n((?:(?: {4}.*)?\n)+)", re.MULTILINE)
-_ROLE = re.compile(r":\w+:`~?(?:[\w.]*\.)?([^`.]+)`")
+# A member keeps its class; without it, "see Subscription.add" would point at the method that says so.
+_ROLE = re.compile(r":\w+:`~?(?:[a-z_]\w*\.)*([^`]+)`")
 _FIRST = ("Client", "AsyncClient")
+_RETURNED = (AsyncRecordings, BarField, Recordings, SeriesSubject, Subject)
+"""Not exported, but users call their methods: those of ``client.recordings``, ``when(…)`` and ``CLOSE``."""
 _OURS = ("relay_client", "relay.")
 
 
 def api_page() -> Iterator[str]:
     """Yield the page's paragraphs."""
-    yield "Everything that `relay_client` exports. `help()` shows the same texts."
+    yield "Everything that `relay_client` exports, and the objects that it returns. `help()` shows the same texts."
     described: dict[object, str] = {}
-    for name in [*_FIRST, *sorted(set(relay_client.__all__) - set(_FIRST), key=str.lower)]:
-        value = getattr(relay_client, name)
+    values = {name: getattr(relay_client, name) for name in relay_client.__all__}
+    values |= {kind.__name__: kind for kind in _RETURNED}
+    for name in [*_FIRST, *sorted(set(values) - set(_FIRST), key=str.lower)]:
+        value = values[name]
         yield f"## {name}"
         if inspect.isclass(value):
             yield from _class(name, value, described)
