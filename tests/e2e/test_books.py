@@ -6,11 +6,13 @@ import time
 import uuid
 from contextlib import closing
 from functools import partial
+from itertools import islice
 
 import httpx
 import pytest
 import zmq
 
+from examples import plain_book_client
 from relay.errors import RelayError
 from relay.protocol.times import format_ns
 from relay.protocol.v1.book_pb2 import BookUpdate as Message
@@ -121,6 +123,32 @@ def test_a_plain_socket_gets_a_snapshot_by_subscribing(platform):
     assert (name, version, body[0], snapshot.kind) == (topic, b"\x01", 0x31, Message.SNAPSHOT)
     assert len(snapshot.bid_prices) == 100
     assert snapshot.stamp.topic_sequence > 0
+
+
+class LossySocket(zmq.Socket):
+    """Spoils the fifth update of a book."""
+
+    updates = 0
+
+    def recv_multipart(self):
+        topic, version, body = super().recv_multipart()
+        self.updates += topic.endswith(b"|book")
+        return [topic, b"" if self.updates == 5 and topic.endswith(b"|book") else version, body]
+
+
+def test_the_example_without_the_sdk_follows_a_book_and_joins_again_after_a_loss(platform):
+    with platform.client() as client:
+        client.book(COINBASE, timeout=120)
+    with LossySocket(platform.context, zmq.SUB) as socket:
+        socket.linger = 0
+        socket.connect(f"tcp://127.0.0.1:{platform.ports['subscribe']}")
+        numbers = []
+        for book in islice(filter(None, plain_book_client.books(socket, COINBASE)), 12):
+            sides = sorted(book.bids.items(), reverse=True), sorted(book.asks.items())
+            assert sides == model_levels(COINBASE, book.last.timestamp)
+            numbers.append(book.last.number)
+    assert socket.updates > 5
+    assert numbers == sorted(numbers)
 
 
 def test_stored_books_are_read_at_a_time_as_samples_as_updates_and_in_a_replay(platform):
