@@ -35,6 +35,7 @@ NOT_IN_SBE = tuple(
         "last_trade_time",
         "quiet_until",
         "gap_count",
+        "gap_sequence",
         "market_status",
         "feed",
     )
