@@ -178,6 +178,7 @@ class Listing:
         unit: what one unit of amount is, in trades, books and bars.
         expires_ns: of a dated contract.
         segment: the part of the exchange that lists it; empty for spot.
+        listed_as: the exchange's own name for it, where ``native_symbol`` is ccxt's.
     """
 
     ticker: Ticker
@@ -194,6 +195,7 @@ class Listing:
     unit: AmountUnit = BASE_UNIT
     expires_ns: int | None = None
     segment: str = ""
+    listed_as: str = ""
 
 
 add_aliases(globals())

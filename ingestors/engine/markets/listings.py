@@ -19,7 +19,7 @@ def market_record(listing: Listing, capabilities: Capabilities, *, updated_at_ns
     market = market_pb2.Market(
         market_id=str(ticker),
         exchange_id=ticker.exchange,
-        native_symbol=listing.native_symbol,
+        native_symbol=listing.listed_as or listing.native_symbol,
         base_asset=ticker.base,
         quote_asset=ticker.quote,
         settle_asset=ticker.settle_asset,

@@ -88,14 +88,16 @@ def as_contract(listing: Listing, market: Mapping[str, Any], exchange_id: str) -
         size = EXACT.multiply(number(market["info"]["ctVal"]), number(market["info"].get("ctMult") or "1"))
     if size <= 0:
         return None
+    # Hyperliquid's id is a position in its list.
+    name = str(market.get("baseName") or market["id"])
     return replace(
         listing,
         ticker=ticker,
         unit=AmountUnit(size, is_inverse),
         expires_ns=None if market.get("swap") else from_unit(whole(market["expiry"]), "ms"),
         segment="inverse" if is_inverse else "linear",
-        # Hyperliquid's id is a position in its list.
-        socket_symbol=str(market.get("baseName") or market["id"]),
+        socket_symbol=name,
+        listed_as=name,
     )
 
 

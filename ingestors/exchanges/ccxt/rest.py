@@ -314,6 +314,7 @@ class CcxtAdapter:
             price_increment=self._step(precision.get("price")),
             amount_increment=self._step(precision.get("amount")),
             socket_symbol=str(entry.get("id") or ""),
+            listed_as=str(entry.get("id") or ""),
         )
         return listing if entry.get("spot") else as_contract(listing, entry, self.client.id)
 

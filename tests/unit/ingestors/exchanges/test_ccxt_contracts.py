@@ -114,6 +114,7 @@ def test_a_contract_states_its_unit_and_its_bars_count_in_it(answer, ticker, soc
     listing, bar, statistics, market = asyncio.run(read(answer, ticker))
     symbol = Symbol.of(market_of_row(row_of_market(market)))
     assert (listing.socket_symbol, (symbol.contract_size, symbol.contract_asset)) == (socket_symbol, unit)
+    assert symbol.native_symbol == socket_symbol
     assert (bar.volume, bar.quote_volume) == volumes
     is_dated = "-" in ticker
     assert (symbol.market_type, symbol.expires_at_ns is not None) == ("FUTURE" if is_dated else "SWAP", is_dated)
