@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import csv
 import re
-import zipfile
-import zlib
 from collections import Counter, deque
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -26,7 +23,7 @@ from relay.recordings.bad_rows import BAD_ROWS, BadRows, BadRowsError
 from relay.recordings.clock_changes import Turns, find_turns
 from relay.recordings.columns import ColumnPlan, candidate_plans
 from relay.recordings.containers import open_raw_table
-from relay.recordings.contracts import check_trades_header, has_local_numbers
+from relay.recordings.contracts import check_market, has_other_ids
 from relay.recordings.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
 from relay.recordings.layouts import REQUIRED, SIDES
 from relay.recordings.numbers import cleaned, decimal_mark
@@ -43,6 +40,7 @@ from relay.recordings.rows import (
     usual_period,
 )
 from relay.recordings.sides import POSITIVE, side_words
+from relay.recordings.source import DAMAGE
 from relay.recordings.times import TimeParser, check_zone, find_clock_digits, find_date_order
 from relay.recordings.units import VolumeUnit, is_all_zero
 
@@ -53,17 +51,6 @@ _SAMPLE_ROWS = 500
 _THREADS = 2
 _GATE_COLUMNS = {"time": 0, "id": 1, "price": 2, "amount": 3, "side": 4}
 _MARKS = {"": "", "point": ".", ".": ".", "comma": ",", ",": ","}
-_DAMAGE = (
-    pa.ArrowException,
-    OSError,
-    ValueError,
-    TypeError,
-    EOFError,
-    RecursionError,
-    csv.Error,
-    zlib.error,
-    zipfile.BadZipFile,
-)
 
 
 class RecordedFile:
@@ -161,10 +148,9 @@ class RecordedFile:
         self._drop_zero_columns(first.columns)
         self._end_period = self._period_of_ends(head) if self.plan.kind == "bars" else 0
         is_yahoo = "symbol" in self.source.facts and "text" in self.source.container
-        check_trades_header(self.source.header or (), self._ticker, has_ids="id" in self.plan.positions)
-        self._unit = VolumeUnit(
-            self.plan, self.source.header or (), self._ticker, options.volume_unit, self._note, is_yahoo=is_yahoo
-        )
+        header = list(self.source.header or ())
+        check_market(header, sample, self.plan, self._ticker, symbol=options.symbol, layout=options.layout)
+        self._unit = VolumeUnit(self.plan, header, self._ticker, options.volume_unit, self._note, is_yahoo=is_yahoo)
         self._unit.apply(first.columns)
         if "symbol" in self.source.facts:
             self._check_markets({self.source.facts["symbol"]: self._is_wanted(self.source.facts["symbol"])})
@@ -196,7 +182,8 @@ class RecordedFile:
             cell.lstrip("-").replace(",", "").replace(".", "").isdecimal() for cell in sample[positions["id"]]
         ):
             self._note(f"column {self._name(positions.pop('id'))!r} holds no numbers, so it is not used as trade id")
-        if "id" in positions and has_local_numbers(self._ticker):
+        header, is_stated = self.source.header or (), "id" in plan.stated
+        if "id" in positions and has_other_ids(self._ticker, header, positions["id"], is_stated=is_stated):
             self._note(f"column {self._name(positions.pop('id'))!r} is not used: this exchange's ids do not count up")
         self.plan = replace(plan, positions=positions)
         numbers = (head[positions[role]] for role in (*REQUIRED[plan.kind][1:], "volume") if role in positions)
@@ -375,7 +362,7 @@ class RecordedFile:
             raise BadRowsError(f"{self.path}: {error}") from error
         except (SettingsError, PeerError) as error:
             raise SettingsError(f"{self.path}: {error}") from error
-        except _DAMAGE as error:
+        except DAMAGE as error:
             raise SettingsError(
                 f"{self.path}: expected a readable file of trades or candles: {error!s:.300}"
             ) from error

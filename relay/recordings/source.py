@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import csv
+import zipfile
+import zlib
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
@@ -10,11 +13,23 @@ import pyarrow as pa
 
 from relay.errors import SettingsError
 
-__all__ = ["BATCH_ROWS", "COLUMNS_MAX", "LINE_BYTES_MAX", "BadCellError", "RawTable", "check_width"]
+__all__ = ["BATCH_ROWS", "COLUMNS_MAX", "DAMAGE", "LINE_BYTES_MAX", "BadCellError", "RawTable", "check_width"]
 
 LINE_BYTES_MAX: Final = 64 * 1024
 COLUMNS_MAX: Final = 1_000
 BATCH_ROWS: Final = 65_536
+DAMAGE: Final = (
+    pa.ArrowException,
+    OSError,
+    ValueError,
+    TypeError,
+    EOFError,
+    RecursionError,
+    csv.Error,
+    zlib.error,
+    zipfile.BadZipFile,
+)
+"""What reading a damaged file raises."""
 
 
 class BadCellError(ValueError):

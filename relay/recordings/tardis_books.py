@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import gzip
 import re
-import zlib
 from collections import Counter
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from decimal import Decimal
 from itertools import pairwise
 from pathlib import Path
@@ -27,10 +26,13 @@ from relay.protocol.scaled import plain_text, stored_number
 from relay.protocol.tickers import ASSET_ALIASES, Ticker
 from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
 from relay.protocol.v1.book_pb2 import Quote
+from relay.recordings.containers import open_raw_table
+from relay.recordings.content import FileContent
+from relay.recordings.contracts import TARDIS_HEAD, check_tardis_market
+from relay.recordings.source import DAMAGE
 
-__all__ = ["TARDIS_HEAD", "TardisBooks", "first_lines", "tardis_layout"]
+__all__ = ["TardisBooks", "tardis_layout"]
 
-TARDIS_HEAD = ["exchange", "symbol", "timestamp", "local_timestamp"]
 _LAYOUTS = {
     "is_snapshot,side,price,amount": "incremental_book_L2",
     "ask_amount,ask_price,bid_price,bid_amount": "quotes",
@@ -45,18 +47,56 @@ _SILENCE_MAX_NS = 10 * 10**9
 """The files do not mark disconnections. A delta proves a longer silence before it; a whole book or quote cannot."""
 
 
-def first_lines(path: Path) -> tuple[str, str]:
-    """Return a file's header and first row; both are empty if it cannot be read."""
-    try:
-        with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
-            header, row = (file.readline(2**20).decode("utf-8-sig", "replace").strip() for _ in range(2))
-    except (OSError, EOFError, zlib.error):
-        return "", ""
-    return header, row
+def _own_header(content: FileContent) -> list[str]:
+    """Return the header of a file that is as Tardis wrote it; empty for any other."""
+    names = content.head.partition(b"\n")[0].decode("utf-8-sig", "replace").strip().split(",")
+    return names if names[:4] == TARDIS_HEAD and all(names) else []
 
 
 def _header(path: Path) -> list[str]:
-    return first_lines(path)[0].split(",")
+    """Return the names from ``exchange`` on, without an index column before them; empty if there are none."""
+    with suppress(SettingsError, *DAMAGE):
+        names = _own_header(FileContent(path)) or list(open_raw_table(path).header or ())
+        return [name for name in names[names.index("exchange") :] if name.strip("\0") and not name.startswith("__")]
+    return []
+
+
+def _cells(path: Path) -> Iterator[pa.Table]:
+    """Yield a file's rows, also of one that was saved again in another format."""
+    types = dict.fromkeys(names := _header(path), pa.string()) | dict.fromkeys(TARDIS_HEAD[2:], pa.int64())
+    types |= {"is_snapshot": pa.bool_()} if "is_snapshot" in types else {}
+    if _own_header(content := FileContent(path)):
+        options = csv.ConvertOptions(column_types=types, null_values=[])
+        with content.open() as file, csv.open_csv(file, csv.ReadOptions(block_size=4 << 20), None, options) as batches:
+            yield from map(pa.table, batches)
+        return
+    source = open_raw_table(path)
+    positions = [(source.header or ()).index(name) for name in names] + [source.width] * source.has_faults
+    for columns in source.batches(positions):
+        if source.has_faults and len(faults := columns.pop().drop_null()):
+            raise ValueError(f"a row{faults[0]}")
+        rows = pa.table([column.cast(pa.string()).fill_null("") for column in columns], names)
+        yield rows.filter(pc.not_equal(rows["exchange"], "")).cast(pa.schema(types))
+
+
+def _is_of_liquidations(path: Path) -> bool:
+    """They have the columns of trades, so the nearest name in the path that says either decides."""
+    for level, name in enumerate(part.lower() for part in reversed(path.absolute().parts)):
+        if name == "liquidations" or (level < 2 and "liquidation" in name):
+            return True
+        if "trades" in name:
+            break
+    return False
+
+
+def _is_alike(symbol: str, ticker: Ticker) -> bool:
+    """Return whether a symbol may be that of a ticker. Some, such as ``BTC-PERPETUAL``, name no quote asset."""
+    symbol = symbol.upper()
+    bases = [ticker.base, *(old for old, new in ASSET_ALIASES.items() if new == ticker.base)]
+    rests = [symbol.replace(base, "", 1) for base in bases if base in symbol]
+    if rests and (dollars := re.search("USD[TC]?", rests[0])):
+        return dollars[0] in ticker.quote and ticker.quote in rests[0]
+    return bool(rests) and (ticker.quote in rests[0] or symbol.startswith(tuple(bases)))
 
 
 def tardis_layout(path: Path) -> str:
@@ -64,8 +104,7 @@ def tardis_layout(path: Path) -> str:
     names = _header(path)
     if names[:4] != TARDIS_HEAD:
         return ""
-    # Trades have the same columns.
-    if names[4:] == ["id", "side", "price", "amount"] and "liquidation" in f"{path.parent.name}/{path.name}".lower():
+    if names[4:] == ["id", "side", "price", "amount"] and _is_of_liquidations(path):
         return "liquidations"
     is_snapshots = len(names) > 4 and len(names) % 4 == 0 and all(map(_LEVEL.fullmatch, names[4:]))
     return "book_snapshot" if is_snapshots else _LAYOUTS.get(",".join(names[4:]), "")
@@ -107,41 +146,39 @@ class TardisBooks:
                     self._number = max(self._number + 1, rows["timestamp"][0].as_py())
                 for received_ns in read(rows):  # noqa: B007 - for the error
                     pass
-        except (ValueError, OSError, pa.ArrowException) as error:
+        except (SettingsError, *DAMAGE) as error:
             where = f", after the local_timestamp {received_ns // 1000}" if received_ns else ""
             raise SettingsError(f"{path}{where}: {str(error)[:300]}; nothing was stored") from error
         self._journal.invalidate("the file ends", received_ns)
 
     def _batches(self, path: Path) -> Iterator[pa.Table]:
         """Yield the market's rows. Those of one ``local_timestamp`` stay together."""
-        types = dict.fromkeys(_header(path), pa.string()) | dict.fromkeys(TARDIS_HEAD[2:], pa.int64())
-        options = csv.ConvertOptions(column_types=types | {"is_snapshot": pa.bool_()}, null_values=[])
         waiting = None
-        with csv.open_csv(path, csv.ReadOptions(block_size=4 << 20), convert_options=options) as batches:
-            for batch in batches:
-                rows = self._own(pa.table(batch))
-                rows = rows if waiting is None else pa.concat_tables([waiting, rows])
-                times = rows["local_timestamp"].to_numpy()
-                if len(back := np.flatnonzero(np.diff(times) < -_CLOCK_STEP_MAX_US)):
-                    before, after = times[back[0] : back[0] + 2]
-                    raise ValueError(f"expected rows in the order of local_timestamp, found {after} after {before}")
-                end = int(np.flatnonzero(np.diff(times, prepend=-1))[-1]) if len(times) else 0
-                if len(waiting := rows.slice(end)) > _UPDATE_ROWS_MAX:
-                    raise ValueError(f"expected at most {_UPDATE_ROWS_MAX} rows with one local_timestamp")
-                if end:
-                    yield rows.slice(0, end).combine_chunks()
+        for batch in _cells(path):
+            rows = self._own(batch)
+            rows = rows if waiting is None else pa.concat_tables([waiting, rows])
+            times = rows["local_timestamp"].to_numpy()
+            if len(back := np.flatnonzero(np.diff(times) < -_CLOCK_STEP_MAX_US)):
+                before, after = times[back[0] : back[0] + 2]
+                raise ValueError(f"expected rows in the order of local_timestamp, found {after} after {before}")
+            end = int(np.flatnonzero(np.diff(times, prepend=-1))[-1]) if len(times) else 0
+            if len(waiting := rows.slice(end)) > _UPDATE_ROWS_MAX:
+                raise ValueError(f"expected at most {_UPDATE_ROWS_MAX} rows with one local_timestamp")
+            if end:
+                yield rows.slice(0, end).combine_chunks()
         if waiting is not None and len(waiting):
             yield waiting.combine_chunks()
 
     def _own(self, rows: pa.Table) -> pa.Table:
         symbols = pc.unique(rows["symbol"]).to_pylist()
         self._symbol = self._symbol or next(iter(symbols), "")
-        bases = [self._ticker.base, *(old for old, new in ASSET_ALIASES.items() if new == self._ticker.base)]
-        is_alike = any(base.upper() in self._symbol.upper() for base in bases)
+        is_alike = _is_alike(self._symbol, self._ticker)
         if symbols and not self._is_named and (symbols != [self._symbol] or not is_alike):
             found = ", ".join(dict.fromkeys([self._symbol, *symbols[:5]]))
             raise ValueError(f"expected rows of {self._ticker}, found {found}; name the market with --symbol")
         rows = rows.filter(pc.equal(rows["symbol"], self._symbol))
+        for venue in pc.unique(rows["exchange"]).to_pylist():
+            check_tardis_market(venue, self._symbol, self._ticker)
         for name in TARDIS_HEAD[2:]:
             times = rows[name].to_numpy()
             if len(wrong := times[(times < TIME_NS_MIN // 1000) | (times > TIME_NS_MAX // 1000)]):
@@ -198,11 +235,12 @@ class TardisBooks:
 
     def _states(self, rows: pa.Table) -> Iterator[int]:
         for row in rows.to_pylist():
-            numbers = {name: _checked(row[name]) for name in DERIVATIVE_NUMBERS if row[name]}
+            numbers = {name: _checked(row, name) for name in DERIVATIVE_NUMBERS if row[name]}
             if row["exchange"] in ("bybit", "hyperliquid") and row["open_interest"]:
                 # They count both sides.
                 numbers["open_interest"] = plain_text(stored_number(row["open_interest"]) / 2)
-            if not 0 <= (funding_ns := int(row["funding_timestamp"] or 0) * 1000) <= TIME_NS_MAX:
+            # pandas writes a column with empty cells as floats.
+            if not 0 <= (funding_ns := int(stored_number(row["funding_timestamp"] or "0")) * 1000) <= TIME_NS_MAX:
                 raise ValueError(f"expected a funding_timestamp in microseconds, got {row['funding_timestamp'][:40]}")
             yield self._add(DERIVATIVE, row, funding_time=funding_ns or None, **numbers)
 
@@ -213,7 +251,7 @@ class TardisBooks:
             # Tardis reads Bybit's complete channel from 26 February 2025 on (tardis-node, mappers/index.ts).
             is_old_bybit = row["exchange"] == "bybit" and row["timestamp"] < 1_740_528_000 * 10**6
             is_sample = row["exchange"].startswith(("binance", "okex")) or is_old_bybit
-            numbers = {name: _checked(row[name]) for name in ("price", "amount")}
+            numbers = {name: _checked(row, name) for name in ("price", "amount")}
             yield self._add(LIQUIDATION, row, is_long=row["side"] == "sell", is_sample=is_sample, **numbers)
 
     def _add(self, kind: Kind, row: dict[str, Any], **own: object) -> int:
@@ -236,9 +274,10 @@ class TardisBooks:
         return silence_ns > _SILENCE_MAX_NS
 
 
-def _checked(text: str) -> str:
-    stored_number(text)
-    return plain_text(Decimal(text))
+def _checked(row: dict[str, Any], name: str) -> str:
+    if stored_number(row[name]) < 0 and name != "funding_rate":
+        raise ValueError(f"expected a {name} of zero or more, got {row[name]}")
+    return plain_text(Decimal(row[name]))
 
 
 def _times(rows: pa.Table) -> list[list[int]]:

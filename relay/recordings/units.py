@@ -117,6 +117,9 @@ class VolumeUnit:
         if f"quote_{role}" in rows:
             self._check_ratio(base, _floats(rows[f"quote_{role}"]), low, high)
             return
+        is_option = (self._ticker.settle or "").count("-") > 1
+        if self._is_inverse and not is_option and base.any() and not (base % 1).any():
+            raise self._question("whole numbers, which for an inverse contract usually count contracts")
         if self._is_yahoo and role == "volume" and base.any() and not (base % 1).any():
             raise self._question("the columns of Yahoo Finance, which counts crypto volumes in the quote asset")
         times = np.unique(rows["time"].to_numpy()) if role == "volume" else np.empty(0)

@@ -70,7 +70,6 @@ def command(
     capture = CaptureOptions(*map(options.pop, CaptureOptions._fields))
     is_of_books = _is_of_books(files, ticker, capture)
     from relay.config import load_settings
-    from relay.recordings.contracts import check_tardis_market
     from spark_jobs.imports.books import BooksReport, BooksRequest, import_books
     from spark_jobs.imports.job import ImportRequest, run_import
     from spark_jobs.imports.report import ImportReport
@@ -99,9 +98,6 @@ def command(
         try:
             tables, reading = settings.tables() if settings else None, ReadOptions.take(options)
             parsed = None if ticker is None else parse_ticker(ticker)
-            if parsed is not None:
-                for file in files:
-                    check_tardis_market(file, parsed)
             report: BooksReport | ImportReport
             if parsed is None or is_of_books:
                 report = import_books(BooksRequest(files, parsed, reading.symbol, capture, options["replace"]), tables)

@@ -11,6 +11,7 @@ EXEMPT = {
     "file layouts": tuple(
         f"relay/recordings/{name}.py" for name in ("layouts", "columns", "documents", "contracts", "tardis_books")
     ),
+    "Tardis's names": ("relay/protocol/venues.py",),
     "defaults": (
         "relay/protocol/tickers.py",
         "relay/protocol/settling.py",

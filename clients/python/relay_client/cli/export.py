@@ -143,6 +143,7 @@ def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: i
 
 
 def _write(client: Client, sources: _Sources, form: str, output: Path, counts: dict[MarketTopic, int]) -> None:
+    from relay.protocol.venues import venue_of
     from relay_client.export.files import write_batches
     from relay_client.export.layouts import freqtrade_path, freqtrade_rows
     from relay_client.export.tardis import tardis_batches
@@ -151,7 +152,7 @@ def _write(client: Client, sources: _Sources, form: str, output: Path, counts: d
         for topic, source in sources.items():
             parts = iter(source)
             if form == "tardis":
-                names = {"exchange": topic.ticker.exchange, "symbol": _native_symbol(client, topic)}
+                names = {"exchange": venue_of(topic.ticker), "symbol": _native_symbol(client, topic)}
                 parts = tardis_batches(
                     topic.kind, parts, **names, book=_book_before(client, topic, source.span.start_ns)
                 )

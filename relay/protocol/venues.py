@@ -1,0 +1,37 @@
+"""Tardis's names of exchanges. It gives an exchange's spot markets and its contracts different ones."""
+
+from __future__ import annotations
+
+import re
+
+from relay.protocol.tickers import Ticker
+
+__all__ = ["EXCHANGES_WITH_VENUES", "market_of_venue", "venue_of"]
+
+_VENUES = {
+    "binance": ("BINANCE", False),
+    "binance-futures": ("BINANCE", True),
+    "binance-delivery": ("BINANCE", True),
+    "okex": ("OKX", False),
+    "okex-swap": ("OKX", True),
+    "okex-futures": ("OKX", True),
+    "bybit-spot": ("BYBIT", False),
+    "bybit": ("BYBIT", True),
+}
+_SPOT_SYMBOLS = {"deribit": r"[A-Z0-9]+[_/][A-Z0-9]+", "hyperliquid": r"[^:]*[@/][^:]*"}
+"""These have one name, so the symbol decides."""
+EXCHANGES_WITH_VENUES = {exchange for exchange, _ in _VENUES.values()} | set(map(str.upper, _SPOT_SYMBOLS))
+
+
+def market_of_venue(venue: str, symbol: str) -> tuple[str, bool] | None:
+    """Return the exchange of a row, and whether its market is a contract; None if that is not known."""
+    if venue in _SPOT_SYMBOLS:
+        return venue.upper(), not re.fullmatch(_SPOT_SYMBOLS[venue], symbol)
+    return _VENUES.get(venue)
+
+
+def venue_of(ticker: Ticker) -> str:
+    """Return what the column ``exchange`` has for a market."""
+    names = [name for name, market in _VENUES.items() if market == (ticker.exchange, bool(ticker.settle))]
+    is_second = "-" in (ticker.settle or "") if ticker.exchange == "OKX" else ticker.settle_asset == ticker.base
+    return names[-1 if is_second else 0] if names else ticker.exchange.lower()
