@@ -103,6 +103,12 @@ class VolumeUnit:
                 f"--volume-unit {size}{ticker.quote if self._is_inverse else ticker.base}; "
                 "`relay symbols --contracts --json` shows it"
             )
+        if not is_sized and not self._stated and (_floats(rows[role]) % 1).any():
+            raise SettingsError(
+                f"expected the {role} of {ticker} in {ticker.quote}, found fractions; ccxt's candles count "
+                f"{ticker.base}. Pass --volume-unit quote if it is {ticker.quote}; bars can also be stored without it: "
+                "--columns volume=none"
+            )
         sized = _narrow(pc.multiply(_wide(rows[role]), self._size))
         if self._is_inverse:
             return rows | {f"quote_{role}": sized}

@@ -76,6 +76,11 @@ def test_the_nearest_name_tells_liquidations_from_trades(tmp_path, name, layout)
         (f"timestamp,side,size,price,trdMatchID\n{T0_MS},Buy,2,100,a-1\n", "BTC/USDT.BYBIT", "found one of contracts"),
         (tardis("bybit-spot,BTCUSDT", "1,buy,100,2"), "BTC/USDT:USDT.BYBIT", "found one of a spot market"),
         (tardis("bitmex,XBTUSD", "a-1,buy,50000,2000"), "BTC/USD:BTC.BITMEX", "--volume-unit"),
+        (
+            "time,open,high,low,close,volume\n1750003200,9,9,9,9,1.25\n",
+            "BTC/USD:BTC.BYBIT",
+            "fractions",
+        ),
         (tardis("bybit,BTCUSD", ",,,8,,,1", header=STATES), "BTC/USDT:USDT.BYBIT", "found BTCUSD"),
         (tardis("binance-futures,ETHBTC", ",,,8,,,1", header=STATES), PERPETUAL, "found ETHBTC"),
         (tardis("okex-swap,BTC-USDT-SWAP", ",,,8,,,1", header=STATES), PERPETUAL, "found one of okex-swap"),

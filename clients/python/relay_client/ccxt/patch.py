@@ -13,6 +13,7 @@ import threading
 from collections.abc import Callable, Generator
 from concurrent.futures import Future
 from contextlib import suppress
+from decimal import Decimal
 from functools import partial
 from typing import Any
 
@@ -74,14 +75,15 @@ class Attachment:
         self, symbol: str, timeframe: str = "1m", since: Any = None, limit: Any = None, params: Any = None
     ) -> _Steps:
         params = params or {}
+        own = partial(type(self._exchange).fetch_ohlcv, self._exchange, symbol, timeframe, since, limit, params)
+        # Mark prices, months and the base volume of inverse contracts are not in the relay.
         if params.keys() - _UNDERSTOOD or timeframe[-1:] in ("M", "y"):
-            # Mark prices and months are not in the relay.
-            own = type(self._exchange).fetch_ohlcv
-            return (yield partial(own, self._exchange, symbol, timeframe, since, limit, params))
-        market = yield from self._market(symbol)
+            return (yield own)
+        if (market := (yield from self._market(symbol))).get("inverse"):
+            return (yield own)
         default = 10 * _CACHE_ROWS if params.get("paginate") else _DEFAULT_CANDLES.get(self._exchange.id, _DEFAULT_ROWS)
         question = {"call": "candles", "ticker": self._ticker(market), "period": self._period(timeframe)}
-        return (yield question | _span(since, limit or default, params))
+        return self._in_base((yield question | _span(since, limit or default, params)), market)
 
     def fetch_trades(self, symbol: str, since: Any = None, limit: Any = None, params: Any = None) -> _Steps:
         if (params := params or {}).keys() - _UNDERSTOOD - {"fetchTradesMethod"}:
@@ -102,6 +104,10 @@ class Attachment:
     ) -> _Steps:
         if symbol is None:
             raise _error("ArgumentsRequired", "fetch_funding_rate_history() requires a symbol")
+        if self._name == "DERIBIT":
+            # ccxt gives its rates for eight hours, and the relay stores those for one.
+            own = type(self._exchange).fetch_funding_rate_history
+            return (yield partial(own, self._exchange, symbol, since, limit, params or {}))
         market = yield from self._market(symbol)
         rows = yield {"call": "funding", "ticker": self._ticker(market)} | _span(
             since, limit or _DEFAULT_DEPTH, params or {}
@@ -130,8 +136,11 @@ class Attachment:
         topics = {}
         for symbol, timeframe in symbolsAndTimeframes:
             market = yield from self._market(symbol)
-            topics[f"{self._ticker(market)}|ohlc:{self._period(timeframe)}"] = market["symbol"], timeframe
-        (symbol, timeframe), rows = yield from self._watch(topics)
+            if market.get("inverse"):
+                raise _error("NotSupported", f"the relay lacks the base volume of inverse {symbol}; use fetch_ohlcv")
+            topics[f"{self._ticker(market)}|ohlc:{self._period(timeframe)}"] = market, timeframe
+        (market, timeframe), rows = yield from self._watch(topics)
+        symbol, rows = market["symbol"], self._in_base(rows, market)
         caches = self._exchange.ohlcvs.setdefault(symbol, {})
         by_time = {row[0]: row for row in (*caches.get(timeframe, ()), *rows)}
         caches[timeframe] = sorted(by_time.values())[-_CACHE_ROWS:]
@@ -222,8 +231,17 @@ class Attachment:
             pass
         raise _error("BadRequest", f"expected a timeframe such as 1m, 4h or 1w, got {timeframe!r}")
 
+    def _in_base(self, candles: list[Any], market: dict[str, Any]) -> list[Any]:
+        """OKX's bars count contracts, and ccxt's candles the base asset."""
+        if self._name != "OKX" or not market.get("contractSize"):
+            return candles
+        size = Decimal(str(market["contractSize"]))
+        return [[*row[:5], row[5] and float(Decimal(str(row[5])) * size)] for row in candles]
+
     def _trade(self, row: list[Any], market: dict[str, Any]) -> Any:
         at, number, side, price, amount = row
+        # Deribit's amounts do not count its contracts, by whose size ccxt would multiply the cost.
+        market = market | {"contractSize": 1} if self._name == "DERIBIT" else market
         fields = {"id": number, "timestamp": at, "datetime": self._exchange.iso8601(at), "symbol": market["symbol"]}
         absent = dict.fromkeys(("order", "type", "takerOrMaker", "cost", "fee"))
         return self._exchange.safe_trade(

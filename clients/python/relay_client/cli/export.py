@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +19,7 @@ from relay_client.client import Client
 from relay_client.common.times import parse_time_ns
 from relay_client.live.tick_player import stored_topics
 from relay_client.values.book import Book, BookUnavailableError
+from relay_client.values.symbols import Symbol
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -143,6 +145,7 @@ def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: i
 
 
 def _write(client: Client, sources: _Sources, form: str, output: Path, counts: dict[MarketTopic, int]) -> None:
+    from relay.protocol.contracts import AmountUnit
     from relay.protocol.venues import venue_of
     from relay_client.export.files import write_batches
     from relay_client.export.layouts import freqtrade_path, freqtrade_rows
@@ -164,16 +167,22 @@ def _write(client: Client, sources: _Sources, form: str, output: Path, counts: d
         write_batches(batches(), output, "parquet" if form == "parquet" else "csv")
         return
     for topic, source in sources.items():
-        counts[topic] = write_batches(map(freqtrade_rows, source), freqtrade_path(output, topic), "feather")
+        market = _market(client, topic) if topic.ticker.settle else None
+        unit = AmountUnit(Decimal(market.contract_size or 1), market.is_inverse) if market else AmountUnit()
+        rows = (freqtrade_rows(one, unit) for one in source)
+        counts[topic] = write_batches(rows, freqtrade_path(output, topic), "feather")
+
+
+def _market(client: Client, topic: MarketTopic) -> Symbol | None:
+    # Imported tickers may be of an exchange that the relay does not know.
+    with suppress(PeerError):
+        return next(iter(client.symbols(ticker=str(topic.ticker))), None)
+    return None
 
 
 def _native_symbol(client: Client, topic: MarketTopic) -> str:
-    # Imported tickers may be of an exchange that the relay does not know.
-    with suppress(PeerError):
-        for market in client.symbols(ticker=str(topic.ticker)):
-            if market.native_symbol:
-                return market.native_symbol
-    return topic.ticker.base + topic.ticker.quote
+    market = _market(client, topic)
+    return market.native_symbol if market and market.native_symbol else topic.ticker.base + topic.ticker.quote
 
 
 def _book_before(client: Client, topic: MarketTopic, start_ns: int) -> Book | None:

@@ -9,6 +9,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
+from relay.protocol.contracts import BASE_UNIT, AmountUnit
 from relay.protocol.topics import MarketTopic
 from relay_client.common.decimals import as_floats
 
@@ -36,8 +37,8 @@ def freqtrade_path(folder: Path, topic: MarketTopic) -> Path:
     return folder / ("futures" * is_future) / f"{name}-{timeframe}{'-futures' * is_future}.feather"
 
 
-def freqtrade_rows(rows: pa.RecordBatch) -> pa.RecordBatch:
-    """Return bars or trades as freqtrade stores them, in floats and milliseconds."""
+def freqtrade_rows(rows: pa.RecordBatch, unit: AmountUnit = BASE_UNIT) -> pa.RecordBatch:
+    """Return bars or trades as freqtrade stores them, in floats and milliseconds. Its bars count the base asset."""
 
     def floats(name: str) -> pa.Array:
         return as_floats(pa.chunked_array([rows[name]])).combine_chunks()
@@ -45,7 +46,13 @@ def freqtrade_rows(rows: pa.RecordBatch) -> pa.RecordBatch:
     if "start" in rows.schema.names:
         if rows["volume"].null_count:
             raise SettingsError("expected bars with a volume, which freqtrade needs; export these as parquet or csv")
+        if unit.is_inverse:
+            raise SettingsError(
+                "expected bars with a volume in the base asset, which freqtrade needs, found those of an inverse "
+                "contract; export these as parquet or csv"
+            )
         numbers = {name: floats(name) for name in ("open", "high", "low", "close", "volume")}
+        numbers["volume"] = pc.divide(numbers["volume"], float(1 / unit.size))
         return pa.record_batch({"date": rows["start"].cast(pa.timestamp("ms", "UTC")), **numbers})
     price, amount = floats("price"), floats("amount")
     return pa.record_batch(
