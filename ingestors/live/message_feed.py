@@ -23,7 +23,10 @@ _LOG = structlog.get_logger(__name__)
 
 
 class MessageFeed(Feed):
-    """Drives a :class:`MessageEngine`; ``resubscribe`` makes the exchange start the ticker again."""
+    """Drives a :class:`MessageEngine`; ``resubscribe`` makes the exchange start the ticker again.
+
+    Nothing is published once ``is_leased`` is false, because the next attempt may publish the same messages.
+    """
 
     def __init__(
         self,
@@ -32,15 +35,18 @@ class MessageFeed(Feed):
         records: FeedRecords,
         shared: FeedDependencies,
         resubscribe: Callable[[], None],
+        is_leased: Callable[[], bool] = lambda: True,
     ) -> None:
         super().__init__(listing, records, shared)
         self._engine, self._resubscribe, self._kind = engine, resubscribe, KINDS[records.kind]
         self._topic, self._type_id = market_topic(records.ticker, records.kind).encode(), bytes([self._kind.type_id])
         self._batch = LogBatch(shared.forwarder, self._log_topic, self._key, self._kind.type_id)
-        self._current = b""
+        self._current, self._is_leased = b"", is_leased
 
     def on_event(self, event: SocketEvent) -> None:
         match event:
+            case Messages() if not self._is_leased():
+                self._interrupt()
             case Messages():
                 self._on_messages(event)
             case Connected():

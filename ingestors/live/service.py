@@ -35,7 +35,7 @@ from relay.errors import RelayError
 from relay.eventlog import EventLog
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.feeds import feed_fault
-from relay.protocol.kinds.registry import BOOK, LOG_TOPICS, TICK
+from relay.protocol.kinds.registry import BOOK, LIQUIDATION, LOG_TOPICS, TICK
 from relay.protocol.topics import feed_name, feed_type_id
 from relay.protocol.v1 import market_pb2, work_pb2
 
@@ -169,7 +169,7 @@ class LiveService:
         try:
             listing = await market.find(ticker)
             self._failures.pop(name, None)
-            if isinstance(market.ordering, LocalNumbers):
+            if isinstance(market.ordering, LocalNumbers) or request.realtime.kind == LIQUIDATION.name:
                 await self._clock.sleep_ns(takeover_wait_ns(request.realtime, ended_epoch=self._ended_epoch))
             feed = self._feeds[name] = self._new_feed(listing, market, request, is_leased)
             result = await self._serve(name, feed, listing, market, progress)
@@ -248,7 +248,7 @@ class LiveService:
             engine = MessageEngine(market.ordering, quiet_ns=quiet_ns)
             if isinstance(market.ordering, SteadyState):
                 return StateFeed(listing, engine, records, self._shared, resubscribe, state=market.ordering)
-            return MessageFeed(listing, engine, records, self._shared, resubscribe)
+            return MessageFeed(listing, engine, records, self._shared, resubscribe, is_leased)
         text = request.realtime.resume_after_trade_id
         resume_after = int(text) if text.isascii() and text.isdigit() else None
         resumed_ns = request.realtime.resume_after_time

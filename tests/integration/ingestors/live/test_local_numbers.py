@@ -18,7 +18,8 @@ from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind
 from relay.eventlog import TICK_TOPIC
 from relay.observability import Counters
-from relay.protocol.v1 import market_pb2, work_pb2
+from relay.protocol.kinds.registry import LIQUIDATION
+from relay.protocol.v1 import contract_pb2, market_pb2, work_pb2
 from relay.transport import new_context
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import messages_of
@@ -55,7 +56,8 @@ async def attempt(server, log, folder, ticker, *, epoch, is_leased=lambda: True,
 
 
 def logged(log, ticker, kind=market_pb2.Tick):
-    records = log.read(TICK_TOPIC, key=ticker.encode(), limit=1_000_000)
+    topic = LIQUIDATION.log_topic if kind is contract_pb2.Liquidation else TICK_TOPIC
+    records = log.read(topic, key=ticker.encode(), limit=1_000_000)
     found = (message for one in records for message in messages_of(RawRecord("", 0, 0, one.key, one.value)))
     return [one for one in found if isinstance(one, kind)]
 
@@ -95,6 +97,26 @@ async def test_an_attempt_that_nobody_stops_and_its_successor_publish_no_trade_t
         assert jumps(server.markets("bybit")["BTC/USDT:USDT"], logged(log, BYBIT)) == 1
     resumed_ns = min(one.timestamp for one in logged(log, BYBIT) if one.stamp.publisher_epoch == 2)
     assert all(one.quiet_until < resumed_ns for one in logged(log, BYBIT, market_pb2.Heartbeat) if one.attempt == 1)
+
+
+@in_loop
+async def test_nor_do_they_publish_a_liquidation_twice(tmp_path):
+    log, lease_ends, kind = new_log(), [float("inf")], {"kind": LIQUIDATION.name}
+
+    def liquidations(since_ns=0):
+        return [one.timestamp for one in logged(log, BYBIT, contract_pb2.Liquidation) if one.timestamp > since_ns]
+
+    async with SimulatedExchange() as server:
+        server.drive("bybit", "BTC/USDT:USDT", 100)
+        async with attempt(
+            server, log, tmp_path / "a", BYBIT, epoch=1, is_leased=lambda: time.monotonic() < lease_ends[0], **kind
+        ):
+            await eventually(liquidations, what="a liquidation")
+            lease_ends[0], resumed_ns = time.monotonic() + 0.5, time.time_ns() + 1_600_000_000
+            before = {"predecessor_epoch": 1, "predecessor_lease_ms": 500}
+            async with attempt(server, log, tmp_path / "b", BYBIT, epoch=2, **before, **kind):
+                await eventually(lambda: len(liquidations(resumed_ns)) >= 3, what="the successor's liquidations")
+    assert len(liquidations()) == len(set(liquidations()))
 
 
 @in_loop
