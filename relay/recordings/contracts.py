@@ -55,11 +55,12 @@ def check_market(
         sample: the first cells of each column.
         symbol, layout: as the user states them.
     """
+    header = [name.lower() for name in header]
     names, is_tardis = set(header), set(header) >= set(TARDIS_HEAD)
     if is_tardis:
         venue, first = (next(iter(sample[header.index(name)]), "") for name in TARDIS_HEAD[:2])
-        check_tardis_market(venue, symbol or first, ticker)
-    if ticker.exchange == "BYBIT" and not ticker.settle and "trdMatchID" in names:
+        check_tardis_market(venue.lower(), symbol or first, ticker)
+    if ticker.exchange == "BYBIT" and not ticker.settle and "trdmatchid" in names:
         raise SettingsError(_is_of_contracts(ticker))
     if ticker.exchange != "BINANCE":
         return
@@ -90,7 +91,7 @@ def has_other_ids(ticker: Ticker, header: Sequence[str], position: int, *, is_st
     Deribit's feed has ``trade_seq``. Its ``trade_id``, which Tardis keeps, is shared by all markets of a currency.
     """
     if ticker.exchange == "DERIBIT" and header and not is_stated:
-        return set(header) >= set(TARDIS_HEAD) or normal_name(header[position]) == "tradeid"
+        return set(map(str.lower, header)) >= set(TARDIS_HEAD) or normal_name(header[position]) == "tradeid"
     return ticker.exchange in ("BYBIT", "HYPERLIQUID")
 
 

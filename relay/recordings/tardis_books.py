@@ -34,11 +34,9 @@ from relay.recordings.source import DAMAGE
 __all__ = ["TardisBooks", "tardis_layout"]
 
 _LAYOUTS = {
-    "is_snapshot,side,price,amount": "incremental_book_L2",
-    "ask_amount,ask_price,bid_price,bid_amount": "quotes",
-    "funding_timestamp,funding_rate,predicted_funding_rate,open_interest,last_price,index_price,mark_price": (
-        "derivative_ticker"
-    ),
+    "incremental_book_L2": "is_snapshot,side,price,amount",
+    "quotes": "ask_amount,ask_price,bid_price,bid_amount",
+    "derivative_ticker": "funding_timestamp,funding_rate,open_interest,index_price,mark_price",
 }
 _LEVEL = re.compile(r"(asks|bids)\[[0-9]+\]\.(price|amount)")
 _UPDATE_ROWS_MAX = 1_000_000
@@ -49,34 +47,51 @@ _SILENCE_MAX_NS = 10 * 10**9
 
 def _own_header(content: FileContent) -> list[str]:
     """Return the header of a file that is as Tardis wrote it; empty for any other."""
-    names = content.head.partition(b"\n")[0].decode("utf-8-sig", "replace").strip().split(",")
-    return names if names[:4] == TARDIS_HEAD and all(names) else []
+    names = re.split(rb"[\r\n]", content.head, maxsplit=1)[0].decode("utf-8-sig", "replace").strip().split(",")
+    return names if names[:4] == TARDIS_HEAD and content.compression != "zip" else []
 
 
 def _header(path: Path) -> list[str]:
-    """Return the names from ``exchange`` on, without an index column before them; empty if there are none."""
     with suppress(SettingsError, *DAMAGE):
-        names = _own_header(FileContent(path)) or list(open_raw_table(path).header or ())
-        return [name for name in names[names.index("exchange") :] if name.strip("\0") and not name.startswith("__")]
+        return [name.lower() for name in _own_header(FileContent(path)) or open_raw_table(path).header or ()]
     return []
 
 
-def _cells(path: Path) -> Iterator[pa.Table]:
-    """Yield a file's rows, also of one that was saved again in another format."""
-    types = dict.fromkeys(names := _header(path), pa.string()) | dict.fromkeys(TARDIS_HEAD[2:], pa.int64())
+def _layout(path: Path) -> tuple[str, list[str]]:
+    """Return a file's layout and its columns. It may have more, such as an index, and another order."""
+    names = _header(path)
+    levels = list(filter(_LEVEL.fullmatch, names))
+    layouts = _LAYOUTS | ({"book_snapshot": ",".join(levels)} if levels and len(levels) % 4 == 0 else {})
+    layouts |= {"liquidations": "side,price,amount"} if _is_of_liquidations(path) else {}
+    for layout, own in layouts.items():
+        columns = [*TARDIS_HEAD, *own.split(",")]
+        # With a price of their own, the rows are trades to which the rest was joined.
+        if set(columns) <= set(names) and "price" not in set(names) - set(columns):
+            return layout, columns
+    return "", []
+
+
+def _cells(path: Path, names: list[str]) -> Iterator[pa.Table]:
+    """Yield some columns of a file's rows, also of one that was saved again in another format."""
+    types = dict.fromkeys(names, pa.string()) | dict.fromkeys(TARDIS_HEAD[2:], pa.int64())
     types |= {"is_snapshot": pa.bool_()} if "is_snapshot" in types else {}
-    if _own_header(content := FileContent(path)):
+    if _own_header(content := FileContent(path)) == names:
+        # Books and quotes are the largest files, and pyarrow alone reads them fastest.
         options = csv.ConvertOptions(column_types=types, null_values=[])
-        with content.open() as file, csv.open_csv(file, csv.ReadOptions(block_size=4 << 20), None, options) as batches:
+        file = pa.input_stream(path, content.compression or None)
+        with file, csv.open_csv(file, csv.ReadOptions(block_size=4 << 20), None, options) as batches:
             yield from map(pa.table, batches)
         return
+    if _own_header(content) and len(content.head.strip().splitlines()) == 1:
+        return
     source = open_raw_table(path)
-    positions = [(source.header or ()).index(name) for name in names] + [source.width] * source.has_faults
-    for columns in source.batches(positions):
+    header = [name.lower() for name in source.header or ()]
+    for columns in source.batches([*map(header.index, names), *[source.width] * source.has_faults]):
         if source.has_faults and len(faults := columns.pop().drop_null()):
             raise ValueError(f"a row{faults[0]}")
-        rows = pa.table([column.cast(pa.string()).fill_null("") for column in columns], names)
-        yield rows.filter(pc.not_equal(rows["exchange"], "")).cast(pa.schema(types))
+        rows = pa.table([pc.utf8_trim_whitespace(one.cast(pa.string())).fill_null("") for one in columns], names)
+        rows = rows.set_column(0, names[0], pc.utf8_lower(rows[names[0]]))
+        yield rows.filter(pc.not_equal(rows["symbol"], "")).cast(pa.schema(types))
 
 
 def _is_of_liquidations(path: Path) -> bool:
@@ -101,13 +116,7 @@ def _is_alike(symbol: str, ticker: Ticker) -> bool:
 
 def tardis_layout(path: Path) -> str:
     """Return Tardis's name for a file that this module reads; empty for any other file."""
-    names = _header(path)
-    if names[:4] != TARDIS_HEAD:
-        return ""
-    if names[4:] == ["id", "side", "price", "amount"] and _is_of_liquidations(path):
-        return "liquidations"
-    is_snapshots = len(names) > 4 and len(names) % 4 == 0 and all(map(_LEVEL.fullmatch, names[4:]))
-    return "book_snapshot" if is_snapshots else _LAYOUTS.get(",".join(names[4:]), "")
+    return _layout(path)[0]
 
 
 class TardisBooks:
@@ -130,7 +139,7 @@ class TardisBooks:
         Raises:
             SettingsError: it is damaged, or of another market.
         """
-        layout, received_ns, self._quoted_ns = tardis_layout(path), 0, 0
+        (layout, names), received_ns, self._quoted_ns = _layout(path), 0, 0
         read = {
             "incremental_book_L2": self._increments,
             "book_snapshot": self._snapshots,
@@ -141,7 +150,7 @@ class TardisBooks:
         if layout in ("derivative_ticker", "liquidations") and not self._ticker.settle:
             raise SettingsError(f"{path}: expected a contract such as BTC/USDT:USDT.BINANCE, got {self._ticker}")
         try:
-            for rows in self._batches(path):
+            for rows in self._batches(path, names):
                 if "book" not in layout and not received_ns:
                     self._number = max(self._number + 1, rows["timestamp"][0].as_py())
                 for received_ns in read(rows):  # noqa: B007 - for the error
@@ -151,10 +160,10 @@ class TardisBooks:
             raise SettingsError(f"{path}{where}: {str(error)[:300]}; nothing was stored") from error
         self._journal.invalidate("the file ends", received_ns)
 
-    def _batches(self, path: Path) -> Iterator[pa.Table]:
+    def _batches(self, path: Path, names: list[str]) -> Iterator[pa.Table]:
         """Yield the market's rows. Those of one ``local_timestamp`` stay together."""
         waiting = None
-        for batch in _cells(path):
+        for batch in _cells(path, names):
             rows = self._own(batch)
             rows = rows if waiting is None else pa.concat_tables([waiting, rows])
             times = rows["local_timestamp"].to_numpy()

@@ -24,6 +24,7 @@ SAVED = {
     "semicolons": lambda frame: frame.to_csv(index=False, sep=";").encode(),
     "quoted": lambda frame: frame.to_csv(index=False, quoting=1).encode(),
     "gzip under another name": lambda frame: gzip.compress(frame.to_csv(index=False).encode()),
+    "other columns": lambda frame: frame.iloc[:, ::-1].assign(note="x").rename(columns=str.title).to_csv().encode(),
     "parquet": lambda frame: frame.to_parquet(),
 }
 
@@ -51,6 +52,13 @@ def test_a_file_that_was_saved_again_keeps_its_kind_and_market(tmp_path, how):
     for ticker, advice in ((BTC, "found one of contracts"), (PERPETUAL, "id=none")):
         with pytest.raises(SettingsError, match=advice):
             RecordedFile(trades, parse_ticker(ticker))
+
+
+def test_a_day_without_liquidations_is_passed_over(tmp_path):
+    lake, folder = Lake(tmp_path), tmp_path / "liquidations"
+    days = saved(folder / "1.csv", tardis(FUTURES)), saved(folder / "2.csv", tardis(FUTURES, ",sell,100,2"))
+    lake.load(*days, "--ticker", PERPETUAL)
+    assert values(lake, LIQUIDATION, PERPETUAL, "amount") == [(2,)]
 
 
 @pytest.mark.parametrize(
