@@ -472,3 +472,16 @@ def test_whatever_is_lost_each_request_ends_once_and_is_fetched_once(fates, coun
 
 def _keys(script: Script) -> set[int]:
     return {c.key for c in script.commands if isinstance(c, Resolve)}
+
+
+@pytest.mark.parametrize(("limit", "is_sent"), [(65_536, False), (1_000_000, True)])
+def test_a_large_request_waits_for_the_size_limit_although_the_echo_has_overtaken_it(limit, is_sent):
+    script = Script()
+    script.commands += script.engine.ask(1, request_pb2.SymbolQuery(text="A" * 200_000), deadline_ns=FAR, now_ns=0)
+    [probe] = script.take(Send)
+    script.published(f"PROBE:{probe.message.nonce}", request_pb2.Probe(nonce=probe.message.nonce))
+    script.tick(1)
+    assert not script.take(Send)
+    script.reply(probe, request_pb2.ProbeReply(nonce=probe.message.nonce, relay_epoch=1, request_bytes_max=limit))
+    script.tick(1)
+    assert (len(script.take(Send)), len(script.take(Fail))) == (is_sent, not is_sent)

@@ -6,6 +6,7 @@ by a status query, so that nothing is fetched twice.
 
 from __future__ import annotations
 
+from collections.abc import Container
 from dataclasses import dataclass
 
 from google.protobuf.message import Message
@@ -140,8 +141,12 @@ class RequestTracker:
             ask.sent, ask.in_window_until_ns = ask.sent - 1, 0
             ask.due_ns = now_ns + self._times.unsent_ns
 
-    def on_timer(self, now_ns: int, *, in_force: bool) -> list[Command]:
-        """Send what is due and fail what is late. A request that needs its notification waits for the barrier."""
+    def on_timer(self, now_ns: int, *, in_force: bool, unchecked: Container[int] = ()) -> list[Command]:
+        """Send what is due and fail what is late. A request that needs its notification waits for the barrier.
+
+        Args:
+            unchecked: keys of large requests. They wait for the gateway's size limit, which the echo may overtake.
+        """
         commands: list[Command] = []
         for watch in list(self._watches.values()):
             commands += self._tick_watch(watch, now_ns)
@@ -155,7 +160,7 @@ class RequestTracker:
                 commands += _failed(ask.key, _unanswered(ask, is_connected=in_force))
             elif now_ns >= ask.due_ns and (in_force or isinstance(ask.message, request_pb2.Probe)):
                 ask.is_held = room <= 0 and not isinstance(ask.message, request_pb2.Probe)
-                if ask.is_held:
+                if ask.is_held or ask.key in unchecked:
                     ask.due_ns = now_ns + _HELD_NS
                     continue
                 room, ask.in_window_until_ns = room - 1, now_ns + _WINDOW_NS

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from itertools import chain
 
 from google.protobuf.message import Message
 
@@ -205,7 +204,7 @@ class SessionEngine:
         if any(isinstance(command, Reconnect) for command in commands):
             self._count("reconnected")
         commands += self._refuse_oversized(now_ns)
-        commands += self._requests.on_timer(now_ns, in_force=self._connection.in_force)
+        commands += self._requests.on_timer(now_ns, in_force=self._connection.in_force, unchecked=self._large)
         for waiting in (self._located, self._updates):
             for key in [key for key, deadline_ns in waiting.items() if now_ns >= deadline_ns]:
                 del waiting[key]
@@ -230,7 +229,8 @@ class SessionEngine:
             return []
         self._count("barrier_passed")
         self._requests.on_connected_anew(now_ns)
-        return list(chain(passed, self._refuse_oversized(now_ns), self._requests.on_timer(now_ns, in_force=True)))
+        refused = self._refuse_oversized(now_ns)
+        return [*passed, *refused, *self._requests.on_timer(now_ns, in_force=True, unchecked=self._large)]
 
 
 def _silent() -> RetryableError:
