@@ -65,8 +65,7 @@ def test_recorded_trades_give_the_recorded_candles(recorded_data: Path, history_
     assert recorded.archived(job) == sorted({int(trade.trade_id) for trade in trades})
     assert contents(job.settings.tables(), "quarantine", key=("offset",))["reason"].to_pylist() == ["wrong_version"]
     names = [name for name in job.counters() if ".batches.in_" in name or name.endswith("failures")]
-    # Without a trigger, that job only skips records.
-    assert set(names) == {f"{name}.batches.in_{'driver' if name == 'triggers' else 'executors'}" for name in JOBS}
+    assert set(names) == {f"{name}.batches.in_executors" for name in JOBS}
     assert min(cluster.tasks(0), cluster.tasks(1)) > 0
 
 
