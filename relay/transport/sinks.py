@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 __all__ = ["PublisherSink", "TickSink"]
 
 _POLL_NS = 1_000_000_000
+_CATCH_UP_A_TURN = 5_000
+"""Waiting messages that go out beyond the rate of new ones: 100,000 a second at the ingestor's twenty turns."""
 _OFFERED_MAX = 8
 """Rings that one relay's connection offers: one, and those of earlier starts that it has not taken back yet."""
 _LOG = structlog.get_logger(__name__)
@@ -189,7 +191,7 @@ class _Link:
         What finds no room in the ring waits here. Through the socket it would reach the relay mixed with older and
         newer messages of the ring, and every client would have to sort them out one by one.
         """
-        self._write_waiting()
+        self._write_waiting(len(records))
         if not self._waiting:
             records = self._write(records)
         kept = min(len(records), self._waiting_max - self._waiting_count)
@@ -199,8 +201,10 @@ class _Link:
         if kept < len(records):
             self._counters.add("live.publish.dropped", len(records) - kept)
 
-    def _write_waiting(self) -> None:
-        while self._waiting:
+    def _write_waiting(self, count_max: int) -> None:
+        """Write about so many. All at once would overflow a subscription's buffer before its reader has had a turn."""
+        goal = self._waiting_count - count_max
+        while self._waiting and self._waiting_count > goal:
             left = self._write(records := self._waiting.popleft())
             self._waiting_count -= len(records) - len(left)
             if len(left):
@@ -244,15 +248,15 @@ class _Link:
                 self.changed.add(topic)
         if self._ring is not None and (is_due or not self._ring.is_read) and not self._ring.poll():
             self._forget(self._ring_topic)
-        self._write_waiting()
+        self._write_waiting(_CATCH_UP_A_TURN)
         if is_due and self._watch.turn(now_ns):
             self._counters.add("live.publish.reconnects")
 
     def close(self) -> None:
         """Close both ways."""
-        self._write_waiting()
+        self._write_waiting(self._waiting_count)
         self._end_ring()
-        self._write_waiting()
+        self._write_waiting(self._waiting_count)
         self._watch.close()
         self._socket.close(200)
 
