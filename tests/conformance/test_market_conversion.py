@@ -91,8 +91,9 @@ def converted(type_id: int, wire: bytes, symbol_id: int) -> bytes | str | None:
 
 
 @pytest.mark.parametrize("type_id", SBE_IDS)
-def test_bytes_are_taken_exactly_where_protobuf_takes_them_and_give_the_same_record(type_id: int) -> None:
-    @settings(max_examples=1_000)
+@pytest.mark.parametrize("examples", [250, pytest.param(2_000, marks=pytest.mark.soak)])
+def test_bytes_are_taken_exactly_where_protobuf_takes_them_and_give_the_same_record(type_id, examples):
+    @settings(max_examples=examples)
     @given(mutated(wires(TYPES[type_id])), NUMBERS)
     def same(wire: bytes, symbol_id: int) -> None:
         try:
@@ -112,10 +113,11 @@ def test_bytes_are_taken_exactly_where_protobuf_takes_them_and_give_the_same_rec
 
 
 @pytest.mark.parametrize("type_id", SBE_IDS)
-def test_records_are_taken_exactly_where_the_schema_takes_them_and_give_the_same_protobuf(type_id: int) -> None:
+@pytest.mark.parametrize("examples", [250, pytest.param(2_000, marks=pytest.mark.soak)])
+def test_records_are_taken_exactly_where_the_schema_takes_them_and_give_the_same_protobuf(type_id, examples):
     records = st.builds(oracle.record_of, any_message(TYPES[type_id]), NUMBERS)
 
-    @settings(max_examples=1_000)
+    @settings(max_examples=examples)
     @given(mutated(records), st.sampled_from(["", "BTC/USDT.BINANCE", "ΒΤC/€.BÖRSE"]))
     def same(record: bytes, ticker: str) -> None:
         try:

@@ -44,6 +44,7 @@ def register(job: HistoryProcess, ticker: str) -> None:
     job.log.append(job.prefix + CONTROL_TOPIC, key=TRIGGER.encode(), value=encode_record(request)).result(30)
 
 
+@pytest.mark.soak
 def test_recorded_trades_give_the_recorded_candles(recorded_data: Path, history_job, cluster: SparkCluster):
     job, messages = history_job(), recorded.records(recorded_data)
     trades = [one for one in messages if isinstance(one, market_pb2.Tick)]
