@@ -12,6 +12,7 @@ trap 'kill -INT "$other" 2>/dev/null; wait "$other"; exit 130' INT TERM
     PYTHONPATH=accelerator/python "$bin/lint-imports" --no-logo &&
     sh clients/python/check_page.sh
 first=$?
+"$bin/python" -m tests.tidy.long_files
 wait "$other"
 second=$?
 cat "$said"

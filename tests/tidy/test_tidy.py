@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-LINES_MAX = 400
 PRODUCT = ("relay/", "ingestors/", "spark_jobs/", "clients/", "accelerator/")
 EXACT = ("relay/protocol/", "relay/patterns/", "ingestors/engine/", "ingestors/exchanges/", "spark_jobs/history/")
 # Put together from halves, so that this file names none of them either.
@@ -41,11 +40,6 @@ def name_of(path: Path) -> str:
 
 def product() -> list[Path]:
     return [path for path in tracked(".py") if name_of(path).startswith(PRODUCT)]
-
-
-def test_no_file_of_the_product_is_longer_than_a_reader_can_hold():
-    long = {name_of(p): n for p in product() if (n := len(p.read_text().splitlines())) > LINES_MAX}
-    assert not long
 
 
 def test_every_module_says_in_a_docstring_what_it_is():
