@@ -10,8 +10,9 @@ from __future__ import annotations
 import re
 import unicodedata
 from dataclasses import dataclass
+from string import ascii_lowercase, ascii_uppercase
 
-from relay.errors import PeerError
+from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
 
 __all__ = [
@@ -22,6 +23,8 @@ __all__ = [
     "check_exchange",
     "check_ticker_pattern",
     "parse_ticker",
+    "typed_ticker",
+    "upper_case",
 ]
 
 BUILT_IN_EXCHANGES = ("BINANCE", "KRAKEN", "COINBASE")
@@ -36,6 +39,7 @@ _SYMBOL = re.compile(rf"(?P<base>{_ASSET}(?:\.{_ASSET})*)/(?P<quote>{_ASSET})(?:
 _EXCHANGE = re.compile(r"[A-Z0-9_]+", re.ASCII)
 _PATTERN = re.compile(rf"[{_LETTER}_\-$./:*]+", re.ASCII)
 _STARS_MAX = 4
+_UPPER = str.maketrans(ascii_lowercase, ascii_uppercase)
 _OLD = re.compile(rf"(?P<exchange>[A-Z0-9_]+):(?P<symbol>{_ASSET}/{_ASSET})", re.ASCII)
 
 
@@ -66,6 +70,23 @@ class Ticker:
 
     def __str__(self) -> str:
         return f"{self.symbol}.{self.exchange}"
+
+
+def upper_case(name: str) -> str:
+    """Return a ticker or an exchange with its ASCII letters in upper case. Other scripts have look-alikes."""
+    return name.translate(_UPPER)
+
+
+def typed_ticker(text: str) -> str:
+    """Return a ticker that a user gave, in any case, in the unified form.
+
+    Raises:
+        SettingsError: INVALID_TICKER.
+    """
+    try:
+        return str(parse_ticker(upper_case(text)))
+    except PeerError as error:
+        raise SettingsError(str(error), code=error.code) from error
 
 
 def parse_ticker(text: str) -> Ticker:

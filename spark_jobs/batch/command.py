@@ -24,13 +24,13 @@ from relay.protocol.kinds.registry import BOOK
 from relay.protocol.periods import align_up_ns, format_period, parse_period
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
+from relay.protocol.time_arguments import checked_every
 from relay.protocol.times import TIME_NS_MAX
 from relay.tables.bulk import SeriesView, warehouse_properties
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.catalog_file import FollowedCatalog
 from relay.tables.filters import stored_time
 from relay.tables.schema import TICKS_TABLE
-from relay_client.history.book_flows import checked_every
 from spark_jobs.batch.audit import audit
 from spark_jobs.batch.books import BookJob, run_book_job
 from spark_jobs.batch.rebuild import SolePublisher, rebuild_bars, sole_publisher

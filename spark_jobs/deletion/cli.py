@@ -21,9 +21,9 @@ from relay.errors import AccessError, PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import format_period, parse_period
 from relay.protocol.recordings import BARS
+from relay.protocol.tickers import typed_ticker
+from relay.protocol.time_arguments import parse_time_ns
 from relay.protocol.times import TIME_NS_MAX, format_ns
-from relay_client.common.arguments import checked_ticker
-from relay_client.common.times import parse_time_ns
 
 if TYPE_CHECKING:
     from relay.tables.deleted import Deletion
@@ -74,7 +74,7 @@ def command(
     if end_ns <= start_ns:
         text = f"expected --start before --end and before now, got {format_ns(start_ns)} and {format_ns(end_ns)}"
         raise SettingsError(text, code=ErrorCode.INVALID_RANGE)
-    deletion = Deletion(checked_ticker(ticker), kind, period_seconds, start_ns, end_ns, now_ns)
+    deletion = Deletion(typed_ticker(ticker), kind, period_seconds, start_ns, end_ns, now_ns)
     _run(_settings(data, config), deletion, dry_run=dry_run, yes=yes)
 
 
@@ -85,7 +85,7 @@ def undo_import(
     from relay.tables.deleted import Deletion
 
     name = file.name.encode(errors="replace").decode()
-    deletion = Deletion(checked_ticker(ticker) if ticker else "", "", 0, 0, TIME_NS_MAX, time.time_ns(), name)
+    deletion = Deletion(typed_ticker(ticker) if ticker else "", "", 0, 0, TIME_NS_MAX, time.time_ns(), name)
     _run(_settings(data, config), deletion, dry_run=dry_run, yes=yes)
 
 

@@ -9,5 +9,5 @@ HERE = Path(__file__).parent
 
 
 def test_every_released_name_parameter_flag_setting_route_and_field_is_still_there():
-    released = {item for folder in ("v1", "v3") for item in json.loads((HERE / folder / "surface.json").read_text())}
+    released = {item for path in HERE.glob("v*/surface.json") for item in json.loads(path.read_text())}
     assert sorted(released - surface()) == []

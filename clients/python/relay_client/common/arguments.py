@@ -10,7 +10,6 @@ from contextlib import suppress
 from datetime import timedelta
 from itertools import islice
 from numbers import Real
-from string import ascii_lowercase, ascii_uppercase
 from typing import Any, SupportsIndex
 
 from relay.errors import PeerError, SettingsError
@@ -18,7 +17,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import series_kind
 from relay.protocol.periods import PERIOD_SECONDS_MAX, parse_period
-from relay.protocol.tickers import check_ticker_pattern, parse_ticker
+from relay.protocol.tickers import check_ticker_pattern, typed_ticker, upper_case
 
 __all__ = [
     "TIMEOUT_SECONDS_MAX",
@@ -39,7 +38,6 @@ __all__ = [
 TIMEOUT_SECONDS_MAX = 30 * 86_400
 _SHOWN_MAX = 80
 _ITEMS_MAX = 1_000_000
-_UPPER = str.maketrans(ascii_lowercase, ascii_uppercase)
 
 
 def text(name: str, value: Any, *, code: str = ErrorCode.INVALID_SETTINGS) -> str:
@@ -145,11 +143,6 @@ def _shown(value: Any) -> str:
     return f"{type(value).__name__} {shown[:_SHOWN_MAX]}"
 
 
-def upper_case(name: str) -> str:
-    """Return a ticker or an exchange with its ASCII letters in upper case. Other scripts have look-alikes."""
-    return name.translate(_UPPER)
-
-
 def checked_kind(kind: object) -> Kind:
     """Return the data kind of a name.
 
@@ -168,10 +161,7 @@ def checked_ticker(ticker: object) -> str:
     Raises:
         SettingsError: INVALID_TICKER.
     """
-    try:
-        return str(parse_ticker(upper_case(text("ticker", ticker, code=ErrorCode.INVALID_TICKER))))
-    except PeerError as error:
-        raise SettingsError(str(error), code=error.code) from error
+    return typed_ticker(text("ticker", ticker, code=ErrorCode.INVALID_TICKER))
 
 
 def checked_pattern(pattern: object) -> str:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
-from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from relay.errors import SettingsError
@@ -13,11 +11,12 @@ from relay.protocol.books.levels import LEVELS_MAX
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range, subtract, union
+from relay.protocol.time_arguments import checked_every
 from relay.protocol.times import TIME_NS_MAX, format_ns
 from relay.protocol.v1 import request_pb2
 from relay_client.common.arguments import checked_ticker, whole
 from relay_client.common.flow import Flow, call
-from relay_client.common.times import SpanLike, parse_span_ns
+from relay_client.common.times import SpanLike
 from relay_client.connection.context import ClientContext
 from relay_client.history.record_pages import RecordPages
 from relay_client.history.stored_books import BookSamples, BookUpdates
@@ -35,7 +34,6 @@ __all__ = [
     "SAMPLE_DEPTH_MAX",
     "UpdatePages",
     "checked_depth",
-    "checked_every",
     "read_book",
     "read_book_samples",
     "read_book_updates",
@@ -49,15 +47,6 @@ _PAGE_ROWS = 16_384
 def checked_depth(depth: int | None) -> int:
     """Return a number of levels, or 0 for all."""
     return 0 if depth is None else whole("depth", depth, low=1, high=LEVELS_MAX, code=ErrorCode.INVALID_LIMIT)
-
-
-def checked_every(every: SpanLike) -> int:
-    """Return the nanoseconds of a span, which may also be whole milliseconds."""
-    if isinstance(every, str) and (found := re.fullmatch(r"([1-9][0-9]{0,8})ms", every.strip())):
-        return int(found[1]) * 10**6
-    if isinstance(every, timedelta) and timedelta(milliseconds=1) <= every < timedelta(seconds=1):
-        return every // timedelta(microseconds=1) * 1_000
-    return parse_span_ns(every, what="every")
 
 
 class UpdatePages(RecordPages):

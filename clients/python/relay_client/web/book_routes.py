@@ -12,10 +12,11 @@ from relay.access.table import Role
 from relay.protocol.books.levels import LEVELS_MAX
 from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.time_arguments import checked_every
 from relay_client.async_client import AsyncClient
 from relay_client.common.arguments import checked_ticker
 from relay_client.common.times import parse_time_ns
-from relay_client.history.book_flows import SAMPLE_DEPTH_MAX, checked_every
+from relay_client.history.book_flows import SAMPLE_DEPTH_MAX
 from relay_client.values.book import BookUnavailableError
 from relay_client.web.encoding import Format, table_response
 from relay_client.web.problems import ApiError, parameter
