@@ -61,6 +61,7 @@ class PlanRules:
         settled_ns: a connection that lived so long had nothing to do with earlier failures.
         refused_ns: pause of all connections when the exchange refused one and named no time, doubled up to
             ``retry_max_ns``.
+        open_ns: an attempt to connect is given up after this. The driver's own timeout is shorter, and says more.
         overlap_ns: how long both connections of a hand-over run after the new one has confirmed everything.
         confirm_ns: a subscription that is not confirmed within this is stalled.
         stall_ns: silence of a ticker after evidence of newer trades that makes it stalled.
@@ -74,6 +75,7 @@ class PlanRules:
     retry_max_ns: int = 60 * _SECOND_NS
     settled_ns: int = 60 * _SECOND_NS
     refused_ns: int = 5 * _SECOND_NS
+    open_ns: int = 90 * _SECOND_NS
     overlap_ns: int = 2 * _SECOND_NS
     confirm_ns: int = 10 * _SECOND_NS
     stall_ns: int = 10 * _SECOND_NS

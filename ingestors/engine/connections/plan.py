@@ -136,8 +136,6 @@ class ConnectionPlan:
         wait_ns = outcome.wait_ns or 0
         if outcome.kind in _REFUSALS:
             wait_ns = self._gate.refused(outcome.wait_ns, now_ns) - now_ns
-        else:
-            self._gate.failed()
         commands = self._lost(connection, LostCause.DISCONNECT, outcome.message, now_ns, wait_ns=wait_ns)
         if outcome.kind is OutcomeKind.BLOCKED:
             for ticker in [one for one in connection.listings if not self._serving(one)]:
@@ -203,15 +201,8 @@ class ConnectionPlan:
                 continue
             if connection.phase is ConnectionPhase.OPEN:
                 commands += connection.send_due(now_ns) if is_behind else self._maintain(connection, now_ns)
-            elif (
-                connection.phase is ConnectionPhase.WAITING
-                and connection.due_ns <= now_ns
-                and self._gate.admits(now_ns)
-            ):
-                connection.phase = ConnectionPhase.OPENING
-                commands.append(
-                    OpenSocket(connection.number, connection.protocol.endpoint(tuple(connection.listings.values())))
-                )
+            elif connection.due_ns <= now_ns:
+                commands += self._connect(connection, now_ns)
         if not is_behind and now_ns - self._swept_ns >= self._rules.sweep_ns:
             self._swept_ns = now_ns
             for ticker in tuple(self._watches):
@@ -228,6 +219,17 @@ class ConnectionPlan:
     def _serving(self, ticker: str) -> list[ConnectionState]:
         watch = self._watches.get(ticker)
         return [] if watch is None else [self._connections[number] for number in watch.serving]
+
+    def _connect(self, connection: ConnectionState, now_ns: int) -> list[PlanCommand]:
+        """Begin an attempt that is due, or give up one that has had no result by its deadline."""
+        if connection.phase is ConnectionPhase.OPENING:
+            return self._leave(connection, Leave(LostCause.DISCONNECT, "the attempt to connect did not end"), now_ns)
+        is_trying = any(one.phase is ConnectionPhase.OPENING for one in self._connections.values())
+        if not self._gate.admits(now_ns, is_trying=is_trying):
+            return []
+        connection.phase = ConnectionPhase.OPENING
+        connection.due_ns = now_ns + self._rules.open_ns
+        return [OpenSocket(connection.number, connection.protocol.endpoint(tuple(connection.listings.values())))]
 
     def _maintain(self, connection: ConnectionState, now_ns: int) -> list[PlanCommand]:
         if connection.is_silent(now_ns):

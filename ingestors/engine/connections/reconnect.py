@@ -31,18 +31,21 @@ class ConnectGate:
         self._taken: deque[int] = deque()
         self._paused_until_ns = 0
         self._refusals = 0
-        self._is_trying = False
 
-    def admits(self, now_ns: int) -> bool:
-        """Return whether an attempt may go now, and count it when it may."""
-        if now_ns < self._paused_until_ns or (self._refusals and self._is_trying):
+    def admits(self, now_ns: int, *, is_trying: bool) -> bool:
+        """Return whether an attempt may go now, and count it when it may.
+
+        Args:
+            is_trying: another attempt is under way. The gate keeps no flag for this, since an attempt can be
+                cancelled without a result.
+        """
+        if now_ns < self._paused_until_ns or (self._refusals and is_trying):
             return False
         while self._taken and self._taken[0] <= now_ns - self._limits.connects_window_ns:
             self._taken.popleft()
         if len(self._taken) >= self._limits.connects_max:
             return False
         self._taken.append(now_ns)
-        self._is_trying = True
         return True
 
     def refused(self, wait_ns: int | None, now_ns: int) -> int:
@@ -55,18 +58,12 @@ class ConnectGate:
         if wait_ns is None:
             wait_ns = _drawn(self._rules.refused_ns << min(self._refusals, 16), self._rules.retry_max_ns, self._jitter)
         self._refusals += 1
-        self._is_trying = False
         self._paused_until_ns = max(self._paused_until_ns, now_ns + wait_ns)
         return self._paused_until_ns
 
     def succeeded(self) -> None:
         """Forget earlier refusals."""
         self._refusals = 0
-        self._is_trying = False
-
-    def failed(self) -> None:
-        """An attempt came to nothing, without a refusal."""
-        self._is_trying = False
 
 
 def _drawn(wait_ns: int, wait_max_ns: int, jitter: Jitter) -> int:

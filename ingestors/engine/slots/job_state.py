@@ -55,7 +55,12 @@ class ExchangeSlots:
 
 @dataclass(slots=True)
 class WorkerSlot:
-    """One slot; ``offer_sequence`` counts its offers, a repeated offer keeps the number."""
+    """One slot; ``offer_sequence`` counts its offers, a repeated offer keeps the number.
+
+    Attributes:
+        offered_ns: when the offer last went out; None if it is due.
+        first_offered_ns: when it first went out. No request for it is older.
+    """
 
     slot_id: int
     exchange: str
@@ -63,6 +68,7 @@ class WorkerSlot:
     offer_sequence: int = 1
     job: JobKey | None = None
     offered_ns: int | None = None
+    first_offered_ns: int | None = None
     is_retired: bool = False
 
     def renew(self) -> None:
@@ -70,6 +76,7 @@ class WorkerSlot:
         self.job = None
         self.offer_sequence += 1
         self.offered_ns = None
+        self.first_offered_ns = None
 
 
 @dataclass(slots=True)

@@ -199,7 +199,9 @@ class SlotEngine:
             ]
         self._slots.take(slot, key)
         lease_ns = (request.lease_ms or _LEASE_DEFAULT_MS) * _MILLISECOND_NS
-        since_ns = self._arrived_ns(now_ns) if slot.is_realtime else now_ns
+        since_ns = now_ns
+        if slot.is_realtime:
+            since_ns = max(self._arrived_ns(now_ns), slot.first_offered_ns or 0)
         job = RunningJob(slot.slot_id, slot.exchange, lease_ns, since_ns + lease_ns, since_ns, since_ns)
         job.is_realtime = slot.is_realtime
         job.logged = Logged(request.realtime.resume_after_trade_id, request.realtime.resume_after_time)

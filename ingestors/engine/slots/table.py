@@ -95,6 +95,8 @@ class SlotTable:
         due.sort(key=lambda slot: (slot.is_realtime, slot.offered_ns or 0))
         for slot in due[:OFFERS_MAX]:
             slot.offered_ns = now_ns
+            if slot.first_offered_ns is None:
+                slot.first_offered_ns = now_ns
             self._released.pop(slot.slot_id, None)
         return due[:OFFERS_MAX]
 

@@ -496,3 +496,29 @@ def test_a_trade_that_no_socket_will_repeat_does_not_stall_a_quiet_market_for_ev
     exchange.plan.on_poll(A0, 9, exchange.now_ns)
     exchange.tick(45)
     assert exchange.told.count(Stalled(A0)) == 3
+
+
+def test_an_attempt_that_is_cancelled_after_a_refusal_holds_up_no_later_one() -> None:
+    exchange = PlannedExchange()
+    exchange.add(0)
+    exchange.tick()
+    refused, _ = exchange.opening.popitem()
+    exchange.do(exchange.plan.on_open_failed(refused, CallOutcome(OutcomeKind.MAINTENANCE, "503"), exchange.now_ns))
+    exchange.tick(10)
+    assert exchange.opening
+    exchange.do(exchange.plan.remove(A0))
+    assert not exchange.opening
+    exchange.add(0)
+    exchange.tick()
+    assert exchange.opening
+
+
+def test_an_attempt_to_connect_that_never_ends_is_given_up_and_reported() -> None:
+    exchange = PlannedExchange()
+    exchange.add(0)
+    exchange.tick()
+    [hanging] = exchange.opening
+    exchange.tick(91)
+    assert exchange.closed == [hanging]
+    assert len(exchange.opening) == 1
+    assert exchange.plan.fault(A0) == "the attempt to connect did not end"

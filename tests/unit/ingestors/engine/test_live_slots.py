@@ -63,3 +63,11 @@ def test_an_attempt_waits_for_the_leases_of_processes_that_may_be_alive():
         return [takeover_wait_ns(world.sent[-1].message.realtime, ended_epoch=one) / S for one in (epoch - 1, 0)]
 
     assert [waits_s(1, 0), waits_s(2, 5), waits_s(3, 1), waits_s(4, 15)] == [[0, 0], [0, 11], [15, 15], [0, 0]]
+
+
+def test_a_request_for_an_offer_made_after_a_pause_has_its_whole_lease():
+    engine = live_engine(1)
+    engine.on_message(_request(_offers(engine.on_timer(0))[0], type=LIVE), 0)
+    [offer] = _offers(engine.on_timer(90 * S))
+    engine.on_message(_request(offer, attempt=2, type=LIVE), 90 * S + 1)
+    assert engine.holds(JobKey("a", 2), 104 * S)
