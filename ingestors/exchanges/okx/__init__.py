@@ -38,9 +38,9 @@ class OkxSettings(CcxtSettings):
 
     trades_url: str = "https://www.okx.com"
     """REST URL for trades."""
-    socket_url: str = "wss://ws.okx.com:8443/ws/v5/public"
+    socket_url: str = "wss://ws.okx.com/ws/v5/public"
     """WebSocket URL of all kinds but trades."""
-    trades_socket_url: str = "wss://ws.okx.com:8443/ws/v5/business"
+    trades_socket_url: str = "wss://ws.okx.com/ws/v5/business"
     """WebSocket URL of single trades."""
 
 
