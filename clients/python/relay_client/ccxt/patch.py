@@ -28,6 +28,8 @@ _NAMES = {
 _DEFAULT_CANDLES = {"kraken": 720, "coinbase": 300, "coinbaseexchange": 300, "okx": 100, "bybit": 200}
 _DEFAULT_ROWS, _DEFAULT_DEPTH, _CACHE_ROWS = 500, 100, 1_000
 _UNDERSTOOD = {"until", "endTime", "paginate"}
+_OWN_CURSORS = {"BINANCE", "KRAKEN"}
+"""Their spot trades are paged by a cursor that the relay's trades lack: an aggregate's id, or a time in ``info``."""
 _FETCHES = ("fetch_ohlcv", "fetch_trades", "fetch_order_book", "fetch_funding_rate_history")
 _WATCHES = tuple(f"watch_{what}{many}" for what in ("ohlcv", "trades", "order_book") for many in ("", "_for_symbols"))
 _Steps = Generator[Any, Any, Any]
@@ -49,6 +51,8 @@ class Attachment:
         self._exchange, self._answer, self._is_simulated = exchange, answer, is_simulated
         self._name = _NAMES.get(exchange.id, exchange.id.upper())
         self._cursors: dict[str, int] = {}
+        self._pages: dict[str, dict[str, int]] = {}
+        """By symbol, the time of each trade id of the last page, if it came from the relay."""
 
     def check(self) -> None:
         """Raise ccxt's error unless the relay can serve this object."""
@@ -86,10 +90,20 @@ class Attachment:
         return self._in_base((yield question | _span(since, limit or default, params)), market)
 
     def fetch_trades(self, symbol: str, since: Any = None, limit: Any = None, params: Any = None) -> _Steps:
-        if (params := params or {}).keys() - _UNDERSTOOD - {"fetchTradesMethod"}:
-            return (yield partial(type(self._exchange).fetch_trades, self._exchange, symbol, since, limit, params))
+        """One sequence of pages comes from one source, also when a later run of the program continues it."""
+        params = params or {}
         market = yield from self._market(symbol)
-        rows = yield {"call": "trades", "ticker": self._ticker(market)} | _span(since, limit or _DEFAULT_ROWS, params)
+        question = {"call": "trades", "ticker": self._ticker(market)}
+        page = self._pages.get(market["symbol"], {})
+        unknown = params.keys() - _UNDERSTOOD - {"fetchTradesMethod"}
+        if self._name == "BINANCE" and unknown == {"fromId"} and str(params["fromId"]) in page:
+            since = page[str(params["fromId"])]
+            question["first_id"] = int(params["fromId"])
+        elif unknown or (since is not None and self._is_paged_by_exchange(market)):
+            self._pages.pop(market["symbol"], None)
+            return (yield partial(type(self._exchange).fetch_trades, self._exchange, symbol, since, limit, params))
+        rows = yield question | _span(since, limit or _DEFAULT_ROWS, params)
+        self._pages[market["symbol"]] = {str(number): at for at, number, *_ in rows}
         return [self._trade(row, market) for row in rows]
 
     def fetch_order_book(self, symbol: str, limit: Any = None, params: Any = None) -> _Steps:
@@ -184,6 +198,9 @@ class Attachment:
     def fetch_time(self, params: Any = None) -> _Steps:
         del params
         return (yield {"call": "check"})
+
+    def _is_paged_by_exchange(self, market: dict[str, Any]) -> bool:
+        return self._name in _OWN_CURSORS and not market.get("contract") and not self._is_simulated
 
     def _un_watch(self, *_: Any, **__: Any) -> _Steps:
         """The relay's feeds end by themselves once nobody asks for them."""

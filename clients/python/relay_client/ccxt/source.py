@@ -129,7 +129,10 @@ class Source:
                     return candle if feed.is_current(_START_S) else None
         return None
 
-    def _trades(self, now_ns: int, ticker: str, since: int | None, until: int | None, limit: int) -> list[Any]:
+    def _trades(
+        self, now_ns: int, ticker: str, since: int | None, until: int | None, limit: int, first_id: int | None = None
+    ) -> list[Any]:
+        """``first_id`` is that of a trade in the millisecond ``since``; those before it are left out."""
         end_ns = now_ns if until is None else min(now_ns, (until + 1) * MS)
         if since is None:
             return (
@@ -140,6 +143,10 @@ class Source:
         rows: list[Any] = []
         start_ns, step_ns = max(TIME_NS_MIN, since * MS), _MINUTE_NS
         end_ns = min(end_ns, start_ns + _DAY_NS)
+        if first_id is not None and start_ns < end_ns:
+            same_time = self._stored_trades(ticker, start_ns, start_ns + MS, None)
+            rows = [row for row in same_time if int(row[1]) >= first_id][:limit]
+            start_ns += MS
         while len(rows) < limit and start_ns < end_ns:
             stop_ns = min(start_ns + step_ns, end_ns)
             rows += self._stored_trades(ticker, start_ns, stop_ns, limit - len(rows))

@@ -1,0 +1,88 @@
+"""One sequence of pages of trades comes from one source, as freqtrade's ``--dl-trades`` asks for them."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from relay_client.ccxt.patch import Attachment
+from relay_client.ccxt.source import Source
+
+ccxt = pytest.importorskip("ccxt")
+SYMBOL, START_MS, COUNT = "ETH/USDT", 1_709_294_400_000, 50
+FIRST_TRADE, FIRST_AGGREGATE = 5_000, 100
+TIMES = [START_MS + at // 3 for at in range(COUNT)]
+
+
+class Ticks(list):
+    warning = ""
+
+
+class StoredTrades:
+    """A client whose tables hold the trades, three in each millisecond."""
+
+    def probe(self, **_):
+        return SimpleNamespace(is_simulated=False, manager_available=True, server_time_ns=(START_MS + 60_000) * 10**6)
+
+    def symbols(self, **_):
+        return []
+
+    def ticks(self, _ticker, *, start, end, limit, **_):
+        fields = {"taker_buy": True, "price_text": "1", "amount_text": "1"}
+        ticks = [
+            SimpleNamespace(time_ns=ms * 10**6, trade_id=str(FIRST_TRADE + at), **fields) for at, ms in enumerate(TIMES)
+        ]
+        return Ticks([tick for tick in ticks if start <= tick.time_ns < end][:limit])
+
+
+class Binance(ccxt.binance):
+    def request(self, path, _api, _method, query, **_):
+        assert path == "aggTrades"
+        rows = [{"a": FIRST_AGGREGATE + at, "p": "1", "q": "1", "T": ms, "m": False} for at, ms in enumerate(TIMES)]
+        first_id = int(query.get("fromId", 0))
+        return [row for row in rows if row["a"] >= first_id and row["T"] >= query.get("startTime", 0)][: query["limit"]]
+
+
+class Kraken(ccxt.kraken):
+    def request(self, path, _api, _method, query, **_):
+        assert path == "Trades"
+        row = ["1", "1", START_MS / 1_000, "b", "l", "", FIRST_TRADE]
+        return {"result": {query["pair"]: [row], "last": f"{START_MS}000000"}}
+
+
+def attached(kind, *, is_simulated=False):
+    exchange = kind()
+    exchange.fetch = lambda url, *_: pytest.fail(f"{url} would be requested")
+    market = {"id": "ETHUSDT", "symbol": SYMBOL, "base": "ETH", "quote": "USDT", "type": "spot", "spot": True}
+    exchange.set_markets([exchange.safe_market_structure(market)])
+    Attachment(exchange, Source(StoredTrades(), accepts_simulated=True).answer, is_simulated=is_simulated).install()
+    return exchange
+
+
+def paged_ids(exchange, page):
+    trades = page
+    while len(page) > 1:
+        page = exchange.fetch_trades(SYMBOL, limit=8, params={"fromId": page[-1]["id"]})
+        trades = trades + page[1:]
+    return [int(trade["id"]) for trade in trades]
+
+
+def test_binances_pages_are_all_its_aggregates_also_when_another_run_continues_them():
+    first = attached(Binance).fetch_trades(SYMBOL, since=START_MS, limit=8)
+    assert paged_ids(attached(Binance), first) == list(range(FIRST_AGGREGATE, FIRST_AGGREGATE + COUNT))
+
+
+def test_a_page_of_the_relay_is_continued_by_the_relay():
+    exchange = attached(Binance)
+    page = exchange.fetch_trades(SYMBOL, limit=4, params={"until": START_MS + 4})
+    assert paged_ids(exchange, page) == list(range(FIRST_TRADE + 11, FIRST_TRADE + COUNT))
+
+
+def test_with_simulated_prices_the_relay_serves_the_whole_sequence():
+    exchange = attached(Binance, is_simulated=True)
+    first = exchange.fetch_trades(SYMBOL, since=START_MS, limit=8)
+    assert paged_ids(exchange, first) == list(range(FIRST_TRADE, FIRST_TRADE + COUNT))
+
+
+def test_krakens_first_page_has_its_cursor():
+    [trade] = attached(Kraken).fetch_trades(SYMBOL, since=START_MS, limit=8)
+    assert trade["info"][-1] == f"{START_MS}000000"
