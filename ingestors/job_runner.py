@@ -155,7 +155,7 @@ class JobRunner:
 
     async def _symbols(self, exchange: Exchange, attempt: AttemptLog, *, listing_id: str) -> JobResult:
         try:
-            lists, notices = await ask_segments(exchange, self._call, lambda one, ask: ask(one.markets.all))
+            lists, failures = await ask_segments(exchange, self._call, lambda one, ask: ask(one.markets.all))
         except RelayError as error:
             return _failed(error)
         count = sum(len(listings) for _, listings in lists)
@@ -167,7 +167,8 @@ class JobRunner:
                 await attempt.emit_market(market)
         await attempt.settle()
         self._counters.set(f"{exchange.name.lower()}.symbols.left_out", sum(len(one.left_out) for _, one in lists))
-        return JobResult(True, count, message="; ".join(filter(None, [*(one.notice for _, one in lists), *notices])))
+        notices = [failure.notice for failure in failures] + [one.notice for _, one in lists if one.notice]
+        return JobResult(True, count, code=failures[0].code if failures else "", message="; ".join(notices))
 
     async def _statistics(self, exchange: Exchange, attempt: AttemptLog) -> JobResult:
         try:

@@ -4,38 +4,55 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 import structlog
 
 from ingestors.exchanges.exchange import Exchange
 from ingestors.statistics_fetch import Retrying
 from relay.errors import RelayError
+from relay.protocol.codes import ErrorCode
 
-__all__ = ["ask_segments"]
+__all__ = ["SegmentFailure", "ask_segments"]
 
 _LOG = structlog.get_logger(__name__)
 _SEGMENT_SECONDS = 5
+_DOUBLINGS_MAX = 3
 T = TypeVar("T")
+
+
+class SegmentFailure(NamedTuple):
+    """Why a segment gave no answer."""
+
+    code: str
+    notice: str
 
 
 async def ask_segments(
     exchange: Exchange, ask: Retrying, fetch: Callable[[Exchange, Retrying], Awaitable[T]]
-) -> tuple[list[tuple[Exchange, T]], list[str]]:
-    """Return the answer of each segment, and a notice for each that failed its one short try.
+) -> tuple[list[tuple[Exchange, T]], list[SegmentFailure]]:
+    """Return the answer of each segment, and the failures of those that had one short try.
 
     Raises:
         RelayError: the main segment failed.
     """
-    found, notices = [(exchange, await fetch(exchange, ask))], []
+    found = [(exchange, await fetch(exchange, ask))]
+    failures = []
     for name, segment in exchange.separate_segments.items():
+        if not segment.is_listed:
+            continue
+        # A slow link would never finish within the same short time.
+        seconds = _SEGMENT_SECONDS << min(segment.timeouts, _DOUBLINGS_MAX)
         try:
-            if segment.is_listed:
-                found.append((segment, await asyncio.wait_for(fetch(segment, _once), _SEGMENT_SECONDS)))
-        except (RelayError, TimeoutError) as error:
-            notices.append(f"the segment {name} was left out: {str(error) or 'no answer'}")
-            _LOG.warning("segment_left_out", exchange=exchange.name, reason=notices[-1])
-    return found, notices
+            found.append((segment, await asyncio.wait_for(fetch(segment, _once), seconds)))
+        except TimeoutError:
+            segment.timeouts += 1
+            failures.append(SegmentFailure(ErrorCode.TIMEOUT, f"the segment {name} was left out: no answer"))
+        except RelayError as error:
+            failures.append(SegmentFailure(error.code, f"the segment {name} was left out: {error}"))
+    for failure in failures:
+        _LOG.warning("segment_left_out", exchange=exchange.name, reason=failure.notice)
+    return found, failures
 
 
 def _once(ask: Callable[[], Awaitable[T]]) -> Awaitable[T]:

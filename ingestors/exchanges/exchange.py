@@ -53,6 +53,8 @@ class Exchange:
         self.markets = MarketList(adapter.markets, clock=clock)
         self.segments: dict[str, Exchange] = {}
         self.is_listed = True
+        self.timeouts = 0
+        """How often it was too slow for :func:`~ingestors.segments.ask_segments`."""
         self._server_ns = 0
 
     def of(self, ticker: str) -> Exchange:

@@ -39,11 +39,13 @@ _encode = json.JSONEncoder(
 ).encode
 _SINCE_FORMAT_4 = ("trade_number", "trade_ns")
 """Left out of the jobs that an older manager of the cluster knows, so that it can still read them."""
+_NEVER_STORED = ("partial_code",)
 
 
 def encode_job(job: Job) -> str:
     """Return a job as text."""
-    return _encode(_without(job, _SINCE_FORMAT_4) if job.trade_number < 0 else job)
+    left_out = (*_NEVER_STORED, *_SINCE_FORMAT_4) if job.trade_number < 0 else _NEVER_STORED
+    return _encode(_without(job, left_out))
 
 
 def decode_job(text: str) -> Job:

@@ -12,6 +12,7 @@ from relay.manager.engine.model import Job, JobKind, Route
 from relay.manager.engine.requests import ADD_EXCHANGE
 from relay.manager.lookups import Failed, SymbolsFound, SymbolsQuestion
 from relay.protocol.codes import ErrorCode
+from relay.protocol.contracts import is_contract
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import request_pb2
@@ -75,6 +76,9 @@ class SymbolService:
             self._schedule.failed(job.exchange, now_ns=now_ns)
         else:
             self.fetched(job.exchange, job.progress_rows)
+            # A block lasts, and each fetch writes the other segments' markets to the log again.
+            is_partial = job.partial_code not in ("", ErrorCode.BLOCKED)
+            self._schedule.answered(job.exchange, is_partial=is_partial, now_ns=now_ns)
 
     def ask(self, query: request_pb2.SymbolQuery, routing: Route) -> SymbolsQuestion | SendReply:
         """Return the question for the tables, or the answer when the query makes no sense."""
@@ -102,6 +106,8 @@ class SymbolService:
         due = question.query.refresh and any(self._is_due(e, now_ns=now_ns) for e in exchanges)
         # The stored list may be that of a version without contracts, or of a time when their host refused.
         due = due or (found.lacks_contracts and any(e not in self._started_ns for e in exchanges))
+        if not found.markets and self._partial_fetch(question, exchanges) is not None:
+            due = due or any(self._is_due(e, now_ns=now_ns) for e in exchanges)
         if question.query.refresh:
             self._awaited.update(exchanges)
         is_arriving = self._is_arriving(found, exchanges, now_ns=now_ns)
@@ -129,6 +135,15 @@ class SymbolService:
         reply = _Reply(status=_Reply.OK, markets=found.markets, snapshot_id=found.snapshot_id)
         jobs = [self._last_jobs[exchange] for exchange in exchanges if exchange in self._last_jobs]
         reply.notices.extend(f"{job.exchange}: {job.error_message}" for job in jobs if job.error_message)
+        if (partial := self._partial_fetch(found.question, exchanges)) is not None:
+            is_blocked = partial.partial_code == ErrorCode.BLOCKED
+            reply.error_code = ErrorCode.BLOCKED if is_blocked else ErrorCode.UNAVAILABLE
+            reply.error_message = f"the contracts of {partial.exchange} are not known: {partial.error_message}"
+            if not is_blocked:
+                reply.error_message += "; the list is fetched again soon, so try again"
+            if not found.markets and found.question.exchange:
+                reply.status = _Reply.ERROR
+                return SendReply(found.question.routing, reply)
         if not found.markets:
             asked = found.question.query.ticker or found.question.query.text or found.question.exchange
             reply.notices.extend([found.advice.removeprefix("; ")] if found.advice else [])
@@ -137,6 +152,13 @@ class SymbolService:
                 f"no market matches {asked[:128]!r}; ask with refresh if it was listed lately{found.advice}"
             )
         return SendReply(found.question.routing, reply)
+
+    def _partial_fetch(self, question: SymbolsQuestion, exchanges: list[str]) -> Job | None:
+        """Return a last fetch that lacks a segment which the question may be about. Only contracts are in such."""
+        query = question.query
+        wants_contracts = is_contract(query.ticker) if query.ticker else query.with_contracts or is_contract(query.text)
+        jobs = (self._last_jobs.get(exchange) for exchange in exchanges)
+        return next((job for job in jobs if wants_contracts and job is not None and job.partial_code), None)
 
     def _is_arriving(self, found: SymbolsFound, exchanges: list[str], *, now_ns: int) -> bool:
         """Return whether what was not found may be among markets that are on their way into the table."""

@@ -214,4 +214,6 @@ def _symbols(answer: request_pb2.SymbolReply) -> SymbolList:
         raise error_for(answer.error_code, answer.error_message)
     found = SymbolList(Symbol.of(market) for market in answer.markets)
     found.notices = tuple(answer.notices)
+    if answer.status == reply.OK and answer.error_code:
+        found.error = error_for(answer.error_code, answer.error_message)
     return found

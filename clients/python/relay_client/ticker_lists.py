@@ -149,6 +149,8 @@ def _listed(context: ClientContext, pattern: str, timeout_s: float | None) -> Fl
         limit=_LISTED_MAX,
         timeout_s=timeout_s,
     )
+    if markets.error is not None and not any(_matches(one.ticker, pattern) for one in markets):
+        raise markets.error
     return [one.ticker for one in markets if one.status == "ACTIVE" and _matches(one.ticker, pattern)]
 
 

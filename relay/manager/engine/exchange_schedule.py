@@ -13,6 +13,7 @@ __all__ = ["ExchangeSchedule", "is_due", "served_exchanges"]
 _SETTLE_NS = 30 * NANOSECONDS
 """After a start the requests of clients go first."""
 _RETRY_NS = 300 * NANOSECONDS
+_PARTIAL_NS = 30 * NANOSECONDS
 _OFFER_AGE_NS = 60 * NANOSECONDS
 _HELD = (SlotState.FREE, SlotState.BUSY)
 
@@ -29,6 +30,7 @@ class ExchangeSchedule:
         self._every_ns = every_ns
         self._first_ns = now_ns + _SETTLE_NS
         self._due_ns: dict[str, int] = {}
+        self._partial: dict[str, int] = {}
 
     @property
     def is_off(self) -> bool:
@@ -58,6 +60,15 @@ class ExchangeSchedule:
     def failed(self, exchange: str, *, now_ns: int) -> None:
         """It did not answer: ask again in five minutes, or earlier where the schedule says so."""
         self._due_ns[exchange] = now_ns + min(_RETRY_NS, self._every_ns)
+
+    def answered(self, exchange: str, *, is_partial: bool, now_ns: int) -> None:
+        """After a partial answer, ask again in half a minute, doubling to five minutes."""
+        if not is_partial:
+            self._partial.pop(exchange, None)
+            return
+        wait_ns = min(self._partial.get(exchange, _PARTIAL_NS), _RETRY_NS)
+        self._partial[exchange] = 2 * wait_ns
+        self._due_ns[exchange] = now_ns + min(wait_ns, self._every_ns)
 
 
 def is_due(due_ns: int, *, now_ns: int, most_ns: int) -> bool:

@@ -117,6 +117,7 @@ class Job:
         closing: no more attempts; ends by whatever the next look at the table shows.
         refresh: covered ranges are fetched too.
         refetch_round: 0 for a client's job; from 1 for one that the manager started to fetch settled data.
+        partial_code: of a SYMBOLS job that has ended well: why a segment is missing from its list. Never stored.
     """
 
     job_id: str
@@ -148,6 +149,7 @@ class Job:
     refetch_round: int = 0
     trade_number: int = -1
     trade_ns: int = 0
+    partial_code: str = ""
 
     @property
     def bars(self) -> int:

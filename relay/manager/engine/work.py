@@ -162,6 +162,8 @@ class WorkEngine:
             return []
         if message.success:
             bar = message.bar if message.HasField("bar") else None
+            if job.kind is JobKind.SYMBOLS:
+                job = replace(job, partial_code=message.error_code[:_NAME_BYTES_MAX])
             return self._table.delivered(job, rows=message.rows, notice=message.error_message, bar=bar, now_ns=now_ns)
         code = message.error_code or ErrorCode.INTERNAL
         if can_pass(code):

@@ -149,6 +149,7 @@ def test_a_futures_host_that_refuses_leaves_spot_alone(status):
     (listed, contract, spot), log = run_on_simulation([fault], symbols, *bars)
     assert (listed.success, contract.success, spot.rows) == (True, False, 24)
     assert "the segment usdm was left out" in listed.message
+    assert listed.code == {451: "BLOCKED", 418: "BANNED", 503: "EXCHANGE_ERROR"}[status]
     assert {market.segment for market in markets(log)} == {""}
 
 

@@ -132,7 +132,7 @@ def _check_listed(context: ClientContext, name: str, timeout_s: float | None) ->
             timeout_s=timeout_s,
         )
         if not any(fnmatchcase(market.ticker, name) for market in markets):
-            raise PeerError(
+            raise markets.error or PeerError(
                 f"no market matches {name}; look the tickers up with symbols() or `relay symbols`",
                 code=ErrorCode.UNKNOWN_SYMBOL,
             )

@@ -8,6 +8,7 @@ from decimal import Decimal
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
+from relay.errors import RelayError
 from relay.protocol.contracts import AmountUnit
 from relay.protocol.v1 import market_pb2
 from relay_client.common.frames import Tabular
@@ -116,6 +117,8 @@ class SymbolList(list[Symbol], Tabular):
     """Markets; ``notices`` says for each exchange what its last listing left out, or why fetching it failed."""
 
     notices: tuple[str, ...] = ()
+    error: RelayError | None = None
+    """Set while contracts were asked for and their host has not answered, so that some may be missing."""
 
     def to_arrow(self) -> pa.Table:
         """Return one row for each market."""

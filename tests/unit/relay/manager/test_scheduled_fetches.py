@@ -14,7 +14,7 @@ from relay.manager.lookups import SymbolsFound, _find_symbols
 from relay.manager.statistics import StatisticsRules, StatisticsService
 from relay.manager.statistics_reader import StatisticsFound
 from relay.manager.symbols import SymbolService
-from relay.protocol.v1 import market_pb2, request_pb2
+from relay.protocol.v1 import market_pb2, request_pb2, work_pb2
 from tests.unit.relay.manager.world import BTC, SECOND, World
 
 HOUR, DAY = 3_600 * SECOND, 86_400 * SECOND
@@ -264,3 +264,72 @@ def test_a_stored_list_without_contracts_is_fetched_again_once_when_contracts_ar
     assert answer().status != request_pb2.SymbolReply.PENDING, "the exchange has none"
     listed.append("BTC/USDT:USDT.BINANCE")
     assert answer().markets[-1].market_id == listed[-1]
+
+
+class PartialLists:
+    """A symbol service whose table holds one spot market."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        schedule = ExchangeSchedule(DAY, now_ns=world.now_ns)
+        self.desk = SymbolService(world.table, world.exchanges, lambda: f"s{world.now_ns}", schedule)
+
+    def is_fetched_after(self, seconds: int) -> bool:
+        self.world.now_ns += seconds * SECOND
+        self.world.offer()
+        commands = self.desk.tick({"BINANCE"}, now_ns=self.world.now_ns)
+        self.world.run(commands)
+        return bool(started(commands))
+
+    def end_fetch(self, code: str) -> None:
+        job = self.world.dispatch()
+        text = "the segment usdm was left out" if code else ""
+        self.world.tell(
+            work_pb2.WorkComplete(
+                job_id=job.job_id, attempt=job.attempt, success=True, rows=1, error_code=code, error_message=text
+            )
+        )
+        self.desk.ended(self.world.ended[-1], now_ns=self.world.now_ns)
+
+    def reply(self, *markets: market_pb2.Market, **query: object) -> request_pb2.SymbolReply:
+        question = self.desk.ask(request_pb2.SymbolQuery(**query), (b"c",))
+        commands = self.desk.answer(SymbolsFound(question, markets, 1, {"BINANCE": 1}), now_ns=self.world.now_ns)
+        self.world.run([c for c in commands if not isinstance(c, SendReply)])
+        return commands[-1].message
+
+
+def test_a_partial_list_is_fetched_again_at_growing_intervals_until_it_is_whole(world: World) -> None:
+    lists = PartialLists(world)
+    assert lists.is_fetched_after(30)
+    for seconds in (30, 60, 120, 240, 300, 300):
+        lists.end_fetch("MAINTENANCE")
+        assert not lists.is_fetched_after(seconds - 1)
+        assert lists.is_fetched_after(1)
+    lists.end_fetch("")
+    assert not lists.is_fetched_after(86_399)
+
+
+def test_a_contract_is_not_called_unknown_while_its_segment_is_missing_from_the_list(world: World) -> None:
+    lists, reply = PartialLists(world), request_pb2.SymbolReply
+    contract = "BTC/USDT:USDT.BINANCE"
+    assert lists.is_fetched_after(30)
+    lists.end_fetch("TIMEOUT")
+    missing = lists.reply(ticker=contract)
+    assert (missing.status, missing.error_code) == (reply.ERROR, "UNAVAILABLE")
+    assert "the segment usdm was left out" in missing.error_message
+    assert lists.reply(ticker="BTC/USTD.BINANCE").error_code == "UNKNOWN_SYMBOL"
+    spot_only = lists.reply(market_pb2.Market(market_id=BTC), exchange="BINANCE", with_contracts=True)
+    assert (spot_only.status, spot_only.error_code) == (reply.OK, "UNAVAILABLE")
+    world.now_ns += 30 * SECOND
+    world.offer()
+    assert lists.reply(ticker=contract).status == reply.PENDING
+    lists.end_fetch("")
+    assert lists.reply(ticker=contract).error_code == "UNKNOWN_SYMBOL"
+
+
+def test_a_blocked_segment_is_reported_as_blocked_and_waits_for_the_schedule(world: World) -> None:
+    lists = PartialLists(world)
+    assert lists.is_fetched_after(30)
+    lists.end_fetch("BLOCKED")
+    assert lists.reply(ticker="BTC/USDT:USDT.BINANCE").error_code == "BLOCKED"
+    assert not lists.is_fetched_after(3_600)
