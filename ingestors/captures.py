@@ -23,13 +23,15 @@ from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.contracts import AmountUnit
-from relay.protocol.kinds.registry import BOOK, QUOTE
+from relay.protocol.kinds.registry import BOOK, KINDS, QUOTE
 from relay.protocol.scaled import from_scaled
 from relay.recordings.captures import CapturedTick, CaptureOptions, CaptureSink, exchange_of
 
 __all__ = ["read_captures"]
 
 _LINE = re.compile(rb"(?:(\S+) (<->|->|<-) )?([0-9]{1,10})(?:\.([0-9]+))?(?:: |\s*$)")
+_SILENCE_NS = 3 * 10**9
+_BACKLOG_NS = 10**9
 _NATIVE_IDS_MAX = 1_000_000
 _LINE_BYTES_MAX = 256 * 2**20
 
@@ -70,6 +72,8 @@ class _Reader:
         self._native_ids: OrderedDict[tuple[str, str], None] = OrderedDict()
         self._units: dict[str, AmountUnit] = {}
         self._received_ns = 0
+        self._frame_ns = 0
+        self._doubt_until_ns = 0
 
     def take(self, line: bytes) -> None:
         if (found := _LINE.match(line)) is None:
@@ -80,6 +84,8 @@ class _Reader:
             self._connect(url)
         elif (connection := self._connection) is not None and arrow != b"<-":
             self._received_ns = received_ns
+            if not arrow:
+                self._on_frame(received_ns)
             events = connection.on_answer(url, text, received_ns) if arrow else connection.on_message(text, received_ns)
             for kind, event in events:
                 self._on_event(connection, kind, event, is_answer=bool(arrow))
@@ -96,6 +102,13 @@ class _Reader:
         for series in self._series.values():
             series.on_interrupted()
         self._books, self._connection = {}, None
+        self._frame_ns = 0
+
+    def _on_frame(self, received_ns: int) -> None:
+        """A capture has no pings, so what comes in the second after a silence is taken for a backlog."""
+        if self._frame_ns and received_ns - self._frame_ns > _SILENCE_NS:
+            self._doubt_until_ns = received_ns + _BACKLOG_NS
+        self._frame_ns = received_ns
 
     def _connect(self, url: str) -> None:
         self.end_connection()
@@ -183,7 +196,12 @@ class _Reader:
     def _on_messages(self, connection: CapturedConnection, kind: str, event: Messages) -> None:
         if (series := self._series.get((event.ticker, kind))) is None:
             series = self._series[event.ticker, kind] = MessageEngine(
-                connection.sequencers.get(kind, InOrder), quiet_ns=0
+                connection.sequencers.get(kind, InOrder), quiet_ns=0, is_state=KINDS[kind].has_state
             )
-        for message in series.on_messages(event.messages, self._received_ns)[0]:
+        is_in_doubt = self._received_ns < self._doubt_until_ns
+        if is_in_doubt and any(one.timestamp == one.received_at for one in event.messages):
+            # It may have waited in the connection, and only its time of receipt is known.
+            series.break_run()
+        series.on_messages(event.messages, self._received_ns)
+        for message in series.take_rows():
             self._sink.on_row(event.ticker, kind, message.SerializeToString())

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import structlog
 
 from ingestors.engine.feeds.books import BookAction, BookEngine
-from ingestors.engine.feeds.values import BadTrade, BookChange, Connected, Disconnected, SocketEvent, Stalled
+from ingestors.engine.feeds.values import BadTrade, BookChange, Carried, Connected, Disconnected, SocketEvent, Stalled
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.definition import BookSync
 from ingestors.exchanges.trade_parsing import Scale
@@ -35,7 +35,7 @@ class BookDriver:
     ) -> None:
         scale = Scale.of(listing)
         self._listing, self._sync, self._shared, self._resubscribe = listing, sync, shared, resubscribe
-        self._engine = BookEngine(
+        self.engine = BookEngine(
             journal,
             (scale.price_decimals, scale.amount_decimals),
             is_fetched=sync.fetch is not None,
@@ -46,7 +46,7 @@ class BookDriver:
 
     def on_event(self, event: SocketEvent) -> None:
         """Take what the ticker's socket delivered."""
-        engine = self._engine
+        engine = self.engine
         if type(event) is BookChange:
             if event.time_ns - event.received_ns > _AHEAD_NS_MAX:
                 engine.fail("the exchange's time is more than 10 minutes ahead of this clock", event.received_ns)
@@ -57,6 +57,8 @@ class BookDriver:
         match event:
             case Connected():
                 engine.on_connected(now_ns)
+            case Carried(_, proof):
+                engine.on_carried(proof)
             case Disconnected(_, cause):
                 engine.on_disconnected(f"the connection to the exchange ended ({cause.value.lower()})", now_ns)
             case Stalled():
@@ -66,12 +68,12 @@ class BookDriver:
 
     def on_timer(self, status: ListingStatus) -> None:
         """Do what is due."""
-        if not self._engine.has_deadline:
+        if not self.engine.has_deadline:
             return
         now_ns = self._shared.wall_ns()
         if not self._is_requesting:
-            self._engine.on_unrequested(now_ns)
-        action = self._engine.on_timer(now_ns, is_trading=status is ListingStatus.ACTIVE)
+            self.engine.on_unrequested(now_ns)
+        action = self.engine.on_timer(now_ns, is_trading=status is ListingStatus.ACTIVE)
         if action is BookAction.RESUBSCRIBE:
             self._resubscribe()
         elif action is BookAction.FETCH:
@@ -81,7 +83,7 @@ class BookDriver:
         """End the book."""
         if self._fetching is not None:
             self._fetching.cancel()
-        self._engine.on_disconnected("the feed has ended", self._shared.wall_ns())
+        self.engine.on_disconnected("the feed has ended", self._shared.wall_ns())
 
     async def _fetch(self) -> None:
         if self._sync.fetch is None:
@@ -97,8 +99,8 @@ class BookDriver:
                 reason=str(error),
                 exc_info=not isinstance(error, RelayError),
             )
-            self._engine.on_fetch_failed(f"no snapshot from the exchange: {error}", self._shared.wall_ns())
+            self.engine.on_fetch_failed(f"no snapshot from the exchange: {error}", self._shared.wall_ns())
         else:
-            self._engine.on_fetched(snapshot)
+            self.engine.on_fetched(snapshot)
         finally:
             self._is_requesting = False

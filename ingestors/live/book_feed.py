@@ -9,7 +9,6 @@ from typing import Any
 import structlog
 
 from ingestors.engine.feeds.commands import FeedPhase
-from ingestors.engine.feeds.quiet import QuietTime
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import Refused, SocketEvent
 from ingestors.engine.values import Listing
@@ -29,7 +28,6 @@ _TYPE_ID = bytes([BOOK.type_id])
 _JOINERS_NS = 100_000_000
 _JOINERS_AT_ONCE = 16
 _REPEAT_NS = 1_000_000_000
-_QUIET_MARGIN_NS = 5_000_000_000
 
 
 @dataclass(slots=True)
@@ -40,7 +38,7 @@ class _Depth:
     interval_ns: int
     shown: object = None
     sent_ns: int = 0
-    seen: int = -1
+    seen: tuple[int, bool] | None = None
 
 
 class BookFeed(Feed):
@@ -63,6 +61,7 @@ class BookFeed(Feed):
             publish=self._on_update,
             first_number=lambda _: shared.wall_ns() // 1000,
             attempt=records.attempt,
+            amount_unit=self._amount_unit(),
         )
         self._driver = BookDriver(listing, self._journal, sync, shared, resubscribe)
         self._depths: dict[bytes, _Depth] = {}
@@ -88,6 +87,7 @@ class BookFeed(Feed):
             self._depths[topic] = _Depth(levels, interval_ms * 1_000_000)
 
     def on_timer(self, now_ns: int) -> None:
+        self._check(now_ns)
         self._driver.on_timer(self._status)
         if self._depths:
             self._send_depths(now_ns)
@@ -96,11 +96,9 @@ class BookFeed(Feed):
             self._answer_joiners()
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
-        journal, quiet = self._journal, QuietTime()
-        if wall_ns and journal.levels is not None:
-            quiet.on_live(journal.time_ns, journal.received_ns)
-            quiet.on_alive(wall_ns, margin_ns=_QUIET_MARGIN_NS, newest_ns=journal.time_ns)
-            journal.quiet(quiet.until_ns)
+        self._check(self._shared.monotonic_ns())
+        if wall_ns:
+            self._driver.engine.prove_quiet(wall_ns)
         super().on_alive(wall_ns, lag_ns=lag_ns)
 
     def heartbeat(self) -> None:
@@ -132,16 +130,25 @@ class BookFeed(Feed):
     def _phase(self) -> FeedPhase:
         if self._is_stopped:
             return FeedPhase.DOWN
-        return FeedPhase.CONNECTING if self._journal.levels is None else FeedPhase.UP
+        if self._journal.levels is None:
+            return FeedPhase.CONNECTING
+        return FeedPhase.MUTE if self._journal.doubt else FeedPhase.UP
+
+    def _check(self, now_ns: int) -> None:
+        engine = self._driver.engine
+        engine.check(now_ns, self._shared.wall_ns(), self._ended(engine.exchange_ns))
 
     def _reason(self, state: FeedPhase) -> str:
-        return "" if state is FeedPhase.UP else self.fault or self._journal.reason
+        return "" if state is FeedPhase.UP else self.fault or self._journal.reason or self._journal.doubt
 
     def _on_update(self, body: bytes) -> None:
         self.emitted += 1
         self._publish(self._topic, _TYPE_ID + body)
         if self._journal.levels is None:
             _LOG.warning("book_invalidated", ticker=self._records.ticker, reason=self._journal.reason)
+        elif self._journal.doubt:
+            self._shared.counters.add("live.book.withheld")
+            _LOG.warning("book_withheld", ticker=self._records.ticker, reason=self._journal.doubt)
 
     def _answer_joiners(self) -> None:
         stamper, stamped = self._shared.stamper, BookUpdate()
@@ -155,13 +162,15 @@ class BookFeed(Feed):
                 self._shared.sink.publish(topic, body)
 
     def _send_depths(self, now_ns: int) -> None:
-        journal, levels = self._journal, self._journal.levels
+        journal = self._journal
+        levels = None if journal.doubt else journal.levels
+        version = journal.published, levels is None
         for topic, depth in self._depths.items():
             waited_ns = now_ns - depth.sent_ns
-            is_changed = depth.seen != journal.published and (waited_ns >= depth.interval_ns or levels is None)
+            is_changed = depth.seen != version and (waited_ns >= depth.interval_ns or levels is None)
             if not is_changed and waited_ns < _REPEAT_NS:
                 continue
-            depth.seen = journal.published
+            depth.seen = version
             shown = levels and (levels.encode(depth.levels), journal.bounds)
             if shown != depth.shown or waited_ns >= _REPEAT_NS:
                 depth.shown, depth.sent_ns = shown, now_ns

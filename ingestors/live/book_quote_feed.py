@@ -9,7 +9,7 @@ from ingestors.engine.feeds.commands import FeedPhase
 from ingestors.engine.feeds.messages import MessageEngine
 from ingestors.engine.feeds.ordering import InOrder
 from ingestors.engine.feeds.records import FeedRecords
-from ingestors.engine.feeds.values import Messages, Refused, SocketEvent
+from ingestors.engine.feeds.values import Carried, Messages, Refused, SocketEvent
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import BookSync
 from ingestors.live.book_driver import BookDriver
@@ -33,7 +33,8 @@ class BookQuoteFeed(MessageFeed):
         *,
         quiet_ns: int,
     ) -> None:
-        super().__init__(listing, MessageEngine(InOrder, quiet_ns=quiet_ns), records, shared, resubscribe)
+        engine = MessageEngine(InOrder, quiet_ns=quiet_ns, is_state=True)
+        super().__init__(listing, engine, records, shared, resubscribe)
         self._journal = BookJournal(records.ticker, store=lambda _: None)
         self._driver = BookDriver(listing, self._journal, sync, shared, resubscribe)
         self._quotes = BookQuotes(records.ticker, self._journal)
@@ -41,11 +42,15 @@ class BookQuoteFeed(MessageFeed):
     def on_event(self, event: SocketEvent) -> None:
         if type(event) is Refused:
             self._on_fault(event)
+        elif type(event) is Carried:
+            super().on_event(event)
         self._driver.on_event(event)
         self._follow()
 
-    def on_timer(self, now_ns: int) -> None:  # noqa: ARG002 - the port's signature
+    def on_timer(self, now_ns: int) -> None:
+        self._driver.engine.check(now_ns, self._shared.wall_ns())
         self._driver.on_timer(self._status)
+        super().on_timer(now_ns)
         if self._engine.state is not FeedPhase.DOWN:
             self._follow()
 
@@ -54,11 +59,11 @@ class BookQuoteFeed(MessageFeed):
         super().stop()
 
     def _reason(self, state: FeedPhase) -> str:
-        return "" if state is FeedPhase.UP else self.fault or self._journal.reason
+        return "" if state is FeedPhase.UP else self.fault or self._journal.reason or self._engine.doubt
 
     def _follow(self) -> None:
         if (quote := self._quotes.take()) is not None:
             self._engine.on_connected()
-            self._on_messages(Messages(quote.ticker, (quote,)))
-        elif self._engine.state is FeedPhase.UP and not self._quotes.is_known:
+            self._on_messages(Messages(quote.ticker, (quote,)), is_stored=self._journal.is_dated)
+        elif self._engine.state in (FeedPhase.UP, FeedPhase.MUTE) and not self._quotes.is_known:
             self._interrupt()

@@ -173,6 +173,9 @@ class LiveConnections:
     def socket_alive(self, number: int, received_ns: int) -> None:
         self._backlog.put(self._on_alive, number, [], received_ns)
 
+    def socket_pong(self, number: int, ping_number: int, received_ns: int) -> None:
+        self._backlog.put(partial(self._on_pong, ping_number), number, [], received_ns)
+
     def socket_ended(self, number: int, text: str) -> None:
         if self._sockets.pop(number, None) is None:
             return
@@ -209,6 +212,9 @@ class LiveConnections:
 
     def _on_alive(self, number: int, _data: list[bytes], received_ns: int) -> None:
         self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
+
+    def _on_pong(self, ping_number: int, number: int, _data: list[bytes], received_ns: int) -> None:
+        self._plan.on_pong(number, ping_number, received_ns, self._clock.monotonic_ns())
 
     def _on_ended(self, text: str, number: int, _data: list[bytes], _received_ns: int) -> None:
         self._execute(self._plan.on_closed(number, self._clock.monotonic_ns(), text))
@@ -253,7 +259,7 @@ class LiveConnections:
                 if isinstance(command, SendText):
                     socket.send_text(command.data)
                 else:
-                    socket.send_ping()
+                    socket.send_ping(command.number)
 
     def _count(self, event: SocketEvent) -> None:
         if type(event) is BadTrade:

@@ -11,6 +11,7 @@ from typing import Any
 import structlog
 
 from ingestors.engine.feeds.commands import FeedPhase
+from ingestors.engine.feeds.market_end import end_of
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import (
     BadTrade,
@@ -22,6 +23,7 @@ from ingestors.engine.values import Listing, ListingStatus
 from ingestors.live.forwarder import LogForwarder
 from ingestors.live.spill import LogEntry
 from relay.observability import Counters
+from relay.protocol.contracts import is_contract
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.kinds.registry import GAP, KINDS, TICK
 from relay.protocol.stamps import Stamper
@@ -73,6 +75,8 @@ class Feed(ABC):
         self._gap_topic = market_topic(records.ticker, GAP.name).encode()
         self._current_ns, self._is_lagging = shared.monotonic_ns(), False
         self.refused: asyncio.Future[Refused] = asyncio.get_running_loop().create_future()
+        self._started_ns = shared.wall_ns()
+        self._exchange_ns = 0
         self.fault = ""
         self.age_ms = self.emitted = self.newest_ns = 0
 
@@ -130,7 +134,18 @@ class Feed(ABC):
 
     def on_listing(self, listing: Listing) -> None:
         """Take what the exchange's market list says now."""
+        self._listing = listing
         self._status = listing.status
+
+    def _ended(self, exchange_ns: int) -> str:
+        """Return why the market no longer exists, or an empty text."""
+        self._exchange_ns = exchange_ns or self._exchange_ns
+        now_ns = self._shared.wall_ns()
+        return end_of(self._listing, started_ns=self._started_ns, now_ns=now_ns, exchange_ns=self._exchange_ns)
+
+    def _amount_unit(self) -> str:
+        """Return the unit as messages name it; empty for a spot market."""
+        return str(self._listing.unit.named(self._records.ticker)) if is_contract(self._records.ticker) else ""
 
     def _market_status(self) -> ListingStatus:
         """The list may be an hour old, so recent trades overrule it."""

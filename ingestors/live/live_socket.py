@@ -57,6 +57,9 @@ class SocketOwner(Protocol):
     def socket_alive(self, number: int, received_ns: int) -> None:
         """A frame without a message came."""
 
+    def socket_pong(self, number: int, ping_number: int, received_ns: int) -> None:
+        """The answer to a ping came."""
+
     def socket_ended(self, number: int, text: str) -> None:
         """It is gone."""
 
@@ -107,6 +110,8 @@ class LiveSocket(WSListener):
             self._ending = self._ending or f"closed by the exchange with {code} {frame.get_close_reason() or ''}"
             transport.send_close(WSCloseCode.OK if code == WSCloseCode.NO_INFO else code)
             transport.disconnect()
+        elif kind == WSMsgType.PONG and (payload := frame.get_payload_as_bytes()).isdigit():
+            self._owner.socket_pong(self._number, int(payload), received_ns)
         else:
             self._owner.socket_alive(self._number, received_ns)
 
@@ -119,10 +124,10 @@ class LiveSocket(WSListener):
         if self._transport is not None:
             self._transport.send(WSMsgType.TEXT, data)
 
-    def send_ping(self) -> None:
-        """Send a ping."""
+    def send_ping(self, ping_number: int) -> None:
+        """Send a ping, whose answer repeats the number."""
         if self._transport is not None:
-            self._transport.send_ping(b"alive")
+            self._transport.send_ping(b"%d" % ping_number)
 
     def set_reading(self, is_on: bool) -> None:
         """Pause or resume reading; while it is paused, TCP makes the exchange wait."""

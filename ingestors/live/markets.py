@@ -105,7 +105,7 @@ def open_live(
         jitter=jitter,
         deliver=deliver,
         fetch_latest=ids.filler.newest if ids else local.newest if local else None,
-        rules=rules or PlanRules(tickers_max=tickers_max),
+        rules=rules or PlanRules(tickers_max=tickers_max, needs_proof=KINDS[kind].has_state),
         bounds=bounds,
         headers=parts.headers,
         lanes=lanes,

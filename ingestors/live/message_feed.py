@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import structlog
@@ -10,11 +10,20 @@ import structlog
 from ingestors.engine.feeds.commands import FeedPhase
 from ingestors.engine.feeds.messages import MessageEngine
 from ingestors.engine.feeds.records import FeedRecords
-from ingestors.engine.feeds.values import BadTrade, Connected, Disconnected, Messages, Refused, SocketEvent, Stalled
+from ingestors.engine.feeds.values import (
+    BadTrade,
+    Carried,
+    Connected,
+    Disconnected,
+    Messages,
+    Refused,
+    SocketEvent,
+    Stalled,
+)
 from ingestors.engine.values import Listing
 from ingestors.live.feed import Feed, FeedDependencies
 from ingestors.live.log_batch import LogBatch
-from relay.protocol.kinds.registry import KINDS
+from relay.protocol.kinds.registry import KINDS, QUOTE
 from relay.protocol.topics import SNAPSHOT_MARK, market_topic
 
 __all__ = ["MessageFeed"]
@@ -42,6 +51,8 @@ class MessageFeed(Feed):
         self._topic, self._type_id = market_topic(records.ticker, records.kind).encode(), bytes([self._kind.type_id])
         self._batch = LogBatch(shared.forwarder, self._log_topic, self._key, self._kind.type_id)
         self._current, self._is_leased = b"", is_leased
+        self._unit = self._amount_unit() if self._kind is QUOTE else ""
+        self._was_in_doubt = False
 
     def on_event(self, event: SocketEvent) -> None:
         match event:
@@ -51,6 +62,9 @@ class MessageFeed(Feed):
                 self._on_messages(event)
             case Connected():
                 self._engine.on_connected()
+            case Carried(_, proof):
+                if self._engine.on_carried(proof):
+                    self._current = b""
             case Disconnected() | Stalled():
                 self._interrupt(FeedPhase.MUTE if isinstance(event, Stalled) else FeedPhase.CONNECTING)
             case BadTrade():
@@ -61,12 +75,19 @@ class MessageFeed(Feed):
             case Refused():
                 self._on_fault(event)
 
+    def on_timer(self, now_ns: int) -> None:
+        self._check(now_ns)
+
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
+        self._check(self._shared.monotonic_ns())
         self._engine.on_alive(wall_ns)
         super().on_alive(wall_ns, lag_ns=lag_ns)
 
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
-        if is_on and self._current and SNAPSHOT_MARK in topic:
+        if not is_on or SNAPSHOT_MARK not in topic:
+            return
+        self._check(self._shared.monotonic_ns())
+        if self._current and not self._engine.doubt:
             self._shared.sink.publish(topic, self._current)
 
     def flush(self) -> bool:
@@ -95,24 +116,47 @@ class MessageFeed(Feed):
     def status(self) -> dict[str, Any]:
         return self._status_of(self._engine.state)
 
+    def _reason(self, state: FeedPhase) -> str:
+        return super()._reason(state) or (self._engine.doubt if state is FeedPhase.MUTE else "")
+
+    def _check(self, now_ns: int) -> None:
+        """Subscribers hear of a change at once, not with the next heartbeat."""
+        engine = self._engine
+        if not self._kind.has_state or engine.state is FeedPhase.DOWN:
+            return
+        self._send(engine.check(now_ns, self._shared.wall_ns(), self._ended(engine.exchange_ns)))
+        if bool(engine.doubt) != self._was_in_doubt:
+            self._was_in_doubt = bool(engine.doubt)
+            self.heartbeat()
+
     def _interrupt(self, state: FeedPhase = FeedPhase.CONNECTING) -> None:
         self._engine.on_interrupted(state)
         self._current = b""
 
-    def _on_messages(self, event: Messages) -> None:
+    def _send(self, ready: Sequence[Any], *, is_stored: bool = True) -> None:
+        """Publish messages, and log what the engine has to store."""
         counters, name = self._shared.counters, f"live.{self._kind.name}"
-        ready, fault = self._engine.on_messages(event.messages, self._shared.wall_ns())
         for message in ready:
+            if self._unit:
+                message.amount_unit = self._unit
             self._current = self._publish(self._topic, self._type_id + message.SerializeToString())
-            # The manager repairs a client's loss from single records only.
-            if not self._kind.is_repaired:
-                self._batch.add(self._current[1:])
-            elif not self._log(self._current):
+            # The manager repairs a client's loss from single, stamped records only.
+            if self._kind.is_repaired and not self._log(self._current):
                 counters.add(f"{name}.dropped")
-        counters.add(f"{name}.messages", len(ready))
-        self.emitted, self.newest_ns = self.emitted + len(ready), self._engine.newest_ns
+        rows = self._engine.take_rows()
+        if is_stored and not self._kind.is_repaired:
+            for row in rows:
+                self._batch.add(row.SerializeToString())
+        if ready:
+            counters.add(f"{name}.messages", len(ready))
+        self.emitted += len(ready)
+        self.newest_ns = self._engine.newest_ns
+
+    def _on_messages(self, event: Messages, *, is_stored: bool = True) -> None:
+        ready, fault = self._engine.on_messages(event.messages, self._shared.wall_ns())
+        self._send(ready, is_stored=is_stored)
         if fault:
             self._current = b""
-            counters.add(f"{name}.resynchronized")
+            self._shared.counters.add(f"live.{self._kind.name}.resynchronized")
             _LOG.warning("feed_out_of_sequence", ticker=event.ticker, kind=self._kind.name, reason=fault)
             self._resubscribe()

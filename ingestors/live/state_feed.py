@@ -61,6 +61,7 @@ class StateFeed(MessageFeed):
             self._interrupt(FeedPhase.MUTE)
 
     def on_timer(self, now_ns: int) -> None:
+        super().on_timer(now_ns)
         is_waiting = self._engine.state is FeedPhase.UP or self._is_silent
         if is_waiting and now_ns - self._heard_ns >= _SILENCE_NS and not self._is_lagging:
             self._heard_ns, self._is_silent = now_ns, True

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from decimal import ROUND_HALF_EVEN, Context, Decimal
 from fnmatch import fnmatchcase
+from functools import lru_cache
 
-from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, decimals_needed
+from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, decimals_needed, plain_text
 from relay.protocol.v1 import market_pb2
 
-__all__ = ["BASE_UNIT", "AmountUnit", "is_contract", "matches_market"]
+__all__ = ["BASE_UNIT", "AmountUnit", "is_contract", "matches_market", "parse_unit"]
 
 _WIDE = Context(prec=130, rounding=ROUND_HALF_EVEN)
 _STEP = Decimal(1).scaleb(-STORED_DECIMALS)
@@ -17,10 +18,23 @@ _STEP = Decimal(1).scaleb(-STORED_DECIMALS)
 
 @dataclass(frozen=True, slots=True)
 class AmountUnit:
-    """One unit of amount is ``size`` of the base asset, or of the quote asset if ``is_inverse``."""
+    """One unit of amount is ``size`` of the base asset, or of the quote asset if ``is_inverse``.
+
+    Attributes:
+        asset: that asset's name, where the unit is shown to users. As text, the unit is then like ``0.01 BTC``.
+    """
 
     size: Decimal = Decimal(1)
     is_inverse: bool = False
+    asset: str = field(default="", compare=False)
+
+    def __str__(self) -> str:
+        return f"{plain_text(self.size)} {self.asset}".rstrip()
+
+    def named(self, ticker: str) -> AmountUnit:
+        """Return it with the name of its asset in a market."""
+        base, quote = _assets(ticker)
+        return replace(self, asset=quote if self.is_inverse else base)
 
     @classmethod
     def of(cls, market: market_pb2.Market) -> AmountUnit:
@@ -63,6 +77,20 @@ class AmountUnit:
 
 
 BASE_UNIT = AmountUnit()
+
+
+@lru_cache(maxsize=4_096)
+def parse_unit(ticker: str, text: str) -> AmountUnit | None:
+    """Return the unit that a message names. Without a text, only a spot market's unit is known."""
+    if not text:
+        return None if is_contract(ticker) else BASE_UNIT.named(ticker)
+    size, _, asset = text.partition(" ")
+    return AmountUnit(Decimal(size), asset != _assets(ticker)[0], asset)
+
+
+def _assets(ticker: str) -> tuple[str, str]:
+    base, _, rest = ticker.rpartition(".")[0].partition("/")
+    return base, rest.partition(":")[0]
 
 
 def is_contract(ticker: str) -> bool:

@@ -67,6 +67,7 @@ class PlanRules:
         stall_ns: silence of a ticker after evidence of newer trades that makes it stalled.
         poll_ns, poll_max_ns: silence of a ticker after which the exchange is asked, doubled up to the bound.
         sweep_ns: how often tickers are checked.
+        needs_proof: the connections carry a state, such as books, which is valid only while they are proved.
     """
 
     tickers_max: int = 200
@@ -82,6 +83,7 @@ class PlanRules:
     poll_ns: int = 60 * _SECOND_NS
     poll_max_ns: int = 600 * _SECOND_NS
     sweep_ns: int = _SECOND_NS // 2
+    needs_proof: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,9 +112,10 @@ class SendText:
 
 @dataclass(frozen=True, slots=True)
 class SendPing:
-    """Send a ping frame."""
+    """Send a ping frame; then ``on_pong`` with its number."""
 
     connection: int
+    number: int = 0
 
 
 @dataclass(frozen=True, slots=True)

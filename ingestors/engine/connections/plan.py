@@ -29,6 +29,7 @@ from ingestors.engine.connections.ticker_watch import TickerWatch
 from ingestors.engine.feeds.values import (
     BadTrade,
     BookChange,
+    Carried,
     Connected,
     Disconnected,
     FeedEvent,
@@ -120,7 +121,7 @@ class ConnectionPlan:
         if connection is None:
             return []
         self._gate.succeeded()
-        connection.opened(now_ns)
+        connection.opened(now_ns, needs_proof=self._rules.needs_proof)
         connection.on_frame(received_ns, now_ns)
         life_ns = self._limits.lifetime_ns
         if life_ns is not None:
@@ -149,6 +150,13 @@ class ConnectionPlan:
             connection.on_frame(received_ns, now_ns)
             if trade_ns:
                 connection.trade_ns, connection.transit_ns = now_ns, received_ns - trade_ns
+
+    def on_pong(self, number: int, ping_number: int, received_ns: int, now_ns: int) -> None:
+        """The answer to a ping came."""
+        connection = self._connections.get(number)
+        if connection is not None and connection.proof is not None:
+            connection.proof.on_pong(ping_number, now_ns)
+        self.on_alive(number, received_ns, now_ns)
 
     def on_delivered(self, ticker: str, last_number: int, now_ns: int) -> None:
         """A lane has taken a ticker's trades up to this id."""
@@ -289,6 +297,8 @@ class ConnectionPlan:
             watch = self._watches[event.ticker]
             watch.active_ns = now_ns
             watch.on_evidence(event.last_number, now_ns)
+        if isinstance(event, Messages):
+            connection.on_messages(event, now_ns)
         # Until a new subscription is confirmed, messages may be those of the old one.
         return [] if isinstance(event, Messages) and event.ticker not in connection.confirmed else [event]
 
@@ -316,12 +326,16 @@ class ConnectionPlan:
         if not connection.awaiting:
             connection.window.rejections = 0
         watch = self._watches[ticker]
+        is_new = connection.number not in watch.serving
         watch.serving.add(connection.number)
         watch.fault = ""
-        if watch.is_connected:
-            return []
-        watch.is_connected = True
-        return [Connected(ticker)]
+        commands: list[PlanCommand] = []
+        if is_new and connection.proof is not None and connection.number == max(watch.serving):
+            commands.append(Carried(ticker, connection.proof))
+        if not watch.is_connected:
+            watch.is_connected = True
+            commands.append(Connected(ticker))
+        return commands
 
     def _drop(self, ticker: str, *, is_refused: bool) -> list[PlanCommand]:
         self._watches.pop(ticker, None)

@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from ingestors.engine.connections.commands import LiveProtocol, PlanCommand, SendPing, SendText
-from ingestors.engine.feeds.values import BookChange
+from ingestors.engine.feeds.proof import ConnectionProof
+from ingestors.engine.feeds.values import BookChange, Messages
 from ingestors.engine.values import Listing
 
 __all__ = ["ConnectionPhase", "ConnectionState", "SendWindow"]
@@ -81,6 +82,7 @@ class ConnectionState:
         trade_ns, transit_ns: when the newest trade was processed, and how old it was on arrival.
         end_ns: replaced from then on.
         retire_ns: closed from then on.
+        proof: that its messages are current, if it carries a state.
     """
 
     number: int
@@ -103,6 +105,8 @@ class ConnectionState:
     transit_ns: int = 0
     end_ns: int | None = None
     retire_ns: int | None = None
+    proof: ConnectionProof | None = None
+    _begun: set[str] = field(default_factory=set)
     _outbox: deque[bytes] = field(default_factory=deque)
     _is_rejected: bool = False
     _is_pinged: bool = False
@@ -112,16 +116,19 @@ class ConnectionState:
         """Whether every subscription is confirmed."""
         return self.phase is ConnectionPhase.OPEN and len(self.confirmed) == len(self.listings)
 
-    def opened(self, now_ns: int) -> None:
+    def opened(self, now_ns: int, *, needs_proof: bool = False) -> None:
         """It is connected: everything is to be subscribed."""
         self.phase = ConnectionPhase.OPEN
         self.opened_ns = self.active_ns = now_ns
         self.fresh = list(self.listings.values())
+        self.proof = ConnectionProof(now_ns) if needs_proof else None
 
     def on_frame(self, received_ns: int, now_ns: int) -> None:
         """A frame came."""
         self.active_ns, self.alive_wall_ns = now_ns, received_ns
         self._is_pinged = False
+        if self.proof is not None:
+            self.proof.on_frame(now_ns)
 
     def delay_ns(self, now_ns: int) -> int:
         """Return how late messages arrive on it, judged by the newest trade."""
@@ -131,11 +138,24 @@ class ConnectionState:
     def on_book(self, change: BookChange, now_ns: int) -> BookChange:
         """Return a book's message, marked as this connection's."""
         change.connection = self.number
+        if self.proof is not None:
+            is_first = change.is_snapshot and change.ticker not in self._begun
+            self.proof.on_data(change.time_ns, change.received_ns, now_ns, is_first=is_first)
         if change.is_snapshot:
+            self._begun.add(change.ticker)
             self.books.add(change.ticker)
         else:
             self.trade_ns, self.transit_ns = now_ns, change.received_ns - change.time_ns
         return change
+
+    def on_messages(self, event: Messages, now_ns: int) -> None:
+        """Quotes or other states came. One that the exchange has not dated has its time of receipt."""
+        if self.proof is None:
+            return
+        for message in event.messages:
+            time_ns = 0 if message.timestamp == message.received_at else message.timestamp
+            self.proof.on_data(time_ns, message.received_at, now_ns, is_first=event.ticker not in self._begun)
+            self._begun.add(event.ticker)
 
     def on_rejected(self, now_ns: int) -> None:
         """A message was rejected: pause, then ask again for whatever is still unconfirmed."""
@@ -156,6 +176,7 @@ class ConnectionState:
         """Give a market up; one that the exchange refused is not subscribed there."""
         listing = self.listings.pop(ticker, None)
         self.confirmed.discard(ticker)
+        self._begun.discard(ticker)
         self.awaiting.pop(ticker, None)
         if listing is None or self.phase is not ConnectionPhase.OPEN:
             return
@@ -168,6 +189,7 @@ class ConnectionState:
         """End a subscription and begin it again."""
         listings = [self.listings[ticker]]
         self.confirmed.discard(ticker)
+        self._begun.discard(ticker)
         self.awaiting[ticker] = now_ns
         self._outbox.extend([*self.protocol.unsubscribe(listings), *self.protocol.subscribe(listings)])
 
@@ -185,6 +207,8 @@ class ConnectionState:
             self._outbox.extend(self.protocol.subscribe(fresh))
         self._outbox.extend(self.protocol.on_timer(now_ns))
         commands: list[PlanCommand] = []
+        if self.proof is not None and self.proof.is_ping_due(now_ns) and self.window.take(now_ns):
+            commands.append(SendPing(self.number, self.proof.on_ping(now_ns)))
         while self._outbox and self.window.take(now_ns):
             commands.append(SendText(self.number, self._outbox.popleft()))
         if self._outbox:
@@ -202,4 +226,6 @@ class ConnectionState:
 
     def is_silent(self, now_ns: int) -> bool:
         """Return whether no frame of any kind has come for too long."""
+        if self.proof is not None and self.proof.is_dead(now_ns):
+            return True
         return now_ns - self.active_ns >= self.protocol.limits.silence_ns

@@ -26,7 +26,10 @@ class BookQuotes:
         """Return a quote if the best levels have changed since the last call."""
         journal, before = self._journal, self._shown
         levels = journal.levels
-        self._shown = (levels.best(), levels.decimals) if levels is not None and self.is_known else None
+        self._shown = None
+        if levels is not None and self.is_known:
+            # The quote of an undated snapshot is repeated with the exchange's time, because only that one is stored.
+            self._shown = levels.best(), levels.decimals, journal.is_dated
         if levels is None or self._shown is None or self._shown == before:
             return None
         bid_price, bid_amount, ask_price, ask_amount = levels.best()

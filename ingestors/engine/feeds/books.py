@@ -4,7 +4,8 @@
 
     syncing ──(a snapshot that the deltas join)──► valid ──(hole, checksum, unreadable, disconnect)──► syncing
 
-The snapshot comes on the stream after each subscription, or is fetched while the deltas are buffered.
+The snapshot comes on the stream after each subscription, or is fetched while the deltas are buffered. A valid book is
+withheld from subscribers while its connection is not proved.
 """
 
 from __future__ import annotations
@@ -13,9 +14,10 @@ from collections import deque
 from collections.abc import Callable
 from enum import Enum
 
+from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BookChange
 from relay.protocol.books.journal import BookJournal
-from relay.protocol.books.levels import Bounds, PriceLevels
+from relay.protocol.books.levels import UNBOUNDED, PriceLevels, narrowed
 from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["BookAction", "BookEngine"]
@@ -30,7 +32,8 @@ _SETTLED_NS = 5 * _SECOND_NS
 """A book that was valid for this long is resynchronized at once."""
 _SNAPSHOT_NS = 10 * _SECOND_NS
 _JOIN_NS = _SECOND_NS
-_CROSSED_NS = 5 * _SECOND_NS
+_QUIET_MARGIN_NS = 5 * _SECOND_NS
+"""How long the exchange may take to send an update."""
 _OVERLAP_NS = 3 * _SECOND_NS
 _REFRESH_NS = 5 * _SECOND_NS
 
@@ -65,14 +68,49 @@ class BookEngine:
         self._fetched: BookChange | None = None
         self._is_connected = self._is_fetching = self._wants_refresh = False
         self._buffered_bytes = self._connection = self._failures = 0
-        self._due_ns = self._valid_ns = self._crossed_ns = 0
+        self._due_ns = self._valid_ns = 0
+        self._proof: ConnectionProof | None = None
+        self._ended = ""
+        journal.may_cross = False
         self._first_sequence: int | None = None
         self._safe = 0, INT64_MAX
 
     @property
     def has_deadline(self) -> bool:
         """Whether :meth:`on_timer` may have something to do."""
-        return self.journal.levels is None or self._wants_refresh or self._crossed_ns > 0
+        return self.journal.levels is None or self._wants_refresh or self.journal.crossed_ns > 0
+
+    @property
+    def exchange_ns(self) -> int:
+        """The exchange's present time as far as the connection shows it; 0 if it does not."""
+        return 0 if self._proof is None else self._proof.exchange_ns
+
+    def on_carried(self, proof: ConnectionProof) -> None:
+        """The book follows this connection from now on."""
+        if self.journal.doubt and self.journal.levels is not None and proof is not self._proof:
+            self.fail(self.journal.doubt, self.journal.received_ns)
+        self._proof = proof
+        self.journal.withhold(proof.doubt)
+
+    def check(self, monotonic_ns: int, now_ns: int, ended: str = "") -> None:
+        """Withhold the book or give it back, as the evidence stands. Call it often, and before showing the book.
+
+        Args:
+            ended: why the market no longer exists, if so.
+        """
+        if ended and not self._ended:
+            self._forget_deltas()
+            self.fail(ended, now_ns)
+        self._ended = ended
+        if self._proof is not None:
+            self.journal.withhold(self._proof.check(monotonic_ns))
+
+    def prove_quiet(self, now_ns: int) -> None:
+        """Store how far the connection proves that the book has not changed. That needs the exchange's clock."""
+        if self._proof is None or not (exchange_ns := self._proof.exchange_ns):
+            return
+        age_ns = now_ns - self.journal.received_ns - _QUIET_MARGIN_NS
+        self.journal.quiet(exchange_ns - _QUIET_MARGIN_NS, age_ns=age_ns - self._proof.uncertainty_ns)
 
     def on_connected(self, now_ns: int) -> None:
         """The ticker is subscribed."""
@@ -89,17 +127,15 @@ class BookEngine:
     def fail(self, reason: str, now_ns: int) -> None:
         """Make the book unavailable, and resynchronize it."""
         was_valid = self.journal.levels is not None
-        if was_valid:
-            self._count("invalidated")
-            self._failures = 0 if now_ns - self._valid_ns >= _SETTLED_NS else self._failures
-        self.journal.invalidate(reason, now_ns)
-        self._fetched, self._wants_refresh, self._crossed_ns = None, False, 0
-        due_ns = now_ns + self._pause_ns()
-        self._due_ns = due_ns if was_valid or self._is_fetched else min(due_ns, self._due_ns)
-        self._failures += was_valid
+        self.journal.invalidate(self._ended or reason, now_ns)
+        self._on_invalid(now_ns, was_valid=was_valid)
 
     def on_change(self, change: BookChange) -> None:
         """Take a message of the stream."""
+        if self._ended:
+            return
+        if self._proof is not None and self._proof.doubt:
+            self.journal.withhold(self._proof.doubt)
         if change.is_snapshot:
             # While a connection is replaced, the book follows the newer one from its snapshot on.
             if change.connection >= self._connection or self.journal.levels is None:
@@ -113,7 +149,10 @@ class BookEngine:
 
     def on_fetched(self, snapshot: BookChange) -> None:
         """Take a snapshot from REST. It is used once the stream has reached it."""
-        self._is_fetching, self._fetched = False, snapshot
+        self._is_fetching = False
+        if self._ended:
+            return
+        self._fetched = snapshot
         self._join(snapshot)
 
     def on_fetch_failed(self, reason: str, now_ns: int) -> None:
@@ -129,8 +168,13 @@ class BookEngine:
 
     def on_timer(self, now_ns: int, *, is_trading: bool = True) -> BookAction | None:
         """Do what is due. The book of a market that is not trading may be crossed."""
-        if self._crossed_ns and is_trading and now_ns - self._crossed_ns >= _CROSSED_NS:
-            self.fail("the book stayed crossed for 5 s", now_ns)
+        if self._ended:
+            return None
+        self.journal.may_cross = not is_trading
+        if self.journal.levels is not None:
+            self.journal.on_timer(now_ns)
+            if self.journal.levels is None:
+                self._on_invalid(now_ns, was_valid=True)
         is_valid, fetched = self.journal.levels is not None, self._fetched
         if not self._is_connected or self._is_fetching or (is_valid and not self._wants_refresh):
             return None
@@ -149,6 +193,16 @@ class BookEngine:
         self._due_ns = now_ns + max(_SNAPSHOT_NS, self._pause_ns())
         return BookAction.RESUBSCRIBE
 
+    def _on_invalid(self, now_ns: int, *, was_valid: bool) -> None:
+        if was_valid:
+            self._count("invalidated")
+            self._failures = 0 if now_ns - self._valid_ns >= _SETTLED_NS else self._failures
+        self._fetched = None
+        self._wants_refresh = False
+        due_ns = now_ns + self._pause_ns()
+        self._due_ns = due_ns if was_valid or self._is_fetched else min(due_ns, self._due_ns)
+        self._failures += was_valid
+
     def _pause_ns(self) -> int:
         return min((_SECOND_NS // 8) << min(self._failures, 16), _RETRY_MAX_NS) if self._failures else 0
 
@@ -164,7 +218,7 @@ class BookEngine:
         journal = self.journal
         if change.previous is not None and change.previous != journal.sequence and not self._overlaps(change):
             return
-        journal.advance(change.time_ns)
+        journal.advance(change.time_ns, change.received_ns)
         if fault := _applied(levels, change):
             self.fail(fault, change.received_ns)
             return
@@ -172,10 +226,14 @@ class BookEngine:
         if self._first_sequence is None:
             self._first_sequence = change.sequence
         bounds = journal.bounds
+        was_crossed = journal.crossed_ns > 0
         journal.delta(levels, change.time_ns, change.received_ns, change.sequence)
+        if journal.levels is None:
+            self._on_invalid(change.received_ns, was_valid=True)
+            return
         if journal.bounds is not bounds:
             self._set_safe(levels)
-        self._watch(levels, change.received_ns)
+        self._watch(levels, was_crossed=was_crossed)
 
     def _overlaps(self, change: BookChange) -> bool:
         """Return whether a delta that does not follow the book applies anyway. A hole makes the book unavailable."""
@@ -214,7 +272,7 @@ class BookEngine:
         """Bring a snapshot up to the book's sequence and replace the book with it, without a gap."""
         journal, levels, number = self.journal, PriceLevels(*self._decimals), snapshot.sequence or 0
         fault = _applied(levels, snapshot)
-        bounds, decimals = _bounds(levels, snapshot.limit), levels.decimals
+        bounds, decimals = narrowed(levels, UNBOUNDED, snapshot.limit), levels.decimals
         for change in sorted(later, key=lambda change: change.sequence or 0):
             if (change.previous or 0) <= number < (change.sequence or 0) <= (journal.sequence or 0):
                 fault, number = fault or _applied(levels, change), change.sequence or 0
@@ -242,28 +300,33 @@ class BookEngine:
             self.fail(fault, snapshot.received_ns)
             return
         levels.take_changes()
-        if journal.levels is None:
-            self._valid_ns = self._due_ns = snapshot.received_ns
+        was_valid = journal.levels is not None
         self._connection, self._first_sequence = snapshot.connection or self._connection, None
         self._count("snapshots")
-        bounds = _bounds(levels, snapshot.limit)
-        journal.snapshot(levels, snapshot.time_ns, snapshot.received_ns, snapshot.sequence, bounds)
+        bounds = narrowed(levels, UNBOUNDED, snapshot.limit)
+        was_crossed = journal.crossed_ns > 0
+        journal.snapshot(
+            levels, snapshot.time_ns, snapshot.received_ns, snapshot.sequence, bounds, depth=snapshot.depth
+        )
+        if journal.levels is None:
+            self._failures += not was_valid
+            self._on_invalid(snapshot.received_ns, was_valid=was_valid)
+            return
+        if not was_valid:
+            self._valid_ns = self._due_ns = snapshot.received_ns
         self._set_safe(levels)
-        self._watch(levels, snapshot.received_ns)
+        self._watch(levels, was_crossed=was_crossed)
 
     def _set_safe(self, levels: PriceLevels) -> None:
         """A new snapshot is due when a best price has used up half of its distance to the snapshot's edge."""
         (bid, _, ask, _), (low, high) = levels.best(), self.journal.bounds
         self._safe = 0 if low is None else (bid + low) // 2, INT64_MAX if high is None else (ask + high + 1) // 2
 
-    def _watch(self, levels: PriceLevels, now_ns: int) -> None:
+    def _watch(self, levels: PriceLevels, *, was_crossed: bool) -> None:
         bid, _, ask, ask_amount = levels.best()
         if not ask_amount:
             ask = INT64_MAX
-        if bid < ask:
-            self._crossed_ns = 0
-        elif not self._crossed_ns:
-            self._crossed_ns = now_ns
+        if self.journal.crossed_ns and not was_crossed:
             self._count("crossed")
         if bid < self._safe[0] or ask > self._safe[1]:
             self._wants_refresh = self._is_fetched
@@ -286,11 +349,3 @@ def _applied(levels: PriceLevels, change: BookChange) -> str:
     if change.verify is not None and not change.verify(levels, change.checksum):
         return f"the book differs from the exchange's checksum {change.checksum}"
     return ""
-
-
-def _bounds(levels: PriceLevels, limit: int) -> Bounds:
-    low, high = (
-        levels.side(is_ask, count - 1, count)[0][0] if 0 < limit <= count else None
-        for is_ask, count in zip((False, True), levels.counts, strict=True)
-    )
-    return low, high

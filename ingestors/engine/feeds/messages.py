@@ -2,6 +2,9 @@
 
 A run of numbers starts at the wall clock in microseconds and counts up by one. Every interruption starts a new run. So
 consecutive numbers prove that nothing was missed, as trade ids do, and the evidence rule applies unchanged.
+
+A state, such as a quote, is published only while its connection is proved. A late one is still stored if the exchange
+has dated it; one that has only its time of receipt ends the run.
 """
 
 from __future__ import annotations
@@ -11,7 +14,9 @@ from typing import Any
 
 from ingestors.engine.feeds.commands import FeedPhase
 from ingestors.engine.feeds.ordering import OutOfSequence, Sequencer
+from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.quiet import QuietTime
+from relay.protocol.books.validity import STEP_NS, TimestampCheck
 
 __all__ = ["MessageEngine"]
 
@@ -19,53 +24,169 @@ __all__ = ["MessageEngine"]
 class MessageEngine:
     """State of one feed.
 
+    Args:
+        is_state: each message replaces the one before, so their timestamps must be in order.
+
     Attributes:
         last_number, newest_ns: of the newest message.
         gap_count: runs that have ended.
+        doubt: why the last published message may not be the present state.
     """
 
-    def __init__(self, make_sequencer: Callable[[], Sequencer], *, quiet_ns: int) -> None:
-        self._make_sequencer, self._sequencer, self._margin_ns = make_sequencer, make_sequencer(), quiet_ns
-        self._quiet, self._is_unbroken = QuietTime(), False
+    def __init__(self, make_sequencer: Callable[[], Sequencer], *, quiet_ns: int, is_state: bool = False) -> None:
+        self._make_sequencer = make_sequencer
+        self._sequencer = make_sequencer()
+        self._margin_ns = quiet_ns
+        self._quiet = QuietTime()
+        self._is_unbroken = False
+        self._phase = FeedPhase.CONNECTING
+        self._proof: ConnectionProof | None = None
+        self._timestamps = TimestampCheck() if is_state else None
+        self._rows: list[Any] = []
+        self._suspects: list[Any] = []
+        self._withheld: Any = None
+        self._ended = ""
         self.last_number: int | None = None
         self.newest_ns = self.gap_count = 0
-        self.state = FeedPhase.CONNECTING
+        self.doubt = ""
+
+    @property
+    def state(self) -> FeedPhase:
+        """What heartbeats say."""
+        return FeedPhase.MUTE if self.doubt and self._phase is FeedPhase.UP else self._phase
 
     @property
     def quiet_until_ns(self) -> int:
         """No message after :attr:`last_number` has a time before this; 0 if that is not known."""
         return self._quiet.until_ns
 
+    @property
+    def exchange_ns(self) -> int:
+        """The exchange's present time as far as the connection shows it; 0 if it does not."""
+        return 0 if self._proof is None else self._proof.exchange_ns
+
     def on_messages(self, messages: Sequence[Any], wall_ns: int) -> tuple[list[Any], str]:
         """Return the numbered messages to publish, and the reason to subscribe again if there is one."""
+        if self._proof is not None:
+            self.doubt = self.doubt or self._proof.doubt
         ready: list[Any] = []
         for message in messages:
             try:
-                ready += [self._numbered(one, wall_ns) for one in self._sequencer.take(message)]
+                ordered = self._ordered(message)
             except OutOfSequence as error:
                 self.on_interrupted()
                 return ready, str(error) or "a message was out of sequence"
+            for one in ordered:
+                if self.doubt and not _is_dated(one):
+                    self.break_run()
+                else:
+                    self._number(one, wall_ns)
+                if self.doubt:
+                    self._withheld = one
+                else:
+                    ready.append(one)
         return ready, ""
+
+    def take_rows(self) -> list[Any]:
+        """Return the messages to store since the last call."""
+        rows = self._rows
+        self._rows = []
+        return rows
 
     def on_connected(self) -> None:
         """The ticker is subscribed."""
-        self.state = FeedPhase.UP
+        self._phase = FeedPhase.UP
+
+    def on_carried(self, proof: ConnectionProof) -> bool:
+        """The feed follows this connection from now on. Return whether its last state is lost by that."""
+        is_lost = bool(self.doubt) and proof is not self._proof
+        if is_lost:
+            self.on_interrupted(self._phase)
+        self._proof = proof
+        self.doubt = self._ended or proof.doubt
+        return is_lost
+
+    def check(self, monotonic_ns: int, wall_ns: int, ended: str = "") -> list[Any]:
+        """Set :attr:`doubt` as the evidence stands; when it ends, return the newest state that was withheld.
+
+        Args:
+            ended: why the market no longer exists, if so.
+        """
+        self._ended = ended
+        self.doubt = ended or ("" if self._proof is None else self._proof.check(monotonic_ns))
+        if self.doubt or self._withheld is None:
+            return []
+        message = self._withheld
+        self._withheld = None
+        if not message.number:
+            self._number(message, wall_ns)
+        return [message]
 
     def on_interrupted(self, state: FeedPhase = FeedPhase.CONNECTING) -> None:
         """Messages may be missed from here on."""
-        self.state, self._is_unbroken, self._sequencer = state, False, self._make_sequencer()
+        self._phase = state
+        self._is_unbroken = False
+        self._sequencer = self._make_sequencer()
+        self._suspects = []
+        self._withheld = None
         self._quiet.on_interrupted()
+
+    def break_run(self) -> None:
+        """The time up to the next message is not known, although none is missed."""
+        self._is_unbroken = False
 
     def on_alive(self, wall_ns: int) -> None:
         """The connection has delivered everything that was sent before this local time."""
-        if wall_ns > 0 and self._is_unbroken:
+        if wall_ns > 0 and self._is_unbroken and not self.doubt:
             self._quiet.on_alive(wall_ns, margin_ns=self._margin_ns, newest_ns=self.newest_ns)
 
-    def _numbered(self, message: Any, wall_ns: int) -> Any:
+    def _ordered(self, message: Any) -> Sequence[Any]:
+        """Pass a message through the sequencer, which must not take a timestamp ahead of time for the newest."""
+        timestamps = self._timestamps
+        if timestamps is None or not _is_dated(message):
+            return self._sequencer.take(message)
+        is_confirmed = timestamps.take(message.timestamp, message.received_at)
+        if self._suspects:
+            if is_confirmed:
+                for suspect in self._suspects:
+                    self._keep(suspect)
+            else:
+                self.gap_count += 1
+            self._suspects = []
+        if not timestamps.is_suspect:
+            return self._sequencer.take(message)
+        time_ns = message.timestamp
+        message.timestamp = self.newest_ns
+        ordered = self._sequencer.take(message)
+        for one in ordered:
+            one.timestamp = time_ns
+        return ordered
+
+    def _number(self, message: Any, wall_ns: int) -> None:
         number = (self.last_number or 0) + 1
-        if not self._is_unbroken:
-            number, self.gap_count = max(number + 1, wall_ns // 1000), self.gap_count + (self.last_number is not None)
+        is_continued = self._is_unbroken
+        if not is_continued:
+            number = max(number + 1, wall_ns // 1000)
+            self.gap_count += self.last_number is not None
         self.last_number = message.number = number
-        self._is_unbroken, self.newest_ns = True, max(self.newest_ns, message.timestamp)
+        self._is_unbroken = True
+        # A row that is not stored leaves a hole in the numbers, so the time around it is missing.
+        if self._timestamps is None:
+            self._keep(message)
+        elif self._timestamps.is_suspect and _is_dated(message):
+            self._suspects.append(message)
+        elif is_continued and message.timestamp < self.newest_ns - STEP_NS:
+            self.gap_count += 1
+            self.newest_ns = message.timestamp
+        else:
+            self._keep(message)
+
+    def _keep(self, message: Any) -> None:
+        self._rows.append(message)
+        self.newest_ns = max(self.newest_ns, message.timestamp)
         self._quiet.on_live(message.timestamp, message.received_at)
-        return message
+
+
+def _is_dated(message: Any) -> bool:
+    """A message without a time of the exchange has its time of receipt."""
+    return bool(message.timestamp != message.received_at)

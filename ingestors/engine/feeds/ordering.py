@@ -8,6 +8,7 @@ from typing import Any, Protocol
 __all__ = ["Distinct", "InOrder", "Latest", "Merged", "OutOfSequence", "Rising", "Sequencer"]
 
 _OVERLAP_NS = 10 * 10**9
+_STEP_BACK_NS = 3 * 10**9
 _COMMON_FIELDS = ("ticker", "timestamp", "received_at")
 
 
@@ -37,6 +38,9 @@ class Latest:
         self._seen: set[bytes] = set()
 
     def take(self, message: Any) -> Sequence[Any]:
+        if message.timestamp < self._time_ns - _STEP_BACK_NS:
+            # Dropping it, and all that follow it, would leave an old state standing.
+            raise OutOfSequence("the exchange's time fell by more than 3 s")
         if message.timestamp > self._time_ns:
             self._time_ns, self._seen = message.timestamp, set()
         # While a connection is replaced, both deliver each message, with different times of receipt.

@@ -9,11 +9,13 @@ from typing import Any
 
 import msgspec
 
+from ingestors.engine.feeds.proof import ConnectionProof
 from relay.protocol.books.levels import PriceLevels
 
 __all__ = [
     "BadTrade",
     "BookChange",
+    "Carried",
     "Connected",
     "Disconnected",
     "FeedEvent",
@@ -97,7 +99,7 @@ class BookChange(msgspec.Struct, gc=False):
         time_ns: the exchange's. Only a snapshot may have 0.
         sequence: the exchange's number of the book after it, if there is one.
         previous: the number of the book that a delta follows. It also applies to any book between the two numbers.
-        depth: levels beyond it are cut, for an exchange that does not remove them.
+        depth: of a feed that has only the best levels. Levels beyond it are cut, and are not known.
         limit: of a snapshot that may lack levels which deltas cover: a side with this many is cut short.
         verify: is given the levels after the change and ``checksum``, and returns whether they agree.
         connection: set by the connection plan; a later connection has a higher number.
@@ -187,6 +189,14 @@ class Connected:
 
 
 @dataclass(frozen=True, slots=True)
+class Carried:
+    """From now on a ticker's state is current only while this connection is proved."""
+
+    ticker: str
+    proof: ConnectionProof
+
+
+@dataclass(frozen=True, slots=True)
 class Disconnected:
     """A ticker has no connection now; trades from here on may be missed."""
 
@@ -201,7 +211,9 @@ class Stalled:
     ticker: str
 
 
-SocketEvent = Trades | BookChange | Messages | LatestTrade | Refused | BadTrade | Connected | Disconnected | Stalled
+SocketEvent = (
+    Trades | BookChange | Messages | LatestTrade | Refused | BadTrade | Connected | Carried | Disconnected | Stalled
+)
 """Events for a ticker's feed."""
 
 

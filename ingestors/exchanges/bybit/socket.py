@@ -163,7 +163,9 @@ class BybitBooks(BybitProtocol):
         row, is_snapshot = _BOOKS.decode(message.data), message.type == "snapshot"
         time_ns, previous = ticks_ns(message.cts or message.ts), None if is_snapshot else row.u - 1
         return (
-            BookChange(scale.ticker, bytes(row.b), bytes(row.a), time_ns, received_ns, is_snapshot, row.u, previous),
+            BookChange(
+                scale.ticker, bytes(row.b), bytes(row.a), time_ns, received_ns, is_snapshot, row.u, previous, depth=200
+            ),
         )
 
 

@@ -170,7 +170,7 @@ class HyperliquidBooks(HyperliquidProtocol):
             return ()
         self._newest_ms[row.coin] = row.time
         bids, asks = map(bytes, row.levels)
-        return (BookChange(scale.ticker, bids, asks, ticks_ns(row.time), received_ns, True),)
+        return (BookChange(scale.ticker, bids, asks, ticks_ns(row.time), received_ns, True, depth=20),)
 
 
 class HyperliquidQuotes(HyperliquidProtocol):

@@ -2,13 +2,16 @@
 
 Rows with consecutive numbers form a run, which proves the book from its first whole book to its last row. Within a run
 times never fall, and a whole book comes at least every five minutes, so any moment can be read without its past.
+
+Live feeds, captures and files all write through it, so it applies the rules of :mod:`~relay.protocol.books.validity`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
-from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels
+from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, cut, narrowed
+from relay.protocol.books.validity import CROSSED, CROSSED_NS, MISDATED, STEP_NS, TimestampCheck, is_crossed
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1.book_pb2 import BookUpdate
 
@@ -30,9 +33,14 @@ class BookJournal:
     Args:
         store, publish: get serialized ``BookUpdate`` messages.
         first_number: returns where a run that starts at a time is numbered from.
+        amount_unit: named in published snapshots.
 
     Attributes:
         levels: None while the book is unavailable, for ``reason``.
+        bounds, depth: the ends of a snapshot that was cut short, and the depth to which the whole feed is cut.
+        doubt: why the book is not published although it is followed and stored; see :meth:`withhold`.
+        may_cross: the market is not trading.
+        crossed_ns: since when, by the local clock, the book has been crossed; 0 if it is not.
         published: the number of the last published message.
         runs: how many have begun.
     """
@@ -45,9 +53,20 @@ class BookJournal:
         publish: Callable[[bytes], None] = lambda _: None,
         first_number: Callable[[int], int] = lambda time_ns: time_ns // 1000,
         attempt: int = 0,
+        amount_unit: str = "",
     ) -> None:
         self._ticker, self._attempt, self._first_number = ticker, attempt, first_number
-        self._store, self._publish = store, publish
+        self._write = store
+        self._send = publish
+        self._amount_unit = amount_unit
+        self.depth = 0
+        self.doubt = ""
+        self.may_cross = False
+        self.crossed_ns = 0
+        self._quiet_ns = 0
+        self._timestamps = TimestampCheck()
+        self._held: list[bytes] | None = None
+        self._is_misdated = False
         self.levels: PriceLevels | None = None
         self.bounds, self.reason = UNBOUNDED, "waiting for the exchange's first snapshot"
         self.sequence: int | None = None
@@ -62,33 +81,39 @@ class BookJournal:
         """Whether :attr:`time_ns` is by the exchange's clock."""
         return not self._undated
 
+    @property
+    def is_current(self) -> bool:
+        """Whether subscribers have a book."""
+        return self.levels is not None and not self.doubt
+
     def snapshot(
-        self, levels: PriceLevels, time_ns: int, received_ns: int, sequence: int | None, bounds: Bounds = UNBOUNDED
+        self,
+        levels: PriceLevels,
+        time_ns: int,
+        received_ns: int,
+        sequence: int | None,
+        bounds: Bounds = UNBOUNDED,
+        *,
+        depth: int = 0,
     ) -> None:
-        """Replace the book. With a time of 0, it is stored with the time of the row after it.
+        """Replace the book, unless it stays crossed. With a time of 0, it is stored with the time of the row after it.
 
         The local clock would not do: it may be on either side of the times of the deltas that follow.
         """
+        if self._stays_crossed(levels, received_ns):
+            self.invalidate(CROSSED, received_ns)
+            return
+        if time_ns and (self.levels is None or (time_ns, received_ns) != (self.time_ns, self.received_ns)):
+            self._check_time(time_ns, received_ns, earliest_ns=self.time_ns - STEP_NS)
         if self.levels is not None:
             self.advance(time_ns)
-        if self.levels is None or (self._undated and not time_ns):
-            # The hole in the numbers ends the run before.
-            self._number = max(self._number + 1, self._first_number(time_ns or received_ns))
-            self._undated, self._row_ns, self.runs = [], 0, self.runs + 1
-        self.levels, self.bounds, self.reason, self._decimals = levels, bounds, "", levels.decimals
-        self.time_ns = max(time_ns, self._row_ns) if time_ns else received_ns
-        self.received_ns, self.sequence = received_ns, sequence
-        bodies = self._whole_rows(BookUpdate.SNAPSHOT, self.time_ns)
-        self.published = self._number
-        for body in bodies:
-            self._publish(body)
-        if time_ns:
-            self._store_whole(bodies, self.time_ns)
-        else:
-            self._undated = bodies
+        self.depth = depth
+        self._replace(levels, time_ns, received_ns, sequence, bounds)
 
-    def advance(self, time_ns: int) -> None:
-        """Say that the book has not changed before this time. Call it before the levels are changed."""
+    def advance(self, time_ns: int, received_ns: int = 0) -> None:
+        """Say that the book has not changed before this time. Call it with a delta's times before it is applied."""
+        if received_ns and time_ns:
+            self._check_time(time_ns, received_ns, earliest_ns=max(self.time_ns - STEP_NS, self._quiet_ns + 1))
         if self._undated and time_ns:
             bodies, self._undated = self._undated, []
             self.time_ns = max(time_ns, self._row_ns)
@@ -104,10 +129,13 @@ class BookJournal:
 
     def delta(self, levels: PriceLevels, time_ns: int, received_ns: int, sequence: int | None) -> None:
         """Publish and store what ``apply_json`` has changed in :attr:`levels`, after :meth:`advance`."""
+        if self._stays_crossed(levels, received_ns):
+            self.invalidate(CROSSED, received_ns)
+            return
         if levels.decimals != self._decimals:
             factor = 10 ** (levels.decimals[0] - self._decimals[0])
             low, high = (None if bound is None else min(bound * factor, INT64_MAX) for bound in self.bounds)
-            self.snapshot(levels, time_ns, received_ns, sequence, (low, high))
+            self._replace(levels, time_ns, received_ns, sequence, (low, high))
             return
         self._row_ns = max(self._row_ns, time_ns)
         self.time_ns, self.received_ns = self._row_ns, received_ns
@@ -126,14 +154,45 @@ class BookJournal:
         if self._room_bytes < 0:
             self.checkpoint()
 
-    def quiet(self, time_ns: int) -> None:
-        """Store that the book has not changed up to this time, unless a row says nearly as much."""
-        if self.levels is None or time_ns - (self.time_ns if self._undated else self._row_ns) < QUIET_NS:
+    def quiet(self, time_ns: int, *, age_ns: int = 0) -> None:
+        """Store that the book has not changed up to this exchange time, unless a row says nearly as much.
+
+        Args:
+            age_ns: how long before that time the last update was received. It lets an undated snapshot be dated.
+        """
+        if self.levels is None:
+            return
+        if self._held is not None:
+            # No message has decided on the last timestamp, but by now that update has happened either way.
+            if time_ns >= max(self._row_ns, self._timestamps.latest_ns(self.received_ns)):
+                self._held = None
+                self._restart(time_ns)
+            return
+        is_due = age_ns >= QUIET_NS if self._undated else time_ns - self._row_ns >= QUIET_NS
+        if not is_due or time_ns < self._row_ns:
             return
         self.advance(time_ns)
-        self._row_ns = time_ns
+        self._row_ns = self._quiet_ns = time_ns
         [body] = self._numbered(self._head(BookUpdate.DELTA, time_ns), PriceLevels(*self._decimals).encode(0))
         self._store(body)
+
+    def on_timer(self, now_ns: int) -> None:
+        """End a book that has stayed crossed without a further message."""
+        if self.levels is not None and self._stays_crossed(self.levels, now_ns):
+            self.invalidate(CROSSED, now_ns)
+
+    def withhold(self, doubt: str) -> None:
+        """Take the book from its subscribers while it may be outdated, or with an empty text give it back.
+
+        Its rows are still stored: a late update is right for its own time.
+        """
+        has_changed = bool(doubt) != bool(self.doubt)
+        if not has_changed:
+            return
+        self.doubt = doubt
+        if self.levels is not None:
+            for body in self.state():
+                self._send(body)
 
     def checkpoint(self, time_ns: int = 0) -> None:
         """Store the whole book, by default at the time of the last row."""
@@ -142,21 +201,98 @@ class BookJournal:
             self._store_whole(self._whole_rows(BookUpdate.CHECKPOINT, time_ns), time_ns)
 
     def invalidate(self, reason: str, received_ns: int) -> None:
-        """End the run. The last row's time is all that is known, so the gap starts there."""
+        """End the run. The gap starts at the last row, or at the last update if the reason shows a loss."""
         was_valid, self.levels, self.reason = self.levels is not None, None, reason[:_REASON_LENGTH_MAX]
         self.received_ns, self.sequence, self._undated = received_ns, None, []
         if was_valid:
             [body] = self._numbered(self._head(BookUpdate.INVALID, self._row_ns or received_ns), [b""])
             self.published = self._number
-            self._publish(body)
+            self._send(body)
             self._store(body)
+        self._held = None
 
     def state(self, depth: int = 0) -> list[bytes]:
         """Return the messages that give a joiner the book's best levels, or the reason why there is none."""
-        kind = BookUpdate.INVALID if self.levels is None else BookUpdate.SNAPSHOT
-        head = self._head(kind, self.time_ns or self.received_ns)
+        levels = None if self.doubt else self.levels
+        head = self._head(
+            BookUpdate.INVALID if levels is None else BookUpdate.SNAPSHOT, self.time_ns or self.received_ns
+        )
         head.number = self.published
-        return list(_joined(head, [b""] if self.levels is None else self.levels.encode(depth), step=0))
+        if levels is None:
+            head.reason = self.reason or self.doubt
+            return list(_joined(head, [b""], step=0))
+        if depth:
+            low, high = narrowed(levels, self.bounds, self.depth)
+            levels = cut(levels, (low, high), depth)
+            low, high = narrowed(levels, (low, high), depth)
+            head.MergeFrom(BookUpdate(complete_from=low, complete_to=high))
+        return list(_joined(head, levels.encode(0), step=0))
+
+    def _replace(
+        self, levels: PriceLevels, time_ns: int, received_ns: int, sequence: int | None, bounds: Bounds
+    ) -> None:
+        if self.levels is None or (self._undated and not time_ns):
+            # The hole in the numbers ends the run before.
+            self._number = max(self._number + 1, self._first_number(time_ns or received_ns))
+            self._undated = []
+            self._row_ns = self._quiet_ns = 0
+            self.runs += 1
+        self.levels, self.bounds, self.reason, self._decimals = levels, bounds, "", levels.decimals
+        self.time_ns = max(time_ns, self._row_ns) if time_ns else received_ns
+        self.received_ns, self.sequence = received_ns, sequence
+        bodies = self._whole_rows(BookUpdate.SNAPSHOT, self.time_ns)
+        self.published = self._number
+        for body in bodies:
+            self._publish(body)
+        if time_ns:
+            self._store_whole(bodies, self.time_ns)
+        else:
+            self._undated = bodies
+
+    def _stays_crossed(self, levels: PriceLevels, now_ns: int) -> bool:
+        """The time runs on through a new snapshot, which would otherwise give a crossed book another five seconds."""
+        if not is_crossed(levels.best()):
+            self.crossed_ns = 0
+            return False
+        self.crossed_ns = self.crossed_ns or now_ns
+        return not self.may_cross and now_ns - self.crossed_ns >= CROSSED_NS
+
+    def _check_time(self, time_ns: int, received_ns: int, *, earliest_ns: int) -> None:
+        """Hold back the rows of a doubtful timestamp. If it was wrong, they go, and a run starts at the next one."""
+        is_confirmed = self._timestamps.take(time_ns, received_ns)
+        held = self._held
+        self._held = None
+        is_lost = held is not None and (self._is_misdated or not is_confirmed)
+        if held is not None and not is_lost:
+            for body in held:
+                self._write(body)
+        self._is_misdated = not is_lost and self.levels is not None and self.is_dated and time_ns < earliest_ns
+        if self._is_misdated:
+            end = self._head(BookUpdate.INVALID, self._row_ns)
+            end.reason = MISDATED
+            self._write(self._numbered(end, [b""])[0])
+        if self._is_misdated or self._timestamps.is_suspect:
+            self._held = []
+        if is_lost:
+            self._restart(time_ns)
+
+    def _restart(self, time_ns: int) -> None:
+        self._number += 1
+        self._undated = []
+        self._quiet_ns = 0
+        self.runs += 1
+        self.time_ns = min(self.time_ns, time_ns)
+        self.checkpoint(time_ns)
+
+    def _publish(self, body: bytes) -> None:
+        if not self.doubt:
+            self._send(body)
+
+    def _store(self, body: bytes) -> None:
+        if self._held is None:
+            self._write(body)
+        else:
+            self._held.append(body)
 
     def _head(self, kind: BookUpdate.Kind, time_ns: int) -> BookUpdate:
         head = BookUpdate(
@@ -164,8 +300,10 @@ class BookJournal:
         )
         if kind in (BookUpdate.SNAPSHOT, BookUpdate.INVALID):
             head.attempt, head.reason = self._attempt, self.reason
+        if kind == BookUpdate.SNAPSHOT:
+            head.amount_unit = self._amount_unit
         if kind in (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT):
-            head.MergeFrom(BookUpdate(complete_from=self.bounds[0], complete_to=self.bounds[1]))
+            head.MergeFrom(BookUpdate(complete_from=self.bounds[0], complete_to=self.bounds[1], depth=self.depth))
         return head
 
     def _whole_rows(self, kind: BookUpdate.Kind, time_ns: int) -> list[bytes]:

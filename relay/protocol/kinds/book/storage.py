@@ -17,7 +17,7 @@ __all__ = ["LEVEL_COLUMNS", "STORAGE"]
 
 LEVEL_COLUMNS = ("bid_prices", "bid_amounts", "ask_prices", "ask_amounts")
 _LEVELS = pa.list_(pa.field("element", pa.int64(), nullable=False))
-_OPTIONAL = ("sequence", "complete_from", "complete_to")
+_OPTIONAL = ("sequence", "complete_from", "complete_to", "depth")
 _PLAIN = ("price_decimals", "amount_decimals", "part", "more")
 _KINDS = {number: name for name, number in BookUpdate.Kind.items()}
 _OWN = (
@@ -31,6 +31,7 @@ _OWN = (
     required("part", pa.int32()),
     required("more", pa.bool_()),
     pa.field("reason", pa.string()),
+    pa.field("depth", pa.int32()),
 )
 
 

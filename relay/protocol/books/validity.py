@@ -1,0 +1,80 @@
+"""The rules by which a book stops being known. The journal applies them to what it writes, and reads to stored rows."""
+
+from __future__ import annotations
+
+__all__ = [
+    "CROSSED",
+    "CROSSED_NS",
+    "DELISTED",
+    "MISDATED",
+    "STEP_NS",
+    "TimestampCheck",
+    "is_crossed",
+    "shows_loss",
+]
+
+STEP_NS = 10**9
+"""Timestamps may be out of order by this much."""
+CROSSED_NS = 5 * 10**9
+CROSSED = "the book stayed crossed for 5 s"
+MISDATED = "the exchange's timestamps contradict each other"
+DELISTED = "the exchange has delisted the market"
+_LOSSES = (
+    "updates are missing",
+    "the book differs from the exchange's checksum",
+    "the exchange's sequence fell",
+    "the stream stays behind",
+    MISDATED,
+    DELISTED,
+)
+"""How the reasons begin that leave open when the book went wrong. They are stored, so their words must stay."""
+_FIRST_MESSAGES = 8
+
+
+def shows_loss(reason: str) -> bool:
+    """Return whether the reason for which a book ended withdraws the quiet time since its last update."""
+    return reason.startswith(_LOSSES)
+
+
+def is_crossed(best: tuple[int, int, int, int]) -> bool:
+    """Return whether the best bid is at or above the best ask."""
+    bid, bid_amount, ask, ask_amount = best
+    return bid >= ask and bid_amount > 0 and ask_amount > 0
+
+
+class TimestampCheck:
+    """Finds a timestamp that is ahead of its time. A lead is a message's timestamp minus its time of receipt.
+
+    Messages can be late but never early, so a lead beyond all earlier ones is suspect. The next message decides: it
+    has the same lead if a clock was set, and the old one if the timestamp was wrong.
+
+    Attributes:
+        is_suspect: the last timestamp waits for that decision.
+    """
+
+    def __init__(self) -> None:
+        self._lead_ns = 0
+        self._previous_ns = 0
+        self._count = 0
+        self.is_suspect = False
+
+    def latest_ns(self, received_ns: int) -> int:
+        """Return the latest exchange time at which a message that was received then can have been sent."""
+        return received_ns + max(self._lead_ns, self._previous_ns)
+
+    def take(self, time_ns: int, received_ns: int) -> bool:
+        """Take the next message's times; return False if they show that the timestamp before was wrong."""
+        lead_ns = time_ns - received_ns
+        is_refuted = self.is_suspect and lead_ns < self._previous_ns - STEP_NS
+        if self._count == 1 and not is_refuted:
+            self._lead_ns = min(lead_ns, self._previous_ns)
+        elif not is_refuted:
+            self._lead_ns = max(self._lead_ns, min(lead_ns, self._previous_ns))
+        known_ns = self._lead_ns if is_refuted else max(self._lead_ns, self._previous_ns)
+        if self._count < _FIRST_MESSAGES:
+            # A subscription begins with states that have the time of their last change, which may be long ago.
+            known_ns = max(known_ns, 0)
+        self.is_suspect = lead_ns > known_ns + STEP_NS
+        self._previous_ns = lead_ns
+        self._count += 1
+        return not is_refuted
