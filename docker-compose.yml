@@ -235,6 +235,7 @@ services:
       RELAY_JOB_CATALOG_PROPERTIES: *catalog-properties
       RELAY_JOB_WAREHOUSE: s3://lake/warehouse
       RELAY_JOB_MANAGER_NOTIFICATION_ENDPOINT: tcp://manager:5561
+      RELAY_JOB_MANAGER_REQUEST_ENDPOINT: tcp://manager:5560
       RELAY_JOB_CHECKPOINT_FOLDER: /var/lib/relay/history/checkpoints
       RELAY_JOB_JARS_FOLDER: /opt/jars
       RELAY_JOB_STATUS_ADDRESS: 0.0.0.0

@@ -96,10 +96,11 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         # libzmq's thread blocks in name lookups, for a minute when the manager's container has stopped first.
         opened.callback(threading.Thread(target=sockets.term, name="sockets-close", daemon=True).start)
         queries: list[SupervisedQuery] = []
+        maintenance: MaintenanceThread | None = None
         # "ticks" is the archive, with one query for each log topic, and one for fetched trades.
         for name in (query for job in names for query in ([*ARCHIVES, PAST] if job == "ticks" else [job])):
             if name == MAINTENANCE:
-                opened.callback(MaintenanceThread(settings, counters).close)
+                maintenance = opened.enter_context(closing(MaintenanceThread(settings, counters)))
                 continue
             # A queue for each job, so that a flood of bars cannot displace the notifications of the others.
             notifier = ManagerNotifier(sockets, settings.manager_notification_endpoint, counters)
@@ -109,7 +110,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
             opened.callback(queries[-1].stop)
         opened.callback(_stop_together, queries)
         opened.callback(lambda: state.update(ready=False))
-        failed = keep_running(queries, state, stopping)
+        failed = keep_running(queries, state, stopping, maintenance)
     if failed is not None:
         _LOG.error("job_gave_up", job=failed.name, error=failed.describe()["error"])
     return int(failed is not None)
@@ -132,7 +133,10 @@ def supervised(name: str, session: SparkSession, context: JobContext) -> Supervi
 
 
 def keep_running(
-    queries: Sequence[SupervisedQuery], state: dict[str, object], stopping: threading.Event
+    queries: Sequence[SupervisedQuery],
+    state: dict[str, object],
+    stopping: threading.Event,
+    maintenance: MaintenanceThread | None = None,
 ) -> SupervisedQuery | None:
     """Poll the queries until a stop is requested, or return the one that ends the driver."""
     while not stopping.is_set():
@@ -143,7 +147,8 @@ def keep_running(
             if query.has_given_up or (query.is_blocked and is_essential and not query.has_run):
                 return query
         state["queries"] = {query.name: query.describe() for query in queries}
-        state["warnings"] = [line for query in queries for line in query.warnings()]
+        warnings = [line for query in queries for line in query.warnings()]
+        state["warnings"] = warnings if maintenance is None else [*warnings, *maintenance.warnings()]
         state["ready"] = all(query.is_running or query.is_blocked for query in queries)
         stopping.wait(_POLL_S)
     return None

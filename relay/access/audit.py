@@ -41,7 +41,19 @@ class AuditLog:
 
     def record(self, action: str, *, who: str = "", detail: str = "") -> None:
         """Write an administrative change at once."""
-        self._append([{"action": action, "who": who[:_FIELD_MAX], "detail": detail[:_FIELD_MAX]}])
+        self._append([_change(action, who, detail)])
+
+    def require(self, action: str, *, who: str, detail: str) -> None:
+        """Write a change that must not happen unrecorded, and flush it to the disk.
+
+        Raises:
+            StorageError: it was not written.
+        """
+        try:
+            self._folder.parent.mkdir(parents=True, exist_ok=True)
+            self._write([_change(action, who, detail)], is_synced=True)
+        except OSError as error:
+            raise StorageError(f"the audit log {self._folder} cannot be written: {error.strerror}") from error
 
     def report(self, action: str, *, who: str = "", address: str = "", port: str = "", detail: str = "") -> None:
         """Queue what a peer caused for :meth:`flush`. Repeats become one line a minute, so floods fill no disk."""
@@ -90,18 +102,21 @@ class AuditLog:
 
     def _append(self, entries: list[dict[str, object]]) -> None:
         try:
-            self._folder.mkdir(mode=0o700, exist_ok=True)
-            lock = os.open(self._folder, os.O_RDONLY)
-            try:
-                lock_file(lock)
-                self._append_locked(entries)
-            finally:
-                os.close(lock)
+            self._write(entries, is_synced=False)
         except OSError as error:
             # A full disk must stop neither a revocation nor the service.
             _LOG.error("audit_not_written", error=str(error), entries=entries)
 
-    def _append_locked(self, entries: list[dict[str, object]]) -> None:
+    def _write(self, entries: list[dict[str, object]], *, is_synced: bool) -> None:
+        self._folder.mkdir(mode=0o700, exist_ok=True)
+        lock = os.open(self._folder, os.O_RDONLY)
+        try:
+            lock_file(lock)
+            self._write_locked(entries, is_synced=is_synced)
+        finally:
+            os.close(lock)
+
+    def _write_locked(self, entries: list[dict[str, object]], *, is_synced: bool) -> None:
         now, files = datetime.fromtimestamp(self._clock(), UTC), self._files()
         line = next(filter(None, map(_last_line, reversed(files))), b"\n")
         with max([self._folder / f"{now:%Y-%m}.jsonl", *files]).open("ab") as file:
@@ -111,8 +126,15 @@ class AuditLog:
                 fields = {"time": now.isoformat(timespec="seconds"), **entry, "previous": _hash(line)}
                 line = redact(json.dumps({name: value for name, value in fields.items() if value})).encode()
                 file.write(line + b"\n")
+            if is_synced:
+                file.flush()
+                os.fsync(file.fileno())
         for old in files[:-_MONTHS_KEPT]:
             old.unlink()
+
+
+def _change(action: str, who: str, detail: str) -> dict[str, object]:
+    return {"action": action, "who": who[:_FIELD_MAX], "detail": detail[:_FIELD_MAX]}
 
 
 def _hash(line: bytes) -> str:

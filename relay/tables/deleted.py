@@ -1,27 +1,36 @@
 """The record of each deletion, and how it keeps deleted rows from coming back (decision 0075).
 
-It is a property of each table. A writer that has read the table before the record was set loses its commit and reads
-again, so no row that was on its way can land after a deletion.
+It is a property of each table that the deletion changes. A writer that has read the table before the record was set
+filters its rows again before it commits, so no row that was on its way can land after a deletion.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.protocol.kinds.registry import GAP, KINDS, TICK
-from relay.protocol.periods import align_up_ns
+from relay.protocol.periods import align_up_ns, format_period
 from relay.protocol.ranges import Range, subtract
 from relay.protocol.recordings import BARS
 from relay.tables.imported import MARKED_TABLES, without_simulated
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
 
-__all__ = ["DELETED_PREFIX", "KIND_OF_TABLE", "Deletion", "admitted", "deletions", "uncovered"]
+__all__ = [
+    "DELETED_PREFIX",
+    "KIND_OF_TABLE",
+    "Deletion",
+    "admitted",
+    "deletions",
+    "is_being_deleted",
+    "series_name",
+    "uncovered",
+]
 
 DELETED_PREFIX = "market-relay.deleted."
 _SERIES = {kind.storage.table: (TICK if kind is GAP else kind).name for kind in KINDS.values()}
@@ -40,8 +49,11 @@ class Deletion:
     Attributes:
         start_ns, end_ns: exchange time; of bars, their start.
         at_ns: what a client fetches after this time is stored again.
-        imported_from: only the rows of this file. Such a record is dropped once its rows are.
+        imported_from: only the rows of this file. Such a record keeps nothing out.
         is_done: False while some of its rows may be left.
+        stored: by :func:`series_name`, the time that had rows or coverage, which is the time that stays empty.
+            None for the whole range: of retention, and in format 4.
+        keep_days: of retention, the setting that it followed; 0 in format 4.
     """
 
     ticker: str
@@ -52,6 +64,18 @@ class Deletion:
     at_ns: int
     imported_from: str = ""
     is_done: bool = False
+    stored: Mapping[str, Sequence[Sequence[int]]] | None = None
+    keep_days: int = 0
+
+    @property
+    def is_retention(self) -> bool:
+        """Whether it is the cut-off of ``keep_days``, the only deletion that is for all tickers."""
+        return not self.ticker
+
+    @property
+    def tables(self) -> list[str]:
+        """The tables that it changes, in the order of the work."""
+        return [COVERAGE_TABLE, SPANS_TABLE, *(name for name in KIND_OF_TABLE if self.rows(name) is not None)]
 
     def text(self) -> str:
         """Return the value of the table property."""
@@ -65,6 +89,12 @@ class Deletion:
         """Return the deleted time; of bars, the buckets that start in it."""
         bounds = (align_up_ns(one, period_seconds) if period_seconds else one for one in (self.start_ns, self.end_ns))
         return Range(*(max(0, one) for one in bounds))
+
+    def kept_empty(self, kind: str, period_seconds: int = 0) -> list[Range]:
+        """Return the time of one of its series that feeds and recordings do not store again."""
+        if self.stored is None:
+            return [self.range_of(period_seconds)]
+        return [Range(*bounds) for bounds in self.stored.get(series_name(kind, period_seconds), ())]
 
     def rows(self, name: str) -> pc.Expression | None:
         """Return which rows of a table in :data:`KIND_OF_TABLE` are deleted; None if none can be."""
@@ -84,6 +114,11 @@ class Deletion:
         for column in (*needed, *["ticker"] * bool(self.ticker)):
             found &= pc.field(column).is_valid() & (pc.field(column) == getattr(self, column))
         return found
+
+
+def series_name(kind: str, period_seconds: int = 0) -> str:
+    """Return the name of a ticker's series, such as ``tick`` or ``ohlc:1m``."""
+    return f"{kind}:{format_period(period_seconds)}" if period_seconds else kind
 
 
 def deletions(properties: Mapping[str, str]) -> dict[str, Deletion]:
@@ -107,8 +142,32 @@ def admitted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetche
         elif name in KIND_OF_TABLE and (deleted := one.rows(name)) is not None:
             if "is_fetched" in rows.column_names:
                 deleted &= ~(pc.field("is_fetched") & (pc.field("fetched_at_ns") > one.at_ns))
-            rows = rows.filter(~deleted)
+            if one.stored is not None and "received_ns" in rows.column_names:
+                rows = _without_known(rows, deleted, one, KIND_OF_TABLE[name])
+            else:
+                rows = rows.filter(~deleted)
     return rows
+
+
+def is_being_deleted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetched_ns: int) -> bool:
+    """Return whether a deletion that was ordered before a fetch, and is not done, lies in the time of its rows."""
+    for one in deletions(properties).values():
+        if one.is_done or one.is_retention or fetched_ns <= one.at_ns:
+            continue
+        deleted = replace(one, imported_from="").rows(name)
+        if deleted is not None and len(rows.filter(deleted)):
+            return True
+    return False
+
+
+def _without_known(rows: pa.Table, deleted: pc.Expression, deletion: Deletion, kind: str) -> pa.Table:
+    """Drop what was on its way at the deletion, or was stored before. A feed may still fill a hole in that range."""
+    if not len(rows.filter(deleted)):
+        return rows
+    known = pc.field("received_ns") <= deletion.at_ns
+    for span in deletion.kept_empty(kind):
+        known |= (pc.field("time_ns") >= span.start_ns) & (pc.field("time_ns") < span.end_ns)
+    return rows.filter(~(deleted & known))
 
 
 def _cut_of(deletion: Deletion, row: Mapping[str, Any]) -> Sequence[Range]:

@@ -2,38 +2,46 @@
 
 from __future__ import annotations
 
+import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import pairwise
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from pyiceberg.conversions import from_bytes
 from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.expressions.parser import parse
 from pyiceberg.expressions.visitors import _StrictMetricsEvaluator
 from pyiceberg.manifest import DataFile
+from pyiceberg.table import Table
+from pyiceberg.types import LongType
 
 from relay.protocol.evidence import Span, SpanSource
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, subtract
+from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
 from relay.tables.bulk import REPLACED_PREFIX
 from relay.tables.catalog import storage_errors
-from relay.tables.deleted import DELETED_PREFIX, KIND_OF_TABLE, Deletion, deletions, uncovered
+from relay.tables.deleted import DELETED_PREFIX, KIND_OF_TABLE, Deletion, deletions, series_name, uncovered
 from relay.tables.filters import before_filter, equal_filter, since_filter, tickers_filter
 from relay.tables.imported import MARKED_TABLES
 from relay.tables.rewrites import TableRewriter
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
+from relay.tables.series_snapshot import SeriesSnapshot
 from relay.tables.spans import span_row, spans_table
 
 __all__ = ["DeletedRows", "TableDeleter"]
 
 _Series = tuple[str, str, int]
 """Ticker, kind and period."""
+_RANGES_MAX = 100
+"""Of one series in a record. Every commit writes the table's properties again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,31 +81,102 @@ class TableDeleter(TableRewriter):
         name = f"{REPLACED_PREFIX}{deletion.ticker}.{deletion.imported_from}"
         return any(name in self._table(table).properties for table in (OHLC_TABLE, *SERIES_TABLES))
 
+    def order(self, name: str, deletion: Deletion) -> None:
+        """Carry out a new deletion. It takes over the time that an earlier one under this id keeps empty."""
+        earlier = self.records().get(name)
+        if deletion.imported_from or (earlier is not None and earlier.stored is None):
+            self.delete(name, deletion)
+            return
+        stored = self._stored(deletion)
+        if earlier is not None and earlier.stored is not None:
+            for series, bounds in earlier.stored.items():
+                stored[series] += [Range(*one) for one in bounds]
+        self.delete(name, replace(deletion, stored={series: _few(spans) for series, spans in stored.items()}))
+
     def delete(self, name: str, deletion: Deletion) -> None:
-        """Record a deletion under an id, and carry it out. It can be repeated after an interruption."""
-        self._record(name, deletion, first=True)
+        """Record a deletion under an id, and carry it out. It can be repeated after an interruption.
+
+        Of two processes that do so at once, the slower one stops when it finds the work done. So it cannot take rows
+        that were stored after that.
+        """
+        key = DELETED_PREFIX + name
+        done = replace(deletion, is_done=True)
+
+        def is_new(table: Table) -> bool:
+            return deletions(table.properties).get(name) not in (deletion, done)
+
+        def is_open(table: Table) -> bool:
+            return deletions(table.properties).get(name) == deletion
+
+        for table in deletion.tables:
+            self._commit(table, properties={key: deletion.text()}, is_due=is_new)
         cuts = self._cuts(deletion)
         own = tickers_filter([deletion.ticker]) if deletion.ticker else AlwaysTrue()
         # The evidence goes first: rows without it are only unproved, but evidence without rows is false.
-        self._rewrite(COVERAGE_TABLE, own, partial(_coverage_left, cuts))
-        self._rewrite(SPANS_TABLE, own, partial(_spans_left, cuts, deletion))
+        self._rewrite(COVERAGE_TABLE, own, partial(_coverage_left, cuts, deletion), is_due=is_open)
+        self._rewrite(SPANS_TABLE, own, partial(_spans_left, cuts, deletion), is_due=is_open)
         for table in KIND_OF_TABLE:
             if (rows := deletion.rows(table)) is not None:
-                matching, is_gone = _filter(table, deletion), self._is_gone(table, deletion)
-                self._rewrite(table, matching, partial(_without, rows), is_gone=is_gone)
-        self._record(name, None if deletion.imported_from else replace(deletion, is_done=True), first=False)
+                keep = partial(_rows_left, rows, deletion)
+                is_gone = self._is_gone(table, deletion)
+                self._rewrite(table, _filter(table, deletion), keep, is_gone=is_gone, is_due=is_open)
+        for table in reversed(deletion.tables):
+            self._commit(table, properties={key: done.text()}, is_due=is_open)
+
+    def finish(self, is_meant: Callable[[Deletion], bool] = lambda _: True) -> list[Deletion]:
+        """Carry out the deletions that were ordered and are not done; return them.
+
+        Whoever stores rows on request calls this first. Otherwise they would be compared with rows that are about to
+        go, and go with them.
+        """
+        unfinished = {
+            name: one for name, one in self.records().items() if not (one.is_done or one.is_retention) and is_meant(one)
+        }
+        for name, one in unfinished.items():
+            self.delete(name, one)
+        return list(unfinished.values())
 
     def forget(self, name: str) -> None:
         """Drop a record, so that recordings may fetch its time again."""
-        self._record(name, None, first=False)
-
-    def _record(self, name: str, deletion: Deletion | None, *, first: bool) -> None:
         key = DELETED_PREFIX + name
-        for table in sorted(MARKED_TABLES, key=lambda one: (one == COVERAGE_TABLE) != first):
-            if deletion is None:
-                self._commit(table, unset=[key])
-            else:
-                self._commit(table, properties={key: deletion.text()})
+        for table in sorted(MARKED_TABLES, key=COVERAGE_TABLE.__eq__):
+            self._commit(table, unset=[key], is_due=lambda found: key in found.properties)
+
+    def stored_times(self, kind: str) -> Range | None:
+        """Return the times of a kind's oldest and newest row, from the files' statistics; None without rows."""
+        name = OHLC_TABLE if kind == BARS else KINDS[kind].storage.table
+        column, unit = _time_column(name)
+        table = self._table(name)
+        field = table.schema().find_field(column)
+        with storage_errors(f"reading market.{name}"):
+            files = [task.file for task in table.scan().plan_files()]
+        bounds = (one.get(field.field_id) for file in files for one in (file.lower_bounds, file.upper_bounds) if one)
+        times = [from_bytes(LongType(), bound) * unit for bound in bounds if bound is not None]
+        return Range(min(times), max(times)) if times else None
+
+    def _stored(self, deletion: Deletion) -> defaultdict[str, list[Range]]:
+        """Return the time in which a deletion finds rows or coverage, by series."""
+        found = defaultdict[str, list[Range]](list)
+        for name, storage in SERIES_TABLES.items():
+            if deletion.rows(name) is not None:
+                runs, _ = SeriesSnapshot(self._table(name), storage).runs(deletion.ticker, deletion.range_of(0))
+                for run in runs:
+                    found[KIND_OF_TABLE[name]].append(Range(run.first_ns, run.last_ns + 1))
+        if deletion.rows(OHLC_TABLE) is not None:
+            for rows in self._batches(OHLC_TABLE, deletion, ("period_seconds", "start")):
+                for period in pc.unique(rows["period_seconds"]).to_pylist():
+                    starts = rows["start"].filter(pc.equal(rows["period_seconds"], period))
+                    found[series_name(BARS, period)] += _buckets(starts, period)
+        with storage_errors("reading market.coverage"):
+            scan = self._table(COVERAGE_TABLE).scan(tickers_filter([deletion.ticker]), ("period_seconds", "covered"))
+            coverage = scan.to_arrow().to_pylist()
+        for row in coverage:
+            period = row["period_seconds"]
+            kind = BARS if period else TICK.name
+            if deletion.concerns(deletion.ticker, kind, period):
+                for span in intersect(deletion.range_of(period), (Range(**one) for one in row["covered"])):
+                    found[series_name(kind, period)].append(span)
+        return found
 
     def _cuts(self, deletion: Deletion) -> Callable[[_Series], Sequence[Range]]:
         """Return the time that each series loses its evidence for."""
@@ -111,23 +190,21 @@ class TableDeleter(TableRewriter):
 
     def _other_bars(self, deletion: Deletion, taken: DeletedRows) -> Iterator[Range]:
         """Yield the buckets among an import's whose bars came from elsewhere, and so stay covered."""
-        span, period_ns = taken.span, taken.period_seconds * NANOSECONDS
-        every = Deletion(taken.ticker, BARS, taken.period_seconds, span.start_ns, span.end_ns, 0)
+        every = Deletion(taken.ticker, BARS, taken.period_seconds, taken.span.start_ns, taken.span.end_ns, 0)
         for rows in self._batches(OHLC_TABLE, every, ("start", "imported_from")):
             others = rows["start"].filter(pc.not_equal(rows["imported_from"].fill_null(""), deletion.imported_from))
-            starts = np.sort(others.cast(pa.int64()).to_numpy()) * 1_000
-            for run in np.split(starts, np.flatnonzero(np.diff(starts) > period_ns) + 1) if len(starts) else ():
-                yield Range(int(run[0]), int(run[-1]) + period_ns)
+            yield from _buckets(others, taken.period_seconds)
 
     def _tallies(self, name: str, deletion: Deletion) -> Iterator[tuple[str, int, int, int, int]]:
-        keys, time, unit = (
-            (["ticker", "period_seconds"], "start", 1_000) if name == OHLC_TABLE else (["ticker"], "time_ns", 1)
-        )
-        for rows in self._batches(name, deletion, (*keys, time)) if deletion.rows(name) is not None else ():
-            times = rows.set_column(len(keys), time, rows[time].cast(pa.int64()))
-            for row in times.group_by(keys).aggregate([(time, how) for how in ("count", "min", "max")]).to_pylist():
-                bounds = row[f"{time}_min"] * unit, row[f"{time}_max"] * unit
-                yield row["ticker"], row.get("period_seconds", 0), row[f"{time}_count"], *bounds
+        if deletion.rows(name) is None:
+            return
+        keys = ["ticker", "period_seconds"] if name == OHLC_TABLE else ["ticker"]
+        column, unit = _time_column(name)
+        for rows in self._batches(name, deletion, (*keys, column)):
+            times = rows.set_column(len(keys), column, rows[column].cast(pa.int64()))
+            for row in times.group_by(keys).aggregate([(column, how) for how in ("count", "min", "max")]).to_pylist():
+                bounds = row[f"{column}_min"] * unit, row[f"{column}_max"] * unit
+                yield row["ticker"], row.get("period_seconds", 0), row[f"{column}_count"], *bounds
 
     def _batches(self, name: str, deletion: Deletion, columns: Sequence[str]) -> Iterator[pa.Table]:
         schema = pa.schema(map(TABLE_COLUMNS[name].field, columns))
@@ -138,7 +215,15 @@ class TableDeleter(TableRewriter):
     def _is_gone(self, name: str, deletion: Deletion) -> Callable[[DataFile], bool]:
         if {"start", "time_ns"}.isdisjoint(TABLE_COLUMNS[name].names):
             return lambda _: False
-        return _StrictMetricsEvaluator(self._table(name).schema(), _filter(name, deletion)).eval
+        matching = _filter(name, deletion)
+        if name == OHLC_TABLE and not deletion.is_retention:
+            matching = And(matching, parse(f"fetched_at_ns <= {deletion.at_ns}"))
+        return _StrictMetricsEvaluator(self._table(name).schema(), matching).eval
+
+
+def _time_column(name: str) -> tuple[str, int]:
+    """Return the column of a row's time, and its unit in nanoseconds."""
+    return ("start", 1_000) if name == OHLC_TABLE else ("time_ns", 1)
 
 
 def _filter(name: str, deletion: Deletion) -> BooleanExpression:
@@ -155,13 +240,47 @@ def _filter(name: str, deletion: Deletion) -> BooleanExpression:
     return And(AlwaysTrue(), AlwaysTrue(), *parts)
 
 
-def _without(deleted: pc.Expression, rows: pa.Table) -> pa.Table:
+def _buckets(starts: pa.ChunkedArray, period_seconds: int) -> list[Range]:
+    """Return the time of the bars with these starts."""
+    if not len(starts):
+        return []
+    period_ns = period_seconds * NANOSECONDS
+    starts_ns = np.sort(starts.cast(pa.int64()).to_numpy()) * 1_000
+    runs = np.split(starts_ns, np.flatnonzero(np.diff(starts_ns) > period_ns) + 1)
+    return [Range(int(run[0]), int(run[-1]) + period_ns) for run in runs]
+
+
+def _few(spans: Sequence[Range]) -> list[list[int]]:
+    """Return the bounds of ranges. Of too many, those with the shortest holes between them are joined."""
+    merged = union(spans)
+    holes = [Range(before.end_ns, after.start_ns) for before, after in pairwise(merged)]
+    holes.sort(key=lambda hole: hole.start_ns - hole.end_ns)
+    return [[one.start_ns, one.end_ns] for one in union([*merged, *holes[_RANGES_MAX - 1 :]])]
+
+
+def _spared_times(deletion: Deletion) -> Range:
+    """Return when a fetch must have run for its bars to stay. A time in the future comes from a wrong clock."""
+    if deletion.is_retention:
+        return Range(0, 0)
+    return Range(deletion.at_ns + 1, max(deletion.at_ns + 1, time.time_ns()))
+
+
+def _rows_left(deleted: pc.Expression, deletion: Deletion, rows: pa.Table) -> pa.Table:
+    if "is_fetched" in rows.column_names:
+        spared = _spared_times(deletion)
+        is_later = (pc.field("fetched_at_ns") >= spared.start_ns) & (pc.field("fetched_at_ns") < spared.end_ns)
+        deleted &= ~(pc.field("is_fetched").is_valid() & pc.field("is_fetched") & is_later)
     return rows.filter(~deleted)
 
 
-def _coverage_left(cuts: Callable[[_Series], Sequence[Range]], coverage: pa.Table) -> pa.Table:
+def _coverage_left(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletion, coverage: pa.Table) -> pa.Table:
+    spared = _spared_times(deletion)
+
     def cut_of(row: Mapping[str, Any]) -> Sequence[Range]:
-        return cuts((row["ticker"], BARS if row["period_seconds"] else TICK.name, row["period_seconds"]))
+        period = row["period_seconds"]
+        if period and spared.start_ns <= row["fetched_at_ns"] < spared.end_ns:
+            return ()
+        return cuts((row["ticker"], BARS if period else TICK.name, period))
 
     def has_ranges(rows: pa.Table) -> pa.ChunkedArray:
         return pc.greater(

@@ -304,13 +304,13 @@ class LakeTables(FeedReads):
         with storage_errors("reading market.coverage"):
             table = open_table(self._catalog.current(), COVERAGE_TABLE)
         found = [one for one in deletions(table.properties if table else {}).values() if not one.imported_from]
-        return [
-            intersect(
-                within,
-                (one.range_of(period) for one in found if one.concerns(ticker, BARS if period else TICK.name, period)),
-            )
-            for ticker, period, within in wanted
-        ]
+
+        def kept_empty(ticker: str, period: int) -> list[Range]:
+            kind = BARS if period else TICK.name
+            own = (one for one in found if one.concerns(ticker, kind, period))
+            return [span for one in own for span in one.kept_empty(kind, period)]
+
+        return [intersect(within, kept_empty(ticker, period)) for ticker, period, within in wanted]
 
     def imported_markets(self) -> frozenset[str]:
         return self._imported_markets.tickers(self._catalog.current())

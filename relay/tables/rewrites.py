@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import uuid
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 
 import pyarrow as pa
 from pyiceberg.exceptions import CommitFailedException
@@ -45,18 +46,23 @@ class TableRewriter:
         keep: Callable[[pa.Table], pa.Table],
         *,
         is_gone: Callable[[DataFile], bool] = lambda _: False,
+        is_due: Callable[[Table], bool] = lambda _: True,
     ) -> None:
         """Replace each matching file by what ``keep`` leaves of it. One that ``is_gone`` is dropped unread.
 
         Files are rewritten before their commit starts, which otherwise could never win against a busy job.
+        Nothing is committed to a version of the table for which ``is_due`` is False.
         """
         for _ in range(_TRIES):
             with storage_errors(f"removing rows from market.{name}"):
                 table = self._table(name)
+                if not is_due(table):
+                    return
                 tasks = list(table.scan(matching).plan_files())
                 parts = (tasks[at : at + _FILES_PER_COMMIT] for at in range(0, len(tasks), _FILES_PER_COMMIT))
                 changes = (_rewritten(table, name, part, keep, is_gone) for part in parts)
-                if all(not old or self._commit(name, old=old, new=new, matching=matching) for old, new in changes):
+                commit = partial(self._commit, name, matching=matching, is_due=is_due)
+                if all(not old or commit(old=old, new=new) for old, new in changes):
                     return
         raise _busy(name)
 
@@ -69,11 +75,14 @@ class TableRewriter:
         old: Sequence[DataFile] = (),
         new: Sequence[DataFile] = (),
         matching: BooleanExpression | None = None,
+        is_due: Callable[[Table], bool] = lambda _: True,
     ) -> bool:
-        """Return False, with nothing committed, if another writer has replaced one of the old files."""
+        """Return False, with nothing committed, if it is not due or another writer has replaced an old file."""
         for _ in range(_TRIES):
             with storage_errors(f"committing to market.{name}"), contextlib.suppress(CommitFailedException):
                 table = self._table(name)
+                if not is_due(table):
+                    return False
                 live = {task.file.file_path for task in table.scan(matching).plan_files()} if matching else set()
                 if any(file.file_path not in live for file in old):
                     return False
@@ -85,7 +94,9 @@ class TableRewriter:
                             snapshot.delete_data_file(file)
                         for file in new:
                             snapshot.append_data_file(file)
-                    change.set_properties({**(properties or {}), BULK_WRITE_PROPERTY: uuid.uuid4().hex})
+                    # Properties decide which rows a writer admits. Fewer rows in the table change nothing for it.
+                    if properties or unset:
+                        change.set_properties({**(properties or {}), BULK_WRITE_PROPERTY: uuid.uuid4().hex})
                     if found := table.properties.keys() & set(unset):
                         change.remove_properties(*found)
                 return True

@@ -6,11 +6,12 @@ This is where rows are deduplicated: a number above its ticker's highest stored 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
+import pyarrow.parquet as pq
 from pyiceberg.io import FileIO, load_file_io
 from pyiceberg.io import pyarrow as iceberg
 from pyiceberg.manifest import DataFile
@@ -24,7 +25,7 @@ from relay.tables.catalog import storage_errors
 from relay.tables.data_files import write_file
 from relay.tables.deleted import admitted
 from relay.tables.filters import ticks_filter
-from relay.tables.schema import TICKS_TABLE
+from relay.tables.schema import TABLE_COLUMNS, TICKS_TABLE, fitted
 
 __all__ = ["SeriesFileWriter", "SeriesFiles"]
 
@@ -37,6 +38,7 @@ class SeriesFiles(NamedTuple):
 
     files: list[DataFile]
     highest: dict[str, int]
+    fetched_ns: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +91,23 @@ class SeriesFileWriter:
         highest = (
             pa.concat_tables([keys, stored.cast(keys.schema)]).group_by("ticker").aggregate([(self._key[1], "max")])
         )
-        return SeriesFiles(files, {row["ticker"]: row[f"{self.number}_max"] for row in highest.to_pylist()})
+        numbers = {row["ticker"]: row[f"{self.number}_max"] for row in highest.to_pylist()}
+        return SeriesFiles(files, numbers, self.fetched_ns)
+
+    def write_again(self, written: SeriesFiles) -> SeriesFiles:
+        """Return what this version of the table takes of files that were written against an earlier one.
+
+        The earlier files become orphans, which maintenance removes.
+        """
+        if not written.files:
+            return SeriesFiles([], {})
+        with storage_errors(f"reading files of {self.metadata.location}"):
+            io = load_file_io(self.properties, self.metadata.location)
+            parts = [fitted(_read(io, file), TABLE_COLUMNS[self.name]) for file in written.files]
+        # Every row is looked up, but only near its own time. That says nothing about a ticker's highest number.
+        unknown = dict.fromkeys(written.highest, INT64_MAX)
+        again = replace(self, highest=unknown, fetched_ns=written.fetched_ns)
+        return again.write(pa.concat_tables(parts))
 
     def _stored_keys(self, rows: pa.Table, io: FileIO) -> pa.Table:
         """Live ids ascend, so only backfills, repeats and a ticker's first rows after a start need a scan."""
@@ -103,6 +121,11 @@ class SeriesFileWriter:
         end_ns = times["max"] + _DISORDER_NS if all(name in self.highest for name in names) else TIME_NS_MAX
         matching = ticks_filter(names, Range(max(0, times["min"] - _DISORDER_NS), end_ns))
         return DataScan(self.metadata, io, row_filter=matching, selected_fields=self._key).to_arrow().select(self._key)
+
+
+def _read(io: FileIO, file: DataFile) -> pa.Table:
+    with io.new_input(file.file_path).open() as source:
+        return pq.ParquetFile(source).read()
 
 
 def _first_rows(rows: pa.Table, key: tuple[str, str]) -> pa.Table:

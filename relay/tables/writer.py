@@ -193,7 +193,9 @@ class IcebergTables:
 
     def series_writer(self, name: str) -> SeriesFileWriter:
         """Return a writer of files for the current version of a series; it has no access to the catalog."""
-        table = self._table(name)
+        return self._series_writer(name, self._table(name))
+
+    def _series_writer(self, name: str, table: Table) -> SeriesFileWriter:
         if (bulk_write := table.properties.get(BULK_WRITE_PROPERTY)) != self._bulk_write.get(name, ""):
             self._bulk_write[name], self._highest[name] = bulk_write, {}
         return SeriesFileWriter(
@@ -213,23 +215,30 @@ class IcebergTables:
         batch_id: int = 0,
         known: SourceOffsets | None = None,
     ) -> int:
-        """Commit what :meth:`series_writer` has written; return the number of rows."""
-        files = [file for part in written for file in part.files]
+        """Commit what :meth:`series_writer` has written; return the number of rows.
+
+        If an import or a deletion has changed the table meanwhile, the rows are filtered and deduplicated again.
+        """
         kept = {} if reached is None else reached.summary(batch_id=batch_id)
+        parts = list(written)
+        is_stale = False
 
         def commit(table: Table) -> None:
+            nonlocal is_stale
             if reached is not None and _Fence(known, reached).is_passed(table):
                 return
             if table.properties.get(BULK_WRITE_PROPERTY) != self._bulk_write.get(name):
-                raise RetryableError("an import has added rows since this batch was deduplicated; it is read again")
+                is_stale = True
+                parts[:] = map(self._series_writer(name, table).write_again, parts)
             with LeanTransaction(table) as change:
-                append_files(change, table.io, files, kept)
+                append_files(change, table.io, [file for part in parts for file in part.files], kept)
 
         self._commit(name, commit)
-        for part in written:
-            for ticker, number in part.highest.items():
-                self._highest[name][ticker] = max(number, self._highest[name].get(ticker, number))
-        return sum(file.record_count for file in files)
+        if not is_stale:
+            for part in parts:
+                for ticker, number in part.highest.items():
+                    self._highest[name][ticker] = max(number, self._highest[name].get(ticker, number))
+        return sum(file.record_count for part in parts for file in part.files)
 
     def move_offsets(self, name: str, *, known: SourceOffsets, reached: SourceOffsets) -> None:
         """Commit other offsets, later or earlier ones, without changing a row."""

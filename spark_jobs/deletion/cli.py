@@ -1,13 +1,15 @@
-"""``relay data delete``, and what ``relay import --undo`` does."""
+"""``relay data delete``, ``deletions`` and ``expire``, and what ``relay import --undo`` does."""
 
 from __future__ import annotations
 
 import getpass
 import hashlib
+import json
 import os
 import time
+from collections.abc import Mapping, Sequence
 from contextlib import closing
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -15,11 +17,12 @@ import click
 
 from relay.access.audit import AuditLog
 from relay.access.key_file import KeyFile, default_key_path
+from relay.access.redaction import redact
 from relay.access.table import Role
 from relay.config import load_settings
-from relay.errors import AccessError, PeerError, SettingsError
+from relay.errors import AccessError, PeerError, SettingsError, StorageError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import format_period, parse_period
+from relay.protocol.periods import parse_period
 from relay.protocol.recordings import BARS
 from relay.protocol.tickers import typed_ticker
 from relay.protocol.time_arguments import parse_time_ns
@@ -28,9 +31,16 @@ from relay.protocol.times import TIME_NS_MAX, format_ns
 if TYPE_CHECKING:
     from relay.tables.deleted import Deletion
     from relay.tables.deletion import DeletedRows
+    from relay.tables.settings import TableSettings
     from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["command", "undo_import"]
+__all__ = ["command", "expire", "finish_deletions", "list_deletions", "undo_import"]
+
+_SPACE = "maintenance frees their disk space when the table snapshots expire"
+_data_option = click.option(
+    "--data", type=click.Path(path_type=Path), help="Data folder of `relay up`.  [default: .data]"
+)
+_config_option = click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [job]).")
 
 
 @click.command("delete")
@@ -41,8 +51,8 @@ __all__ = ["command", "undo_import"]
 @click.option("--end", help="Only before this date or time.  [default: now]")
 @click.option("--dry-run", is_flag=True, help="Show what would be deleted, and delete nothing.")
 @click.option("--yes", is_flag=True, help="Do not ask.")
-@click.option("--data", type=click.Path(path_type=Path), help="Data folder of `relay up`.  [default: .data]")
-@click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [job]).")
+@_data_option
+@_config_option
 def command(
     ticker: str,
     kind: str | None,
@@ -57,7 +67,7 @@ def command(
 ) -> None:
     """Delete the stored data of TICKER, or a part of it. Run it on the server, whether the platform runs or not.
 
-    Recordings do not fetch deleted data again; history, ticks with fetch, and an import do store them again.
+    Recordings do not fetch the deleted time again; history, ticks with fetch, and an import do store them again.
     """
     from relay.tables.deleted import KIND_OF_TABLE, Deletion
 
@@ -76,6 +86,80 @@ def command(
         raise SettingsError(text, code=ErrorCode.INVALID_RANGE)
     deletion = Deletion(typed_ticker(ticker), kind, period_seconds, start_ns, end_ns, now_ns)
     _run(_settings(data, config), deletion, dry_run=dry_run, yes=yes)
+
+
+@click.command("deletions")
+@click.option("--drop", metavar="ID", help="Drop this record, so that recordings fetch its time again.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_data_option
+@_config_option
+def list_deletions(drop: str | None, data: Path | None, config: Path | None, *, as_json: bool) -> None:
+    """List the deletions whose time recordings do not fetch again. Run it on the server."""
+    from relay.tables.deletion import TableDeleter
+
+    settings = _settings(data, config)
+    with closing(TableDeleter(settings.tables())) as tables:
+        records = {name: one for name, one in tables.records().items() if not (one.imported_from and one.is_done)}
+        if drop is not None:
+            audit, who = _administrator(settings)
+            dropped = _droppable(records, drop)
+            _audit(audit, "deletion_dropped", who, _described(dropped))
+            tables.forget(drop)
+            del records[drop]
+            click.echo(f"dropped the record of {_described(dropped)}", err=as_json)
+    ordered = sorted(records.items(), key=lambda item: item[1].at_ns)
+    if as_json:
+        click.echo(json.dumps([{"id": name, **asdict(one)} for name, one in ordered]))
+    elif drop is None:
+        for name, one in ordered:
+            state = "done" if one.is_done else "not finished"
+            click.echo(f"{name}  {format_ns(one.at_ns - one.at_ns % 10**9)}  {state}  {_described(one)}")
+        if not ordered:
+            click.echo("no deletion is on record")
+
+
+@click.command("expire")
+@click.option("--dry-run", is_flag=True, help="Show what would be deleted, and delete nothing.")
+@click.option("--yes", is_flag=True, help="Do not ask.")
+@_data_option
+@_config_option
+def expire(data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) -> None:
+    """Delete the rows that are older than keep_days now. Run it on the server.
+
+    Maintenance does so every day, but waits for this command when more than three days would go at once.
+    """
+    from relay.tables.deletion import TableDeleter
+    from spark_jobs.deletion.retention import due_cuts
+
+    settings = _settings(data, config)
+    if not settings.keep_days:
+        raise SettingsError("expected the setting keep_days, but it is empty, so nothing expires")
+    audit, who = _administrator(settings)
+    with closing(TableDeleter(settings.tables())) as tables:
+        now_ns = time.time_ns()
+        cuts = due_cuts(tables, settings.keep_days, now_ns=now_ns)
+        if not cuts:
+            click.echo("nothing is due")
+            return
+        _show_tables(settings, [cut.deletion for cut in cuts])
+        click.echo(f"by this machine's clock it is {format_ns(now_ns - now_ns % 10**9)}")
+        lines = [_described(cut.deletion) for cut in cuts]
+        click.echo("\n".join(lines))
+        if not _is_wanted(dry_run=dry_run, yes=yes):
+            return
+        _audit(audit, "data_expired", who, "; ".join(lines))
+        for cut in cuts:
+            tables.delete(cut.name, cut.deletion)
+    click.echo(f"deleted them; {_SPACE}")
+
+
+def finish_deletions(settings: TableSettings) -> None:
+    """Finish the deletions that were interrupted, and say so."""
+    from relay.tables.deletion import TableDeleter
+
+    with closing(TableDeleter(settings)) as tables:
+        for one in tables.finish():
+            click.echo(f"finished the earlier deletion of {_described(one)}", err=True)
 
 
 def undo_import(
@@ -104,7 +188,12 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
 
     audit, who = _administrator(settings)
     with closing(TableDeleter(settings.tables())) as tables:
+        finished = [] if dry_run else tables.finish(lambda one: deletion.ticker in ("", one.ticker))
+        for earlier in finished:
+            click.echo(f"finished the earlier deletion of {_described(earlier)}")
         plan = tables.plan(deletion)
+        if finished and not plan:
+            return
         tickers = sorted({one.ticker for one in plan})
         if not plan:
             what = f"imported from a file named {deletion.imported_from}" if deletion.imported_from else "stored"
@@ -118,23 +207,72 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
         if len(tickers) > 1:
             raise SettingsError(f"files of this name were imported as {', '.join(tickers)}; choose one with --ticker")
         deletion = replace(deletion, ticker=tickers[0])
+        _show_tables(settings, [deletion])
         for one in plan:
             click.echo(_line(one))
         if deletion.imported_from and tables.has_replaced(deletion):
             click.echo("This import replaced stored rows. They cannot be restored; fetch or import them again.")
-        if dry_run:
-            return click.echo("dry run: nothing was deleted")
-        if not yes and not _confirmed():
-            raise SettingsError("nothing was deleted; answer y, or pass --yes")
-        # The same command again replaces its record, so that repeats do not pile up.
-        same = deletion.ticker, deletion.kind, deletion.period_seconds, deletion.start_ns, deletion.imported_from
-        name = hashlib.sha256(repr((*same, deletion.end_ns * (deletion.end_ns != deletion.at_ns))).encode()).hexdigest()
-        audit.record(
-            "import_undone" if deletion.imported_from else "data_deleted", who=who, detail="; ".join(map(_line, plan))
-        )
-        tables.delete(name[:16], replace(deletion, at_ns=time.time_ns()))
-    rows = sum(one.rows for one in plan)
-    return click.echo(f"deleted {rows:,} rows; maintenance frees their disk space when the table snapshots expire")
+        if not _is_wanted(dry_run=dry_run, yes=yes):
+            return
+        action = "import_undone" if deletion.imported_from else "data_deleted"
+        _audit(audit, action, who, "; ".join(map(_line, plan)))
+        tables.order(_id_of(deletion), replace(deletion, at_ns=time.time_ns()))
+    click.echo(f"deleted {sum(one.rows for one in plan):,} rows; {_SPACE}")
+
+
+def _id_of(deletion: Deletion) -> str:
+    """The same command again has the same id, so that its records do not pile up."""
+    given_end_ns = 0 if deletion.end_ns == deletion.at_ns else deletion.end_ns
+    same = deletion.ticker, deletion.kind, deletion.period_seconds, deletion.start_ns, deletion.imported_from
+    return hashlib.sha256(repr((*same, given_end_ns)).encode()).hexdigest()[:16]
+
+
+def _show_tables(settings: JobSettings, deletions: Sequence[Deletion]) -> None:
+    names = dict.fromkeys(f"market.{name}" for one in deletions for name in one.tables)
+    click.echo(f"this changes the tables in {redact(settings.tables().warehouse)}: {', '.join(names)}")
+
+
+def _is_wanted(*, dry_run: bool, yes: bool) -> bool:
+    if dry_run:
+        click.echo("dry run: nothing was deleted")
+        return False
+    if not yes and not _confirmed():
+        raise SettingsError("nothing was deleted; answer y, or pass --yes")
+    return True
+
+
+def _audit(audit: AuditLog, action: str, who: str, detail: str) -> None:
+    try:
+        audit.require(action, who=who, detail=detail)
+    except StorageError as error:
+        raise StorageError(
+            f"nothing was changed, because {error}; make it writable. It lies in keys_folder, or without keys beside "
+            "checkpoint_folder"
+        ) from error
+
+
+def _droppable(records: Mapping[str, Deletion], name: str) -> Deletion:
+    if name not in records:
+        raise SettingsError(f"expected an id that `relay data deletions` shows, got {name[:80]!r}")
+    if records[name].is_retention:
+        raise SettingsError(f"{name} follows the setting keep_days; change that instead")
+    if not records[name].is_done:
+        raise SettingsError(f"the deletion {name} is not finished; run it again first, or wait for maintenance")
+    return records[name]
+
+
+def _described(one: Deletion) -> str:
+    from relay.tables.deleted import series_name
+
+    if one.imported_from:
+        return f"{one.ticker}: the rows of {one.imported_from}"
+    if one.is_retention:
+        return f"all tickers {one.kind}: before {format_ns(one.end_ns)}"
+    bounds = [time_ns for spans in (one.stored or {}).values() for span in spans for time_ns in span]
+    series = ", ".join(sorted(one.stored or ())) or series_name(one.kind, one.period_seconds) or "all kinds"
+    start_ns = min(bounds, default=one.start_ns)
+    end_ns = max(bounds, default=one.end_ns)
+    return f"{one.ticker} {series}: from {format_ns(start_ns)} to {format_ns(end_ns)}"
 
 
 def _confirmed() -> bool:
@@ -145,7 +283,9 @@ def _confirmed() -> bool:
 
 
 def _line(one: DeletedRows) -> str:
-    what = f"{one.kind}:{format_period(one.period_seconds)}" if one.period_seconds else one.kind
+    from relay.tables.deleted import series_name
+
+    what = series_name(one.kind, one.period_seconds)
     return f"{one.ticker} {what}: {one.rows:,} rows from {format_ns(one.span.start_ns)} to {format_ns(one.span.end_ns)}"
 
 
@@ -160,7 +300,7 @@ def _administrator(settings: JobSettings) -> tuple[AuditLog, str]:
     except (KeyError, OSError):
         who = f"shell:{os.getuid()}"
     if (keys := settings.open_keys()) is None:
-        return AuditLog(Path(settings.checkpoint_folder).parent / "audit"), who
+        return AuditLog(Path(settings.checkpoint_folder).absolute().parent / "audit"), who
     path = Path(os.environ.get("RELAY_CLIENT_KEY") or default_key_path())
     if path.is_file() and (caller := keys.table().by_key(KeyFile.read(path).public, time.time_ns())) is not None:
         caller.require(Role.ADMIN)

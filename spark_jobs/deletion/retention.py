@@ -1,38 +1,97 @@
-"""The part of maintenance that deletes: it finishes interrupted deletions, and removes what has expired."""
+"""``keep_days``: moves each kind's cut-off, by whole UTC days, and deletes what lies before it.
+
+One wrong clock must not destroy an archive. So the cut-off counts back from the newest stored row if that is older than
+the clock, and it moves only a few days at once unless the operator says so (decision 0075).
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
+from typing import NamedTuple
 
 import structlog
 
-from relay.protocol.periods import align_down_ns
+from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.times import format_ns
 from relay.tables.deleted import Deletion
 from relay.tables.deletion import TableDeleter
 
-__all__ = ["expire_rows"]
+__all__ = ["Cut", "due_cuts", "expire_rows"]
 
 _LOG = structlog.get_logger(__name__)
 _RETENTION = "retention-"
 _DAY_SECONDS = 86_400
-_ABANDONED_NS = 600 * 10**9
-"""A younger deletion is probably still running. Two at once would only get in each other's way."""
+_DAY_NS = _DAY_SECONDS * NANOSECONDS
+_STEP_DAYS_MAX = 3
 
 
-def expire_rows(tables: TableDeleter, retention_days: Mapping[str, int], *, now_ns: int) -> None:
-    """Delete whole UTC days, so the work is done once a day for each kind."""
-    records = tables.records()
-    for name, one in records.items():
-        if name.startswith(_RETENTION) and one.kind not in retention_days:
+class Cut(NamedTuple):
+    """A move of one kind's cut-off.
+
+    Attributes:
+        name: the id of its record.
+        held_days: the length of a move that needs the operator's word; 0 for an ordinary one.
+    """
+
+    name: str
+    deletion: Deletion
+    held_days: int = 0
+
+
+def expire_rows(tables: TableDeleter, keep_days: Mapping[str, int], *, now_ns: int) -> list[str]:
+    """Make the ordinary moves; return a warning for each of the others."""
+    for name, one in tables.records().items():
+        if one.is_retention and one.kind not in keep_days:
             tables.forget(name)
-        elif not (one.is_done or name.startswith(_RETENTION)) and now_ns > one.at_ns + _ABANDONED_NS:
-            tables.delete(name, one)
-            _LOG.info("deletion_finished", ticker=one.ticker, kind=one.kind)
-    for kind, days in retention_days.items():
-        end_ns = max(0, align_down_ns(now_ns - days * _DAY_SECONDS * 10**9, _DAY_SECONDS))
-        wanted, known = Deletion("", kind, 0, 0, end_ns, now_ns), records.get(_RETENTION + kind)
-        if known is None or replace(known, at_ns=now_ns) != replace(wanted, is_done=True):
-            tables.delete(_RETENTION + kind, wanted)
-            _LOG.info("rows_expired", kind=kind, before=format_ns(end_ns))
+    warnings = []
+    for name, deletion, held_days in due_cuts(tables, keep_days, now_ns=now_ns):
+        before = format_ns(deletion.end_ns)
+        if held_days:
+            _LOG.warning("retention_held", kind=deletion.kind, before=before, days=held_days)
+            warnings.append(
+                f"keep_days would delete {held_days} days of {deletion.kind} at once, all before {before}, and waits; "
+                "check the clock, then run `relay data expire`"
+            )
+        else:
+            tables.delete(name, deletion)
+            _LOG.info("rows_expired", kind=deletion.kind, before=before)
+    return warnings
+
+
+def due_cuts(tables: TableDeleter, keep_days: Mapping[str, int], *, now_ns: int) -> list[Cut]:
+    """Return the moves that are due."""
+    records = tables.records()
+    cuts = (_due_cut(tables, kind, days, records.get(_RETENTION + kind), now_ns) for kind, days in keep_days.items())
+    return [cut for cut in cuts if cut is not None]
+
+
+def _due_cut(tables: TableDeleter, kind: str, days: int, known: Deletion | None, now_ns: int) -> Cut | None:
+    name = _RETENTION + kind
+    # Only a new setting moves the cut-off back. A clock that was slow for a while would make the next step a jump.
+    reached_ns = -1
+    if known is not None and known.keep_days == days:
+        if not known.is_done:
+            return Cut(name, known)
+        reached_ns = known.end_ns
+    if _cut_off_ns(now_ns, days) <= reached_ns:
+        return None
+    stored = tables.stored_times(kind)
+    if stored is None and known is None:
+        return None
+    end_ns = _cut_off_ns(now_ns if stored is None else min(now_ns, stored.end_ns), days)
+    if stored is None and known is not None:
+        end_ns = min(end_ns, known.end_ns)
+    if end_ns <= reached_ns:
+        return None
+    wanted = Deletion("", kind, 0, 0, end_ns, now_ns, keep_days=days)
+    if known is None or stored is None or end_ns <= max(known.end_ns, stored.start_ns):
+        return Cut(name, wanted)
+    # A lower setting is the operator's word for the days between the two.
+    days_before = known.keep_days or (known.at_ns - known.end_ns) // _DAY_NS
+    step_days = (end_ns - known.end_ns) // _DAY_NS
+    is_ordinary = step_days <= max(0, days_before - days) + _STEP_DAYS_MAX
+    return Cut(name, wanted, 0 if is_ordinary else step_days)
+
+
+def _cut_off_ns(newest_ns: int, days: int) -> int:
+    return max(0, align_down_ns(newest_ns - days * _DAY_NS, _DAY_SECONDS))

@@ -70,6 +70,7 @@ def command(
     capture = CaptureOptions(*map(options.pop, CaptureOptions._fields))
     is_of_books = _is_of_books(files, ticker, capture)
     from relay.config import load_settings
+    from spark_jobs.deletion.cli import finish_deletions
     from spark_jobs.imports.books import BooksReport, BooksRequest, import_books
     from spark_jobs.imports.job import ImportRequest, run_import
     from spark_jobs.imports.report import ImportReport
@@ -97,6 +98,8 @@ def command(
 
         try:
             tables, reading = settings.tables() if settings else None, ReadOptions.take(options)
+            if tables is not None:
+                finish_deletions(tables)
             parsed = None if ticker is None else parse_ticker(ticker)
             report: BooksReport | ImportReport
             if parsed is None or is_of_books:

@@ -21,7 +21,9 @@ from relay.observability import Counters
 from relay.protocol.periods import NANOSECONDS
 from relay.tables.deletion import TableDeleter
 from relay.tables.maintenance import CompactionRules, MaintenancePlan, TableMaintenance, checked_names
+from spark_jobs.deletion.promises import ask_recordings
 from spark_jobs.deletion.retention import expire_rows
+from spark_jobs.deletion.upkeep import tend_deletions
 from spark_jobs.runtime.settings import JobSettings
 
 __all__ = ["MaintenanceRunner", "MaintenanceWork"]
@@ -46,6 +48,9 @@ class MaintenanceRunner:
     Args:
         counters: receive ``maintenance.…``.
         now: the present time in UTC.
+
+    Attributes:
+        warnings: what the operator must decide, as of the last run.
     """
 
     def __init__(
@@ -59,6 +64,7 @@ class MaintenanceRunner:
         self._settings, self._counters, self._now = settings, counters, now
         self._open_lake = open_lake or (lambda: TableMaintenance(settings.tables()))
         self._lake: TableMaintenance | None = None
+        self.warnings: list[str] = []
         self._names = checked_names(settings.maintenance_tables)
         self._rules = CompactionRules(
             target_file_bytes=settings.maintenance_target_file_mebibytes * _MEBIBYTE,
@@ -122,9 +128,12 @@ class MaintenanceRunner:
             lake.close()
 
     def _delete(self) -> bool:
+        now_ns = int(self._now().timestamp()) * NANOSECONDS
         try:
             with closing(TableDeleter(self._settings.tables())) as tables:
-                expire_rows(tables, self._settings.keep_days, now_ns=int(self._now().timestamp()) * NANOSECONDS)
+                tend_deletions(tables, partial(ask_recordings, self._settings), now_ns=now_ns)
+                self.warnings = expire_rows(tables, self._settings.keep_days, now_ns=now_ns)
+                self._counters.set("maintenance.retention.held", len(self.warnings))
         except RelayError as error:
             self._counters.add("maintenance.failures")
             _LOG.warning("maintenance_failed", step="retention", error_code=error.code, error=str(error)[:500])

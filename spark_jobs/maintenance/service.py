@@ -54,6 +54,10 @@ class MaintenanceThread:
         self._thread = threading.Thread(target=self._run, name=MAINTENANCE, daemon=True)
         self._thread.start()
 
+    def warnings(self) -> list[str]:
+        """Return its lines for ``relay status``."""
+        return self._turns.warnings
+
     def close(self) -> None:
         """Stop; a group of files that is being rewritten is given up."""
         self._closing.set()
@@ -81,15 +85,15 @@ def keep_maintaining(settings: JobSettings, *, stopping: threading.Event) -> int
         signal.signal(number, lambda *_: stopping.set())
     counters = Counters()
     lock = lock_checkpoints(settings.checkpoint_folder, job=MAINTENANCE)
+    maintenance = MaintenanceThread(settings, counters)
     status = StatusServer(
         address=settings.status_address,
         hosts=settings.status_hosts,
         keys=settings.open_keys(),
         port=settings.status_port,
         counters=counters,
-        status=lambda: {"ready": not stopping.is_set(), "jobs": [MAINTENANCE]},
+        status=lambda: {"ready": not stopping.is_set(), "jobs": [MAINTENANCE], "warnings": maintenance.warnings()},
     )
-    maintenance = MaintenanceThread(settings, counters)
     try:
         stopping.wait()
     finally:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import closing
 from dataclasses import replace
 
 import pyarrow as pa
@@ -11,6 +12,8 @@ from relay.eventlog import PAST_TOPIC, LogIdentity
 from relay.protocol.kinds.registry import FUNDING
 from relay.protocol.topics import outcome_topic
 from relay.protocol.v1 import request_pb2
+from relay.tables.deleted import is_being_deleted
+from relay.tables.deletion import TableDeleter
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, QUARANTINE_TABLE, SPANS_TABLE, TABLE_COLUMNS, TICKS_TABLE
 from relay.tables.spans import spans_table
 from relay.tables.writer import IcebergTables
@@ -61,11 +64,7 @@ class PastJob(StreamJob[PastParameters, PastResult]):
             counters.add(f"{PAST}.rows", self._tables.commit_series(TICKS_TABLE, files))
         settled = [one for result in results for one in result.funding]
         if rows := [one.rows for one in settled if len(one.rows)]:
-            # They are few, so the driver writes them.
-            name, fetched_ns = FUNDING.storage.table, min(one.fetched_ns for one in settled)
-            writer = replace(self._tables.series_writer(name), highest={}, fetched_ns=fetched_ns)
-            if (written := writer.write(pa.concat_tables(rows))).files:
-                self._tables.commit_series(name, [written])
+            self._store_funding(pa.concat_tables(rows), min(one.fetched_ns for one in settled))
         own = spans_table(row for one in settled for row in one.spans)
         if len(spans := pa.concat_tables([table(SPANS_TABLE, "spans"), own])):
             self._tables.merge_spans(spans)
@@ -76,3 +75,16 @@ class PastJob(StreamJob[PastParameters, PastResult]):
                 job_id=job_id, attempt=attempt, namespace=NAMESPACE, table=TICKS_TABLE
             )
             self.context.notifier.send(outcome_topic(job_id).encode(), ready)
+
+    def _store_funding(self, rows: pa.Table, fetched_ns: int) -> None:
+        """Settlements are few, so the driver writes them."""
+        name = FUNDING.storage.table
+        writer = self._tables.series_writer(name)
+        if is_being_deleted(name, rows, writer.metadata.properties, fetched_ns=fetched_ns):
+            tickers = set(rows["ticker"].to_pylist())
+            with closing(TableDeleter(self.context.settings.tables())) as deleter:
+                deleter.finish(lambda one: one.ticker in tickers)
+            writer = self._tables.series_writer(name)
+        written = replace(writer, highest={}, fetched_ns=fetched_ns).write(rows)
+        if written.files:
+            self._tables.commit_series(name, [written])

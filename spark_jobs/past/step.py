@@ -15,7 +15,9 @@ from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.registry import MessageType
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1.contract_pb2 import PastFunding
+from relay.tables.deleted import is_being_deleted
 from relay.tables.other_ids import has_other_ids
+from relay.tables.schema import TICKS_TABLE
 from relay.tables.series_files import SeriesFiles, SeriesFileWriter
 from spark_jobs.past.decode import Fetched, coverage_of, read_fetched, rows_of, span_rows
 from spark_jobs.past.funding import Settlements, read_funding
@@ -27,6 +29,11 @@ _OTHER_IDS = (
     ErrorCode.REQUEST_CONFLICT,
     "the table holds trades of this time with another kind of id, or without ids, and fetched ones would double them; "
     "remove them with `relay data delete` or `relay import --undo`, or ask for another range",
+)
+_BEING_DELETED = (
+    ErrorCode.REQUEST_CONFLICT,
+    "a deletion of trades of this time has not finished, and would take fetched ones too; ask again when "
+    "`relay data deletions` shows it as done",
 )
 
 
@@ -67,6 +74,9 @@ def past_step(state: bytes, parameters: PastParameters, records: pa.Table) -> tu
         if tables := [rows_of(one) for one in own if one.message.taker_buys]:
             rows = pa.concat_tables(tables)
             writer = replace(parameters.writer, highest={ticker: INT64_MAX}, fetched_ns=own[0].message.fetched_at)
+            if is_being_deleted(TICKS_TABLE, rows, writer.metadata.properties, fetched_ns=writer.fetched_ns):
+                result.coverage.append(coverage_of(own, refusal=_BEING_DELETED))
+                continue
             if has_other_ids(writer, rows):
                 result.coverage.append(coverage_of(own, refusal=_OTHER_IDS))
                 continue

@@ -52,7 +52,8 @@ class JobSettings(LogClientSettings):
     )
     warehouse: str = Field("file://.data/lake/warehouse", description="location of the data files: file://… or s3://…")
     manager_request_endpoint: Endpoints = Field(
-        "tcp://127.0.0.1:5560", description="where --standby asks for its lease; comma-separated for a cluster"
+        "tcp://127.0.0.1:5560",
+        description="asked for the lease of --standby and, if set, for the recordings; comma-separated for a cluster",
     )
     manager_notification_endpoint: Endpoints = Field(
         "tcp://127.0.0.1:5561", description="PULL socket of the manager; comma-separated for a cluster"

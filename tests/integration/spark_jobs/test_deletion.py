@@ -11,7 +11,7 @@ import pytest
 import tomlkit
 from click.testing import CliRunner
 
-from relay.errors import AccessError, PeerError, RetryableError, SettingsError
+from relay.errors import AccessError, PeerError, SettingsError
 from relay.manager.engine.model import Job, JobKind
 from relay.manager.lookups import gather_evidence
 from relay.manager.recorder import RecorderReads
@@ -27,7 +27,7 @@ from relay.tables.reader import open_tables
 from relay.tables.relocation import relocate_tables
 from relay.tables.rewrites import TableRewriter
 from relay_client.cli.data import command as data
-from spark_jobs.deletion.retention import expire_rows
+from spark_jobs.deletion.upkeep import tend_deletions
 from spark_jobs.imports.cli import command as importing
 from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.runtime.settings import JobSettings
@@ -60,6 +60,11 @@ class Server(Lake):
 def lake(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     return Server(tmp_path)
+
+
+def traded(first, last):
+    """The time of the trades that `add_ticks` makes of these numbers."""
+    return Range(FIRST_DAY_NS + first * 10**6, FIRST_DAY_NS + last * 10**6 + 1)
 
 
 def between(within):
@@ -105,8 +110,7 @@ def test_neither_the_log_nor_the_managers_own_jobs_bring_rows_back_but_a_client_
     add_ticks(lake.writer, range(30))
     written = lake.writer.series_writer("ticks").write(ticks(range(30, 40)))
     lake.delete("--end", format_ns(FIRST_DAY_NS + DAY_NS), "--yes")
-    with pytest.raises(RetryableError, match="read again"):
-        lake.writer.commit_series("ticks", [written], reached=TICKS, batch_id=1, known=None)
+    assert lake.writer.commit_series("ticks", [written], reached=TICKS, batch_id=1, known=None) == 0
     add_ticks(lake.writer, range(40))
     add_ticks(lake.writer, range(50, 53), day=1)
     lake.fetch(range(5), fetched_at_ns=time.time_ns() - 60 * 10**9)
@@ -117,23 +121,24 @@ def test_neither_the_log_nor_the_managers_own_jobs_bring_rows_back_but_a_client_
         SeriesRange(name, period, Range(day.start_ns, day.end_ns + DAY_NS))
         for name, period in ((BTC, 60), (BTC, 0), (ETH, 60))
     ]
-    assert RecorderReads(None, lambda: lake.reader).coverage(wanted) == [[day], [day], []]
+    assert RecorderReads(None, lambda: lake.reader).coverage(wanted) == [[span(0, 5)], [traded(0, 29)], []]
     jobs = [
         Job(str(n), JobKind.HISTORICAL, BTC, "BINANCE", 1, period_seconds=60, fetch=day, refetch_round=n)
         for n in (0, 1)
     ]
-    assert [one.covered for one in gather_evidence(lake.reader, jobs)] == [(), (day,)]
+    assert [one.covered for one in gather_evidence(lake.reader, jobs)] == [(), (span(0, 5),)]
     lake.fetch(range(2), fetched_at_ns=time.time_ns())
     lake.load(bar_file([7, 8]))
     assert len(lake.bars("close")) == 4
 
 
 def test_after_a_kill_at_any_commit_no_coverage_is_without_its_rows_and_maintenance_finishes(tmp_path, monkeypatch):
-    commit, deletion = TableRewriter._commit, Deletion(BTC, "", 0, 0, span(0, 6).end_ns, 1)
+    commit = TableRewriter._commit
     for step in count():
         (folder := tmp_path / str(step)).mkdir()
         lake, commits = Lake(folder), count()
         lake.load(bar_file(range(10)))
+        deletion = Deletion(BTC, "", 0, 0, span(0, 6).end_ns, time.time_ns())
 
         def killed(*arguments, step=step, commits=commits, **named):
             if named.get("old") and next(commits) == step:
@@ -148,7 +153,7 @@ def test_after_a_kill_at_any_commit_no_coverage_is_without_its_rows_and_maintena
                     break
                 except KeyboardInterrupt:
                     assert (lake.covered(), len(lake.bars("close"))) in (([span(0, 10)], 10), ([span(6, 10)], 10))
-            expire_rows(tables, {}, now_ns=time.time_ns())
+            tend_deletions(tables, list, now_ns=time.time_ns() + DAY_NS)
             assert (lake.covered(), len(lake.bars("close")), tables.records()["one"].is_done) == (
                 [span(6, 10)],
                 4,
@@ -198,7 +203,7 @@ def test_with_keys_only_an_administrator_deletes_and_it_is_audited(tmp_path, mon
 def test_retention_takes_whole_days_of_one_kind_and_is_off_by_default(lake):
     for day in range(4):
         add_ticks(lake.writer, range(10 * day, 10 * day + 10), day=day)
-    lake.load(bar_file(range(3)))
+    lake.load(bar_file([0, 1, 4 * 1440]))
     now = datetime.fromtimestamp((FIRST_DAY_NS + 4 * DAY_NS) // 10**9 + 3600, UTC)
 
     def maintain(**keep_days):
@@ -210,10 +215,10 @@ def test_retention_takes_whole_days_of_one_kind_and_is_off_by_default(lake):
         return len(lake.ticks("price")), len(lake.bars("close")), expired
 
     assert maintain() == (40, 3, [])
-    assert maintain(tick=2) == (20, 3, [Range(0, FIRST_DAY_NS + 2 * DAY_NS)])
+    assert maintain(tick=1) == (20, 3, [Range(0, FIRST_DAY_NS + 2 * DAY_NS)])
     files = lake.files()
-    assert (maintain(tick=2)[0], lake.files()) == (20, files)
-    assert (maintain(ohlc=3), lake.covered()) == ((20, 0, []), [])
+    assert (maintain(tick=1)[0], lake.files()) == (20, files)
+    assert (maintain(ohlc=3), lake.covered()) == ((20, 1, []), [span(4 * 1440, 4 * 1440 + 1)])
     with pytest.raises(ValueError, match="'trades'"):
         JobSettings(keep_days={"trades": 3})
 

@@ -3,7 +3,7 @@
 import pyarrow as pa
 import pytest
 
-from relay.errors import RetryableError, SettingsError
+from relay.errors import SettingsError
 from relay.protocol.evidence import Span, SpanSource
 from relay.supervisor.data_source import claim_source
 from relay.supervisor.settings import UpSettings
@@ -46,8 +46,7 @@ def test_simulated_rows_that_were_on_their_way_are_not_stored(tmp_path):
     lake = Folder(tmp_path)
     written = lake.writer.series_writer("ticks").write(ticks(range(5)))
     lake.load(bar_file([0, 1]))
-    with pytest.raises(RetryableError, match="read again"):
-        lake.writer.commit_series("ticks", [written], reached=TICKS, batch_id=1, known=None)
+    assert lake.writer.commit_series("ticks", [written], reached=TICKS, batch_id=1, known=None) == 0
     add_ticks(lake.writer, range(5))
     add_ticks(lake.writer, range(5), ticker=ETH)
     lake.fetch(range(9), fetched_at_ns=4 * 10**18)

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from contextlib import closing
 from decimal import Decimal
 
 import pyarrow.parquet as pq
@@ -16,10 +17,13 @@ from relay.protocol.ranges import Range, intersect, subtract, to_wire, union
 from relay.protocol.times import parse_iso_ns
 from relay.protocol.v1 import market_pb2
 from relay.protocol.v1.work_pb2 import DataRequest
+from relay.tables.deleted import Deletion
+from relay.tables.deletion import TableDeleter
 from relay.tables.reader import open_tables
 from spark_jobs.past.decode import read_fetched, rows_of
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.records import RawRecord
+from tests.integration.spark_jobs.test_deletion_limits import before_the_rows, killed
 from tests.support.binance_files import API, ARCHIVE, BinanceWithFiles, Trade, zipped
 from tests.support.ingestors import batches, bench, covered, history_request, rows
 from tests.support.sharded_feeds import FeedLog
@@ -311,3 +315,18 @@ def test_candles_of_a_month_come_from_its_file_where_it_has_every_row(damage, tm
     assert results[0][:2] == results[1][:2]
     assert (len(results[1][0]), results[1][1]) == (31 * 288, [month])
     assert results[1][2] == {"none": 0, "a hole": 1, "no zip": results[0][2]}[damage]
+
+
+def test_a_fetch_into_an_unfinished_deletion_is_refused_until_that_is_done(lake):
+    exchange = BinanceWithFiles(TRADES)
+    lake.fetch(exchange, DAYS)
+    with closing(TableDeleter(lake.settings.tables())) as tables:
+        with pytest.raises(SystemExit), killed(before_the_rows):
+            tables.order("one", Deletion(TICKER, "tick", 0, 0, DAYS.end_ns, 1))
+        lake.fetch(exchange, DAYS)
+        [row] = open_tables(lake.settings.tables()).job_coverage(["job-2"])
+        assert (row.error_code, list(row.covered)) == ("REQUEST_CONFLICT", [])
+        tables.finish()
+    assert lake.trades() == []
+    lake.fetch(exchange, DAYS)
+    assert lake.trades() == inside(TRADES, DAYS)
