@@ -15,6 +15,7 @@ import tomlkit
 from relay.errors import RelayError, RetryableError, SettingsError
 from relay.observability.disk import SAMPLE_EVERY_S, disk_state, note_free_space
 from relay.protocol.codes import ErrorCode
+from relay.supervisor.backup import remove_pins
 from relay.supervisor.children import Child, is_ready, stop_all
 from relay.supervisor.data_folder import DataFolder
 from relay.supervisor.data_source import claim_source
@@ -27,6 +28,7 @@ from relay.supervisor.managers import check_manager_count, cluster_ports
 from relay.supervisor.moved_tables import adopt_moved_tables
 from relay.supervisor.optional_ports import OPTIONAL_PORTS, with_free_ports
 from relay.supervisor.plan import archive_part, class_archive, part_settings, platform_parts
+from relay.supervisor.restore import resume_from_tables
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.spark_cluster import LocalSparkCluster
 from relay.supervisor.status_page import query_errors
@@ -89,6 +91,8 @@ class Supervisor:
         settings = with_free_ports(settings, self._report)
         adopt_moved_tables(settings.tables(), report=self._report)
         claim_source(settings, self._report)
+        remove_pins(self._folder)
+        resume_from_tables(settings, report=self._report)
         java = find_java()
         groups = ("kafka", "spark") if uses_kafka else ("spark",)
         jars = {group: ensure_jars(group, java, report=self._report) for group in groups}

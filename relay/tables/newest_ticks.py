@@ -3,19 +3,31 @@
 from __future__ import annotations
 
 import pyarrow as pa
+from pyiceberg.conversions import from_bytes
 from pyiceberg.expressions import And
 from pyiceberg.expressions.parser import parse
 from pyiceberg.table import Table
+from pyiceberg.types import LongType
 
 from relay.tables.catalog import storage_errors
 from relay.tables.filters import stored_time
 
-__all__ = ["newest_ticks"]
+__all__ = ["newest_live_ns", "newest_ticks"]
+
+_LOGGED = parse("log_partition >= 0")
+
+
+def newest_live_ns(table: Table) -> int:
+    """Return the time of the newest trade that came through the event log, from the files' statistics; 0 if none."""
+    field = table.schema().find_field("time_ns").field_id
+    with storage_errors("reading market.ticks"):
+        bounds = [task.file.upper_bounds.get(field) for task in table.scan(_LOGGED).plan_files()]
+    return max((from_bytes(LongType(), bound) for bound in bounds if bound is not None), default=0)
 
 
 def newest_ticks(table: Table, *, since_ns: int) -> dict[str, tuple[int, int]]:
     """Return the highest id and the latest time of each ticker that was recorded live since a time."""
-    recent = And(parse(f"time >= '{stored_time(max(since_ns, 0)).isoformat()}'"), parse("log_partition >= 0"))
+    recent = And(parse(f"time >= '{stored_time(max(since_ns, 0)).isoformat()}'"), _LOGGED)
     newest: dict[str, tuple[int, int]] = {}
     with storage_errors("reading market.ticks"):
         for batch in table.scan(recent, ("ticker", "trade_number", "time_ns")).to_arrow_batch_reader():

@@ -131,21 +131,36 @@ def sync_newest_commit(table: Table) -> None:
         sync_path(path)
 
 
-def files_of(metadata: TableMetadata, *, newest_only: bool) -> Iterator[tuple[Path, int | None]]:
-    """Yield the files of the current snapshot with their recorded sizes, each before it is read."""
+def files_of(
+    metadata: TableMetadata, *, newest_only: bool, folder: Path | None = None
+) -> Iterator[tuple[Path, int | None]]:
+    """Yield the files of the current snapshot with their recorded sizes, each before it is read.
+
+    Args:
+        folder: where the table lies, if that is not where its metadata says.
+    """
+
+    def placed(location: str) -> Path:
+        path = _path(location)
+        return path if folder is None else folder / path.relative_to(_path(metadata.location))
+
     snapshot, io = metadata.current_snapshot(), SyncedFileIO()
     if snapshot is None:
         return
-    yield _path(snapshot.manifest_list), None
-    check_avro(_path(snapshot.manifest_list))
-    for manifest in read_manifest_list(io.new_input(snapshot.manifest_list)):
+    manifest_list = placed(snapshot.manifest_list)
+    yield manifest_list, None
+    check_avro(manifest_list)
+    for manifest in read_manifest_list(io.new_input(str(manifest_list))):
         if newest_only and manifest.added_snapshot_id != snapshot.snapshot_id:
             continue
-        yield _path(manifest.manifest_path), None
-        check_avro(_path(manifest.manifest_path))
+        path = placed(manifest.manifest_path)
+        yield path, None
+        check_avro(path)
+        # The first field of the record is its path, which has no setter.
+        manifest[0] = str(path)
         for entry in manifest.fetch_manifest_entry(io):
             if not newest_only or entry.snapshot_id == snapshot.snapshot_id:
-                yield _path(entry.data_file.file_path), entry.data_file.file_size_in_bytes
+                yield placed(entry.data_file.file_path), entry.data_file.file_size_in_bytes
 
 
 def _metadata(path: Path) -> TableMetadata:

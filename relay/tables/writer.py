@@ -29,7 +29,7 @@ from relay.tables.filters import bars_of_filter, exchanges_filter, spans_of_days
 from relay.tables.imported import MARK_PREFIX, without_simulated
 from relay.tables.listings import merge_listings
 from relay.tables.merge import contradictions, latest_bars, series_spans
-from relay.tables.newest_ticks import newest_ticks
+from relay.tables.newest_ticks import newest_live_ns, newest_ticks
 from relay.tables.offsets import SourceOffsets, covered_offsets, stored_offsets
 from relay.tables.recovery import sync_newest_commit
 from relay.tables.scans import read_scan
@@ -201,6 +201,10 @@ class IcebergTables:
         return SeriesFileWriter(
             table.metadata, warehouse_properties(table), self._highest[name], SERIES_TABLES[name].number, name
         )
+
+    def newest_live_ns(self) -> int:
+        """Return the time of the newest trade that came through the event log; 0 if none."""
+        return newest_live_ns(self._table(TICKS_TABLE))
 
     def newest_ticks(self, *, since_ns: int) -> dict[str, tuple[int, int]]:
         """Return the highest id and the latest time of each ticker that was recorded live since a time."""

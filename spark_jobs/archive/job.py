@@ -57,7 +57,10 @@ class ArchiveJob(StreamJob[ArchiveParameters, ArchiveResult]):
         self._sink = TableSink(self._tables, self.spec.name, topic, identities[topic], self.context.counters)
         self._sink.rewind(self.context.log, (*self._series, *self._small, QUARANTINE_TABLE))
         if TICKS_TABLE in self._series:
-            stored_ms = self._sink.stored(TICKS_TABLE).before_ms or self.context.clock() // 1_000_000
+            stored_ms = self._sink.stored(TICKS_TABLE).before_ms
+            if not stored_ms:
+                # The log is new, as after a restore. What the old one still held follows the table's newest trades.
+                stored_ms = min(self._tables.newest_live_ns(), self.context.clock()) // 1_000_000
             self._holes = ArchiveHoles(self._tables.newest_ticks(since_ns=(stored_ms - _RECENT_MS) * 1_000_000))
         # The small tables too, although they are committed first: one may have been rolled back.
         return {topic: self._sink.least(*map(self._sink.stored, (*self._series, *self._small)))}

@@ -1,6 +1,5 @@
 """Deleting by command and by retention: rows and their evidence go together, and stay gone."""
 
-import shutil
 import threading
 import time
 from contextlib import closing
@@ -18,13 +17,9 @@ from relay.manager.recorder import RecorderReads
 from relay.observability import Counters
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
-from relay.supervisor.backup import back_up
-from relay.tables.copies import copy_tables
 from relay.tables.deleted import Deletion
 from relay.tables.deletion import TableDeleter
 from relay.tables.port import SeriesRange
-from relay.tables.reader import open_tables
-from relay.tables.relocation import relocate_tables
 from relay.tables.rewrites import TableRewriter
 from relay_client.cli.data import command as data
 from spark_jobs.deletion.upkeep import tend_deletions
@@ -33,7 +28,7 @@ from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.runtime.settings import JobSettings
 from tests.integration.spark_jobs.test_import import BTC, EVERYTHING, Lake, bar_file, span, trade_file, without_ids
 from tests.support.keys import Keys
-from tests.support.lake import DAY_NS, FIRST_DAY_NS, TICKS, add_ticks, lake_in, ticks
+from tests.support.lake import DAY_NS, FIRST_DAY_NS, TICKS, add_ticks, ticks
 
 ETH = "ETH/USDT.BINANCE"
 
@@ -221,26 +216,3 @@ def test_retention_takes_whole_days_of_one_kind_and_is_off_by_default(lake):
     assert (maintain(ohlc=3), lake.covered()) == ((20, 1, []), [span(4 * 1440, 4 * 1440 + 1)])
     with pytest.raises(ValueError, match="'trades'"):
         JobSettings(keep_days={"trades": 3})
-
-
-def test_a_copy_of_the_tables_is_of_one_moment_although_files_come_and_go(tmp_path, monkeypatch):
-    (source := tmp_path / "lake").mkdir()
-    lake, copy = Lake(source), shutil.copytree
-    lake.load(bar_file(range(5)))
-    add_ticks(lake.writer, range(30))
-
-    def racing(*arguments, **named):
-        monkeypatch.setattr(shutil, "copytree", copy)
-        lake.load(bar_file(range(5, 9)))
-        shutil.rmtree(source / "warehouse")
-        return copy(*arguments, **named)
-
-    monkeypatch.setattr(shutil, "copytree", racing)
-    copy_tables(source, tmp_path / "copy")
-    relocate_tables(settings := lake_in(tmp_path / "copy"))
-    with closing(open_tables(settings)) as tables:
-        assert [(one.kind, one.rows) for one in tables.inventory(BTC)] == [("ohlc", 5), ("tick", 30)]
-        assert tables.coverage(BTC, 60, within=EVERYTHING) == [span(0, 5)]
-    for folder, target in ((tmp_path / "typo", tmp_path.parent / "new"), (tmp_path, tmp_path / "inside")):
-        with pytest.raises(SettingsError, match="expected a"):
-            back_up(folder, target)

@@ -1,0 +1,221 @@
+"""Backups: whole, incremental, harmless when they fail, and restored without a hole."""
+
+import errno
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from contextlib import closing
+
+import pyarrow as pa
+import pytest
+
+from relay.errors import SettingsError, StorageError
+from relay.manager.engine.commands import SaveRealtime
+from relay.manager.engine.model import RealtimeJob
+from relay.manager.store_sqlite import SqliteJobStore
+from relay.supervisor.backup import back_up
+from relay.supervisor.restore import resume_from_tables
+from relay.supervisor.settings import UpSettings
+from relay.tables.reader import open_tables
+from relay.tables.relocation import relocate_tables
+from relay.tables.schema import GAPS_COLUMNS
+from relay.tables.writer import open_writable_tables
+from tests.integration.spark_jobs.test_deletion import ETH, Server
+from tests.integration.spark_jobs.test_import import BTC, bar_file
+from tests.support.lake import FIRST_DAY_NS, TICKS, add_ticks, lake_in
+
+KILLED_WHILE_COPYING = """
+import os, pathlib, shutil, signal, sys
+from relay.supervisor.backup import back_up
+copy = shutil.copyfile
+def dying(source, target, **named):
+    copy(source, target, **named)
+    if str(source).endswith(".parquet"):
+        os.kill(os.getpid(), signal.SIGKILL)
+shutil.copyfile = dying
+back_up(*map(pathlib.Path, sys.argv[1:]))
+"""
+
+
+@pytest.fixture
+def data(tmp_path):
+    (tmp_path / "data" / "lake").mkdir(parents=True)
+    return tmp_path / "data"
+
+
+@pytest.fixture
+def lake(data, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(data.parent))
+    lake = Server(data / "lake")
+    lake.load(bar_file(range(5)))
+    add_ticks(lake.writer, range(30))
+    return lake
+
+
+def rows_in(backup):
+    """Restore a copy of a backup, and count its rows."""
+    restored = backup.with_name("restored")
+    shutil.rmtree(restored, ignore_errors=True)
+    shutil.copytree(backup, restored)
+    settings = lake_in(restored / "lake")
+    relocate_tables(settings)
+    with closing(open_tables(settings)) as tables:
+        return {one.kind: one.rows for one in tables.inventory(BTC)}
+
+
+def files_in(folder, pattern="*"):
+    return {path: path.stat().st_ino for path in folder.rglob(pattern) if path.is_file()}
+
+
+def test_a_later_backup_copies_only_what_is_new_and_drops_what_is_gone(data, lake, tmp_path):
+    copy = tmp_path / "copy"
+    (data / "keys").mkdir(mode=0o700)
+    (data / "keys" / "old.key").write_text("old")
+    whole_bytes = back_up(data, copy)
+    before = files_in(copy, "*.parquet")
+    add_ticks(lake.writer, range(30, 40))
+    (data / "keys" / "old.key").rename(data / "keys" / "new.key")
+    assert back_up(data, copy) < whole_bytes
+    assert len(files_in(copy, "*.parquet").items() - before.items()) == 1
+    assert rows_in(copy) == {"ohlc": 5, "tick": 40}
+    assert ([path.name for path in (copy / "keys").iterdir()], (copy / "keys").stat().st_mode & 0o77) == (
+        ["new.key"],
+        0,
+    )
+
+    lake.delete("--kind", "tick", "--yes")
+    back_up(data, copy)
+    assert (rows_in(copy), files_in(copy / "lake" / "warehouse" / "market" / "ticks", "*.parquet")) == ({"ohlc": 5}, {})
+
+
+def test_a_full_disk_leaves_the_earlier_backup_as_it_was_and_no_new_one(data, lake, tmp_path, monkeypatch):
+    back_up(data, tmp_path / "copy")
+    before = files_in(tmp_path / "copy")
+    add_ticks(lake.writer, range(30, 40))
+    copy = shutil.copyfile
+
+    def filling(source, target):
+        copy(source, target)
+        if source.suffix == ".parquet":
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(shutil, "copyfile", filling)
+    for name in ("copy", "new"):
+        with pytest.raises(StorageError, match="No space"):
+            back_up(data, tmp_path / name)
+    assert files_in(tmp_path / "copy") == before
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["copy", "data"]
+
+
+def test_a_killed_backup_pins_no_file_and_leaves_the_earlier_one_usable(data, lake, tmp_path):
+    copy = tmp_path / "copy"
+    back_up(data, copy)
+    add_ticks(lake.writer, range(30, 40))
+    killed = subprocess.run([sys.executable, "-c", KILLED_WHILE_COPYING, data, copy], check=False)
+    assert killed.returncode == -signal.SIGKILL
+    assert {path.stat().st_nlink for path in files_in(data)} == {1}
+    assert rows_in(copy) == {"ohlc": 5, "tick": 30}
+
+    left_by_0_3_0 = data / "lake" / "backup-abc"
+    left_by_0_3_0.mkdir()
+    (left_by_0_3_0 / "catalog.db").touch()
+    back_up(data, copy)
+    assert (rows_in(copy)["tick"], files_in(copy, "*.part"), left_by_0_3_0.exists()) == (40, {}, False)
+
+
+def test_every_file_is_synced_before_the_backup_has_its_name(data, lake, tmp_path, monkeypatch):
+    synced = set()
+    sync = os.fsync
+
+    def noting(descriptor):
+        if not (tmp_path / "copy").exists():
+            synced.add(os.fstat(descriptor).st_ino)
+        sync(descriptor)
+
+    monkeypatch.setattr(os, "fsync", noting)
+    back_up(data, tmp_path / "copy")
+    assert {path.stat().st_ino for path in (tmp_path / "copy").rglob("*")} <= synced
+
+
+def test_a_backup_is_of_one_moment_although_files_come_and_go(data, lake, tmp_path, monkeypatch):
+    copy = shutil.copyfile
+
+    def racing(source, target):
+        if source.suffix == ".parquet" and "ticks" in source.parts:
+            monkeypatch.setattr(shutil, "copyfile", copy)
+            lake.delete("--kind", "tick", "--yes")
+            lake.load(bar_file(range(5, 9)))
+            source.unlink()
+        return copy(source, target)
+
+    monkeypatch.setattr(shutil, "copyfile", racing)
+    back_up(data, tmp_path / "copy")
+    assert rows_in(tmp_path / "copy") == {"ohlc": 9}
+
+
+def test_a_backup_of_a_backup_needs_no_original(data, lake, tmp_path):
+    back_up(data, tmp_path / "first")
+    shutil.rmtree(data)
+    back_up(tmp_path / "first", tmp_path / "second")
+    assert rows_in(tmp_path / "second") == {"ohlc": 5, "tick": 30}
+
+
+def test_no_folder_with_other_rows_is_overwritten(data, lake, tmp_path):
+    (tmp_path / "other" / "lake").mkdir(parents=True)
+    open_writable_tables(lake_in(tmp_path / "other" / "lake"))
+    back_up(tmp_path / "other", tmp_path / "of-other")
+    back_up(data, tmp_path / "started")
+    (tmp_path / "started" / "run").mkdir()
+    refusals = {"other": "new or empty", "of-other": "other tables", "started": "has run", "data/inside": "outside"}
+    for name, reason in refusals.items():
+        with pytest.raises(SettingsError, match=reason):
+            back_up(data, tmp_path / name)
+    with pytest.raises(SettingsError, match="no tables"):
+        back_up(tmp_path / "typo", tmp_path / "new")
+
+
+def test_a_damaged_original_does_not_replace_a_good_backup(data, lake, tmp_path):
+    back_up(data, tmp_path / "copy")
+    next((data / "lake" / "warehouse" / "market" / "ticks").rglob("*.parquet")).write_bytes(b"")
+    with pytest.raises(StorageError, match="damaged"):
+        back_up(data, tmp_path / "copy")
+    assert rows_in(tmp_path / "copy")["tick"] == 30
+
+
+def gap(first, state):
+    numbers = {"first_number": first, "last_number": first + 4, "log_partition": 0, "log_offset": first + len(state)}
+    times = {"from_ns": at(first - 1), "to_ns": at(first + 5), "said_ns": at(first + 5)}
+    return {"ticker": ETH, "state": state, "cause": "DROPPED", **numbers, **times}
+
+
+def at(number):
+    return FIRST_DAY_NS + number * 10**6
+
+
+def test_without_the_log_feeds_resume_from_what_the_tables_hold(data, lake):
+    for numbers in (range(10), range(15, 20), range(25, 30)):
+        add_ticks(lake.writer, numbers, ticker=ETH)
+    add_ticks(lake.writer, range(30), ticker="SOL/USDT.BINANCE")
+    gaps = pa.Table.from_pylist([gap(10, "OPEN"), gap(10, "UNFILLABLE"), gap(20, "OPEN")], GAPS_COLUMNS)
+    lake.writer.append("gaps", gaps, reached=TICKS, batch_id=1)
+    logged = {BTC: 500_000, ETH: 29, "SOL/USDT.BINANCE": 20, "NEW/USDT.BINANCE": 7}
+    jobs = [
+        RealtimeJob(ticker, ticker, "BINANCE", 1, resume_after=str(number), resume_after_ns=at(number))
+        for ticker, number in logged.items()
+    ]
+    path = data / "manager" / "jobs.sqlite"
+    with closing(SqliteJobStore(path)) as store:
+        store.commit([SaveRealtime(job) for job in jobs])
+
+    def resumed():
+        resume_from_tables(UpSettings(data_folder=data), report=print)
+        with closing(SqliteJobStore(path)) as store:
+            return {job.ticker: (int(job.resume_after), job.resume_after_ns) for job in store.load().realtime}
+
+    unchanged = {ticker: (number, at(number)) for ticker, number in logged.items()}
+    (data / "eventlog").mkdir()
+    assert resumed() == unchanged
+    (data / "eventlog").rmdir()
+    assert resumed() == unchanged | {BTC: (29, at(29)), ETH: (19, at(19))}
