@@ -36,7 +36,8 @@ async def fetch_funding(
     """
     source, within = exchange.adapter, Range(request.historical.start_time, request.historical.end_time)
     listing = await ask(partial(exchange.markets.find, request.ticker))
-    if not listing.ticker.settle or listing.expires_ns or not isinstance(source, FundingSource):
+    is_dated = listing.expires_ns is not None and not listing.has_dated_funding
+    if not listing.ticker.settle or is_dated or not isinstance(source, FundingSource):
         text = f"expected a perpetual such as BTC/USDT:USDT.BINANCE, got {request.ticker}, which has no funding"
         raise PeerError(text, code=ErrorCode.NOT_IMPLEMENTED)
     server_ns = await ask(partial(exchange.server_time_ns, enough_ns=within.end_ns + INTERVAL_MAX_NS))

@@ -30,7 +30,7 @@ from ingestors.engine.markets.listings import market_record
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.retry import GiveUp, Park, RetryPolicy
 from ingestors.engine.slots.job_state import JobResult
-from ingestors.engine.values import Listing
+from ingestors.engine.values import BARS, Listing
 from ingestors.exchanges.archives import ArchivedBars
 from ingestors.exchanges.exchange import Exchange
 from ingestors.funding_fetch import fetch_funding
@@ -166,6 +166,8 @@ class JobRunner:
                 market.listing_id, market.listing_count = listing_id, count
                 await attempt.emit_market(market)
         await attempt.settle()
+        for note in (note for _, one in lists for note in one.notes):
+            _LOG.warning("market_renamed", exchange=exchange.name, reason=note)
         self._counters.set(f"{exchange.name.lower()}.symbols.left_out", sum(len(one.left_out) for _, one in lists))
         notices = [failure.notice for failure in failures] + [one.notice for _, one in lists if one.notice]
         return JobResult(True, count, code=failures[0].code if failures else "", message="; ".join(notices))
@@ -201,7 +203,7 @@ class JobRunner:
     async def _running_bar(self, exchange: Exchange, request: work_pb2.DataRequest) -> JobResult:
         params = request.historical
         try:
-            listing = await self._call(lambda: exchange.markets.find(request.ticker))
+            listing = await self._call(lambda: exchange.markets.find(request.ticker, kind=BARS))
             running = RunningBar(exchange, listing, Range(params.start_time, params.end_time), ask=self._call)
             is_now = not params.HasField("trade")
             bar = await (running.now(self._clock.wall_ns()) if is_now else running.until(params.trade.number))
@@ -220,7 +222,7 @@ class JobRunner:
         try:
             check_period(request.historical.period_seconds)
             parse_ticker(request.ticker)
-            listing = await self._call(lambda: exchange.markets.find(request.ticker))
+            listing = await self._call(lambda: exchange.markets.find(request.ticker, kind=BARS))
         except BannedError:
             raise
         except RelayError as error:

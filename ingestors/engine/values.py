@@ -11,6 +11,7 @@ from relay.protocol.contracts import BASE_UNIT, AmountUnit
 from relay.protocol.tickers import Ticker
 
 __all__ = [
+    "BARS",
     "EXACT",
     "BadRow",
     "BarOrigin",
@@ -27,6 +28,8 @@ __all__ = [
 
 EXACT = Context(prec=130, traps=[Inexact, InvalidOperation])
 """Arithmetic that raises instead of rounding."""
+BARS = "ohlc"
+"""Stands for candles among the kinds of a market."""
 
 
 class BarOrigin(IntEnum):
@@ -179,6 +182,10 @@ class Listing:
         expires_ns: of a dated contract.
         segment: the part of the exchange that lists it; empty for spot.
         listed_as: the exchange's own name for it, where ``native_symbol`` is ccxt's.
+        released_as: the ticker that an earlier release gave it, if that is another.
+        index_symbol: the exchange's name of a contract's index.
+        has_dated_funding: it pays funding although it expires.
+        unserved: kinds that the exchange does not serve for this market, or ``BARS``, each with the reason.
     """
 
     ticker: Ticker
@@ -196,6 +203,15 @@ class Listing:
     expires_ns: int | None = None
     segment: str = ""
     listed_as: str = ""
+    released_as: Ticker | None = None
+    index_symbol: str = ""
+    has_dated_funding: bool = False
+    unserved: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def exchange_id(self) -> str:
+        """The exchange's own name for it."""
+        return self.listed_as or self.native_symbol
 
 
 add_aliases(globals())

@@ -51,8 +51,10 @@ class AdapterContext(Generic[SettingsT]):
     counters: Counters
     transport: httpx.AsyncBaseTransport | None = None
 
-    def host(self, key: str, dialect: Dialect, limits: BudgetLimits, *, fallback_url: str = "") -> HostClient:
-        """Return an HTTP client for the URL setting ``key``. Each has its own rate budget, bans and blocks."""
+    def host(
+        self, key: str, dialect: Dialect, limits: BudgetLimits | HostBudget, *, fallback_url: str = ""
+    ) -> HostClient:
+        """Return an HTTP client for the URL setting ``key``, with a rate budget of its own or the given one."""
         return HostClient(
             base_url=self.config.url(key),
             setting=self.config.setting(key),
@@ -60,7 +62,7 @@ class AdapterContext(Generic[SettingsT]):
             proxy_url=self.config.proxy_url,
             name=self.config.name,
             dialect=dialect,
-            budget=HostBudget(limits, jitter=self.jitter),
+            budget=limits if isinstance(limits, HostBudget) else HostBudget(limits, jitter=self.jitter),
             clock=self.clock,
             counters=self.counters,
             timeout_seconds=self.config.timeout_seconds,

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Protocol
 
 import httpx
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, Jitter
+from ingestors.engine.markets.names import StoredName
 from ingestors.exchanges.definition import AdapterContext, ExchangeDefinition, PastSide, RestSide
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.http import HostClient
@@ -60,6 +62,11 @@ class Exchange:
     def of(self, ticker: str) -> Exchange:
         """Return the segment that serves a ticker."""
         return self.segments.get(segment_of(ticker), self) if self.segments else self
+
+    def learn(self, names: Sequence[StoredName]) -> None:
+        """Take note of what stored tickers mean."""
+        for part in (self, *self.separate_segments.values()):
+            part.markets.learn(names)
 
     @property
     def separate_segments(self) -> dict[str, Exchange]:

@@ -4,58 +4,101 @@ from __future__ import annotations
 
 import asyncio
 import unicodedata
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any
 
 from ingestors.clock import Clock
+from ingestors.engine.markets.names import MarketNames, StoredName
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.feeds import unserved_text
 from relay.protocol.market_names import suggestion
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.tickers import Ticker, parse_ticker
 
-__all__ = ["FRESH_NS", "REFRESH_FLOOR_NS", "Listings", "MarketList", "make_ticker", "read_listings"]
+__all__ = ["FRESH_NS", "REFRESH_FLOOR_NS", "LeftOutError", "Listings", "MarketList", "make_ticker", "read_listings"]
 
 FRESH_NS = 3_600 * NANOSECONDS
 REFRESH_FLOOR_NS = 60 * NANOSECONDS
 """An unknown ticker makes the list be fetched again, but not more often than this."""
 
 
-_NAMED_MAX = 5
+_NAMED_MAX, _NOTES_MAX = 3, 2
+_NO_TICKER = "no valid ticker"
+
+
+class LeftOutError(Exception):
+    """A listed market is not offered. The text is the reason, in a word or a few."""
 
 
 class Listings(dict[str, Listing]):
-    """Markets by ticker; ``left_out`` has the exchange's names of those that are listed but not offered."""
+    """Markets by ticker.
+
+    Attributes:
+        reasons: by the exchange's name, why a market is listed but not offered.
+        twins: markets that ask for the ticker of an earlier one. :class:`MarketList` gives them another.
+        notes: a sentence for each market that has another name than it would usually get.
+        with_aliases: two tickers of one market can be live at once.
+    """
 
     def __init__(self) -> None:
         super().__init__()
-        self.left_out: list[str] = []
+        self.reasons: dict[str, str] = {}
+        self.twins: list[Listing] = []
+        self.notes: list[str] = []
+        self.with_aliases = False
+
+    @property
+    def left_out(self) -> list[str]:
+        """The exchange's names of the markets that are not offered."""
+        return list(self.reasons)
 
     @property
     def notice(self) -> str:
-        """A sentence about what is left out; empty when nothing is."""
-        if not self.left_out:
-            return ""
-        count = len(self.left_out)
-        names = ", ".join(repr(name[:40]) for name in self.left_out[:_NAMED_MAX])
-        return (
-            f"{count} of {count + len(self)} listed markets left out (not spot, unreadable, or no valid and unique "
-            f"ticker): {names}{', ...' if count > _NAMED_MAX else ''}"
-        )
+        """What is left out and why, and what is renamed; empty when nothing is."""
+        by_reason: dict[str, list[str]] = {}
+        for name, reason in self.reasons.items():
+            by_reason.setdefault(reason, []).append(name)
+        sentences = self.notes[:_NOTES_MAX]
+        if len(self.notes) > _NOTES_MAX:
+            sentences.append(f"{len(self.notes) - _NOTES_MAX} more markets have another name than usual")
+        if by_reason:
+            total = len(self.reasons) + len({one.native_symbol for one in self.values()})
+            groups = ", ".join(f"{len(names)} {reason} ({_first(names)})" for reason, names in by_reason.items())
+            sentences.insert(0, f"{len(self.reasons)} of {total} listed markets left out: {groups}")
+        return "; ".join(sentences)
+
+    def read(self, entries: Iterable[Any], read: Callable[[Any], Listing | None], *, name_key: str) -> None:
+        """Add the entries of an exchange's list; one that cannot be offered is noted under its ``name_key``."""
+        for entry in entries:
+            name = str(entry.get(name_key) if isinstance(entry, dict) else entry)
+            try:
+                listing = read(entry)
+            except LeftOutError as error:
+                self.reasons[name] = str(error)
+            except (PeerError, LookupError, TypeError, AttributeError, ValueError, ArithmeticError):
+                self.reasons[name] = "unreadable"
+            else:
+                self._add(name, listing)
+
+    def _add(self, name: str, listing: Listing | None) -> None:
+        if listing is None:
+            self.reasons[name] = _NO_TICKER
+        elif self.setdefault(str(listing.ticker), listing).native_symbol != listing.native_symbol:
+            self.twins.append(listing)
+
+
+def _first(names: Sequence[str]) -> str:
+    shown = ", ".join(repr(name[:40]) for name in names[:_NAMED_MAX])
+    return f"{shown}, ..." if len(names) > _NAMED_MAX else shown
 
 
 def read_listings(entries: Sequence[Any], read: Callable[[Any], Listing | None], *, name_key: str) -> Listings:
-    """Read an exchange's market list; an entry that cannot be offered is noted under its ``name_key``."""
+    """Read an exchange's market list. ``read`` raises :class:`LeftOutError`, or returns None for want of a ticker."""
     found = Listings()
-    for entry in entries:
-        try:
-            listing = read(entry)
-        except (PeerError, LookupError, TypeError, AttributeError):
-            listing = None
-        if listing is None or found.setdefault(str(listing.ticker), listing).native_symbol != listing.native_symbol:
-            found.left_out.append(str(entry.get(name_key) if isinstance(entry, dict) else entry))
+    found.read(entries, read, name_key=name_key)
     return found
 
 
@@ -72,6 +115,21 @@ class MarketList:
         self._listings: Listings = Listings()
         self._fetched_ns: int | None = None
         self._turn = asyncio.Lock()
+        self._names = MarketNames()
+        self._as_listed = Listings()
+
+    def learn(self, names: Iterable[StoredName]) -> None:
+        """Take note of what stored tickers mean."""
+        if self._names.learn(names) and self._as_listed:
+            self._listings = self._named(self._as_listed)
+
+    def _named(self, listed: Listings) -> Listings:
+        named = self._names.assign([*listed.values(), *listed.twins], with_aliases=listed.with_aliases)
+        listings = Listings()
+        listings.update((str(listing.ticker), listing) for listing in named.listings)
+        listings.reasons = listed.reasons | {listing.exchange_id: _NO_TICKER for listing in named.nameless}
+        listings.notes = named.notes
+        return listings
 
     async def all(self) -> Listings:
         """Fetch the list again and return it; callers that come during a fetch share it.
@@ -79,9 +137,9 @@ class MarketList:
         Raises:
             ExchangeError: also for an empty list, which is what ccxt makes of an error page with status 200.
         """
-        before = self._listings
+        before = self._as_listed
         async with self._turn:
-            return await self._refresh() if self._listings is before else self._listings
+            return await self._refresh() if self._as_listed is before else self._listings
 
     async def _refresh(self) -> Listings:
         try:
@@ -94,7 +152,8 @@ class MarketList:
             raise ExchangeError(CallOutcome(OutcomeKind.UNKNOWN, text, status=error.outcome.status)) from error
         if not listings and not listings.left_out:
             raise ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, "expected the exchange's markets, got none"))
-        self._listings = listings
+        self._as_listed = listings
+        self._listings = self._named(listings)
         self._fetched_ns = self._clock.monotonic_ns()
         return self._listings
 
@@ -105,11 +164,11 @@ class MarketList:
                 await self._refresh()
             return self._listings
 
-    async def find(self, ticker: str) -> Listing:
+    async def find(self, ticker: str, *, kind: str = "") -> Listing:
         """Return a ticker's listing, fetching the list when it is old or does not hold the ticker.
 
         Raises:
-            PeerError: UNKNOWN_SYMBOL.
+            PeerError: UNKNOWN_SYMBOL; NOT_IMPLEMENTED if the exchange does not serve ``kind`` for the market.
         """
         async with self._turn:
             # Jobs that start together share one fetch.
@@ -123,6 +182,8 @@ class MarketList:
                 f"ask for its symbols to see which are{suggestion(ticker, self._listings)}",
                 code=ErrorCode.UNKNOWN_SYMBOL,
             )
+        if reason := dict(listing.unserved).get(kind):
+            raise PeerError(unserved_text(ticker, kind, reason), code=ErrorCode.NOT_IMPLEMENTED)
         return listing
 
     def _age_ns(self) -> int:

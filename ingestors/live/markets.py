@@ -111,6 +111,5 @@ def open_live(
         lanes=lanes,
         batched=shared.sink.batched if is_book and shared is not None else None,
     )
-    return LiveMarket(
-        connections, parts.ordering, exchange.markets.find, parts.feed, exchange.settling.trades_seconds * NANOSECONDS
-    )
+    find = partial(exchange.markets.find, kind=kind)
+    return LiveMarket(connections, parts.ordering, find, parts.feed, exchange.settling.trades_seconds * NANOSECONDS)

@@ -45,6 +45,7 @@ from relay.manager.sockets import ManagerSockets
 from relay.manager.startup_reads import StartupRead, last_trigger_events
 from relay.manager.statistics import StatisticsService
 from relay.manager.statistics_reader import StatisticsReader
+from relay.manager.stored_names import StoredNames
 from relay.manager.symbols import SymbolService
 from relay.manager.workers import WorkerPool
 from relay.observability import Counters
@@ -99,6 +100,7 @@ class ManagerService:
         self._lookups = TableLookups(pool, open_tables, self._on_lookup)
         self._recorder_reads = RecorderReads(pool.lane("table_read_failed"), open_tables)
         self._imported = ImportedTickers(pool, open_tables, is_simulated=settings.simulated)
+        self._names = StoredNames(pool, open_tables, now_ns=now_ns)
         prefix = settings.topic_prefix
         log_watch, reconcile_ns = LogWatch(pool, topic_prefix=prefix), settings.reconcile_seconds * NANOSECONDS
         self._checks = JobChecks(self._lookups, log_watch, counters, reconcile_ns=reconcile_ns)
@@ -300,7 +302,8 @@ class ManagerService:
         due += [*self._work.expire(now_ns), *self._table.check_deadlines(now_ns), *self._realtime.on_timer(now_ns)]
         due += [*self._statistics.tick(now_ns), *self._triggers.on_timer(now_ns)]
         self._execute(due, now_ns=now_ns)
-        while commands := self._work.assign(now_ns):
+        self._names.poll(now_ns)
+        while not self._names.is_awaited(now_ns) and (commands := self._work.assign(now_ns)):
             self._execute(commands, now_ns=now_ns)
         self._execute(self._executor.take_published(now_ns=now_ns), now_ns=now_ns)
         self._checks.tick(self._table, now_ns)
@@ -367,6 +370,7 @@ class ManagerService:
     def _execute(self, commands: Sequence[Command], *, now_ns: int) -> None:
         if not commands:
             return
+        self._names.add_to(commands)
         try:
             unreachable = self._executor.execute(commands, now_ns=now_ns)
         except StorageError as error:

@@ -8,7 +8,7 @@ from difflib import get_close_matches
 
 from relay.protocol.tickers import ASSET_ALIASES, TICKER_BYTES_MAX, Ticker
 
-__all__ = ["is_name_of", "matches_search", "suggestion"]
+__all__ = ["is_name_of", "is_respelling", "is_telling", "matches_search", "suggestion"]
 
 _OWN_NAMES = {usual: own for own, usual in ASSET_ALIASES.items()}
 
@@ -18,6 +18,23 @@ def is_name_of(name: str, ticker: Ticker) -> bool:
     return _plain(name).removesuffix(_plain(ticker.exchange)).removeprefix(_plain(ticker.exchange)) in {
         pair + settle for pair in _pairs(ticker.base, ticker.quote) for settle in ("", ticker.settle or "")
     }
+
+
+def is_telling(native_symbol: str, ticker: str) -> bool:
+    """Return whether a stored native symbol identifies a market. Early releases stored ccxt's unified symbol."""
+    return native_symbol not in ("", ticker.rpartition(".")[0])
+
+
+def is_respelling(old: str, new: str, ticker: str) -> bool:
+    """Return whether two native symbols are two spellings of a ticker's assets, as after a change of API."""
+    base, _, rest = ticker.rpartition(".")[0].partition("/")
+    quote = rest.partition(":")[0]
+
+    def spells(native: str) -> bool:
+        plain = _plain(native)
+        return all(_plain(asset) in plain or _OWN_NAMES.get(asset, asset) in plain for asset in (base, quote))
+
+    return spells(old) and spells(new)
 
 
 def matches_search(text: str, ticker: str, native_symbol: str) -> bool:

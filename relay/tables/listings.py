@@ -5,8 +5,8 @@
     record of a market ── facts differ from the present row ──► a change, valid from its updated_at
     all records of one listing are there ── a market of the exchange is in none ──► it becomes DELISTED
 
-A market is never deleted, and an older record never replaces a newer one. Pure; specification:
-``proto/spec/0004-tables.md``.
+A market is never deleted, an older record never replaces a newer one, and a ticker keeps its market. Pure;
+specification: ``proto/spec/0004-tables.md``.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Any
 
 import pyarrow as pa
 
+from relay.protocol.market_names import is_respelling, is_telling
 from relay.tables.schema import SYMBOL_COLUMNS
 
 __all__ = ["FACTS", "MergedListings", "merge_listings"]
@@ -104,6 +105,8 @@ def _take(record: Row, present: dict[str, Row], changes: list[Row]) -> None:
     before = present.get(record["ticker"])
     if before is not None and _order(before) >= _order(record):
         return
+    if before is not None and _is_other_market(before, record):
+        return
     place = (record["log_partition"], record["log_offset"])
     if before is not None and before["valid_from_ns"] is None:
         # Rows older than the change history: their values become the first entry.
@@ -114,6 +117,12 @@ def _take(record: Row, present: dict[str, Row], changes: list[Row]) -> None:
     present[record["ticker"]] = row = {**record, "valid_from_ns": since_ns}
     if not is_same:
         changes.append(row)
+
+
+def _is_other_market(before: Row, record: Row) -> bool:
+    """An ingestor that has not been told a stored name may give it to another market. The stored one stands."""
+    ticker, old, new = record["ticker"], before["native_symbol"], record["native_symbol"]
+    return old != new and is_telling(old, ticker) and is_telling(new, ticker) and not is_respelling(old, new, ticker)
 
 
 def _listings(records: Iterable[Row]) -> list[_Listing]:

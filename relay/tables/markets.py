@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 from relay.protocol.v1 import market_pb2
@@ -43,6 +44,7 @@ def row_of_market(market: market_pb2.Market) -> dict[str, Any]:
         "is_inverse": market.is_inverse if market.contract_size else None,
         "expires_at_ns": market.expires_at or None,
         "segment": market.segment or None,
+        "unserved": json.dumps({one.kind: one.reason for one in market.unserved}) if market.unserved else None,
     }
 
 
@@ -57,6 +59,8 @@ def market_of_row(row: dict[str, Any]) -> market_pb2.Market:
         updated_at=row["updated_at_ns"],
         **{name: row[name] for name in _COPIED},
     )
+    for kind, reason in json.loads(row["unserved"] or "{}").items():
+        market.unserved.add(kind=kind, reason=reason)
     for field, column in (
         ("settle_asset", "settle_asset"),
         ("history_start", "history_start_ns"),

@@ -149,6 +149,7 @@ SYMBOL_COLUMNS = pa.schema(
         pa.field("is_inverse", pa.bool_()),
         pa.field("expires_at_ns", pa.int64()),
         pa.field("segment", pa.string()),
+        pa.field("unserved", pa.string()),
     ]
 )
 """One row a market: what is known of it now. ``valid_from_ns``: since when its facts are these; null in rows older than

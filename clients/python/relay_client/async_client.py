@@ -213,7 +213,9 @@ class AsyncClient(
         )
 
     async def _check_tickers(self, plan: Plan, timeout: float | None) -> dict[str, PeerError]:
-        return await run_async(check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, timeout_s=timeout))
+        return await run_async(
+            check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, kinds=plan.kinds, timeout_s=timeout)
+        )
 
     async def probe(self, *, timeout: float | None = None) -> RelayInfo:
         """Ask the relay about itself; see :meth:`relay_client.Client.probe`."""

@@ -263,7 +263,9 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         return Subscription(self._context.session, plan, self._check_tickers, unknown, self._context)
 
     def _check_tickers(self, plan: Plan, timeout: float | None) -> dict[str, PeerError]:
-        return run(check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, timeout_s=timeout))
+        return run(
+            check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, kinds=plan.kinds, timeout_s=timeout)
+        )
 
     def probe(self, *, timeout: float | None = None) -> RelayInfo:
         """Ask the relay about itself; raises ``RetryableError`` if it does not answer."""

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 
 from relay.errors import PeerError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.feeds import unserved_text
 from relay.protocol.tickers import check_exchange
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client.common.arguments import checked_ticker, flag, seconds, upper_case, whole
@@ -147,12 +148,20 @@ def find_symbols(
 
 
 def check_tickers(
-    context: ClientContext, tickers: Sequence[str], *, exchanges: Sequence[str] = (), timeout_s: float | None
+    context: ClientContext,
+    tickers: Sequence[str],
+    *,
+    exchanges: Sequence[str] = (),
+    kinds: Mapping[str, Collection[str]] | None = None,
+    timeout_s: float | None,
 ) -> Flow[dict[str, PeerError]]:
-    """Return the tickers that no exchange lists, each with its error. A subscription of one would stay silent.
+    """Return the tickers that no exchange lists or serves, each with its error. A subscription of one would be silent.
+
+    Args:
+        kinds: by ticker, what is wanted from the exchange.
 
     Raises:
-        PeerError: an exchange is unknown, or all the tickers are.
+        PeerError: an exchange is unknown, or all the tickers are; or only some kinds of a ticker are served.
     """
     lookup = partial(find_symbols, context, text="", refresh=False, limit=1, timeout_s=timeout_s)
     for exchange in exchanges:
@@ -162,9 +171,22 @@ def check_tickers(
         with noting_unknown(ticker, unknown):
             if not (found := (yield from lookup(ticker=ticker, exchange=""))):
                 raise unknown_symbol(ticker, *found.notices)
+            if refusal := _unserved(found[0], kinds.get(ticker, ()) if kinds else ()):
+                unknown[ticker] = refusal
     if unknown and len(unknown) == len(tickers) and not exchanges:
         raise unknown[tickers[0]]
     return unknown
+
+
+def _unserved(market: Symbol, wanted: Collection[str]) -> PeerError | None:
+    """Return the error of a market of which nothing wanted is served, and raise that of one which is served in part."""
+    refused = [(kind, reason) for kind, reason in market.unserved if kind in wanted]
+    if not refused:
+        return None
+    error = PeerError(unserved_text(market.ticker, *refused[0]), code=ErrorCode.NOT_IMPLEMENTED)
+    if len(refused) < len(set(wanted)):
+        raise error
+    return error
 
 
 def check_readable(context: ClientContext, ticker: str, *, timeout_s: float | None) -> Flow[None]:

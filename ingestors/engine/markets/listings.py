@@ -19,7 +19,7 @@ def market_record(listing: Listing, capabilities: Capabilities, *, updated_at_ns
     market = market_pb2.Market(
         market_id=str(ticker),
         exchange_id=ticker.exchange,
-        native_symbol=listing.listed_as or listing.native_symbol,
+        native_symbol=listing.exchange_id,
         base_asset=ticker.base,
         quote_asset=ticker.quote,
         settle_asset=ticker.settle_asset,
@@ -37,6 +37,7 @@ def market_record(listing: Listing, capabilities: Capabilities, *, updated_at_ns
         history_start=listing.history_start_ns,
         alias_of=listing.alias_of,
         updated_at=updated_at_ns,
+        unserved=[market_pb2.UnservedKind(kind=kind, reason=reason) for kind, reason in listing.unserved],
     )
     if ticker.settle:
         market.market_type = market_pb2.Market.SWAP if listing.expires_ns is None else market_pb2.Market.FUTURE

@@ -7,11 +7,11 @@ from dataclasses import replace
 from functools import partial
 from typing import ClassVar
 
-from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
 from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.bybit.derivatives import BybitDerivatives, BybitLiquidations
 from ingestors.exchanges.bybit.recent import recent_trades
+from ingestors.exchanges.bybit.rest import BybitAdapter
 from ingestors.exchanges.bybit.socket import BybitBooks, BybitProtocol, BybitQuotes, BybitTrades
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
@@ -30,7 +30,7 @@ _ERRORS = {
 
 
 class BybitSettings(CcxtSettings):
-    """Bybit's hosts. Markets and candles come through ccxt."""
+    """Bybit's hosts. Candles come through ccxt."""
 
     simulated_paths: ClassVar[Mapping[str, str]] = {"socket_url": "/bybit-ws"}
     # A request asks for one bar more.
@@ -42,7 +42,7 @@ class BybitSettings(CcxtSettings):
     """WebSocket URL, without the category."""
 
 
-_OPEN_REST = rest_through_ccxt(coded_errors(lambda body: body.get("retCode"), _ERRORS), BudgetLimits(1_800, 200))
+_OPEN_REST = rest_through_ccxt(BybitAdapter, coded_errors(lambda body: body.get("retCode"), _ERRORS))
 
 
 def _of_category(category: str) -> ExchangeDefinition[BybitSettings]:

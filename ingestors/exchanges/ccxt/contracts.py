@@ -8,31 +8,25 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from decimal import Decimal
 from typing import Any, NamedTuple
 
 from ingestors.engine.markets.day_statistics import DayStatistics
 from ingestors.engine.values import EXACT, Listing
-from ingestors.exchanges.market_list import make_ticker
-from ingestors.exchanges.numbers import number, optional_number, whole
-from relay.protocol.contracts import AmountUnit
-from relay.protocol.times import from_unit
+from ingestors.exchanges.numbers import optional_number
 
-__all__ = ["CONTRACT_RULES", "as_contract", "contract_statistics", "include_contracts"]
+__all__ = ["CONTRACT_RULES", "contract_statistics", "include_contracts"]
 
 
 class _Rules(NamedTuple):
     """Of one exchange.
 
     Attributes:
-        types: ccxt's names of the market lists to load.
         linear, inverse: the columns of amount and quote volume in the exchange's own candle.
         tickers: the parameters of each ``fetch_tickers`` call for contracts; none if it is asked by currency.
         funding_rows: in one answer of the funding history.
         funding_end: the parameter that ends its range.
     """
 
-    types: tuple[str, ...]
     linear: tuple[int, int] | None
     inverse: tuple[int, int] | None
     tickers: tuple[Mapping[str, str], ...]
@@ -41,27 +35,17 @@ class _Rules(NamedTuple):
 
 
 CONTRACT_RULES = {
-    "okx": _Rules(
-        ("spot", "swap", "future"), (5, 7), (5, 7), ({"type": "swap"}, {"type": "future"}), funding_end="after"
-    ),
-    "bybit": _Rules(
-        ("spot", "linear", "inverse"),
-        (5, 6),
-        (5, 5),
-        tuple({"type": "swap", "subType": name} for name in ("linear", "inverse")),
-        200,
-    ),
-    "deribit": _Rules((), (5, 6), (6, 6), (), 720),
-    "hyperliquid": _Rules(("spot", "swap"), None, None, ({"type": "swap"},), 500),
+    "okx": _Rules((5, 7), (5, 7), ({"type": "swap"}, {"type": "future"}), funding_end="after"),
+    "bybit": _Rules((5, 6), (5, 5), tuple({"type": "swap", "subType": name} for name in ("linear", "inverse")), 200),
+    "deribit": _Rules((5, 6), (6, 6), (), 720),
+    "hyperliquid": _Rules(None, None, (), 500),
 }
 
 
 def include_contracts(client: Any) -> None:
-    """Load contracts too, and give their candles the volume as sent and, in a seventh column, the quote volume."""
+    """Give the candles of contracts the volume as sent and, in a seventh column, the quote volume."""
     rules, kind = CONTRACT_RULES[client.id], type(client)
     client.options["defaultType"] = "spot"
-    if rules.types:
-        client.options["fetchMarkets"] = client.options["fetchMarkets"] | {"types": list(rules.types)}
 
     def parse_ohlcv(row: Any, market: Mapping[str, Any] | None = None) -> list[Any]:
         parsed: list[Any] = kind.parse_ohlcv(client, row, market)
@@ -73,32 +57,6 @@ def include_contracts(client: Any) -> None:
         return [[*row, cost] for row, cost in zip(rows, chart.get("cost") or [None] * len(rows), strict=False)]
 
     client.parse_ohlcv, client.convert_trading_view_to_ohlcv = parse_ohlcv, with_cost
-
-
-def as_contract(listing: Listing, market: Mapping[str, Any], exchange_id: str) -> Listing | None:
-    """Return a listing with the terms of ccxt's market; None for options, spreads and quanto contracts."""
-    base, quote, is_inverse = market["base"], market["quote"], bool(market.get("inverse"))
-    settle = str(market["symbol"]).partition(":")[2]
-    ticker = make_ticker(base, quote, listing.ticker.exchange, settle)
-    is_priced = market.get("settle") == base if is_inverse else market.get("linear")
-    if ticker is None or not settle or not is_priced or not (market.get("swap") or market.get("future")):
-        return None
-    size = Decimal(1)
-    if exchange_id == "okx":
-        size = EXACT.multiply(number(market["info"]["ctVal"]), number(market["info"].get("ctMult") or "1"))
-    if size <= 0:
-        return None
-    # Hyperliquid's id is a position in its list.
-    name = str(market.get("baseName") or market["id"])
-    return replace(
-        listing,
-        ticker=ticker,
-        unit=AmountUnit(size, is_inverse),
-        expires_ns=None if market.get("swap") else from_unit(whole(market["expiry"]), "ms"),
-        segment="inverse" if is_inverse else "linear",
-        socket_symbol=name,
-        listed_as=name,
-    )
 
 
 def contract_statistics(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import replace
 from typing import Any
@@ -50,7 +51,9 @@ def outcome_of(error: Exception, exchange: str) -> CallOutcome | None:
     return CallOutcome(kind or OutcomeKind.UNKNOWN, text)
 
 
-def guard(client: Any, context: AdapterContext[CcxtSettings]) -> HostGate:
+def guard(
+    client: Any, context: AdapterContext[CcxtSettings], *, limits: BudgetLimits | None, weight_of: Callable[[str], int]
+) -> HostGate:
     """Route every HTTP request of a client through a new gate, and return the gate.
 
     One call of ccxt may make several requests, so the hook is its ``fetch``. Its own throttle stays on for the weights
@@ -59,7 +62,7 @@ def guard(client: Any, context: AdapterContext[CcxtSettings]) -> HostGate:
     clock, config = context.clock, context.config
     base_url = config.url("base_url").rstrip("/")
     per_minute = max(1, int(60_000 / max(1, getattr(client, "rateLimit", 1_000))))
-    budget = HostBudget(BudgetLimits(per_minute, max(1, per_minute // 60)), jitter=context.jitter)
+    budget = HostBudget(limits or BudgetLimits(per_minute, max(1, per_minute // 60)), jitter=context.jitter)
     gate = HostGate(config.name, budget, clock=clock, counters=context.counters)
 
     def on_response(status: int, reason: str, url: str, method: str, headers: Any, body: str, *request: object) -> Any:
@@ -69,19 +72,19 @@ def guard(client: Any, context: AdapterContext[CcxtSettings]) -> HostGate:
         _RESPONSE.set(HttpAnswer(status, named.get("retry-after"), named.get("date"), text=body[:ERROR_TEXT_MAX]))
         return type(client).on_rest_response(client, status, reason, url, method, headers, body, *request)
 
-    async def fetch(url: str, *request: object) -> Any:
+    async def fetch(url: str, method: str = "GET", headers: object = None, body: str | None = None) -> Any:
         if base_url:
             url = base_url + _ORIGIN.sub("", url)
         gate.host, gate.url = urlsplit(url).hostname or config.name, url
         proxy = proxy_for(url, config.proxy_url)
         if proxy and not proxy.lower().startswith("http"):
             raise unusable_proxy(proxy)
-        await gate.admit(1)
+        await gate.admit(weight_of(body or ""))
         _RESPONSE.set(None)
         client.aiohttp_proxy = proxy
         result, outcome = None, CallOutcome(OutcomeKind.OK)
         try:
-            result = await type(client).fetch(client, url, *request)
+            result = await type(client).fetch(client, url, method, headers, body)
         except Exception as error:
             if (failure := outcome_of(error, config.name)) is None:
                 raise

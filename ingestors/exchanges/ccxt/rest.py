@@ -10,9 +10,10 @@ from contextlib import nullcontext
 from decimal import Decimal
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
 from ingestors.clock import system_clock
+from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.history.row_search import RowSearch, Search
 from ingestors.engine.history.rows import place_rows
 from ingestors.engine.history.trades_reader import TradesWanted
@@ -20,13 +21,13 @@ from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind, http_date_ns
 from ingestors.engine.values import BarsPage, Capabilities, FetchedBar, Fidelity, Listing, ListingStatus, TradesPage
-from ingestors.exchanges.ccxt.contracts import CONTRACT_RULES, as_contract, contract_statistics, include_contracts
+from ingestors.exchanges.ccxt.contracts import CONTRACT_RULES, contract_statistics, include_contracts
 from ingestors.exchanges.ccxt.errors import guard, outcome_of
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.spot import keep_to_spot, spot_timeframes
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.host_gate import optional_endpoint
-from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
+from ingestors.exchanges.market_list import LeftOutError, Listings, make_ticker, read_listings
 from ingestors.exchanges.numbers import decode_json, increment, number, optional_number, read_bars, whole
 from ingestors.exchanges.port import StatisticsCall
 from ingestors.exchanges.settings import ExchangeConfig
@@ -45,15 +46,16 @@ _PAGE_ROWS_MAX = 100
 _MILLISECOND_NS = 1_000_000
 _AHEAD_MAX_NS = 120 * NANOSECONDS
 """A local clock may be this far ahead of an answer's date, which is coarse and may come from a cache."""
+_ONLY_TRADES = tuple((kind, "only trades and candles come through ccxt") for kind in ("book", "quote"))
 _PRECISION_DECIMAL_PLACES, _PRECISION_TICK_SIZE = 2, 4
 
 
 def open_ccxt(
-    exchange: str, context: AdapterContext[CcxtSettings] | None = None, *, with_contracts: bool = False
+    exchange: str, context: AdapterContext[CcxtSettings] | None = None, *, kind: type[CcxtAdapter] | None = None
 ) -> CcxtAdapter:
     """Return the adapter of an exchange by its ccxt id (the exchange's name in lower case).
 
-    ``with_contracts`` is for the exchanges of :data:`~ingestors.exchanges.ccxt.contracts.CONTRACT_RULES`.
+    ``kind`` is the class of an exchange that has one of its own.
 
     Raises:
         SettingsError: MISSING_EXTRA when ccxt is not installed, UNKNOWN_EXCHANGE when it knows no such exchange.
@@ -78,8 +80,9 @@ def open_ccxt(
         raise unknown
     client: Any = getattr(module, exchange_id)({"enableRateLimit": True})
     keep_numbers_as_text(client)
-    (include_contracts if with_contracts else keep_to_spot)(client)
-    return CcxtAdapter(client, exchange=exchange, context=context, with_contracts=with_contracts)
+    kind = kind or CcxtAdapter
+    (include_contracts if kind.has_contracts else keep_to_spot)(client)
+    return kind(client, exchange=exchange, context=context)
 
 
 def is_known_to_ccxt(exchange_id: str) -> bool:
@@ -104,23 +107,24 @@ class CcxtAdapter:
         client: a ccxt client whose numbers are text.
         exchange: upper-case name.
         context: settings, clock and counters; the defaults without it.
+
+    Attributes:
+        has_contracts: only the exchanges of :data:`~ingestors.exchanges.ccxt.contracts.CONTRACT_RULES` can.
+        limits: the exchange's, in the unit of ``weight_of``; None for ccxt's rate of requests.
     """
 
-    def __init__(
-        self,
-        client: Any,
-        *,
-        exchange: str,
-        context: AdapterContext[CcxtSettings] | None = None,
-        with_contracts: bool = False,
-    ) -> None:
+    has_contracts: ClassVar[bool] = False
+    limits: ClassVar[BudgetLimits | None] = None
+
+    def __init__(self, client: Any, *, exchange: str, context: AdapterContext[CcxtSettings] | None = None) -> None:
         context = context or AdapterContext(
             ExchangeConfig(exchange, CcxtSettings()), system_clock(), random.randrange, Counters()
         )
-        self.gate = guard(client, context)
+        self.gate = guard(client, context, limits=self.limits, weight_of=self.weight_of)
         self.client = client
         self._exchange = exchange
-        self._rules = CONTRACT_RULES[client.id] if with_contracts else None
+        self._rules = CONTRACT_RULES[client.id] if self.has_contracts else None
+        self._symbols: dict[str, str] = {}
         self._settling_ns = context.config.settling.bars_seconds * NANOSECONDS
         off_grid = context.config.own.off_grid_periods
         self._timeframes = {
@@ -153,10 +157,31 @@ class CcxtAdapter:
         return whole(self.client.milliseconds()) * _MILLISECOND_NS
 
     async def markets(self) -> Listings:
-        """Options are never listed."""
-        entries = list((await self.call("load_markets", True)).values())
-        entries = [entry for entry in entries if not entry.get("option")] if self._rules else entries
-        return read_listings(entries, self._listing, name_key="symbol")
+        """ccxt keeps one market for each symbol, so the list is taken from its index by id."""
+        by_symbol = await self.call("load_markets", True)
+        by_id = getattr(self.client, "markets_by_id", None)
+        entries = [one for same in by_id.values() for one in same] if by_id else list(by_symbol.values())
+        # The one that ccxt means by a symbol comes first, and so keeps the name that earlier releases gave it.
+        entries.sort(key=lambda one: by_symbol.get(one["symbol"], one).get("id") != one.get("id"))
+        taken = set(self._symbols.values())
+        kept = [self._with_lasting_symbol(one, taken) if one.get("spot") else one for one in entries]
+        if any(new is not old for new, old in zip(kept, entries, strict=True)):
+            self.client.set_markets(kept)
+        return read_listings(kept, self._listing, name_key="symbol")
+
+    def _with_lasting_symbol(self, entry: dict[str, Any], taken: set[str]) -> dict[str, Any]:
+        """Running jobs ask ccxt by symbol, so a symbol stays with its id when the list changes."""
+        market_id = str(entry.get("id") or entry["symbol"])
+        if market_id not in self._symbols:
+            symbol = str(entry["symbol"])
+            self._symbols[market_id] = f"{symbol}#{market_id}" if symbol in taken else symbol
+            taken.add(self._symbols[market_id])
+        return entry if entry["symbol"] == self._symbols[market_id] else entry | {"symbol": self._symbols[market_id]}
+
+    @staticmethod
+    def weight_of(body: str) -> int:  # noqa: ARG004 - for exchanges that weigh by it
+        """Return the weight of a request with this body."""
+        return 1
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """A range that the exchange refuses has no rows, which proves nothing about it."""
@@ -212,7 +237,7 @@ class CcxtAdapter:
         if self._rules is None:
             return [fetch]
         currencies = sorted({one.ticker.settle_asset or "" for one in listings.values()} - {""})
-        asked = [{"type": "spot"}, *self._rules.tickers] if self._rules.tickers else [{"code": c} for c in currencies]
+        asked = [{"type": "spot"}, *self._rules.tickers] if self._rules.tickers else _by_currency(currencies)
         return [partial(fetch, None, dict(params)) for params in asked]
 
     @property
@@ -257,11 +282,16 @@ class CcxtAdapter:
         limit = min(wanted.rows_max + 1, (wanted.window.end_ns - since_ns) // period_ns)
         timeframe = self._timeframes[wanted.period_seconds]
         await self.call("load_markets")
-        rows = await self.call("fetch_ohlcv", listing.native_symbol, timeframe, since_ns // _MILLISECOND_NS, limit)
+        since_ms = since_ns // _MILLISECOND_NS
+        params = self._candle_parameters(since_ms + limit * period_ns // _MILLISECOND_NS)
+        rows = await self.call("fetch_ohlcv", listing.native_symbol, timeframe, since_ms, limit, params)
         self._served.add(wanted.period_seconds)
         return read_bars(
             rows, partial(_bar, has_quote=bool(listing.segment)), start_ns=lambda row: from_unit(whole(row[0]), "ms")
         )
+
+    def _candle_parameters(self, end_ms: int) -> dict[str, int]:  # noqa: ARG002 - for exchanges that need the end
+        return {}
 
     async def _page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """ccxt reports a refused range like a refused period. The period's newest bar tells them apart."""
@@ -301,13 +331,13 @@ class CcxtAdapter:
             raise ExchangeError(outcome) from error
 
     def _listing(self, entry: Mapping[str, Any]) -> Listing | None:
-        if not entry.get("spot") and self._rules is None:
-            return None
+        if not entry.get("spot"):
+            raise LeftOutError("not spot")
         ticker = make_ticker(str(entry["base"]), str(entry["quote"]), self._exchange)
         if ticker is None:
             return None
         precision = entry.get("precision") or {}
-        listing = Listing(
+        return Listing(
             ticker=ticker,
             native_symbol=str(entry["symbol"]),
             status=ListingStatus.HALTED if entry.get("active") is False else ListingStatus.ACTIVE,
@@ -315,8 +345,8 @@ class CcxtAdapter:
             amount_increment=self._step(precision.get("amount")),
             socket_symbol=str(entry.get("id") or ""),
             listed_as=str(entry.get("id") or ""),
+            unserved=_ONLY_TRADES,
         )
-        return listing if entry.get("spot") else as_contract(listing, entry, self.client.id)
 
     def _step(self, value: object) -> Any:
         if value is None or self.client.precisionMode == _PRECISION_TICK_SIZE:
@@ -324,6 +354,10 @@ class CcxtAdapter:
         if self.client.precisionMode == _PRECISION_DECIMAL_PLACES:
             return increment(f"1e-{value}")
         return None
+
+
+def _by_currency(currencies: Sequence[str]) -> list[Mapping[str, str]]:
+    return [{"code": currency, "kind": kind} for currency in currencies for kind in ("future", "spot")]
 
 
 def _bar(row: list[Any], *, has_quote: bool) -> FetchedBar:

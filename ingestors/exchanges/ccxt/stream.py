@@ -182,8 +182,15 @@ class CcxtStream:
                 if rest.id not in module.exchanges:
                     raise module.NotSupported(f"ccxt has no WebSocket client for {rest.id}")
                 self._client = self._prepared(getattr(module, rest.id)({"options": {"tradesLimit": _CACHED_TRADES}}))
+                # Its own fetch would do this, and some exchanges ask for a token before their first socket.
+                self._client.open()
+            wanted = self._adapter.client.markets
             if symbol not in (self._client.markets or ()):
                 await self._client.load_markets(True)
+            loaded = self._client.markets
+            if wanted and any(loaded.get(name, {}).get("id") != market["id"] for name, market in wanted.items()):
+                # Its list is newer or has twins, so a symbol might mean another market than the adapter's.
+                self._client.set_markets(list(wanted.values()))
         return self._client
 
     def _prepared(self, client: Any) -> Any:
@@ -192,6 +199,7 @@ class CcxtStream:
         keep_numbers_as_text(client)
         keep_to_spot(client)
         client.fetch, client.ssl_context = self._adapter.client.fetch, trust_store()
+        client.throttle = self._adapter.client.throttle
 
         def connection(url: str) -> Any:
             if base_url and not url.startswith(base_url):

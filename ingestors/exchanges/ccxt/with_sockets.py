@@ -1,12 +1,12 @@
-"""The REST side of an exchange whose markets and candles come through ccxt, and whose sockets and fills are ours."""
+"""The REST side of an exchange whose candles come through ccxt, and whose markets, sockets and fills are ours."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.outcomes import HttpAnswer, OutcomeKind
+from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
 from ingestors.exchanges.ccxt.rest import open_ccxt
 from ingestors.exchanges.definition import AdapterContext, RestSide
 from ingestors.exchanges.http import Dialect
@@ -14,12 +14,12 @@ from ingestors.exchanges.http import Dialect
 __all__ = ["coded_errors", "rest_through_ccxt"]
 
 
-def rest_through_ccxt(dialect: Dialect, limits: BudgetLimits) -> Callable[[AdapterContext[Any]], RestSide]:
-    """Return ``open_rest``. The host at ``trades_url`` has a budget of its own, beside ccxt's."""
+def rest_through_ccxt(kind: type[OwnMarketsAdapter], dialect: Dialect) -> Callable[[AdapterContext[Any]], RestSide]:
+    """Return ``open_rest``. ccxt's requests and those to ``trades_url`` share one budget, its pauses and its bans."""
 
     def open_rest(context: AdapterContext[Any]) -> RestSide:
-        adapter = open_ccxt(context.config.name, context, with_contracts=True)
-        return RestSide(adapter, adapter.gate, context.host("trades_url", dialect, limits))
+        adapter = open_ccxt(context.config.name, context, kind=kind)
+        return RestSide(adapter, adapter.gate, context.host("trades_url", dialect, adapter.gate.budget))
 
     return open_rest
 

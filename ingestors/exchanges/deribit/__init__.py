@@ -6,14 +6,14 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, ClassVar
 
-from ingestors.engine.budget import BudgetLimits
-from ingestors.engine.feeds.ordering import Distinct, Latest, Merged
+from ingestors.engine.feeds.ordering import Latest, Merged
 from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide
-from ingestors.exchanges.deribit.derivatives import DeribitDerivatives, DeribitLiquidations
+from ingestors.exchanges.deribit.derivatives import DeribitDerivatives
 from ingestors.exchanges.deribit.fills import DeribitFiller
+from ingestors.exchanges.deribit.rest import DeribitAdapter
 from ingestors.exchanges.deribit.socket import DeribitBooks, DeribitQuotes, DeribitTrades
 
 __all__ = ["DEFINITION", "DeribitSettings"]
@@ -28,7 +28,7 @@ _ERRORS = {
 
 
 class DeribitSettings(CcxtSettings):
-    """Deribit's hosts. Markets and candles come through ccxt."""
+    """Deribit's hosts. Candles come through ccxt."""
 
     simulated_paths: ClassVar[Mapping[str, str]] = {"socket_url": "/deribit-ws/ws/api/v2"}
     # Its documents do not say when a day begins, and it settles at 08:00 UTC. Shorter bars are right either way.
@@ -46,7 +46,7 @@ def _error_code(body: Mapping[str, Any]) -> object:
 
 _SPOT = ExchangeDefinition(
     DeribitSettings,
-    rest_through_ccxt(coded_errors(_error_code, _ERRORS), BudgetLimits(300, 10)),
+    rest_through_ccxt(DeribitAdapter, coded_errors(_error_code, _ERRORS)),
     live={
         "tick": lambda context, host: LiveSide(
             "socket_url", DeribitTrades, ConsecutiveIds(DeribitFiller(host, clock=context.clock))
@@ -60,7 +60,6 @@ _CONTRACTS = replace(
     live={
         **_SPOT.live,
         "derivative": lambda _context, _host: LiveSide("socket_url", DeribitDerivatives, Merged, "json ticker"),
-        "liquidation": lambda _context, _host: LiveSide("socket_url", DeribitLiquidations, Distinct, "json trades"),
     },
 )
 DEFINITION = replace(

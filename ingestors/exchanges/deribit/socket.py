@@ -14,6 +14,7 @@ from ingestors.engine.feeds.values import (
     FeedEvent,
     LiveLimits,
     Messages,
+    Refused,
     RequestRejected,
     Subscribed,
     Trades,
@@ -21,6 +22,7 @@ from ingestors.engine.feeds.values import (
 from ingestors.exchanges.channels import ChannelProtocol, side_of
 from ingestors.exchanges.quotes import make_quote
 from ingestors.exchanges.trade_parsing import Scale, SequenceNumber, make_trade, ticks_ns
+from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["DeribitBooks", "DeribitProtocol", "DeribitQuotes", "DeribitTrades"]
@@ -96,15 +98,15 @@ class DeribitProtocol(ChannelProtocol):
     def __init__(self) -> None:
         super().__init__()
         self._number = 0
-        self._subscribing: set[int | None] = set()
+        self._subscribing: dict[int | None, Sequence[str]] = {}
 
     def _requests(self, action: str, symbols: Sequence[str]) -> list[bytes]:
         texts = []
         for at in range(0, len(symbols), _SYMBOLS_PER_MESSAGE):
             self._number += 1
-            if action == "subscribe":
-                self._subscribing.add(self._number)
             channels = [f"{self.channel}.{symbol}{self.interval}" for symbol in symbols[at : at + _SYMBOLS_PER_MESSAGE]]
+            if action == "subscribe":
+                self._subscribing[self._number] = channels
             request = {"jsonrpc": "2.0", "id": self._number, "method": f"public/{action}"}
             texts.append(msgspec.json.encode(request | {"params": {"channels": channels}}))
         return texts
@@ -115,14 +117,21 @@ class DeribitProtocol(ChannelProtocol):
             scale = self._scale_of(message.params.channel)
             return () if scale is None else self._events(scale, message.params.data, received_ns)
         if message.error is not None:
-            self._subscribing.discard(message.id)
+            self._subscribing.pop(message.id, None)
             return (RequestRejected(f"Deribit refused a request: {message.error.code} {message.error.message}"),)
         if message.id not in self._subscribing:
             return ()
         # The result leaves out the channels that do not exist.
-        scales = [self._scale_of(channel) for channel in _CHANNELS.decode(message.result)]
-        self._subscribing.discard(message.id)
-        return [Subscribed(scale.ticker) for scale in scales if scale is not None]
+        served = set(_CHANNELS.decode(message.result))
+        events: list[FeedEvent] = []
+        for channel in self._subscribing.pop(message.id):
+            if (scale := self._scale_of(channel)) is None:
+                continue
+            if channel in served:
+                events.append(Subscribed(scale.ticker))
+            else:
+                events.append(Refused(scale.ticker, ErrorCode.NOT_IMPLEMENTED, f"Deribit has no channel {channel}"))
+        return events
 
     def _scale_of(self, channel: str) -> Scale | None:
         name, _, rest = channel.partition(".")

@@ -7,7 +7,6 @@ from dataclasses import replace
 from functools import partial
 from typing import ClassVar
 
-from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.feeds.ordering import Latest, Merged
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import rest_through_ccxt
@@ -15,13 +14,14 @@ from ingestors.exchanges.definition import BookSync, ExchangeDefinition, LiveSid
 from ingestors.exchanges.http import Dialect
 from ingestors.exchanges.hyperliquid.derivatives import HyperliquidDerivatives
 from ingestors.exchanges.hyperliquid.recent import recent_trades
+from ingestors.exchanges.hyperliquid.rest import HyperliquidAdapter
 from ingestors.exchanges.hyperliquid.socket import HyperliquidBooks, HyperliquidQuotes, HyperliquidTrades
 
 __all__ = ["DEFINITION", "HyperliquidSettings"]
 
 
 class HyperliquidSettings(CcxtSettings):
-    """Hyperliquid's hosts. Markets and candles come through ccxt."""
+    """Hyperliquid's hosts. Candles come through ccxt."""
 
     simulated_paths: ClassVar[Mapping[str, str]] = {"socket_url": "/hyperliquid-ws"}
     known: ClassVar[Mapping[str, object]] = {"page_rows": 4_000, "depth_bars": 5_000}
@@ -34,8 +34,7 @@ class HyperliquidSettings(CcxtSettings):
 
 _SPOT = ExchangeDefinition(
     HyperliquidSettings,
-    # A third of the address's weight; the rest is left to ccxt's requests.
-    rest_through_ccxt(Dialect(lambda _: None), BudgetLimits(400, 200)),
+    rest_through_ccxt(HyperliquidAdapter, Dialect(lambda _: None)),
     live={
         "tick": lambda context, host: LiveSide(
             "socket_url", HyperliquidTrades, LocalNumbers(partial(recent_trades, host, context.clock)), "json trades"

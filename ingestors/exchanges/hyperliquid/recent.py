@@ -10,6 +10,7 @@ from ingestors.engine.feeds.values import LiveTrade
 from ingestors.engine.values import Listing
 from ingestors.exchanges.channels import side_of
 from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.hyperliquid.weights import query_weight
 from ingestors.exchanges.numbers import as_list, whole
 from ingestors.exchanges.trade_paging import read_recent
 from ingestors.exchanges.trade_parsing import Scale, make_unnumbered, ticks_ns
@@ -19,7 +20,8 @@ __all__ = ["recent_trades"]
 
 async def recent_trades(host: HostClient, clock: Clock, listing: Listing) -> Sequence[LiveTrade]:
     """Return them oldest first."""
-    answer = await host.get("/info", weight=20, body={"type": "recentTrades", "coin": listing.socket_symbol})
+    query = {"type": "recentTrades", "coin": listing.socket_symbol}
+    answer = await host.get("/info", weight=query_weight(query), body=query)
     return read_recent(as_list(answer.json, "trades"), _trade, listing=listing, received_ns=clock.wall_ns())
 
 

@@ -126,7 +126,9 @@ class KrakenQuoteProtocol(_OtherChannel):
             for row in _TICKERS.decode(data).data:
                 if (scale := self._scales.get(row.symbol)) is not None:
                     bid, ask = (bytes(row.bid), bytes(row.bid_qty)), (bytes(row.ask), bytes(row.ask_qty))
-                    time_ns = self._times.ns(row.timestamp) if row.timestamp else 0
+                    # A market without orders has zeros, and the start of the epoch as its time.
+                    has_time = row.timestamp and not row.timestamp.startswith("1970-01-01T00:00:00")
+                    time_ns = self._times.ns(row.timestamp) if has_time else 0
                     quote = make_quote(scale, bid, ask, time_ns=time_ns, received_ns=received_ns)
                     events.append(Messages(scale.ticker, (quote,)))
         except (*UNREADABLE, *BAD) as error:

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import ClassVar
 
-from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.feeds.ordering import Distinct, Latest, Merged
 from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.ccxt.settings import CcxtSettings
@@ -14,6 +13,7 @@ from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccx
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide
 from ingestors.exchanges.okx.derivatives import OkxDerivatives, OkxLiquidations
 from ingestors.exchanges.okx.fills import OkxFiller
+from ingestors.exchanges.okx.rest import OkxAdapter
 from ingestors.exchanges.okx.socket import OkxBooks, OkxQuotes, OkxTrades
 
 __all__ = ["DEFINITION", "OkxSettings"]
@@ -29,7 +29,7 @@ _ERRORS = {
 
 
 class OkxSettings(CcxtSettings):
-    """OKX's hosts. Markets and candles come through ccxt."""
+    """OKX's hosts. Candles come through ccxt."""
 
     simulated_paths: ClassVar[Mapping[str, str]] = {
         "socket_url": "/okx-ws/public",
@@ -46,7 +46,7 @@ class OkxSettings(CcxtSettings):
 
 _SPOT = ExchangeDefinition(
     OkxSettings,
-    rest_through_ccxt(coded_errors(lambda body: body.get("code"), _ERRORS), BudgetLimits(480, 10)),
+    rest_through_ccxt(OkxAdapter, coded_errors(lambda body: body.get("code"), _ERRORS)),
     live={
         "tick": lambda context, host: LiveSide(
             "trades_socket_url", OkxTrades, ConsecutiveIds(OkxFiller(host, clock=context.clock))

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import msgspec
 
 from ingestors.engine.feeds.values import FeedEvent, Messages, Subscribed
+from ingestors.engine.values import Listing
 from ingestors.exchanges.channels import side_of
 from ingestors.exchanges.derivatives import make_derivative, make_liquidation
 from ingestors.exchanges.okx.socket import OkxMessage, OkxProtocol
@@ -43,8 +44,9 @@ _STATES = msgspec.json.Decoder(list[_State], strict=False)
 _ORDERS = msgspec.json.Decoder(list[_Orders], strict=False)
 
 
-def _index_of(symbol: str) -> str:
-    return "-".join(symbol.split("-")[:2])
+def _index_of(listing: Listing) -> str:
+    """Captured traffic has no market list, so there the name must tell: ``BTC-USD_UM-SWAP`` has ``BTC-USD``."""
+    return listing.index_symbol or "-".join(listing.socket_symbol.split("-")[:2]).partition("_")[0]
 
 
 def _type_of(symbol: str) -> str:
@@ -56,16 +58,32 @@ class OkxDerivatives(OkxProtocol):
 
     channel = "mark-price"
 
+    def __init__(self) -> None:
+        super().__init__()
+        self._listings: dict[str, Listing] = {}
+
+    def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:
+        self._listings.update((listing.socket_symbol, listing) for listing in listings)
+        return super().subscribe(listings)
+
     def _arguments(self, symbol: str) -> list[dict[str, str]]:
-        channels = [self.channel, "open-interest", *["funding-rate"] * (_type_of(symbol) == "SWAP")]
+        if (listing := self._listings.get(symbol)) is None:
+            return []
+        channels = [self.channel, "open-interest"]
+        if _type_of(symbol) == "SWAP" or listing.has_dated_funding:
+            channels.append("funding-rate")
         arguments = [{"channel": channel, "instId": symbol} for channel in channels]
         # Contracts share their index, so it stays subscribed until the last one ends.
-        if symbol in self._scales or _index_of(symbol) not in map(_index_of, self._scales):
-            arguments.append({"channel": _INDEX, "instId": _index_of(symbol)})
+        if symbol in self._scales or not self._symbols_of(_index_of(listing)):
+            arguments.append({"channel": _INDEX, "instId": _index_of(listing)})
         return arguments
 
+    def _symbols_of(self, name: str) -> list[str]:
+        """Return the subscribed markets that have this name or this index."""
+        return [one for one in self._scales if name in (one, _index_of(self._listings[one]))]
+
     def _on_data(self, channel: str, symbol: str, message: OkxMessage, received_ns: int) -> Sequence[FeedEvent]:
-        symbols = [one for one in self._scales if _index_of(one) == symbol] if channel == _INDEX else [symbol]
+        symbols = self._symbols_of(symbol) if channel == _INDEX else [symbol]
         if channel not in (_INDEX, self.channel, "open-interest", "funding-rate"):
             return ()
         scales = filter(None, map(self._scales.get, symbols))

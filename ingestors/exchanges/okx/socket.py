@@ -132,16 +132,19 @@ class OkxProtocol(ChannelProtocol):
     def _events(self, scale: Scale, message: OkxMessage, received_ns: int) -> Sequence[FeedEvent]:
         """Read a message of the channel."""
 
+    def _symbols_of(self, name: str) -> list[str]:
+        """Return the subscribed markets that a refusal of this name concerns."""
+        return [name] if name in self._scales else []
+
     def _on_event(self, message: OkxMessage) -> Sequence[FeedEvent]:
         if message.event == "notice":
             return (Leave(LostCause.DISCONNECT, f"OKX: {message.msg}", is_planned=True),)
         if message.event == "error":
             match = _UNKNOWN_MARKET.search(message.msg) if message.code == "60018" else None
             text = f"OKX refused the subscription: {message.code} {message.msg}"
-            if match is None:
-                return (RequestRejected(text),)
-            scale = self._scales.get(match[1])
-            return () if scale is None else (Refused(scale.ticker, ErrorCode.UNKNOWN_SYMBOL, text),)
+            scales = [self._scales[symbol] for symbol in self._symbols_of(match[1])] if match else []
+            refusals = [Refused(scale.ticker, ErrorCode.UNKNOWN_SYMBOL, text) for scale in scales]
+            return refusals or (RequestRejected(text),)
         events: list[FeedEvent] = []
         is_ours = message.event == "subscribe" and message.arg is not None and message.arg.channel == self.channel
         if is_ours and message.arg is not None and (scale := self._scales.get(message.arg.inst_id)):

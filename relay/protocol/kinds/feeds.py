@@ -5,7 +5,7 @@ from __future__ import annotations
 from relay.protocol.contracts import is_contract
 from relay.protocol.kinds.registry import DERIVATIVE, FUNDING, LIQUIDATION
 
-__all__ = ["feed_fault"]
+__all__ = ["feed_fault", "unserved_text"]
 
 
 def feed_fault(ticker: str, kind: str) -> str:
@@ -18,3 +18,8 @@ def feed_fault(ticker: str, kind: str) -> str:
             f"and the kind {DERIVATIVE.name} has the current rate"
         )
     return ""
+
+
+def unserved_text(ticker: str, kind: str, reason: str) -> str:
+    """Return the refusal of a kind that the exchange does not serve for a market."""
+    return f"expected a kind that the exchange serves for {ticker}, got {kind}: {reason}"

@@ -152,7 +152,7 @@ def test_a_contracts_state_has_one_meaning_at_every_exchange(path, exchange, api
     assert (state.funding_interval_seconds, state.funding_time_ns) == expected
 
 
-@pytest.mark.parametrize(("api", "is_sample"), [("okx", True), ("bybit", False), ("deribit", False)])
+@pytest.mark.parametrize(("api", "is_sample"), [("okx", True), ("bybit", False)])
 def test_a_liquidation_names_the_side_of_the_position(path, exchange, api, is_sample):
     source = exchange.server.markets(api)[MARKETS[api]]
     with path.client() as client, client.subscribe(f"{TICKERS[api]}|liquidation", timeout=60) as events:

@@ -49,12 +49,13 @@ class Kraken(ccxt.kraken):
         return {"result": {query["pair"]: [row], "last": f"{START_MS}000000"}}
 
 
-def attached(kind, *, is_simulated=False):
+def attached(kind, *, is_simulated=False, client=None):
     exchange = kind()
     exchange.fetch = lambda url, *_: pytest.fail(f"{url} would be requested")
     market = {"id": "ETHUSDT", "symbol": SYMBOL, "base": "ETH", "quote": "USDT", "type": "spot", "spot": True}
     exchange.set_markets([exchange.safe_market_structure(market)])
-    Attachment(exchange, Source(StoredTrades(), accepts_simulated=True).answer, is_simulated=is_simulated).install()
+    source = Source(client or StoredTrades(), accepts_simulated=True)
+    Attachment(exchange, source.answer, is_simulated=is_simulated).install()
     return exchange
 
 
@@ -86,3 +87,16 @@ def test_with_simulated_prices_the_relay_serves_the_whole_sequence():
 def test_krakens_first_page_has_its_cursor():
     [trade] = attached(Kraken).fetch_trades(SYMBOL, since=START_MS, limit=8)
     assert trade["info"][-1] == f"{START_MS}000000"
+
+
+def test_a_symbol_means_the_market_that_ccxt_means_whatever_the_relay_calls_it():
+    class Renamed(StoredTrades):
+        def symbols(self, **_):
+            names = {"ETH/USDT.BINANCE": "OLDER", "ETH-2/USDT.BINANCE": "ETHUSDT"}
+            return [SimpleNamespace(ticker=one, native_symbol=names[one], settle=None, alias_of=None) for one in names]
+
+        def ticks(self, ticker, **bounds):
+            assert ticker == "ETH-2/USDT.BINANCE"
+            return super().ticks(ticker, **bounds)
+
+    assert attached(Binance, client=Renamed()).fetch_trades(SYMBOL, limit=1, params={"until": START_MS})

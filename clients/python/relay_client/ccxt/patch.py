@@ -51,6 +51,7 @@ class Attachment:
         self._exchange, self._answer, self._is_simulated = exchange, answer, is_simulated
         self._name = _NAMES.get(exchange.id, exchange.id.upper())
         self._cursors: dict[str, int] = {}
+        self._tickers: dict[tuple[str, str], str] = {}
         self._pages: dict[str, dict[str, int]] = {}
         """By symbol, the time of each trade id of the last page, if it came from the relay."""
 
@@ -235,10 +236,17 @@ class Attachment:
     def _market(self, symbol: str) -> _Steps:
         if not self._exchange.markets:
             yield self._exchange.load_markets
-        return self._exchange.market(symbol)
+        market = self._exchange.market(symbol)
+        if _key(market) not in self._tickers:
+            ticker = f"{market['symbol'].upper()}.{self._name}"
+            if market.get("spot") and not self._is_simulated:
+                # ccxt's names change with its version, and the relay's never do.
+                ticker = yield {"call": "ticker", "ticker": ticker, "market_id": str(market["id"])}
+            self._tickers[_key(market)] = ticker
+        return market
 
     def _ticker(self, market: dict[str, Any]) -> str:
-        return f"{market['symbol'].upper()}.{self._name}"
+        return self._tickers[_key(market)]
 
     def _period(self, timeframe: str) -> int:
         try:
@@ -315,6 +323,11 @@ class Attachment:
             "NotSupported",
             f"with simulated prices {self._exchange.id} is never contacted, and the relay does not serve this call",
         )
+
+
+def _key(market: dict[str, Any]) -> tuple[str, str]:
+    """After ``load_markets(True)`` a symbol may mean another market."""
+    return market["symbol"], market["id"]
 
 
 def _span(since: Any, limit: Any, params: dict[str, Any]) -> dict[str, Any]:

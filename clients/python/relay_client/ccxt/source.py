@@ -62,6 +62,7 @@ class Source:
                     )
                 }
             calls: dict[str, Any] = {
+                "ticker": self._ticker,
                 "candles": self._candles,
                 "trades": self._trades,
                 "book": self._book,
@@ -87,6 +88,15 @@ class Source:
             self._client.symbols(exchange=exchange, limit=1)
             self._served.add(exchange)
         return info.server_time_ns
+
+    def _ticker(self, _: int, ticker: str, market_id: str) -> str:
+        """Return the ticker of the spot market with the exchange's id. Where no market has it, the name decides."""
+        exchange = ticker.rpartition(".")[2]
+        found = self._client.symbols(exchange=exchange, text=market_id, limit=_MARKETS_MAX)
+        same = [one for one in found if one.native_symbol == market_id and one.settle is None]
+        if not same or any(one.ticker == ticker for one in same):
+            return ticker
+        return min(same, key=lambda one: one.alias_of is not None).ticker
 
     def _candles(
         self, now_ns: int, ticker: str, period: int, since: int | None, until: int | None, limit: int

@@ -13,7 +13,7 @@ from relay.protocol.kinds.feeds import feed_fault
 from relay.protocol.periods import BARS_MAX, NANOSECONDS, align_down_ns, check_bar_count, parse_period
 from relay.protocol.tickers import check_exchange
 from relay.protocol.times import TIME_NS_MIN
-from relay.protocol.topics import MarketTopic, StatisticsTopic, parse_market_topic
+from relay.protocol.topics import MarketTopic, StatisticsTopic, parse_market_topic, split_feed
 from relay_client.common.arguments import check_choice, flag, items, upper_case, whole
 from relay_client.common.arguments import text as checked_text
 from relay_client.common.settings import ClientSettings
@@ -78,6 +78,15 @@ class Plan:
     def tickers(self) -> list[str]:
         """Each ticker once."""
         return list(dict.fromkeys(str(topic.ticker) for topic in self.topics if isinstance(topic, MarketTopic)))
+
+    @property
+    def kinds(self) -> dict[str, list[str]]:
+        """The kinds of the feeds that each ticker needs."""
+        found: dict[str, list[str]] = {}
+        for topic in self.topics:
+            if isinstance(topic, MarketTopic):
+                found.setdefault(str(topic.ticker), []).append(split_feed(topic.feed)[1])
+        return found
 
     @property
     def exchanges(self) -> list[str]:

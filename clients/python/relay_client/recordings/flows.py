@@ -56,7 +56,7 @@ def add(
         entry = checked_recording(entry, now_ns=time.time_ns())
     except PeerError as error:
         raise SettingsError(str(error), code=error.code) from error
-    yield from _check_listed(context, entry.name, timeout_s)
+    yield from _check_listed(context, entry, timeout_s)
     reply = yield from _ask(context, RecordingRequest(action=RecordingRequest.ADD, recording=entry), timeout_s)
     return Recording.of(reply.states[0])
 
@@ -113,9 +113,11 @@ def _share(tickers: Sequence[str], stored: Iterable[StoredSeries], start_ns: int
     return sum(part.end_ns - part.start_ns for part in parts) / (len(wanted) * (end_ns - start_ns))
 
 
-def _check_listed(context: ClientContext, name: str, timeout_s: float | None) -> Flow[None]:
+def _check_listed(context: ClientContext, entry: recording_pb2.Recording, timeout_s: float | None) -> Flow[None]:
+    name = entry.name
     if "*" not in name:
-        yield from check_tickers(context, [name], timeout_s=timeout_s)
+        kinds = [*entry.kinds, "ohlc"] if entry.periods else list(entry.kinds)
+        yield from check_tickers(context, [name], kinds={name: kinds}, timeout_s=timeout_s)
         return
     _, dot, exchange = name.rpartition(".")
     if dot and "*" not in exchange:

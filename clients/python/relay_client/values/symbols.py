@@ -36,6 +36,7 @@ class Symbol:
             this asset. The asset is the quote asset if ``is_inverse``, else the base asset.
         expires_at_ns: the expiry of a dated contract.
         segment: the part of the exchange that lists it, such as ``usdm``; empty for spot.
+        unserved: kinds that the exchange does not serve for it (``ohlc`` for bars), each with the reason.
     """
 
     ticker: str
@@ -60,6 +61,7 @@ class Symbol:
     is_inverse: bool = False
     expires_at_ns: int | None = None
     segment: str = ""
+    unserved: tuple[tuple[str, str], ...] = ()
 
     @classmethod
     def of(cls, market: market_pb2.Market) -> Symbol:
@@ -87,6 +89,7 @@ class Symbol:
             is_inverse=market.is_inverse,
             expires_at_ns=market.expires_at or None,
             segment=market.segment,
+            unserved=tuple((one.kind, one.reason) for one in market.unserved),
         )
 
     def base_amount(self, amount: Decimal, price: Decimal) -> Decimal:

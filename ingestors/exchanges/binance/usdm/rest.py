@@ -17,7 +17,7 @@ from ingestors.exchanges.binance.fills import read_aggregate
 from ingestors.exchanges.binance.rest import BinanceAdapter, Endpoints
 from ingestors.exchanges.derivatives import make_derivative
 from ingestors.exchanges.http import HostClient
-from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
+from ingestors.exchanges.market_list import LeftOutError, Listings, make_ticker, read_listings
 from ingestors.exchanges.numbers import as_list, as_object, number, whole
 from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import ticks_ns
@@ -77,7 +77,9 @@ class UsdmAdapter(BinanceAdapter):
         listing, (_, _, date) = super()._listing(entry), str(entry["symbol"]).partition("_")
         settle = f"{entry['marginAsset']}-{date}" if date else str(entry["marginAsset"])
         ticker = make_ticker(str(entry["baseAsset"]), str(entry["quoteAsset"]), self._capabilities.exchange, settle)
-        if listing is None or ticker is None or entry["marginAsset"] == entry["baseAsset"]:
+        if entry["marginAsset"] == entry["baseAsset"]:
+            raise LeftOutError("inverse")
+        if listing is None or ticker is None:
             return None
         return replace(
             listing,

@@ -14,7 +14,7 @@ from ingestors.engine.values import BarsPage, Capabilities, FetchedBar, Listing,
 from ingestors.exchanges.coinbase.rest import product_status
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.listing_search import ListingSearch
-from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
+from ingestors.exchanges.market_list import LeftOutError, Listings, make_ticker, read_listings
 from ingestors.exchanges.numbers import as_list, as_object, increment, number, optional_number, read_bars, whole
 from ingestors.exchanges.port import StatisticsCall
 from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics
@@ -122,7 +122,7 @@ class CoinbaseAdvancedAdapter:
 
     def _listing(self, entry: Mapping[str, Any]) -> Listing | None:
         if not _is_spot(entry):
-            return None
+            raise LeftOutError("not spot")
         exchange = self._capabilities.exchange
         ticker = make_ticker(str(entry["base_currency_id"]), str(entry["quote_currency_id"]), exchange)
         if ticker is None:

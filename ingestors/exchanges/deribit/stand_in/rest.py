@@ -89,7 +89,9 @@ class DeribitRest(PlainRest):
     def _summaries(self, call: RestRequest) -> RestResponse:
         rows = []
         for name, source in self._listed(call).items():
-            if call.parameters.get("currency") == (source.listing.settle or source.listing.base):
+            kind = "future" if source.listing.settle else "spot"
+            is_wanted = call.parameters.get("kind", kind) == kind
+            if is_wanted and call.parameters.get("currency") == (source.listing.settle or source.listing.base):
                 day = self._day(source, call)
                 row: dict[str, object] = {"instrument_name": name, "creation_timestamp": day.start_ms}
                 row |= {"last": _bare(day.close), "high": _bare(day.high), "low": _bare(day.low)}

@@ -50,7 +50,9 @@ class HyperliquidRest(PlainRest):
         match asked.get("type"):
             case "exchangeStatus":
                 return json_answer({"specialStatuses": None, "time": call.now_ns // MS_NS})
-            case "metaAndAssetCtxs":
+            case "perpDexs":
+                return json_answer([None])
+            case "metaAndAssetCtxs" if not asked.get("dex"):
                 return json_answer(self._perpetuals(call))
             case "spotMeta" | "spotMetaAndAssetCtxs" as query:
                 return json_answer(self._spot(call)[0] if query == "spotMeta" else self._spot(call))

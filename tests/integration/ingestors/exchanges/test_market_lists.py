@@ -33,9 +33,12 @@ async def test_names_outside_ascii_are_offered_and_the_rest_is_counted():
     async with stand_in(lambda _: {"symbols": entries}) as server:
         used = bench("BINANCE", base_urls={"binance": server.url})
         result = await used.run(work_pb2.DataRequest(type=work_pb2.DataRequest.SYMBOLS, ticker="BINANCE"))
-    assert {parse_ticker(market.market_id).base for market in markets(used.log)} == {"BTC", "币安人生", "１２３"}
-    assert result.message.startswith("3 of 6 listed markets left out")
-    assert result.message.endswith("'A|BUSDT', 'btcUSDT', 'BROKEN'")
+    offered = {"BTC", "币安人生", "１２３", "BTC-BTCUSDT"}
+    assert {parse_ticker(market.market_id).base for market in markets(used.log)} == offered
+    assert result.message == (
+        "2 of 6 listed markets left out: 1 no valid ticker ('A|BUSDT'), 1 unreadable ('BROKEN'); "
+        "btcUSDT is named BTC-BTCUSDT/USDT.BINANCE, because BTC/USDT.BINANCE means BTCUSDT"
+    )
 
 
 @pytest.mark.parametrize("base", ["é", "E\u0301", "A\u00a0B", "A\u202eB", "\ud800", "币" * 42, "A..B", ".A", "A’"])

@@ -121,18 +121,18 @@ def test_changes_and_aliases_have_ranges_and_what_vanished_is_delisted_case_69(j
 def test_a_crash_between_the_two_commits_keeps_each_change_once(job, more):
     job.list_markets("l1", 10, BTC, ETH)
     job.process()
-    job.list_markets("l2", 20, BTC, native_symbol="B")
+    job.list_markets("l2", 20, BTC, min_amount="B")
     job.tables.is_dying = True
     with pytest.raises(RetryableError):
         job.process()
     assert job.states(ETH)[-1] == (20, None, "DELISTED")
     if more:
-        job.list_markets("l3", 30, BTC, ETH, native_symbol="C")
+        job.list_markets("l3", 30, BTC, ETH, min_amount="C")
     job.start()
     job.process()
     job.start()
     job.process()
-    changes = [(m.valid_from, m.native_symbol) for m in job.lake().market_changes(BTC)]
+    changes = [(m.valid_from, m.min_amount) for m in job.lake().market_changes(BTC)]
     assert changes == [(10, ""), (20, "B"), *([(30, "C")] if more else [])]
     assert len(job.states(ETH)) == (3 if more else 2)
 

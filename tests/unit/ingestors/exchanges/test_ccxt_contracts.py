@@ -9,7 +9,11 @@ from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import LiveTrade
 from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.listings import market_record
+from ingestors.exchanges.bybit.rest import BybitAdapter
 from ingestors.exchanges.ccxt.rest import open_ccxt
+from ingestors.exchanges.deribit.rest import DeribitAdapter
+from ingestors.exchanges.hyperliquid.rest import HyperliquidAdapter
+from ingestors.exchanges.okx.rest import OkxAdapter
 from relay.protocol.contracts import AmountUnit, matches_market
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import from_scaled
@@ -18,6 +22,7 @@ from relay.tables.markets import market_of_row, row_of_market
 from relay_client import Symbol
 
 pytest.importorskip("ccxt")
+ADAPTERS = {"okx": OkxAdapter, "bybit": BybitAdapter, "deribit": DeribitAdapter, "hyperliquid": HyperliquidAdapter}
 MS, RATE = 1_750_000_020_000, "-0.0000012345678901234567"
 
 
@@ -72,12 +77,11 @@ def hyperliquid(url, body):
         return [{"t": MS, "o": "1", "h": "1", "l": "1", "c": "1", "v": "300"}]
     if "metaAndAssetCtxs" in body:
         return [{"universe": [{"name": "kPEPE", "szDecimals": 0}]}, [{"markPx": "0.01"}]]
-    empty = {"tokens": [], "universe": []}
-    return [empty, []] if "Ctxs" in body else empty
+    return [{"tokens": [], "universe": []}, []] if "Ctxs" in body else [None]
 
 
 async def read(answer, ticker):
-    adapter = open_ccxt(answer.__name__.upper(), with_contracts=True)
+    adapter = open_ccxt(answer.__name__.upper(), kind=ADAPTERS[answer.__name__])
 
     async def fetch(url, method="GET", headers=None, body=None):
         return answer(url, body or "")
@@ -182,7 +186,7 @@ def test_funding_history_has_the_rate_that_was_paid_and_is_asked_for_with_both_b
         return history
 
     async def run():
-        adapter = open_ccxt(answer.__name__.upper(), with_contracts=True)
+        adapter = open_ccxt(answer.__name__.upper(), kind=ADAPTERS[answer.__name__])
         adapter.client.fetch, adapter.client.enableRateLimit = fetch, False
         try:
             within = Range(MS * 10**6, (MS + 9_000_000) * 10**6)

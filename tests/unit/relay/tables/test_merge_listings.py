@@ -139,3 +139,9 @@ def test_how_the_log_is_cut_into_batches_changes_nothing(answers: list[str], dat
         assert states.get(change["ticker"]) != change["status"]
         states[change["ticker"]] = change["status"]
     assert {ticker[0]: status for ticker, status in states.items()} == final
+
+
+def test_a_record_never_moves_a_ticker_to_another_market() -> None:
+    first = merge_listings(EMPTY, table(listing("l1", 10, "A", offset=0, native_symbol="@200")))
+    moved = merge_listings(first.present, table(listing("l2", 20, "A", offset=1, native_symbol="@43")))
+    assert [(row["native_symbol"], row["status"]) for row in moved.present.to_pylist()] == [("@200", "ACTIVE")]

@@ -1,0 +1,68 @@
+"""Bybit's markets, from "Get Instruments Info" of its market API."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from ingestors.engine.budget import BudgetLimits
+from ingestors.engine.values import Listing, ListingStatus
+from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
+from ingestors.exchanges.market_list import LeftOutError, Listings
+from ingestors.exchanges.numbers import as_list, as_object, increment, whole
+
+__all__ = ["BybitAdapter"]
+
+_STATUSES = {"Trading": ListingStatus.ACTIVE, "PreLaunch": ListingStatus.PRE}
+_CONTRACT_LISTS = (
+    {"category": "linear", "limit": 1_000},
+    {"category": "linear", "limit": 1_000, "status": "PreLaunch"},
+    {"category": "inverse", "limit": 1_000},
+)
+
+
+class BybitAdapter(OwnMarketsAdapter):
+    """An address may make 600 requests in five seconds."""
+
+    limits = BudgetLimits(3_600, 200)
+
+    async def _read_markets(self, listings: Listings) -> None:
+        listings.read(await self._rows({"category": "spot"}), self._spot_market, name_key="symbol")
+        for query in _CONTRACT_LISTS:
+            listings.read(await self._rows(query), self._contract_market, name_key="symbol")
+
+    async def _rows(self, query: Mapping[str, object]) -> list[Any]:
+        rows: list[Any] = []
+        cursors: set[str] = set()
+        while True:
+            answer = as_object(await self.call("publicGetV5MarketInstrumentsInfo", dict(query)), "instruments")
+            result = as_object(answer.get("result"), "instruments")
+            page = as_list(result.get("list"), "instruments")
+            rows += page
+            cursor = str(result.get("nextPageCursor") or "")
+            if not page or not cursor or cursor in cursors:
+                return rows
+            cursors.add(cursor)
+            query = {**query, "cursor": cursor}
+
+    # {"symbol": "BTCUSDT", "baseCoin": "BTC", "quoteCoin": "USDT", "status": "Trading", "priceFilter": {…}, …}
+    def _spot_market(self, row: Mapping[str, Any]) -> Listing:
+        return _with_terms(self._spot(str(row["symbol"]), row["baseCoin"], row["quoteCoin"]), row, "basePrecision")
+
+    def _contract_market(self, row: Mapping[str, Any]) -> Listing:
+        kind = str(row["contractType"])
+        if not kind.endswith(("Perpetual", "Futures")):
+            raise LeftOutError("of an unknown type")
+        expiry_ms = whole(row["deliveryTime"]) if kind.endswith("Futures") else None
+        assets = row["baseCoin"], row["quoteCoin"], row["settleCoin"]
+        return _with_terms(self._contract(str(row["symbol"]), *assets, expiry_ms=expiry_ms), row, "qtyStep")
+
+
+def _with_terms(listing: Listing, row: Mapping[str, Any], step_key: str) -> Listing:
+    return replace(
+        listing,
+        status=_STATUSES.get(str(row.get("status")), ListingStatus.HALTED),
+        price_increment=increment(row.get("priceFilter", {}).get("tickSize")),
+        amount_increment=increment(row.get("lotSizeFilter", {}).get(step_key)),
+    )

@@ -1,0 +1,99 @@
+"""An adapter that reads its exchange's market list itself and hands it to ccxt, so that ccxt names nothing."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from dataclasses import replace
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Any, ClassVar
+
+from ingestors.engine.values import Listing
+from ingestors.exchanges.ccxt.rest import CcxtAdapter
+from ingestors.exchanges.market_list import LeftOutError, Listings, make_ticker
+from relay.protocol.contracts import AmountUnit
+from relay.protocol.times import from_unit
+
+__all__ = ["OwnMarketsAdapter"]
+
+
+class OwnMarketsAdapter(CcxtAdapter, ABC):
+    """``native_symbol`` is the key under which ccxt knows a market here. It is made of the exchange's id.
+
+    Attributes:
+        assets: the exchange's names of assets that tickers spell otherwise. Stored tickers depend on them.
+    """
+
+    has_contracts = True
+    assets: ClassVar[dict[str, str]] = {"XBT": "BTC", "BCHSV": "BSV"}
+
+    async def markets(self) -> Listings:
+        """Return what the exchange lists."""
+        listings = Listings()
+        listings.with_aliases = True
+        await self._read_markets(listings)
+        if listings:
+            self.client.set_markets([_ccxt_market(one) for one in (*listings.values(), *listings.twins)])
+        return listings
+
+    @abstractmethod
+    async def _read_markets(self, listings: Listings) -> None:
+        """Ask for the exchange's rows, and add them."""
+
+    def _spot(self, market_id: str, base: str, quote: str) -> Listing:
+        return self._named(market_id, base, quote, "")
+
+    def _contract(
+        self, market_id: str, base: str, quote: str, settle: str, *, expiry_ms: int | None, size: Decimal = Decimal(1)
+    ) -> Listing:
+        """Return a linear or an inverse contract.
+
+        Raises:
+            LeftOutError: it is neither.
+        """
+        if settle not in (base, quote):
+            raise LeftOutError("quanto")
+        if size <= 0:
+            raise ValueError(f"expected a positive contract size, got {size}")
+        suffix = self._asset(settle)
+        if expiry_ms is not None:
+            suffix += f"-{datetime.fromtimestamp(expiry_ms // 1_000, UTC):%y%m%d}"
+        is_inverse = settle != quote
+        return replace(
+            self._named(market_id, base, quote, suffix),
+            unit=AmountUnit(size, is_inverse),
+            expires_ns=None if expiry_ms is None else from_unit(expiry_ms, "ms"),
+            segment="inverse" if is_inverse else "linear",
+        )
+
+    def _named(self, market_id: str, base: str, quote: str, settle: str) -> Listing:
+        ticker = make_ticker(self._asset(base), self._asset(quote), self._exchange, settle)
+        if ticker is None or not market_id:
+            raise LeftOutError("no valid ticker")
+        key = f"{'contract' if settle else 'spot'} {market_id}"
+        return Listing(ticker, key, socket_symbol=market_id, listed_as=market_id)
+
+    def _asset(self, name: str) -> str:
+        return self.assets.get(name.upper(), name)
+
+
+def _ccxt_market(listing: Listing) -> dict[str, Any]:
+    """Return as much of ccxt's market structure as its calls for candles, funding and tickers read."""
+    ticker = listing.ticker
+    is_contract = ticker.settle is not None
+    kind = "spot" if not is_contract else "swap" if listing.expires_ns is None else "future"
+    assets = {"base": ticker.base, "quote": ticker.quote, "settle": ticker.settle_asset}
+    return {
+        "id": listing.listed_as,
+        "baseName": listing.listed_as,
+        "symbol": listing.native_symbol,
+        **assets,
+        **{f"{role}Id": asset for role, asset in assets.items()},
+        "type": kind,
+        **{name: name == kind for name in ("spot", "swap", "future", "option")},
+        "contract": is_contract,
+        "linear": not listing.unit.is_inverse if is_contract else None,
+        "inverse": listing.unit.is_inverse if is_contract else None,
+        "contractSize": str(listing.unit.size) if is_contract else None,
+        "info": {},
+    }

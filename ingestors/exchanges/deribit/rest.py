@@ -1,0 +1,50 @@
+"""Deribit's markets, from its method ``public/get_instruments``."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from ingestors.engine.budget import BudgetLimits
+from ingestors.engine.values import BARS, Listing, ListingStatus
+from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
+from ingestors.exchanges.market_list import LeftOutError, Listings
+from ingestors.exchanges.numbers import as_list, as_object, increment, whole
+
+__all__ = ["DeribitAdapter"]
+
+_LEFT_OUT = {"option": "options", "future_combo": "spreads", "option_combo": "spreads"}
+_ROUTED = "Deribit routes this market to another exchange and publishes no trades or candles; it has books and quotes"
+_NO_LIQUIDATIONS = (("liquidation", "Deribit's live trades do not say which of them are liquidations"),)
+
+
+class DeribitAdapter(OwnMarketsAdapter):
+    """Deribit allows 20 requests a second."""
+
+    limits = BudgetLimits(1_080, 20)
+
+    async def _read_markets(self, listings: Listings) -> None:
+        answer = as_object(await self.call("publicGetGetInstruments", {}), "instruments")
+        listings.read(as_list(answer.get("result"), "instruments"), self._market, name_key="instrument_name")
+
+    # {"instrument_name": "BTC-PERPETUAL", "kind": "future", "base_currency": "BTC", "counter_currency": "USD", …}
+    def _market(self, row: Mapping[str, Any]) -> Listing:
+        if row["kind"] not in ("spot", "future"):
+            raise LeftOutError(_LEFT_OUT.get(row["kind"], "of an unknown type"))
+        names = str(row["instrument_name"]), row["base_currency"], row["counter_currency"]
+        unserved: tuple[tuple[str, str], ...]
+        if row["kind"] == "spot":
+            listing = self._spot(*names)
+            unserved = (("tick", _ROUTED), (BARS, _ROUTED)) if row.get("is_cbe_routed") else ()
+        else:
+            expiry_ms = None if row["settlement_period"] == "perpetual" else whole(row["expiration_timestamp"])
+            listing = self._contract(*names, row["settlement_currency"], expiry_ms=expiry_ms)
+            unserved = _NO_LIQUIDATIONS
+        return replace(
+            listing,
+            status=ListingStatus.HALTED if row.get("is_active") is False else ListingStatus.ACTIVE,
+            price_increment=increment(row.get("tick_size")),
+            amount_increment=increment(row.get("min_trade_amount")),
+            unserved=unserved,
+        )

@@ -1,0 +1,64 @@
+"""The names of Hyperliquid's spot tokens in tickers. A wrapped token, such as UBTC, is named as what it wraps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from ingestors.exchanges.numbers import whole
+
+__all__ = ["Token", "read_tokens"]
+
+_WRAPPED = {
+    "HPENGU": "PENGU",
+    "UBONK": "BONK",
+    "UBTC": "BTC",
+    "UDZ": "2Z",
+    "UETH": "ETH",
+    "UFART": "FARTCOIN",
+    "UPUMP": "PUMP",
+    "USDT0": "USDT",
+    "USOL": "SOL",
+    "UUUSPX": "SPX",
+    "UXPL": "XPL",
+    "XAUT0": "XAUT",
+}
+"""For tokens whose full name does not say that Unit wraps them. Stored tickers depend on it, so it never changes."""
+
+
+class Token(NamedTuple):
+    """A spot token.
+
+    Attributes:
+        listed_as: the exchange's name.
+        asset: its name in tickers.
+        released_as: its name in the tickers of release 0.3.0.
+    """
+
+    listed_as: str
+    asset: str
+    released_as: str
+    size_decimals: int
+
+
+def read_tokens(rows: Iterable[Any]) -> dict[int, Token]:
+    """Return tokens by their field ``index``, which is not their position. The older of two keeps a name."""
+    readable = [row for row in rows if isinstance(row, dict) and {"index", "name", "szDecimals"} <= row.keys()]
+    tokens = {}
+    taken = set()
+    for row in sorted(readable, key=lambda row: whole(row["index"])):
+        name = str(row["name"])
+        plain, released_as = _plain_names(row)
+        asset = name if plain.upper() in taken else plain
+        taken.add(asset.upper())
+        tokens[whole(row["index"])] = Token(name, asset, released_as, whole(row["szDecimals"]))
+    return tokens
+
+
+def _plain_names(row: Mapping[str, Any]) -> tuple[str, str]:
+    name = str(row["name"])
+    if name.startswith("U") and str(row.get("fullName")).startswith("Unit "):
+        # Release 0.3.0 dropped every U. Only the first is the prefix, so a name with another stays as it is.
+        released_as = name.replace("U", "")
+        return released_as if released_as == name.lstrip("U") else name, released_as
+    return _WRAPPED.get(name, name), _WRAPPED.get(name, name)

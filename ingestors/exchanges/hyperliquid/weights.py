@@ -1,0 +1,32 @@
+"""The weight of a query, from Hyperliquid's page "Rate limits and user limits". An address has 1,200 a minute."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from relay.protocol.periods import parse_period
+
+__all__ = ["query_weight"]
+
+_HOUR_MS = 3_600_000
+_CANDLES_MAX, _SETTLEMENTS_MAX = 5_000, 500
+
+
+def query_weight(query: Mapping[str, Any]) -> int:
+    """Return the most that a query can weigh. Rows add to it, so they are counted from the range that is asked for."""
+    match query.get("type"):
+        case "exchangeStatus":
+            return 2
+        case "candleSnapshot":
+            asked = query["req"]
+            rows = (int(asked["endTime"]) - int(asked["startTime"])) // (1_000 * parse_period(asked["interval"])) + 1
+            return 20 + -(-min(max(rows, 0), _CANDLES_MAX) // 60)
+        case "fundingHistory":
+            rows = _SETTLEMENTS_MAX
+            if "endTime" in query:
+                rows = (int(query["endTime"]) - int(query["startTime"])) // _HOUR_MS + 1
+            return 20 + -(-min(max(rows, 0), _SETTLEMENTS_MAX) // 20)
+        case "recentTrades":
+            return 21
+    return 20
