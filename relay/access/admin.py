@@ -77,6 +77,25 @@ class Admin:
         self.folder.write(AccessTable(version=1, host=host, users=users))
         self.folder.audit.record("keys_created", who=self._who)
 
+    def allow_new_topics(self) -> list[str]:
+        """Let the ingestor write the market topics that came after the keys were made; return them.
+
+        A topic from which the right was withdrawn is still named in the table, and stays as it is.
+        """
+        ingestor = self.folder.table().users.get("ingestor")
+        if ingestor is None:
+            return []
+        held = ingestor.permissions
+        new = [
+            topic
+            for topic in _MARKET_TOPICS
+            if topic not in held.topics and not held.allows("send_messages", topic=topic.removeprefix("*"))
+        ]
+        if new:
+            with self.change("ingestor", "granted", " ".join(["send_messages", *new])) as user:
+                user["permissions"]["topics"] |= dict.fromkeys(new, ("send_messages",))
+        return new
+
     def add_key(self, name: str, pair: KeyPair, *, days: int = 0, **fields: object) -> KeyFile:
         """Add the key ``user/device``. A new user is created, with these fields of :class:`User`."""
         owner, device = split_key_name(name)

@@ -57,12 +57,13 @@ def command(context: click.Context, folder: Path | None, data: Path | None) -> N
 @command.command()
 @click.option("--host", default="", help="This server's name as clients reach it; written into their key files.")
 @click.option("--password-file", type=_PATH, help="File with root's password.  [default: a random one]")
-@click.option("--if-missing", is_flag=True, help="Do nothing if the keys exist.")
+@click.option("--if-missing", is_flag=True, help="If the keys exist, only allow the ingestor new log topics.")
 @click.option("--no-install", is_flag=True, help="Do not make root's key this account's default key.")
 @click.pass_obj
 def init(admin: Admin, host: str, password_file: Path | None, *, if_missing: bool, no_install: bool) -> None:
     """Create keys for the processes and the user root. From the next start on, every port requires a key."""
     if if_missing and admin.folder.table_path.exists():
+        admin.allow_new_topics()
         return
     password = _checked(password_file.read_text()) if password_file else secrets.token_urlsafe(18)
     admin.init(new_key_pair, root_password=password, host=host)

@@ -10,6 +10,7 @@ from dataclasses import fields, replace
 
 import structlog
 
+from relay.access.admin import Admin
 from relay.access.folder import KeysFolder
 from relay.config.descriptors import allow_descriptors
 from relay.errors import SettingsError, StorageError
@@ -67,7 +68,19 @@ def _open_keys(settings: EventLogSettings) -> KeysFolder | None:
                 f"expected keys for {host!r}, which other machines can reach; run `relay keys init` and "
                 "set RELAY_KEYS, or bind 127.0.0.1"
             )
+    if keys is not None:
+        _allow_new_topics(keys)
     return keys
+
+
+def _allow_new_topics(keys: KeysFolder) -> None:
+    try:
+        if topics := Admin(keys, "eventlog").allow_new_topics():
+            _LOG.info("ingestor_allowed_new_topics", topics=topics)
+    except SettingsError as error:
+        # The other topics still work, and a recording reports the records that are refused.
+        advice = "run `relay keys init --if-missing` where the keys can be written"
+        _LOG.error("ingestor_lacks_new_topics", error=str(error), advice=advice)
 
 
 def _run(settings: EventLogSettings, stopping: threading.Event, opened: ExitStack) -> None:

@@ -6,6 +6,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from relay.errors import RelayError
 from relay.manager.engine.commands import Command
@@ -114,17 +115,35 @@ class TableLookups:
         self._tables: TableReader | None = None
         self._rested_at = 0.0
         self._unread: LogEnds | None = None
+        self._asking: dict[bytes, dict[Route, SymbolsQuestion]] = {}
+        self._asking_count = 0
 
     def ask(self, question: Question) -> None:
         """Start a read. Past the bound, a symbol query is dropped and its client retries."""
+        if isinstance(question, JobsQuestion):
+            self._lane.submit(partial(self._answer, question), partial(self._deliver, question))
+            return
+        # Clients ask again within seconds. If each repeat were a scan, a slow table would never catch up.
+        key = question.query.SerializeToString(deterministic=True)
+        if self._asking_count >= _WAITING_MAX or question.routing in self._asking.get(key, ()):
+            return
+        if key not in self._asking:
+            self._asking[key] = {}
+            self._lane.submit(partial(self._answer, question), partial(self._deliver_to_all, key))
+        self._asking[key][question.routing] = question
+        self._asking_count += 1
 
-        def done(result: Result | RelayError, now_ns: int) -> Iterable[Command]:
-            if isinstance(result, RelayError):
-                result = Failed(question, result.code, str(result))
-            return self._found(result, now_ns)
+    def _deliver(self, question: Question, result: Result | RelayError, now_ns: int) -> Iterable[Command]:
+        if isinstance(result, RelayError):
+            result = Failed(question, result.code, str(result))
+        elif isinstance(result, SymbolsFound) and isinstance(question, SymbolsQuestion):
+            result = replace(result, question=question)
+        return self._found(result, now_ns)
 
-        if isinstance(question, JobsQuestion) or len(self._lane.tasks) < _WAITING_MAX:
-            self._lane.submit(lambda: self._answer(question), done)
+    def _deliver_to_all(self, key: bytes, result: Result | RelayError, now_ns: int) -> list[Command]:
+        questions = self._asking.pop(key).values()
+        self._asking_count -= len(questions)
+        return [command for question in questions for command in self._deliver(question, result, now_ns)]
 
     @property
     def catalog_changes(self) -> int:

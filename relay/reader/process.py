@@ -20,6 +20,7 @@ from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
 from relay.reader.policy import ReadPolicy
 from relay.reader.reads import Read, ReadQueue, check_read
 from relay.reader.settings import ReaderSettings
+from relay.tables.errors import reply_code
 from relay.transport import Poller, SocketKind, SocketLimits, Waker, new_context
 from relay.transport.authenticator import Authenticator, PortRules, Received
 from relay.transport.bulk import send_bulk
@@ -94,14 +95,8 @@ class ReaderServer:
             try:
                 self._queue.finish(read, *scan.result(), time.monotonic_ns())
             except Exception as error:  # noqa: BLE001 - one failed scan must not end the other clients' reads
-                _log.exception("scan_failed")
                 self._queue.drop(read)
-                # The cause may name accounts and addresses of the storage, which users with keys must not see.
-                code = error.code if isinstance(error, RelayError) else None
-                refusal = RelayError("the reader could not read the tables; its log has the cause", code=code)
-                if isinstance(error, RelayError) and not self._authenticator.has_keys:
-                    refusal = RelayError(redact(str(error)), code=code)
-                self._refuse(read.peer, read.request.read_id, refusal)
+                self._refuse(read.peer, read.request.read_id, self._refusal_of(error))
         for read, header, data in self._queue.sendable(time.monotonic_ns()):
             if send_bulk(self._socket, [read.peer, data, *encode(header)]):
                 self.counters.add("reader.bytes_sent", len(data))
@@ -111,6 +106,15 @@ class ReaderServer:
         while len(self._scans) < self._settings.scans_max and (due := self._queue.start_next()):
             self._start(due)
         self.counters.set("reader.reads_open", len(self._queue))
+
+    def _refusal_of(self, error: Exception) -> RelayError:
+        """The cause may name accounts and addresses of the storage, which users with keys must not see."""
+        text = "the reader could not read the tables; its log has the cause"
+        if not isinstance(error, RelayError):
+            _log.error("scan_failed", exc_info=error)
+            return RelayError(text)
+        _log.error("scan_failed", error_code=error.code, error=str(error))
+        return RelayError(text if self._authenticator.has_keys else redact(str(error)), code=reply_code(error))
 
     def _start(self, read: Read) -> None:
         try:

@@ -26,6 +26,7 @@ from sqlalchemy.orm import Session
 
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
+from relay.tables.errors import DamagedTableError
 from relay.tables.recovery import DAMAGE, local_tables, roll_back
 from relay.tables.schema import (
     COVERAGE_TABLE,
@@ -65,12 +66,6 @@ _TABLE_PROPERTIES = {
 _CATALOGS = {"sql": "relay.tables.sql_catalog.TimedSqlCatalog", "rest": "relay.tables.rest_catalog.TimedRestCatalog"}
 TICKER_BUCKETS = 8
 _SORTED_BY = {OHLC_TABLE: ("ticker", "start")} | {name: ("ticker", one.number) for name, one in SERIES_TABLES.items()}
-
-
-class DamagedTableError(RetryableError):
-    """A table's metadata cannot be read. Other tables are not affected, and it works again once it is restored."""
-
-    default_code = "STORAGE"
 
 
 def open_catalog(settings: TableSettings) -> Catalog:

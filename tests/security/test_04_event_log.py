@@ -34,6 +34,9 @@ def is_admitted(server, settings):
 
 def test_an_ingestor_cannot_write_control_records_and_a_stranger_cannot_connect(tmp_path):
     keys = Keys(tmp_path / "keys")
+    with keys.change("ingestor", "as_in_0_2_0") as user:
+        del user["permissions"]["topics"]["*market-quote"]
+    keys.withdraw("ingestor", ["send_messages"], stream="", topic="*market-book")
     job, ingestor = (
         LogClientSettings(key=keys.folder.part_key_path(part), log_security_protocol="SASL_PLAINTEXT")
         for part in ("job", "ingestor")
@@ -47,6 +50,10 @@ def test_an_ingestor_cannot_write_control_records_and_a_stranger_cannot_connect(
         append_acknowledged(ingestors, TICK_TOPIC, [(b"k", b"v")], what="ticks")
         with pytest.raises(RelayError, match=r"(?i)authoriz"):
             append_acknowledged(ingestors, CONTROL_TOPIC, [(b"k", b"v")], what="triggers")
+        # The start has allowed the topic that the keys did not know, but not the one that was withdrawn.
+        append_acknowledged(ingestors, "market-quote", [(b"k", b"v")], what="quotes")
+        with pytest.raises(RelayError, match=r"(?i)authoriz"):
+            append_acknowledged(ingestors, "market-book", [(b"k", b"v")], what="books")
         assert [sum(jobs.end_offsets(topic)) for topic in (TICK_TOPIC, CONTROL_TOPIC)] == [1, 0]
         assert not is_admitted(server, LogClientSettings())
 

@@ -84,6 +84,10 @@ def test_errors_that_the_reader_and_the_web_pass_on_are_masked(tmp_path, monkeyp
         raise error
 
     monkeypatch.setattr("relay.reader.scans.scan", fail)
-    with running_reader(lake_in(tmp_path)) as at, remote_tables(at) as remote, pytest.raises(RelayError) as raised:
+    with (
+        running_reader(lake_in(tmp_path)) as at,
+        remote_tables(at, request_timeout_seconds=1) as remote,
+        pytest.raises(RelayError) as raised,
+    ):
         remote.bars_snapshot_id()
     assert ["lake:***@" in text for text in (str(raised.value), api_error(error).problem.message)] == [True, True]

@@ -9,10 +9,12 @@ from contextlib import ExitStack, closing
 import pytest
 import zmq
 
-from relay.errors import RetryableError
+from relay.errors import RetryableError, StorageError
 from relay.protocol.envelope import encode
 from relay.protocol.ranges import Range
 from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
+from relay.reader import scans
+from relay.tables.catalog import DamagedTableError, storage_errors
 from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.writer import open_writable_tables
@@ -98,3 +100,26 @@ with relay_client.Client(request_port={world.ports["request"]}, subscribe_port={
 assert not {{"pyiceberg", "sqlalchemy"}} & set(sys.modules)
 """
         subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_an_outage_of_the_storage_is_waited_for_but_a_damaged_table_is_not(where, monkeypatch):
+    failures = []
+    real_scan = scans.scan
+
+    def scan(*arguments):
+        with storage_errors("reading market.ticks"):
+            if failures:
+                raise failures.pop()
+            return real_scan(*arguments)
+
+    monkeypatch.setattr(scans, "scan", scan)
+    with running_reader(where) as at:
+        failures += [OSError("SlowDown")] * 3
+        with remote_tables(at) as remote:
+            assert len(remote.read_ticks(BTC, within=DAY)) == 500
+        failures += [DamagedTableError("a manifest is truncated")]
+        with remote_tables(at) as remote, pytest.raises(StorageError, match="truncated"):
+            remote.read_ticks(BTC, within=DAY)
+        failures += [OSError("connection refused")] * 1_000
+        with remote_tables(at, request_timeout_seconds=1) as remote, pytest.raises(RetryableError):
+            remote.read_ticks(BTC, within=DAY)

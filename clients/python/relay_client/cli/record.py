@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from relay.errors import PeerError
+from relay.errors import PeerError, RelayError, RetryableError, StorageError
 from relay.protocol.periods import format_period
 from relay_client.cli.data import percent
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
@@ -21,6 +21,7 @@ __all__ = ["command"]
 
 _START_S = 15
 _PROBLEMS_SHOWN = 5
+_Shares = Mapping[str, float | None]
 
 
 @click.group("record")
@@ -89,11 +90,11 @@ def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
     """Show each recording, how complete it is, and which of its feeds are waiting.
 
     Live kinds are judged over the last 24 hours; bars, and trades with --since, from their start. Exit code 1 if a
-    recording has stalled.
+    recording has stalled, and 4 if the tables cannot be read just now.
     """
     with open_client(**options) as client:
         entries = client.recordings.list(timeout=timeout)
-        shares = [client.recordings.completeness(entry, timeout=timeout) for entry in entries]
+        shares, failure = _shares(client, entries, timeout)
     if as_json:
         rows = [asdict(entry) | {"completeness": share} for entry, share in zip(entries, shares, strict=True)]
         click.echo(json.dumps(rows, default=lambda moment: moment.isoformat().replace("+00:00", "Z")))
@@ -101,7 +102,22 @@ def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
         _show(entries, shares)
     else:
         click.echo("nothing is recorded without a subscriber; start with: relay record add BTC/USDT.BINANCE")
+    if failure is not None:
+        raise failure
     raise SystemExit(int(any(entry.is_stalled for entry in entries)))
+
+
+def _shares(
+    client: Client, entries: Sequence[Recording], timeout: int | None
+) -> tuple[list[_Shares | None], RelayError | None]:
+    """Return the completeness of each entry, None where it is unknown, and why."""
+    shares: list[_Shares | None] = [None] * len(entries)
+    try:
+        for index, entry in enumerate(entries):
+            shares[index] = client.recordings.completeness(entry, timeout=timeout)
+    except (RetryableError, StorageError) as error:
+        return shares, error
+    return shares, None
 
 
 def _started(client: Client, names: set[str], timeout: int | None) -> list[Recording]:
@@ -114,7 +130,7 @@ def _started(client: Client, names: set[str], timeout: int | None) -> list[Recor
         time.sleep(0.25)
 
 
-def _show(entries: Sequence[Recording], shares: Sequence[Mapping[str, float | None]]) -> None:
+def _show(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> None:
     from rich import box
     from rich.table import Table
 
@@ -128,12 +144,18 @@ def _show(entries: Sequence[Recording], shares: Sequence[Mapping[str, float | No
             str(len(entry.tickers)),
             f"{entry.added_at:%Y-%m-%d %H:%M}",
             "settings" if entry.is_from_settings else entry.user,
-            ", ".join(f"{name} {'too new' if one is None else percent(one)}" for name, one in share.items()),
+            _completeness(share),
             "[red]stalled[/red]" if entry.is_stalled else "waiting" if entry.problems else "running",
         )
     table_console().print(table)
     for entry in entries:
         _show_problems(entry)
+
+
+def _completeness(share: _Shares | None) -> str:
+    if share is None:
+        return "unknown"
+    return ", ".join(f"{name} {'too new' if one is None else percent(one)}" for name, one in share.items())
 
 
 def _show_problems(entry: Recording) -> None:

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import threading
+from contextlib import closing
+
 from relay.manager import lookups
 from relay.manager.lookups import SymbolsQuestion
+from relay.manager.workers import WorkerPool
 from relay.protocol.v1 import market_pb2, request_pb2
+from tests.support.processes import wait_until
 
 BTC, PEPE = (market_pb2.Market(market_id=f"{base}/USDT.BINANCE", exchange_id="BINANCE") for base in ("BTC", "PEPE"))
 
@@ -31,3 +36,36 @@ def test_a_market_stored_between_two_looks_is_found_and_never_missing_from_a_who
     assert (half.markets, half.stored_count) == ((), 1)
     late = find([BTC], [BTC], [BTC, PEPE])
     assert late.markets
+
+
+def test_queries_that_repeat_while_a_read_waits_share_it_and_each_client_is_answered():
+    reads = []
+    answered = []
+    is_open = threading.Event()
+
+    class SlowTables(GrowingTables):
+        def markets(self, **wanted):
+            is_open.wait()
+            reads.append(wanted["ticker"])
+            return super().markets(**wanted)
+
+    def found(result, _):
+        answered.append((result.question.routing, result.markets[0].market_id))
+        return []
+
+    def ask(client, market):
+        tables.ask(SymbolsQuestion(request_pb2.SymbolQuery(ticker=market.market_id), "BINANCE", (client,)))
+
+    def collect(count):
+        wait_until(lambda: pool.collect(now_ns=0) or len(answered) == count, what="the answers")
+
+    with closing(WorkerPool(None, lambda: None)) as pool:
+        tables = lookups.TableLookups(pool, lambda: SlowTables([BTC, PEPE]), found)
+        for client, market in [(b"a", BTC), (b"b", BTC), (b"a", PEPE)] * 50:
+            ask(client, market)
+        is_open.set()
+        collect(3)
+        assert answered == [((b"a",), BTC.market_id), ((b"b",), BTC.market_id), ((b"a",), PEPE.market_id)]
+        ask(b"a", BTC)
+        collect(4)
+    assert reads == [BTC.market_id, PEPE.market_id, BTC.market_id]
