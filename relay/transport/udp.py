@@ -199,13 +199,20 @@ class UdpReader:
         self.port = 0 if group else int(self._subscription.address.rpartition(":")[2])
         self.descriptor = self._subscription.fileno()
         self.is_lapped = self.is_corrupt = self._was_live = False
+        self._packets_at_loss = -1
 
     def take_batch(self) -> list[bytes] | relay_accel.Batch:
         """Return records that have arrived. An empty message is the gateway's notice that it skipped some."""
         batch = self._subscription.poll_batch()
         records = list(filter(None, batch.payloads())) if b"" in batch else batch
-        self.is_lapped = batch.lapped or len(records) < len(batch)
+        self.is_lapped = (batch.lapped and self._is_new_loss()) or len(records) < len(batch)
         return records
+
+    def _is_new_loss(self) -> bool:
+        """A stream that has gone silent gives all its holes up at once. That is one outage, not a slow reader."""
+        before = self._packets_at_loss
+        self._packets_at_loss = self._subscription.counts()["packets_received"]
+        return self._packets_at_loss != before
 
     def arm(self, sleep_ms: int) -> int:
         """Prepare to sleep in a poller; return for how many milliseconds at most."""

@@ -2,19 +2,25 @@
 
 import errno
 import os
+import random
 import shutil
 import signal
 import subprocess
 import sys
 from contextlib import closing
+from dataclasses import replace
+from types import SimpleNamespace
 
 import pyarrow as pa
 import pytest
 
 from relay.errors import SettingsError, StorageError
+from relay.eventlog import TICK_TOPIC
 from relay.manager.engine.commands import SaveRealtime
 from relay.manager.engine.model import RealtimeJob
 from relay.manager.store_sqlite import SqliteJobStore
+from relay.protocol.envelope import encode_record
+from relay.protocol.v1.market_pb2 import Tick
 from relay.supervisor.backup import back_up
 from relay.supervisor.restore import resume_from_tables
 from relay.supervisor.settings import UpSettings
@@ -22,9 +28,12 @@ from relay.tables.reader import open_tables
 from relay.tables.relocation import relocate_tables
 from relay.tables.schema import GAPS_COLUMNS
 from relay.tables.writer import open_writable_tables
+from spark_jobs.run import STREAMING_JOBS
 from tests.integration.spark_jobs.test_deletion import ETH, Server
 from tests.integration.spark_jobs.test_import import BTC, bar_file
 from tests.support.lake import FIRST_DAY_NS, TICKS, add_ticks, lake_in
+from tests.support.sharded_feeds import FeedLog
+from tests.support.stream_jobs import DrivenJob
 
 KILLED_WHILE_COPYING = """
 import os, pathlib, shutil, signal, sys
@@ -219,3 +228,16 @@ def test_without_the_log_feeds_resume_from_what_the_tables_hold(data, lake):
     assert resumed() == unchanged
     (data / "eventlog").rmdir()
     assert resumed() == unchanged | {BTC: (29, at(29)), ETH: (19, at(19))}
+
+
+def test_with_a_new_log_the_archive_asks_for_what_lies_between_old_trades_and_the_first_new_one(tmp_path):
+    feeds = FeedLog(tmp_path, random.Random(1))
+    add_ticks(open_writable_tables(feeds.settings.tables()), range(30))
+    asked = []
+    context = replace(feeds.context(), notifier=SimpleNamespace(send=lambda _, gap: asked.append(gap)))
+    archive = DrivenJob(lambda: STREAMING_JOBS["ticks"](context))
+    tick = Tick(ticker=BTC, trade_id="100", timestamp=at(100), price=1, amount=1)
+    feeds.log.append(TICK_TOPIC, key=BTC.encode(), value=encode_record(tick))
+    archive.turn()
+    archive.close()
+    assert [(gap.from_trade_id, gap.to_trade_id) for gap in asked] == [("30", "99")]
