@@ -96,6 +96,15 @@ class Deletion:
             return [self.range_of(period_seconds)]
         return [Range(*bounds) for bounds in self.stored.get(series_name(kind, period_seconds), ())]
 
+    def known_rows(self, name: str) -> pc.Expression:
+        """Return which of :meth:`rows` were stored or on their way at the order. A feed may still fill a hole."""
+        if self.stored is None or "received_ns" not in TABLE_COLUMNS[name].names:
+            return pc.scalar(True)
+        known = pc.field("received_ns") <= self.at_ns
+        for span in self.kept_empty(KIND_OF_TABLE[name]):
+            known |= (pc.field("time_ns") >= span.start_ns) & (pc.field("time_ns") < span.end_ns)
+        return known
+
     def rows(self, name: str) -> pc.Expression | None:
         """Return which rows of a table in :data:`KIND_OF_TABLE` are deleted; None if none can be."""
         columns = TABLE_COLUMNS[name].names
@@ -142,10 +151,9 @@ def admitted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetche
         elif name in KIND_OF_TABLE and (deleted := one.rows(name)) is not None:
             if "is_fetched" in rows.column_names:
                 deleted &= ~(pc.field("is_fetched") & (pc.field("fetched_at_ns") > one.at_ns))
-            if one.stored is not None and "received_ns" in rows.column_names:
-                rows = _without_known(rows, deleted, one, KIND_OF_TABLE[name])
-            else:
-                rows = rows.filter(~deleted)
+            # The second expression has a term for each range, and most batches are not concerned.
+            if len(rows.filter(deleted)):
+                rows = rows.filter(~(deleted & one.known_rows(name)))
     return rows
 
 
@@ -158,16 +166,6 @@ def is_being_deleted(name: str, rows: pa.Table, properties: Mapping[str, str], *
         if deleted is not None and len(rows.filter(deleted)):
             return True
     return False
-
-
-def _without_known(rows: pa.Table, deleted: pc.Expression, deletion: Deletion, kind: str) -> pa.Table:
-    """Drop what was on its way at the deletion, or was stored before. A feed may still fill a hole in that range."""
-    if not len(rows.filter(deleted)):
-        return rows
-    known = pc.field("received_ns") <= deletion.at_ns
-    for span in deletion.kept_empty(kind):
-        known |= (pc.field("time_ns") >= span.start_ns) & (pc.field("time_ns") < span.end_ns)
-    return rows.filter(~(deleted & known))
 
 
 def _cut_of(deletion: Deletion, row: Mapping[str, Any]) -> Sequence[Range]:

@@ -117,7 +117,7 @@ class TableDeleter(TableRewriter):
         self._rewrite(SPANS_TABLE, own, partial(_spans_left, cuts, deletion), is_due=is_open)
         for table in KIND_OF_TABLE:
             if (rows := deletion.rows(table)) is not None:
-                keep = partial(_rows_left, rows, deletion)
+                keep = partial(_rows_left, rows & deletion.known_rows(table), deletion)
                 is_gone = self._is_gone(table, deletion)
                 self._rewrite(table, _filter(table, deletion), keep, is_gone=is_gone, is_due=is_open)
         for table in reversed(deletion.tables):
@@ -151,7 +151,7 @@ class TableDeleter(TableRewriter):
         with storage_errors(f"reading market.{name}"):
             files = [task.file for task in table.scan().plan_files()]
         bounds = (one.get(field.field_id) for file in files for one in (file.lower_bounds, file.upper_bounds) if one)
-        times = [from_bytes(LongType(), bound) * unit for bound in bounds if bound is not None]
+        times = [int(from_bytes(LongType(), bound)) * unit for bound in bounds if bound is not None]
         return Range(min(times), max(times)) if times else None
 
     def _stored(self, deletion: Deletion) -> defaultdict[str, list[Range]]:
@@ -218,6 +218,8 @@ class TableDeleter(TableRewriter):
         matching = _filter(name, deletion)
         if name == OHLC_TABLE and not deletion.is_retention:
             matching = And(matching, parse(f"fetched_at_ns <= {deletion.at_ns}"))
+        elif name in SERIES_TABLES and deletion.stored is not None:
+            matching = And(matching, parse(f"received_ns <= {deletion.at_ns}"))
         return _StrictMetricsEvaluator(self._table(name).schema(), matching).eval
 
 

@@ -22,7 +22,7 @@ def newest_live_ns(table: Table) -> int:
     field = table.schema().find_field("time_ns").field_id
     with storage_errors("reading market.ticks"):
         bounds = [task.file.upper_bounds.get(field) for task in table.scan(_LOGGED).plan_files()]
-    return max((from_bytes(LongType(), bound) for bound in bounds if bound is not None), default=0)
+    return max((int(from_bytes(LongType(), bound)) for bound in bounds if bound is not None), default=0)
 
 
 def newest_ticks(table: Table, *, since_ns: int) -> dict[str, tuple[int, int]]:

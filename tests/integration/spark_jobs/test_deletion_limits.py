@@ -61,6 +61,14 @@ def before_the_rows(name, named):
     return name in ("ticks", "ohlc") and named.get("old")
 
 
+def fill(lake, numbers, *, ahead_ns=0):
+    """Store old trades that a feed has received just now."""
+    rows = ticks(numbers)
+    at = rows.schema.get_field_index("received_ns")
+    rows = rows.set_column(at, rows.schema.field(at), pa.array([time.time_ns() + ahead_ns] * len(rows)))
+    lake.writer.append_ticks(rows, reached=TICKS, batch_id=1)
+
+
 def kept_empty(lake, period=0):
     return lake.reader.deleted_of([SeriesRange(BTC, period, EVERYTHING)])[0]
 
@@ -96,6 +104,15 @@ def test_bars_that_were_fetched_after_the_order_stay(lake, tables):
     assert lake.bars("close") == [9] * 4
 
 
+def test_a_hole_that_was_filled_after_the_order_stays_and_a_fast_clock_saves_no_row(lake, tables):
+    fill(lake, range(10), ahead_ns=DAY_NS)
+    with killed(before_the_rows):
+        lake.delete("--yes")
+    fill(lake, range(10, 15))
+    tables.finish()
+    assert lake.ticks("trade_number") == list(range(10, 15))
+
+
 def test_the_same_command_ends_a_deletion_whose_rows_have_gone(lake, tables):
     add_ticks(lake.writer, range(5))
     with killed(lambda _, named: '"is_done":true' in str(named.get("properties"))):
@@ -114,10 +131,7 @@ def test_only_stored_time_is_kept_empty_and_a_feed_still_fills_a_hole(lake):
     assert kept_empty(lake, 60) == [span(2, 4), span(7, 8)]
     assert kept_empty(lake, 300) == []
 
-    filled = ticks(range(15, 35))
-    at = filled.schema.get_field_index("received_ns")
-    filled = filled.set_column(at, filled.schema.field(at), pa.array([time.time_ns()] * len(filled)))
-    lake.writer.append_ticks(filled, reached=TICKS, batch_id=1)
+    fill(lake, range(15, 35))
     assert lake.ticks("trade_number") == list(range(20, 30))
     lake.delete("--yes")
     assert kept_empty(lake) == [traded(10, 19), traded(20, 29), traded(30, 39)]
