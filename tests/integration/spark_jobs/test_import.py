@@ -11,7 +11,7 @@ import pyarrow.parquet as pq
 import pytest
 from click.testing import CliRunner
 
-from relay.errors import RetryableError, SettingsError
+from relay.errors import SettingsError
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
@@ -135,8 +135,7 @@ def test_an_import_and_the_archive_do_not_double_each_others_trades(lake):
     assert lake.ticks("trade_number") == list(range(12))
     written = lake.writer.series_writer("ticks").write(ticks(range(12, 14)))
     lake.load(trade_file(range(12, 14)))
-    with pytest.raises(RetryableError, match="import"):
-        lake.writer.commit_series("ticks", [written], reached=TICKS, batch_id=1, known=None)
+    assert lake.writer.commit_series("ticks", [written], reached=TICKS, batch_id=1, known=None) == 0
     assert lake.load(trade_file([4], amount="7"), replace=True)["replaced"] == 1
     assert lake.ticks("amount") == [7 if n == 4 else Decimal("0.1") for n in range(14)]
 
