@@ -59,11 +59,11 @@ class BookQuoteFeed(MessageFeed):
         super().stop()
 
     def _reason(self, state: FeedPhase) -> str:
-        return "" if state is FeedPhase.UP else self.fault or self._journal.reason or self._engine.doubt
+        return "" if state is FeedPhase.UP else self.fault or self._journal.reason or self._engine.reason
 
     def _follow(self) -> None:
         if (quote := self._quotes.take()) is not None:
             self._engine.on_connected()
             self._on_messages(Messages(quote.ticker, (quote,)), is_stored=self._journal.is_dated)
-        elif self._engine.state in (FeedPhase.UP, FeedPhase.MUTE) and not self._quotes.is_known:
+        elif self._engine.is_subscribed and not self._quotes.is_known:
             self._interrupt()

@@ -52,7 +52,7 @@ class MessageFeed(Feed):
         self._batch = LogBatch(shared.forwarder, self._log_topic, self._key, self._kind.type_id)
         self._current, self._is_leased = b"", is_leased
         self._unit = self._amount_unit() if self._kind is QUOTE else ""
-        self._was_in_doubt = False
+        self._told = engine.state
 
     def on_event(self, event: SocketEvent) -> None:
         match event:
@@ -100,6 +100,7 @@ class MessageFeed(Feed):
     def heartbeat(self) -> None:
         self.flush()
         engine = self._engine
+        self._told = engine.state
         stamped = self._heartbeat_of(
             engine.state,
             last_number=engine.last_number,
@@ -117,7 +118,7 @@ class MessageFeed(Feed):
         return self._status_of(self._engine.state)
 
     def _reason(self, state: FeedPhase) -> str:
-        return super()._reason(state) or (self._engine.doubt if state is FeedPhase.MUTE else "")
+        return super()._reason(state) or (self._engine.reason if state is FeedPhase.MUTE else "")
 
     def _check(self, now_ns: int) -> None:
         """Subscribers hear of a change at once, not with the next heartbeat."""
@@ -125,8 +126,7 @@ class MessageFeed(Feed):
         if not self._kind.has_state or engine.state is FeedPhase.DOWN:
             return
         self._send(engine.check(now_ns, self._shared.wall_ns(), self._ended(engine.exchange_ns)))
-        if bool(engine.doubt) != self._was_in_doubt:
-            self._was_in_doubt = bool(engine.doubt)
+        if engine.state is not self._told:
             self.heartbeat()
 
     def _interrupt(self, state: FeedPhase = FeedPhase.CONNECTING) -> None:

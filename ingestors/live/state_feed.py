@@ -57,12 +57,15 @@ class StateFeed(MessageFeed):
                     # An empty value removes the field.
                     setattr(message, name, value if is_valid else type(value)())
         super().on_event(event)
-        if self._is_silent and self._engine.state is FeedPhase.UP:
+        if self._is_silent and self._engine.is_subscribed:
             self._interrupt(FeedPhase.MUTE)
 
     def on_timer(self, now_ns: int) -> None:
         super().on_timer(now_ns)
-        is_waiting = self._engine.state is FeedPhase.UP or self._is_silent
+        if self._engine.doubt:
+            # The channel's silence says nothing while its connection is in doubt, or its market has ended.
+            self._heard_ns = now_ns
+        is_waiting = self._engine.is_subscribed or self._is_silent
         if is_waiting and now_ns - self._heard_ns >= _SILENCE_NS and not self._is_lagging:
             self._heard_ns, self._is_silent = now_ns, True
             self._interrupt(FeedPhase.MUTE)
@@ -78,7 +81,7 @@ class StateFeed(MessageFeed):
         super().stop()
 
     def _reason(self, state: FeedPhase) -> str:
-        return super()._reason(state) or (_SILENT if self._is_silent else "")
+        return _SILENT if self._is_silent and not self.fault else super()._reason(state)
 
     async def _ask(self, poll: Callable[[Listing], Any]) -> None:
         try:

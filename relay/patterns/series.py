@@ -11,17 +11,22 @@ from relay.protocol.kinds.registry import DERIVATIVE, QUOTE
 from relay.protocol.scaled import decimals_needed, stored_number
 from relay.protocol.topics import feed_name
 
-__all__ = ["SERIES", "SERIES_TOPICS", "Series", "feed_of", "series_name", "split_series"]
+__all__ = ["SERIES", "SERIES_TOPICS", "Series", "feed_of", "series_fault", "series_name", "split_series"]
 
 _Value = tuple[int, int] | None
 _RATIO_DECIMALS = 18
 
 
 class Series(NamedTuple):
-    """The kind whose messages carry it. ``value`` returns a message's units and decimals, or None if it has none."""
+    """The kind whose messages carry it. ``value`` returns a message's units and decimals, or None if it has none.
+
+    Attributes:
+        is_slow: it crosses a level rarely, so a crossing during a gap fires afterwards.
+    """
 
     kind: Kind
     value: Callable[[Any], _Value]
+    is_slow: bool = False
 
 
 def _of_quote(value: Callable[[int, int, int], _Value]) -> Series:
@@ -32,7 +37,7 @@ def _of_quote(value: Callable[[int, int, int], _Value]) -> Series:
     return Series(QUOTE, read)
 
 
-def _of_derivative(name: str) -> Series:
+def _of_derivative(name: str, *, is_slow: bool = False) -> Series:
     def read(state: Any) -> _Value:
         try:
             number = stored_number(getattr(state, name))
@@ -41,7 +46,7 @@ def _of_derivative(name: str) -> Series:
         decimals = decimals_needed((number,))
         return int(Fraction(number) * 10**decimals), decimals
 
-    return Series(DERIVATIVE, read)
+    return Series(DERIVATIVE, read, is_slow)
 
 
 SERIES: Mapping[str, Series] = {
@@ -50,7 +55,8 @@ SERIES: Mapping[str, Series] = {
     "spread_bps": _of_quote(
         lambda bid, ask, _: ((ask - bid) * 20_000 * 10**_RATIO_DECIMALS // (bid + ask), _RATIO_DECIMALS)
     ),
-    **{name: _of_derivative(name) for name in ("mark_price", "index_price", "funding_rate", "open_interest")},
+    **{name: _of_derivative(name) for name in ("mark_price", "index_price")},
+    **{name: _of_derivative(name, is_slow=True) for name in ("funding_rate", "open_interest")},
 }
 SERIES_TOPICS = tuple(dict.fromkeys(one.kind.log_topic for one in SERIES.values()))
 
@@ -64,6 +70,14 @@ def split_series(name: str) -> tuple[str, str]:
     """Return the ticker and the series of a source's name; the series is empty for trades and bars."""
     ticker, _, series = name.partition("|")
     return ticker, series
+
+
+def series_fault(name: str) -> str:
+    """Return why a source can never have a value, or empty text."""
+    ticker, series = split_series(name)
+    if series == "funding_rate" and "-" in ticker.partition(":")[2]:
+        return f"expected a perpetual for funding_rate, got {ticker}, which expires and has no funding"
+    return ""
 
 
 def feed_of(name: str) -> str:

@@ -6,7 +6,7 @@ import re
 
 from relay.protocol.tickers import Ticker
 
-__all__ = ["EXCHANGES_WITH_VENUES", "market_of_venue", "venue_of"]
+__all__ = ["AGGREGATE_MARK", "EXCHANGES_WITH_VENUES", "has_aggregate_ids", "market_of_venue", "venue_of"]
 
 _VENUES = {
     "binance": ("BINANCE", False),
@@ -21,6 +21,13 @@ _VENUES = {
 _SPOT_SYMBOLS = {"deribit": r"[A-Z0-9]+[_/][A-Z0-9]+", "hyperliquid": r"[^:]*[@/][^:]*"}
 """These have one name, so the symbol decides."""
 EXCHANGES_WITH_VENUES = {exchange for exchange, _ in _VENUES.values()} | set(map(str.upper, _SPOT_SYMBOLS))
+AGGREGATE_MARK = "0"
+"""Begins an exported id of an aggregated trade. It stays the same number, and no id of Tardis's begins so."""
+
+
+def has_aggregate_ids(venue: str) -> bool:
+    """Return whether the stored trades of a venue are aggregates, while Tardis's files have its single trades."""
+    return _VENUES.get(venue) == ("BINANCE", True)
 
 
 def market_of_venue(venue: str, symbol: str) -> tuple[str, bool] | None:

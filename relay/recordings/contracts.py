@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from relay.errors import SettingsError
 from relay.protocol.tickers import Ticker
-from relay.protocol.venues import EXCHANGES_WITH_VENUES, market_of_venue
+from relay.protocol.venues import AGGREGATE_MARK, EXCHANGES_WITH_VENUES, market_of_venue
 from relay.recordings.columns import ColumnPlan
 from relay.recordings.layouts import normal_name
 
@@ -70,7 +70,13 @@ def check_market(
     if width and not header and not layout and (len(sample) == width) == bool(ticker.settle):
         found = _is_of_spot(ticker) if ticker.settle else _is_of_contracts(ticker)
         raise SettingsError(f"{found}, or --layout {plan.layout} if its columns were changed")
-    is_single = is_tardis or names >= set(_SINGLE) or plan.layout in ("binance-trades", "binance-stream-trades")
+    ids = [cell for cell in sample[header.index("id")] if cell] if is_tardis and "id" in names else []
+    is_exported = bool(ids) and all(cell.startswith(AGGREGATE_MARK) and len(cell) > 1 for cell in ids)
+    is_single = (
+        (is_tardis and not is_exported)
+        or names >= set(_SINGLE)
+        or plan.layout in ("binance-trades", "binance-stream-trades")
+    )
     if ticker.settle and is_single and "id" in plan.positions.keys() - plan.stated:
         raise SettingsError(
             f"expected aggregated trades, whose ids {ticker} has, found single trades; import the aggTrades file, or "

@@ -18,7 +18,8 @@ from pyarrow import csv
 
 from relay.errors import SettingsError
 from relay.protocol.books.journal import BookJournal
-from relay.protocol.books.levels import PriceLevels
+from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, narrowed
+from relay.protocol.books.validity import CROSSED
 from relay.protocol.kinds.derivative.value import DERIVATIVE_NUMBERS
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import BOOK, DERIVATIVE, LIQUIDATION, QUOTE
@@ -43,6 +44,10 @@ _UPDATE_ROWS_MAX = 1_000_000
 _CLOCK_STEP_MAX_US = 1_000_000
 _SILENCE_MAX_NS = 10 * 10**9
 """The files do not mark disconnections. A delta proves a longer silence before it; a whole book or quote cannot."""
+_WHOLE_BOOKS = ("deribit", "coinbase", "bitmex")
+"""Their snapshots have every level."""
+_CUT_LEVELS_MIN = 20
+"""A file does not say whether its snapshot was cut short. No feed is cut to fewer levels than this."""
 
 
 def _own_header(content: FileContent) -> list[str]:
@@ -131,6 +136,7 @@ class TardisBooks:
         self._ticker, self._symbol, self._is_named, self._store = ticker, symbol, bool(symbol), store
         self._journal = BookJournal(str(ticker), store=lambda body: store(BOOK.name, body))
         self._number, self._quoted_ns, self._follows_delta = 0, 0, False
+        self._venue = ""
         self.counts: Counter[str] = Counter()
 
     def read(self, path: Path) -> None:
@@ -188,6 +194,7 @@ class TardisBooks:
         rows = rows.filter(pc.equal(rows["symbol"], self._symbol))
         for venue in pc.unique(rows["exchange"]).to_pylist():
             check_tardis_market(venue, self._symbol, self._ticker)
+            self._venue = venue
         for name in TARDIS_HEAD[2:]:
             times = rows[name].to_numpy()
             if len(wrong := times[(times < TIME_NS_MIN // 1000) | (times > TIME_NS_MAX // 1000)]):
@@ -211,11 +218,15 @@ class TardisBooks:
                     journal.invalidate("a new snapshot follows in the file", received_ns)
                 self._replace(changes, None, time_ns, received_ns)
             elif (levels := journal.levels) is None:
-                self.counts["updates before the first snapshot, skipped"] += 1
+                is_crossed = journal.reason == CROSSED
+                self.counts[
+                    f"updates {'of a crossed book' if is_crossed else 'before the first snapshot'}, skipped"
+                ] += 1
             else:
-                journal.advance(time_ns)
+                journal.advance(time_ns, received_ns)
                 levels.apply_json(changes, None, 0)
                 journal.delta(levels, time_ns, received_ns, None)
+                self._count_faults(was_valid=True)
             self._follows_delta = not is_snapshot
             yield received_ns
 
@@ -226,7 +237,7 @@ class TardisBooks:
             for side in ("bids", "asks")
         )
         for bids, asks, time_ns, received_ns in zip(*sides, *_times(rows), strict=True):
-            self._replace(bids, asks, time_ns, received_ns)
+            self._replace(bids, asks, time_ns, received_ns, depth=len(depths))
             yield received_ns
 
     def _quotes(self, rows: pa.Table) -> Iterator[int]:
@@ -270,12 +281,33 @@ class TardisBooks:
         self._store(kind.name, message.SerializeToString())
         return int(times["received_at"])
 
-    def _replace(self, bids: bytes, asks: bytes | None, time_ns: int, received_ns: int) -> None:
+    def _replace(self, bids: bytes, asks: bytes | None, time_ns: int, received_ns: int, *, depth: int = 0) -> None:
         (levels := PriceLevels(0, 0)).apply_json(bids, asks, 0)
         if self._journal.levels is not None and self._is_gap(received_ns - self._journal.received_ns):
             self._journal.invalidate("the file is silent", received_ns)
-        self._journal.snapshot(levels, time_ns, received_ns, None)
+        was_valid = self._journal.levels is not None
+        bounds, depth = (UNBOUNDED, depth) if depth else self._limits(levels)
+        self._journal.snapshot(levels, time_ns, received_ns, None, bounds, depth=depth)
         self.counts["book snapshots"] += 1
+        self._count_faults(was_valid=was_valid)
+
+    def _limits(self, levels: PriceLevels) -> tuple[Bounds, int]:
+        """Return the bounds and the depth of an incremental file's snapshot."""
+        if self._venue.startswith(_WHOLE_BOOKS) or max(levels.counts) < _CUT_LEVELS_MIN:
+            return UNBOUNDED, 0
+        bids, asks = (max(count, _CUT_LEVELS_MIN) for count in levels.counts)
+        if self._venue.startswith("binance"):
+            # Its deltas cover all prices, but a level outside the snapshot is unknown until it changes.
+            return (narrowed(levels, UNBOUNDED, bids)[0], narrowed(levels, UNBOUNDED, asks)[1]), 0
+        return UNBOUNDED, min(bids, asks)
+
+    def _count_faults(self, *, was_valid: bool) -> None:
+        levels = self._journal.levels
+        if levels is None:
+            if was_valid:
+                self.counts["books that stayed crossed for 5 s, unavailable until the next snapshot"] += 1
+        elif self._journal.bounds != UNBOUNDED and not is_within(levels.best(), self._journal.bounds):
+            self.counts["updates with a best price outside the snapshot's range, where the book is incomplete"] += 1
 
     def _is_gap(self, silence_ns: int) -> bool:
         if silence_ns > _SILENCE_MAX_NS:

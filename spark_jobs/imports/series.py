@@ -179,7 +179,9 @@ def _digest(tables: Iterable[pa.Table]) -> tuple[int, int]:
     count = total = 0
     for rows in filter(len, tables):
         count, keys = count + len(rows), rows["number"].to_numpy().astype(np.uint64) * _MIX
-        for salt, column in enumerate(column.combine_chunks() for column in rows.columns):
+        # Release 0.3.0 stored no depth, and its import of a file is still that file's.
+        compared = rows.select([name for name in rows.column_names if name != "depth"])
+        for salt, column in enumerate(column.combine_chunks() for column in compared.columns):
             if pa.types.is_list(column.type):
                 values, own = column.flatten().to_numpy(), keys[pc.list_parent_indices(column).to_numpy()]
             elif pa.types.is_decimal(column.type):

@@ -37,6 +37,7 @@ from spark_jobs.triggers.engine.values import (
     BarEvent,
     MatcherOutput,
     MatcherRules,
+    MatchItem,
     SourceWatermark,
     TickEvent,
     TriggerDefinition,
@@ -257,10 +258,15 @@ class TriggerEvaluator:
             if isinstance(outcome, TriggerMatch):
                 tickers = {ticker, *(matched.item.ticker for matched in outcome.matched)}
                 is_late = any(self._waits[one].is_late(outcome.fired_at_ns) for one in tickers if one in self._waits)
+                is_late = is_late or any(self._follows_gap(matched.item) for matched in outcome.matched)
                 fired.append(OwnedMatch(outcome._replace(is_late=is_late), self.client_of(outcome.trigger_id)))
             else:
                 self._clients.pop(outcome.trigger_id, None)
                 self._sources_changed = True
+
+    def _follows_gap(self, item: MatchItem) -> bool:
+        feeds = self._series.get(split_series(item.ticker)[0], ())
+        return any(feed.name == item.ticker and item.number in feed.late for feed in feeds)
 
     def _periods_of(self, ticker: str) -> frozenset[int]:
         return self._named.get(ticker, frozenset())

@@ -68,10 +68,13 @@ def table_of(bodies):
     return BOOK.storage.series_table(list(map(BOOK.message.FromString, bodies)), [0] * len(bodies), [0] * len(bodies))
 
 
-def stored_books(read, times, depth=0):
-    """Return the stored book, or None, at each of the ascending times."""
+def stored_books(read, times, depth=0, *, is_cut=True):
+    """Return the stored book, or None, at each of the ascending times. Unless cut, it has every level that was sent."""
     cursors = sampled(stretches_of(read, Range(times[0], times[-1] + 1)), times)
-    return [one and Book("", one.levels, depth, 0, 0, one.value("sequence"), one.bounds) for one in cursors]
+    return [
+        one and Book("", one.levels, depth, 0, 0, one.value("sequence"), one.bounds if is_cut else (None, None))
+        for one in cursors
+    ]
 
 
 def expected_books(path):

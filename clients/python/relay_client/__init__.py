@@ -11,6 +11,7 @@
             print(tick.price, tick.amount)
 """
 
+from relay.protocol.contracts import AmountUnit
 from relay.protocol.kinds.book.value import BookUpdate, Level
 from relay.protocol.kinds.derivative.value import DerivativeTicker
 from relay.protocol.kinds.funding.value import Funding
@@ -84,6 +85,7 @@ __all__ = [
     "OPEN",
     "TRADES",
     "VOLUME",
+    "AmountUnit",
     "AsyncClient",
     "AsyncEventStream",
     "AsyncSubscription",

@@ -241,6 +241,11 @@ class Subject:
         return self.series("mark_price")
 
     @property
+    def index_price(self) -> SeriesSubject:
+        """The price of a contract's underlying asset."""
+        return self.series("index_price")
+
+    @property
     def funding_rate(self) -> SeriesSubject:
         """A perpetual's expected rate for the coming settlement."""
         return self.series("funding_rate")
@@ -251,7 +256,7 @@ class Subject:
         return self.series("open_interest")
 
     def series(self, name: str) -> SeriesSubject:
-        """Return a series by its name, such as ``index_price``."""
+        """Return a series by its name, such as ``mark_price``."""
         return SeriesSubject(self.ticker, checked_text("series", name))
 
     def rises(self, percent: Number, *, in_last: Duration, from_first: bool = False) -> PatternBuilder:

@@ -20,6 +20,8 @@ from relay.protocol.books.validity import STEP_NS, TimestampCheck
 
 __all__ = ["MessageEngine"]
 
+_WAITING = "waiting for the exchange's first message since the subscription"
+
 
 class MessageEngine:
     """State of one feed.
@@ -46,6 +48,7 @@ class MessageEngine:
         self._suspects: list[Any] = []
         self._withheld: Any = None
         self._ended = ""
+        self._is_waiting = is_state
         self.last_number: int | None = None
         self.newest_ns = self.gap_count = 0
         self.doubt = ""
@@ -53,7 +56,17 @@ class MessageEngine:
     @property
     def state(self) -> FeedPhase:
         """What heartbeats say."""
-        return FeedPhase.MUTE if self.doubt and self._phase is FeedPhase.UP else self._phase
+        return FeedPhase.MUTE if self.is_subscribed and self.reason else self._phase
+
+    @property
+    def is_subscribed(self) -> bool:
+        """Whether the exchange has confirmed the subscription."""
+        return self._phase is FeedPhase.UP
+
+    @property
+    def reason(self) -> str:
+        """Why a subscribed feed has no present state. Some exchanges send none until it changes."""
+        return self.doubt or (_WAITING if self._is_waiting else "")
 
     @property
     def quiet_until_ns(self) -> int:
@@ -77,6 +90,7 @@ class MessageEngine:
                 self.on_interrupted()
                 return ready, str(error) or "a message was out of sequence"
             for one in ordered:
+                self._is_waiting = False
                 if self.doubt and not _is_dated(one):
                     self.break_run()
                 else:
@@ -129,6 +143,7 @@ class MessageEngine:
         self._sequencer = self._make_sequencer()
         self._suspects = []
         self._withheld = None
+        self._is_waiting = self._timestamps is not None
         self._quiet.on_interrupted()
 
     def break_run(self) -> None:

@@ -92,9 +92,10 @@ def _states(read: ReadPage, span: Range) -> Iterator[tuple[_State, int, int]]:
 
 
 def _measured(cursor: BookCursor) -> _State | None:
-    levels, (low, high) = cursor.levels, cursor.bounds
+    levels = cursor.levels
+    low, high = cursor.bounds
     bid, bid_amount, ask, ask_amount = best = levels.best()
-    if not (bid_amount and ask_amount and is_within(best, cursor.bounds)):
+    if not (bid_amount and ask_amount and is_within(best, (low, high))):
         return None
     price, amount = (10 ** (STORED_DECIMALS - decimals) for decimals in levels.decimals)
     depths: list[int | None] = []

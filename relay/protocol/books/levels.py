@@ -24,6 +24,7 @@ __all__ = [
     "LevelRows",
     "PriceLevels",
     "cut",
+    "guessed_depth",
     "is_within",
     "known_counts",
     "narrowed",
@@ -32,6 +33,7 @@ __all__ = [
 Bounds = tuple[int | None, int | None]
 """The lowest bid price and the highest ask price up to which no level is missing; None where none is."""
 UNBOUNDED: Bounds = (None, None)
+_USUAL_DEPTHS = (5, 10, 20, 25, 50, 100, 200, 400, 500, 1_000)
 
 
 def is_within(best: tuple[int, int, int, int], bounds: Bounds) -> bool:
@@ -50,6 +52,11 @@ def narrowed(levels: PriceLevels, bounds: Bounds, depth: int) -> Bounds:
     for price, _ in levels.side(True, depth - 1, depth):
         high = price if high is None else min(high, price)
     return low, high
+
+
+def guessed_depth(bounds: Bounds, counts: tuple[int, int]) -> int:
+    """Return the depth of a whole book that states none, as those of release 0.3.0 do not: a usual size is a cut."""
+    return max(counts) if bounds == UNBOUNDED and max(counts) in _USUAL_DEPTHS else 0
 
 
 def known_counts(levels: PriceLevels, bounds: Bounds) -> tuple[int, int]:

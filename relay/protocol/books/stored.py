@@ -1,11 +1,12 @@
 """Rebuilds books from rows of ``market.books``, a page at a time. It reads through a function, and does no I/O.
 
 A book is known from a run's first whole book up to and including its last row. Of overlapping runs, the newer counts.
+Quiet time that a later row disproves, and the time in which a book stays crossed, are not known.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import pairwise
@@ -16,14 +17,26 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.protocol.books.journal import CHECKPOINT_NS, QUIET_NS
-from relay.protocol.books.levels import UNBOUNDED, LevelRows, PriceLevels, is_within
+from relay.protocol.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, guessed_depth, is_within, narrowed
+from relay.protocol.books.validity import CROSSED_NS, is_crossed
+from relay.protocol.books.withdrawals import ReadPage, Withdrawals, by_number, is_update
 from relay.protocol.kinds.registry import BOOK
-from relay.protocol.ranges import Range
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, subtract, union
 
-__all__ = ["HEAD_COLUMNS", "BookCursor", "BookPage", "ReadPage", "Stretch", "pages_of", "sampled", "stretches_of"]
+__all__ = [
+    "HEAD_COLUMNS",
+    "BookCursor",
+    "BookPage",
+    "ReadPage",
+    "Stretch",
+    "last_update_ns",
+    "missing_of",
+    "pages_of",
+    "sampled",
+    "stretches_of",
+]
 
-ReadPage = Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]
-"""Returns a range's first rows by time and number, in some columns or all, and the time up to which they reach."""
 HEAD_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("number", "time_ns", "kind", "part")))
 _WHOLE = pa.array(["SNAPSHOT", "CHECKPOINT"])
 
@@ -40,8 +53,7 @@ class BookPage:
     """
 
     def __init__(self, rows: pa.Table) -> None:
-        numbers = rows["number"].to_numpy()
-        self.rows = (rows if (numbers[1:] > numbers[:-1]).all() else rows.sort_by("number")).combine_chunks()
+        self.rows = by_number(rows).combine_chunks()
         self.numbers, self.times, self.more = (self.rows[name].to_numpy() for name in ("number", "time_ns", "more"))
         self.starts = _starts(self.rows)
 
@@ -59,6 +71,13 @@ class BookPage:
     def value(self, name: str, index: int) -> Any:
         """Return a cell."""
         return self.rows[name][index].as_py()
+
+    def limits(self, index: int) -> tuple[Bounds, int]:
+        """Return the bounds and the depth of the whole book that begins at an index."""
+        bounds = self.value("complete_from", index), self.value("complete_to", index)
+        if (depth := self.value("depth", index)) is not None:
+            return bounds, depth
+        return bounds, guessed_depth(bounds, (len(self.rows["bid_prices"][index]), len(self.rows["ask_prices"][index])))
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,16 +105,31 @@ class Stretch:
 
 
 class BookCursor:
-    """The book after the rows that were played."""
+    """The book after the rows that were played.
+
+    Attributes:
+        limits: the bounds and the depth of the last whole book.
+    """
 
     def __init__(self) -> None:
-        self.levels, self.bounds = PriceLevels(0, 0), UNBOUNDED
+        self.levels = PriceLevels(0, 0)
+        self.limits = UNBOUNDED, 0
         self._last: tuple[BookPage, int] | None = None
+
+    @property
+    def bounds(self) -> Bounds:
+        """The prices between which no level is missing now."""
+        return narrowed(self.levels, *self.limits)
 
     @property
     def is_complete(self) -> bool:
         """Whether its best levels are certainly the exchange's."""
-        return is_within(self.levels.best(), self.bounds)
+        return is_within(self.levels.best(), self.limits[0])
+
+    @property
+    def is_at_update(self) -> bool:
+        """Whether the last row has changed the book."""
+        return self._last is not None and bool(is_update(self._last[0].rows.slice(self._last[1], 1))[0])
 
     def value(self, name: str) -> Any:
         """Return a cell of the last row."""
@@ -108,7 +142,7 @@ class BookCursor:
         if (count := int(page.starts.searchsorted(end))) and (whole := int(page.starts[count - 1])) >= start:
             start = whole
             self.levels = PriceLevels(page.value("price_decimals", whole), page.value("amount_decimals", whole))
-            self.bounds = page.value("complete_from", whole), page.value("complete_to", whole)
+            self.limits = page.limits(whole)
         self.levels.apply_rows(page.levels, start, end)
         self._last = page, end - 1
 
@@ -128,32 +162,108 @@ class BookCursor:
                 yield time_ns
 
 
+class _Crossings:
+    """Cuts the time out of stretches in which the book stays crossed, judged at the end of each second.
+
+    The journal ends such a book itself, but not in a halted market or a silent file, and not before release 0.4.0.
+    """
+
+    def __init__(self) -> None:
+        self._cursor = BookCursor()
+        self._since_ns: int | None = None
+        self._is_cut = False
+
+    def uncrossed(self, stretch: Stretch) -> Iterator[Stretch]:
+        """Yield what is left of the next stretch."""
+        page = stretch.page
+        if not stretch.is_continued:
+            self._since_ns = None
+            self._is_cut = False
+        kept = stretch
+        seconds = page.times[stretch.start : stretch.end] // NANOSECONDS
+        cuts = [stretch.start, *(np.flatnonzero(np.diff(seconds)) + stretch.start + 1).tolist(), stretch.end]
+        for start, end in pairwise(cuts):
+            if not self._is_cut and self._since_ns is not None and page.times[end - 1] >= self._since_ns + CROSSED_NS:
+                self._is_cut = True
+                if start > kept.start:
+                    yield replace(kept, end=start, until_ns=int(page.times[start - 1]))
+            self._cursor.play(page, start, end)
+            if is_crossed(self._cursor.levels.best()):
+                self._since_ns = self._since_ns or int(page.times[start])
+                continue
+            self._since_ns = None
+            if self._is_cut and len(wholes := page.starts[(page.starts >= start) & (page.starts < end)]):
+                self._is_cut = False
+                kept = replace(stretch, start=int(wholes[-1]), is_continued=False)
+        if not self._is_cut:
+            yield kept
+
+
 def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]:
     """Yield the stretches of each page and the time that it reaches.
 
-    They begin at the last whole book up to the range's start, and end with the first row from its end on.
+    They begin at a whole book early enough to show whether the book has stayed crossed until the range's start, and
+    end with the first row from its end on.
     """
-    start_ns, heads = span.start_ns, Range(max(0, span.start_ns - CHECKPOINT_NS), span.start_ns + 1)
+    start_ns = max(0, span.start_ns - CROSSED_NS - NANOSECONDS)
+    heads = Range(max(0, start_ns - CHECKPOINT_NS), start_ns + 1)
     while heads:
         rows, end_ns = read(heads, HEAD_COLUMNS)
         if len(found := _starts(rows)):
             start_ns = rows["time_ns"][int(found[-1])].as_py()
         heads = Range(end_ns, heads.end_ns)
     following, newest_ns = None, 0
+    withdrawals = Withdrawals(read)
+    crossings = _Crossings()
     for limit_ns in (span.end_ns + QUIET_NS // 5, span.end_ns + 3 * QUIET_NS, span.end_ns + CHECKPOINT_NS):
         while start_ns < limit_ns and newest_ns < span.end_ns - 1:
             rows, start_ns = read(Range(start_ns, limit_ns), None)
+            rows = withdrawals.upheld(rows, start_ns) if len(rows) else rows
             stretches = _followed(BookPage(rows), following) if len(rows) else []
             if stretches:
                 following = int(stretches[-1].page.numbers[stretches[-1].end - 1]) + 1
                 newest_ns = stretches[-1].until_ns
-            yield stretches, start_ns
+            yield [part for stretch in stretches for part in crossings.uncrossed(stretch)], start_ns
 
 
 def stretches_of(read: ReadPage, span: Range) -> Iterator[Stretch]:
     """Yield the stretches of :func:`pages_of`."""
     for stretches, _ in pages_of(read, span):
         yield from stretches
+
+
+def missing_of(read: ReadPage, span: Range) -> list[Range]:
+    """Return the parts of a range in which the book is not known."""
+    proved: list[Range] = []
+    for stretch in stretches_of(read, span):
+        start_ns = proved.pop().start_ns if stretch.is_continued else stretch.first_ns
+        proved.append(Range(start_ns, stretch.until_ns + 1))
+    return list(subtract(span, union(proved)))
+
+
+def last_update_ns(read: ReadPage, cursor: BookCursor) -> int:
+    """Return the time of the update that the cursor's book is after. Its last row may only repeat that book."""
+    row_ns: int = cursor.value("time_ns")
+    if cursor.is_at_update:
+        return row_ns
+    end_ns = row_ns + 1
+    window_ns = CHECKPOINT_NS
+    while True:
+        left = Range(max(0, end_ns - window_ns), end_ns)
+        end_ns = left.start_ns
+        window_ns *= 2
+        times: list[int] = []
+        is_repeated = False
+        while left:
+            rows, reached_ns = read(left, None)
+            left = Range(reached_ns, left.end_ns)
+            # A row that repeats the book has the time of receipt of its update.
+            is_alike = pc.equal(rows["received_ns"], cursor.value("received_ns"))
+            rows = rows.filter(pc.and_(is_alike, pc.less_equal(rows["number"], cursor.value("number"))))
+            is_repeated |= len(rows) > 0
+            times += rows["time_ns"].filter(is_update(rows)).to_pylist()
+        if times or not is_repeated:
+            return max(times, default=row_ns)
 
 
 def sampled(stretches: Iterable[Stretch], times: Iterable[int]) -> Iterator[BookCursor | None]:

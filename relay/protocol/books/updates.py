@@ -9,7 +9,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.books.levels import LEVELS_MAX
+from relay.protocol.books.levels import LEVELS_MAX, UNBOUNDED, Bounds
 from relay.protocol.books.stored import BookCursor, ReadPage, Stretch, pages_of
 from relay.protocol.kinds.book.storage import LEVEL_COLUMNS
 from relay.protocol.kinds.registry import BOOK
@@ -24,9 +24,10 @@ _COLUMNS = BOOK.storage.columns
 def update_pages(read: ReadPage, span: Range) -> Iterator[tuple[pa.Table, list[Range], int]]:
     """Yield each page's updates in a range, the time that it proves, and the time that it reaches.
 
-    Each update is one row. Checkpoints and empty deltas are left out.
+    Each update is one row, with the bounds and the depth that are in force. Checkpoints and empty deltas are left out.
     """
     cursor, has_begun, proved_ns = BookCursor(), False, 0
+    limits = UNBOUNDED, 0
     for stretches, end_ns in pages_of(read, span):
         tables, proved = [_COLUMNS.empty_table()], []
         for stretch in stretches:
@@ -37,13 +38,18 @@ def update_pages(read: ReadPage, span: Range) -> Iterator[tuple[pa.Table, list[R
                 has_begun = stretch.until_ns >= span.start_ns
                 if has_begun and (start > stretch.start or stretch.is_continued):
                     tables.append(_snapshot(cursor, span.start_ns))
-            tables += _updates(stretch, start, stretch.index_at(span.end_ns))
+            rows, limits = _with_limits(stretch, limits)
+            tables += _updates(stretch, rows, start, stretch.index_at(span.end_ns))
         # The first snapshot may follow pages that reach beyond its time.
         yield pa.concat_tables(tables), proved, end_ns if has_begun else min(end_ns, span.start_ns)
 
 
 def level_table(updates: pa.Table) -> pa.Table:
-    """Return one row for each level of the updates, with exact numbers. An empty snapshot has one row of nulls."""
+    """Return one row for each level of the updates, with exact numbers. An empty snapshot has one row of nulls.
+
+    A level beyond ``complete_from`` or ``complete_to`` is right, but others around it may be missing. With a ``depth``,
+    only so many levels of a side are known.
+    """
     updates, parts = updates.combine_chunks(), []
     decimals = [updates[name].to_numpy().astype(np.int64) for name in ("price_decimals", "amount_decimals")]
     for side in ("bid", "ask"):
@@ -57,7 +63,12 @@ def level_table(updates: pa.Table) -> pa.Table:
     levels = pa.concat_tables(parts, promote_options="default").sort_by("row")
     heads = updates.select(["ticker", "time", "time_ns", "received_ns", "number", "sequence"])
     heads = heads.append_column("is_snapshot", pc.equal(updates["kind"], "SNAPSHOT")).take(levels["row"])
-    return pa.table([*heads.columns, *levels.columns[1:]], names=heads.column_names + levels.column_names[1:])
+    table = pa.table([*heads.columns, *levels.columns[1:]], names=heads.column_names + levels.column_names[1:])
+    for name in ("complete_from", "complete_to"):
+        is_null = updates[name].is_null().to_numpy().astype(bool)
+        prices = stored_numbers(updates[name].fill_null(0).to_numpy(), decimals[0], is_null)
+        table = table.append_column(name, prices.take(levels["row"]))
+    return table.append_column("depth", updates["depth"].take(levels["row"]))
 
 
 def _sizes(rows: pa.Table) -> Any:
@@ -67,17 +78,32 @@ def _sizes(rows: pa.Table) -> Any:
 def _snapshot(cursor: BookCursor, time_ns: int) -> pa.Table:
     row = {name: cursor.value(name) for name in _COLUMNS.names if name not in LEVEL_COLUMNS}
     row |= {"kind": "SNAPSHOT", "time": time_ns // 1000, "time_ns": time_ns, "part": 0}
-    row["complete_from"], row["complete_to"] = cursor.bounds
+    bounds, row["depth"] = cursor.limits
+    row["complete_from"], row["complete_to"] = bounds
     for side in ("bid", "ask"):
         levels = cursor.levels.side(side == "ask", 0, LEVELS_MAX)
         row[f"{side}_prices"], row[f"{side}_amounts"] = [one[0] for one in levels], [one[1] for one in levels]
     return pa.Table.from_pylist([row], _COLUMNS)
 
 
-def _updates(stretch: Stretch, start: int, end: int) -> list[pa.Table]:
+def _with_limits(stretch: Stretch, before: tuple[Bounds, int]) -> tuple[pa.Table, tuple[Bounds, int]]:
+    """Return a stretch's rows, each with the limits of the whole book before it, and the last of these limits."""
+    page = stretch.page
+    wholes = page.starts[(page.starts >= stretch.start) & (page.starts < stretch.end)]
+    limits = [before, *map(page.limits, wholes.tolist())]
+    positions = wholes.searchsorted(np.arange(stretch.start, stretch.end), "right")
+    rows = page.rows.slice(stretch.start, stretch.end - stretch.start)
+    columns = zip(*((low, high, depth) for (low, high), depth in limits), strict=True)
+    for name, cells in zip(("complete_from", "complete_to", "depth"), columns, strict=True):
+        field = _COLUMNS.field(name)
+        rows = rows.set_column(rows.schema.get_field_index(name), field, pa.array(cells, field.type).take(positions))
+    return rows, limits[-1]
+
+
+def _updates(stretch: Stretch, rows: pa.Table, start: int, end: int) -> list[pa.Table]:
     if start >= end:
         return []
-    rows = _joined(stretch.page.rows.slice(start, end - start))
+    rows = _joined(rows.slice(start - stretch.start, end - start))
     kinds = rows["kind"]
     is_kept = pc.equal(kinds, "SNAPSHOT").to_numpy() | (pc.equal(kinds, "DELTA").to_numpy() & (_sizes(rows) > 0))
     if start > stretch.start or stretch.is_continued:

@@ -13,13 +13,20 @@ from spark_jobs.triggers.engine.values import MatcherOutput, SourceWatermark, Ti
 
 __all__ = ["SeriesFeed"]
 
+_LATE_MAX = 16
+
 
 class SeriesFeed(msgspec.Struct, array_like=True):
-    """The number of the last value, and the time up to which the series is accounted for."""
+    """The number of the last value, and the time up to which the series is accounted for.
+
+    Attributes:
+        late: the numbers of the first values after recent gaps. What they cross was crossed during the gap.
+    """
 
     name: str
     number: int = -1
     known_ns: int = 0
+    late: list[int] = msgspec.field(default_factory=list)
 
     def take(self, matcher: Matcher, message: Any, offset: int) -> list[MatcherOutput]:
         """Take any message that is logged for the series' ticker."""
@@ -41,5 +48,7 @@ class SeriesFeed(msgspec.Struct, array_like=True):
             return []
         if row.number != self.number + 1 and row.timestamp > self.known_ns:
             matcher.lose(self.name, self.known_ns, row.timestamp - 1)
+        if series.is_slow and 0 <= self.number != row.number - 1:
+            self.late = [*self.late, row.number][-_LATE_MAX:]
         self.number, self.known_ns = row.number, max(self.known_ns, row.timestamp)
         return matcher.on_tick(TickEvent(self.name, row.timestamp, row.number, *value, 0, 0, offset))

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import msgspec
 
-from relay.patterns.series import split_series
+from relay.patterns.series import SERIES, split_series
 from relay.patterns.values import EXACT_DECIMALS, Condition, Cross, Direction, Move, Reference, Silence, TickSurge
 from spark_jobs.triggers.engine.levels import CrossIndex, RatioSeries, series_of
 from spark_jobs.triggers.engine.listeners import Hits, SourceListener, SourceListeners
@@ -64,7 +64,8 @@ class TickEventSource:
         self._new_ratios: list[tuple[SourceListener, int, int, RatioSeries]] = []
         self._silences = SilenceTimers()
         self._reach = Reach()
-        self._is_series = bool(split_series(state.ticker)[1])
+        series = SERIES.get(split_series(state.ticker)[1])
+        self._forgets_at_gaps = series is not None and not series.is_slow
 
     def is_whole(self, from_ns: int, before_ns: int) -> bool:
         """Return whether every event from one time on and before another has come."""
@@ -178,7 +179,7 @@ class TickEventSource:
         price = tick.price * _POWERS[tick.price_decimals]
         hits: Hits = {}
         state.count += 1
-        if self._is_series:
+        if self._forgets_at_gaps:
             if tick.number != state.last_number + 1:
                 # Nothing is known about the way from the value before a gap to the one after it.
                 state.price = state.price_before = None

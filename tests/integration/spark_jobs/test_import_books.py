@@ -46,9 +46,11 @@ class Lake:
         (path := self.folder / "book.csv").write_text("\n".join([f"{HEAD},is_snapshot,side,price,amount", *lines]))
         return self.load(path, "--ticker", BTC, *options)
 
-    def books(self, ticker, times, depth=0):
+    def books(self, ticker, times, depth=0, *, is_cut=True):
         snapshot = open_tables(self.settings).snapshot(BOOK)
-        return stored_books(lambda span, columns: snapshot.page(ticker, span, 1_000, columns), times, depth)
+        return stored_books(
+            lambda span, columns: snapshot.page(ticker, span, 1_000, columns), times, depth, is_cut=is_cut
+        )
 
     def bids(self, *seconds):
         books = self.books(BTC, [(T0_US + int(one * 10**6)) * 1_000 for one in seconds])
@@ -65,7 +67,8 @@ def lake(tmp_path):
 
 def check_expected(lake, path, stored_as=None):
     for ticker, time_ns, levels, counts in expected_books(path):
-        [book] = lake.books(stored_as or ticker, [time_ns])
+        # The expected books have every level of the file, also those beyond the snapshot's range.
+        [book] = lake.books(stored_as or ticker, [time_ns], is_cut=False)
         assert book, (ticker, time_ns)
         assert tuple(side[:10] for side in levels_of(book)) == levels, (ticker, time_ns)
         assert counts in (None, [len(book.bids), len(book.asks)])
@@ -312,3 +315,34 @@ def test_the_batch_jobs_write_bars_and_samples_across_an_hour_on_executors(lake,
     bars = pq.read_table(lake.folder / "bars").sort_by("start").select(["open", "close", "valid_seconds"])
     assert [tuple(bar.values()) for bar in bars.to_pylist()] == [(15, 7, 5), (7, 7, 10)]
     assert len(list((lake.folder / "bars").glob("*.parquet"))) == 2
+
+
+def test_a_file_that_leaves_the_book_crossed_is_reported_and_unavailable_from_then_on(lake):
+    rows = [(0, 0, "true,ask,101,1"), (0, 0, "true,bid,100,1"), (0, 0, "true,bid,90,1"), (10, 10, "false,ask,95,1")]
+    rows += [(second, second, f"false,bid,90,{second}") for second in range(11, 120)]
+    report = lake.increments([*rows, (130, 130, "true,bid,90,1"), (131, 131, "false,bid,90,2")])
+    assert "stayed crossed" in json.dumps(report)
+    assert lake.bids(5, 30, 100, 130.5) == [[100, 90], None, None, [90]]
+
+
+def test_a_file_of_the_best_levels_is_known_only_down_to_them(lake):
+    names = [f"{side}[{n}].{what}" for n in range(5) for side in ("asks", "bids") for what in ("price", "amount")]
+    levels = ",".join(f"{price},2" for n in range(5) for price in (36_001 + n, 36_000 - n))
+    lines = [f"binance,BTCUSDT,{T0_US + n * 10**6},{T0_US + n * 10**6 + 900},{levels}" for n in range(4)]
+    (path := lake.folder / "book_snapshot_5.csv").write_text("\n".join([",".join([HEAD, *names]), *lines]))
+    lake.load(path, "--ticker", BTC)
+    [book] = lake.books(BTC, [(T0_US + 10**6) * 1_000])
+    assert book.complete_range == (35_996, 36_005)
+
+
+def test_levels_outside_the_snapshot_of_a_binance_file_are_not_known(lake):
+    rows = [(0, 0, f"true,bid,{price},1") for price in range(100, 70, -1)]
+    report = lake.increments([*rows, (1, 1, "false,bid,50,1"), *((2, 2, f"false,bid,{n},0") for n in range(71, 101))])
+    assert lake.bids(1, 2) == [list(range(100, 70, -1)), []]
+    assert "outside the snapshot's range" in json.dumps(report)
+
+
+def test_one_timestamp_ahead_of_time_in_a_file_moves_no_other_row(lake):
+    rows = [(0, 0, "true,bid,1,1"), (1, 1, "false,bid,2,1"), (22, 2, "false,bid,3,1")]
+    lake.increments([*rows, *((second, second, f"false,bid,{second + 1},1") for second in range(3, 30))])
+    assert [bids and bids[0] for bids in lake.bids(1, 2.5, 3, 10, 22)] == [2, None, 4, 11, 23]

@@ -12,6 +12,8 @@ from relay.recordings.options import ReadOptions
 from relay.recordings.reader import RecordedFile
 from relay.tables.bulk import BulkWriter
 from relay.tables.schema import TICKS_TABLE
+from relay_client.export.files import write_batches
+from relay_client.export.tardis import tardis_batches
 from spark_jobs.imports.resolve import as_ticks
 from tests.integration.spark_jobs.test_import_books import HEAD, T0_US, Lake
 
@@ -58,6 +60,15 @@ def test_amounts_stay_in_contracts_and_get_their_quote_amount(lake, market, tick
     path = written(lake, "a.csv", TRADES, market, "1,buy,50000,30")
     lake.load(path, "--ticker", ticker, "--symbol", market.partition(",")[2], *options)
     assert values(lake, TICK, ticker, "amount", "quote_amount") == [(30, quote)]
+
+
+def test_an_export_of_aggregated_trades_is_imported_with_its_ids(lake):
+    numbers = {"price": Decimal(50_000), "amount": Decimal(3), "taker_buy": True, "received_ns": 0}
+    rows = pa.RecordBatch.from_pylist([numbers | {"trade_number": 7 + n, "time_ns": 17 * 10**17 + n} for n in range(2)])
+    exported = tardis_batches("tick", [rows], exchange="binance-futures", symbol="BTCUSDT")
+    write_batches(exported, path := lake.folder / "trades.csv", "csv")
+    lake.load(path, "--ticker", PERPETUAL)
+    assert values(lake, TICK, PERPETUAL, "trade_number", "amount") == [(7, 3), (8, 3)]
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,8 @@ import pytest
 
 from relay.errors import SettingsError
 from relay.protocol.contracts import AmountUnit
+from relay.protocol.kinds.registry import QUOTE
+from relay_client import Quote
 from relay_client.ccxt.patch import Attachment
 from relay_client.export.layouts import freqtrade_rows
 
@@ -50,3 +52,27 @@ def test_freqtrades_bars_count_the_base_asset():
     assert freqtrade_rows(bars, AmountUnit(Decimal("0.01")))["volume"].to_pylist() == [0.35]
     with pytest.raises(SettingsError, match="inverse"):
         freqtrade_rows(bars, AmountUnit(Decimal(100), is_inverse=True))
+
+
+def test_freqtrades_trades_count_the_base_asset():
+    numbers = {"price": 50_000, "amount": 3, "quote_amount": 1_500}
+    columns = {name: pa.array([number], pa.decimal128(38, 18)) for name, number in numbers.items()}
+    trades = pa.record_batch({"time_ns": [0], "trade_number": [1], "taker_buy": [True], **columns})
+    [row] = freqtrade_rows(trades, AmountUnit(Decimal("0.01"))).to_pylist()
+    assert (row["amount"], row["cost"]) == (0.03, 1_500)
+    with pytest.raises(SettingsError, match="inverse"):
+        freqtrade_rows(trades, AmountUnit(Decimal(100), is_inverse=True))
+
+
+@pytest.mark.parametrize(
+    ("ticker", "unit", "text"),
+    [
+        ("BTC/USDT:USDT.OKX", AmountUnit(Decimal("0.01")), "0.01 BTC"),
+        ("BTC/USD:BTC-260327.OKX", AmountUnit(Decimal(100), is_inverse=True), "100 USD"),
+    ],
+)
+def test_a_quote_names_the_unit_of_its_amounts(ticker, unit, text):
+    assert str(unit.named(ticker)) == text
+    assert Quote(QUOTE, QUOTE.message(ticker=ticker, amount_unit=text)).amount_unit == unit
+    assert Quote(QUOTE, QUOTE.message(ticker=ticker)).amount_unit is None
+    assert str(Quote(QUOTE, QUOTE.message(ticker="BTC/USDT.OKX")).amount_unit) == "1 BTC"

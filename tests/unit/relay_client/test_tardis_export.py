@@ -13,18 +13,19 @@ def lines(kind, rows):
     return b"".join(csv_lines(one.columns) for one in batches).decode().splitlines()
 
 
-def test_a_book_begins_with_a_snapshot_also_after_a_gap():
-    kinds = ["DELTA", "CHECKPOINT", "CHECKPOINT", "DELTA", "CHECKPOINT", "INVALID", "DELTA", "SNAPSHOT"]
-    shared = {"price_decimals": 1, "amount_decimals": 0, "bid_amounts": [2], "ask_prices": [], "ask_amounts": []}
+def test_a_book_has_no_level_beyond_its_known_range():
+    shared = {"price_decimals": 1, "amount_decimals": 0, "bid_amounts": [2, 3], "ask_prices": [90], "ask_amounts": [4]}
+    shared |= {"received_ns": 0, "complete_from": 10, "complete_to": None}
     rows = [
-        shared | {"kind": kind, "part": int(n == 2), "time_ns": 1_000 * n, "received_ns": 0, "bid_prices": [10 + n]}
-        for n, kind in enumerate(kinds)
+        shared | {"kind": "SNAPSHOT", "time_ns": 1_000, "bid_prices": [11, 10]},
+        shared | {"kind": "DELTA", "time_ns": 2_000, "bid_prices": [12, 9]},
     ]
     assert lines("book", rows) == [
         "x,AB,1,1,true,bid,1.1,2",
-        "x,AB,2,2,true,bid,1.2,2",
-        "x,AB,3,3,false,bid,1.3,2",
-        "x,AB,7,7,true,bid,1.7,2",
+        "x,AB,1,1,true,bid,1,3",
+        "x,AB,1,1,true,ask,9,4",
+        "x,AB,2,2,false,bid,1.2,2",
+        "x,AB,2,2,false,ask,9,4",
     ]
 
 

@@ -9,6 +9,7 @@ from functools import partial
 from typing import cast
 
 from relay.errors import PeerError
+from relay.protocol.contracts import AmountUnit
 from relay.protocol.kinds.quote.value import Quote
 from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.ranges import Range
@@ -21,6 +22,7 @@ from relay_client.history.book_flows import checked_depth, read_book, read_book_
 from relay_client.history.stored_books import BookSamples, BookUpdates
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.tick_flows import read_records
+from relay_client.history.units import read_unit
 from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.options import Plan, TopicsLike, books_plan
 from relay_client.live.subscription import Subscription
@@ -146,6 +148,13 @@ class BookCalls:
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
         return run(read(self._context, ticker, QUOTE.name))
 
+    def amount_unit(self, ticker: str, *, timeout: float | None = None) -> AmountUnit | None:
+        """Return what an amount of 1 is in a market's trades, books and bars, such as 0.01 BTC.
+
+        It is None for an imported contract whose size no market list states.
+        """
+        return run(read_unit(self._context, checked_ticker(ticker), timeout_s=timeout))
+
 
 class AsyncBookCalls:
     """The part of :class:`~relay_client.AsyncClient` for order books and quotes."""
@@ -235,6 +244,10 @@ class AsyncBookCalls:
         """Return stored best bids and asks; see :meth:`relay_client.Client.quotes`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
         return await run_async(read(self._context, ticker, QUOTE.name))
+
+    async def amount_unit(self, ticker: str, *, timeout: float | None = None) -> AmountUnit | None:
+        """Return what an amount of 1 is in a market; see :meth:`relay_client.Client.amount_unit`."""
+        return await run_async(read_unit(self._context, checked_ticker(ticker), timeout_s=timeout))
 
 
 def _span(start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None) -> Range:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -16,9 +15,10 @@ from relay.protocol.ranges import Range, describe
 from relay.protocol.topics import MarketTopic
 from relay_client.cli.options import connection_options, note_simulation, open_client
 from relay_client.client import Client
+from relay_client.common.flow import run
 from relay_client.common.times import parse_time_ns
+from relay_client.history.book_flows import read_update_pages
 from relay_client.live.tick_player import stored_topics
-from relay_client.values.book import Book, BookUnavailableError
 from relay_client.values.symbols import Symbol
 
 if TYPE_CHECKING:
@@ -145,20 +145,22 @@ def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: i
 
 
 def _write(client: Client, sources: _Sources, form: str, output: Path, counts: dict[MarketTopic, int]) -> None:
-    from relay.protocol.contracts import AmountUnit
     from relay.protocol.venues import venue_of
     from relay_client.export.files import write_batches
-    from relay_client.export.layouts import freqtrade_path, freqtrade_rows
+    from relay_client.export.layouts import freqtrade_path, freqtrade_rows, with_unit
     from relay_client.export.tardis import tardis_batches
+
+    names_units = any(topic.ticker.settle and topic.kind != "funding" for topic in sources)
 
     def batches() -> Iterator[pa.RecordBatch]:
         for topic, source in sources.items():
             parts = iter(source)
             if form == "tardis":
-                names = {"exchange": venue_of(topic.ticker), "symbol": _native_symbol(client, topic)}
-                parts = tardis_batches(
-                    topic.kind, parts, **names, book=_book_before(client, topic, source.span.start_ns)
-                )
+                parts = _update_batches(client, topic, source.span) if topic.kind == "book" else parts
+                symbol = _native_symbol(client, topic)
+                parts = tardis_batches(topic.kind, parts, exchange=venue_of(topic.ticker), symbol=symbol)
+            elif names_units:
+                parts = with_unit(parts, client.amount_unit(str(topic.ticker)))
             for rows in parts:
                 counts[topic] += len(rows)
                 yield rows
@@ -167,8 +169,11 @@ def _write(client: Client, sources: _Sources, form: str, output: Path, counts: d
         write_batches(batches(), output, "parquet" if form == "parquet" else "csv")
         return
     for topic, source in sources.items():
-        market = _market(client, topic) if topic.ticker.settle else None
-        unit = AmountUnit(Decimal(market.contract_size or 1), market.is_inverse) if market else AmountUnit()
+        if (unit := client.amount_unit(str(topic.ticker))) is None:
+            raise SettingsError(
+                f"expected the contract size of {topic.ticker}, because freqtrade counts the base asset, but no market "
+                "list states it; serve its exchange, or export it as parquet or csv"
+            )
         rows = (freqtrade_rows(one, unit) for one in source)
         counts[topic] = write_batches(rows, freqtrade_path(output, topic), "feather")
 
@@ -185,7 +190,7 @@ def _native_symbol(client: Client, topic: MarketTopic) -> str:
     return market.native_symbol if market and market.native_symbol else topic.ticker.base + topic.ticker.quote
 
 
-def _book_before(client: Client, topic: MarketTopic, start_ns: int) -> Book | None:
-    with suppress(BookUnavailableError):
-        return client.book(str(topic.ticker), at=start_ns - 1, unit="ns") if topic.kind == "book" else None
-    return None
+def _update_batches(client: Client, topic: MarketTopic, span: Range) -> Iterator[pa.RecordBatch]:
+    """The format cannot mark a row as withdrawn, so it gets the book's updates and not the table's rows."""
+    for updates in run(read_update_pages(client._context, str(topic.ticker), span, timeout_s=None)):
+        yield from updates.to_batches()

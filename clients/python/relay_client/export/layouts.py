@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pyarrow as pa
@@ -13,7 +14,7 @@ from relay.protocol.contracts import BASE_UNIT, AmountUnit
 from relay.protocol.topics import MarketTopic
 from relay_client.common.decimals import as_floats
 
-__all__ = ["check_kind", "freqtrade_path", "freqtrade_rows"]
+__all__ = ["check_kind", "freqtrade_path", "freqtrade_rows", "with_unit"]
 
 _KINDS = {"freqtrade": ("ohlc", "tick"), "tardis": ("tick", "quote", "book")}
 _TIMEFRAMES = (("w", 604_800), ("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
@@ -27,6 +28,13 @@ def check_kind(form: str, topic: MarketTopic) -> None:
         )
 
 
+def with_unit(batches: Iterable[pa.RecordBatch], unit: AmountUnit | None) -> Iterator[pa.RecordBatch]:
+    """Yield rows with the column ``amount_unit``, which is null if the unit is not known."""
+    text = pa.scalar(None if unit is None else str(unit), pa.string())
+    for rows in batches:
+        yield rows.append_column("amount_unit", pa.repeat(text, len(rows)))
+
+
 def freqtrade_path(folder: Path, topic: MarketTopic) -> Path:
     """Return a topic's file in the data folder of one exchange."""
     pair = str(topic.ticker).rpartition(".")[0]
@@ -38,23 +46,25 @@ def freqtrade_path(folder: Path, topic: MarketTopic) -> Path:
 
 
 def freqtrade_rows(rows: pa.RecordBatch, unit: AmountUnit = BASE_UNIT) -> pa.RecordBatch:
-    """Return bars or trades as freqtrade stores them, in floats and milliseconds. Its bars count the base asset."""
+    """Return bars or trades as freqtrade stores them, in floats and milliseconds. Both count the base asset."""
 
     def floats(name: str) -> pa.Array:
         return as_floats(pa.chunked_array([rows[name]])).combine_chunks()
 
-    if "start" in rows.schema.names:
+    is_bars = "start" in rows.schema.names
+    if unit.is_inverse:
+        raise SettingsError(
+            f"expected {'bars with a volume' if is_bars else 'trades with an amount'} in the base asset, which "
+            "freqtrade needs, found those of an inverse contract; export these as parquet or csv"
+        )
+    if is_bars:
         if rows["volume"].null_count:
             raise SettingsError("expected bars with a volume, which freqtrade needs; export these as parquet or csv")
-        if unit.is_inverse:
-            raise SettingsError(
-                "expected bars with a volume in the base asset, which freqtrade needs, found those of an inverse "
-                "contract; export these as parquet or csv"
-            )
         numbers = {name: floats(name) for name in ("open", "high", "low", "close", "volume")}
         numbers["volume"] = pc.divide(numbers["volume"], float(1 / unit.size))
         return pa.record_batch({"date": rows["start"].cast(pa.timestamp("ms", "UTC")), **numbers})
-    price, amount = floats("price"), floats("amount")
+    price = floats("price")
+    amount = pc.divide(floats("amount"), float(1 / unit.size))
     return pa.record_batch(
         {
             "timestamp": pc.divide(rows["time_ns"], 1_000_000),

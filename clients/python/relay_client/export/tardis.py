@@ -11,8 +11,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.protocol.kinds.storage import STORED_NUMBER
-from relay.protocol.scaled import from_scaled
-from relay_client.values.book import Book
+from relay.protocol.scaled import INT64_MAX, from_scaled
+from relay.protocol.venues import AGGREGATE_MARK, has_aggregate_ids
 
 __all__ = ["tardis_batches"]
 
@@ -25,12 +25,16 @@ _Level = tuple[int, int, bool, str, Decimal, Decimal]
 
 
 def tardis_batches(
-    kind: str, batches: Iterable[pa.RecordBatch], *, exchange: str, symbol: str, book: Book | None = None
+    kind: str, batches: Iterable[pa.RecordBatch], *, exchange: str, symbol: str
 ) -> Iterator[pa.RecordBatch]:
-    """Yield ``trades``, ``quotes`` or ``incremental_book_L2``. ``book`` is the one before the first update."""
-    converted = (
-        _level_batches(batches, book) if kind == "book" else map(_trades if kind == "tick" else _quotes, batches)
-    )
+    """Yield ``trades``, ``quotes`` or ``incremental_book_L2``. A book's rows are those of its updates."""
+    converted: Iterable[dict[str, pa.Array]]
+    if kind == "book":
+        converted = _level_batches(batches)
+    elif kind == "tick":
+        converted = (_trades(rows, AGGREGATE_MARK if has_aggregate_ids(exchange) else "") for rows in batches)
+    else:
+        converted = map(_quotes, batches)
     for columns in converted:
         count = len(columns["timestamp"])
         yield pa.record_batch(
@@ -47,9 +51,10 @@ def _times(rows: pa.RecordBatch) -> dict[str, pa.Array]:
     return {"timestamp": pc.divide(rows["time_ns"], 1_000), "local_timestamp": pc.divide(local, 1_000)}
 
 
-def _trades(rows: pa.RecordBatch) -> dict[str, pa.Array]:
+def _trades(rows: pa.RecordBatch, mark: str) -> dict[str, pa.Array]:
+    ids = pc.if_else(pc.less(rows["trade_number"], 0), None, rows["trade_number"]).cast(pa.string())
     return _times(rows) | {
-        "id": pc.if_else(pc.less(rows["trade_number"], 0), None, rows["trade_number"]),
+        "id": pc.binary_join_element_wise(mark, ids, ""),
         "side": pc.if_else(rows["taker_buy"], "buy", "sell").fill_null("unknown"),
         "price": rows["price"],
         "amount": rows["amount"],
@@ -60,8 +65,8 @@ def _quotes(rows: pa.RecordBatch) -> dict[str, pa.Array]:
     return _times(rows) | {name: rows[name] for name in ("ask_amount", "ask_price", "bid_price", "bid_amount")}
 
 
-def _level_batches(batches: Iterable[pa.RecordBatch], book: Book | None) -> Iterator[dict[str, pa.Array]]:
-    levels = _levels(batches, book)
+def _level_batches(batches: Iterable[pa.RecordBatch]) -> Iterator[dict[str, pa.Array]]:
+    levels = _levels(batches)
     while part := list(islice(levels, _LEVELS_AT_ONCE)):
         yield {
             field.name: pa.array(cells, field.type)
@@ -69,26 +74,20 @@ def _level_batches(batches: Iterable[pa.RecordBatch], book: Book | None) -> Iter
         }
 
 
-def _levels(batches: Iterable[pa.RecordBatch], book: Book | None) -> Iterator[_Level]:
-    """Deltas mean nothing without a book, and a checkpoint is news only to a reader that has none."""
-    has_book = is_written = book is not None
-    if book is not None:
-        times = book.time_ns // 1_000, (book.received_ns or book.time_ns) // 1_000
-        for side, levels in (("bid", book.bids), ("ask", book.asks)):
-            yield from ((*times, True, side, one.price, one.amount) for one in levels)
+def _levels(batches: Iterable[pa.RecordBatch]) -> Iterator[_Level]:
+    """The format cannot state a known range, so the levels beyond it are left out."""
     for row in _rows(batches):
-        if not row["part"]:
-            is_written = row["kind"] == "SNAPSHOT" or row["kind"] == ("DELTA" if has_book else "CHECKPOINT")
-            has_book = row["kind"] != "INVALID" and (has_book or is_written)
         head = row["time_ns"] // 1_000, (row["received_ns"] or row["time_ns"]) // 1_000, row["kind"] != "DELTA"
-        for side in ("bid", "ask") if is_written else ():
+        high = INT64_MAX if row["complete_to"] is None else row["complete_to"]
+        for side, known in (("bid", (row["complete_from"] or 0, INT64_MAX)), ("ask", (0, high))):
             for price, amount in zip(row[f"{side}_prices"], row[f"{side}_amounts"], strict=True):
-                yield (
-                    *head,
-                    side,
-                    from_scaled(price, row["price_decimals"]),
-                    from_scaled(amount, row["amount_decimals"]),
-                )
+                if known[0] <= price <= known[1]:
+                    yield (
+                        *head,
+                        side,
+                        from_scaled(price, row["price_decimals"]),
+                        from_scaled(amount, row["amount_decimals"]),
+                    )
 
 
 def _rows(batches: Iterable[pa.RecordBatch]) -> Iterator[dict[str, Any]]:

@@ -20,6 +20,7 @@ from relay_client.common.times import SpanLike
 from relay_client.connection.context import ClientContext
 from relay_client.history.record_pages import RecordPages
 from relay_client.history.stored_books import BookSamples, BookUpdates
+from relay_client.history.units import read_unit_text
 from relay_client.market_flows import check_readable
 from relay_client.values.book import Book, BookUnavailableError
 from relay_client.values.relay_info import RelayInfo
@@ -35,8 +36,10 @@ __all__ = [
     "UpdatePages",
     "checked_depth",
     "read_book",
+    "read_book_missing",
     "read_book_samples",
     "read_book_updates",
+    "read_update_pages",
 ]
 
 SAMPLE_DEPTH_MAX = 1_000
@@ -74,7 +77,7 @@ class UpdatePages(RecordPages):
 
 def read_book(context: ClientContext, ticker: str, at_ns: int, depth: int, *, timeout_s: float | None) -> Flow[Book]:
     """Read the book at a time."""
-    from relay.protocol.books.stored import sampled, stretches_of
+    from relay.protocol.books.stored import last_update_ns, sampled, stretches_of
 
     ticker, read = yield from _opened(context, ticker, timeout_s)
     [cursor] = yield from call(lambda: list(sampled(stretches_of(read, Range(at_ns, at_ns + 1)), [at_ns])))
@@ -83,8 +86,20 @@ def read_book(context: ClientContext, ticker: str, at_ns: int, depth: int, *, ti
         if error.gap == Range(0, TIME_NS_MAX):
             yield from check_readable(context, ticker, timeout_s=timeout_s)
         raise error
-    time_ns, received_ns, sequence = map(cursor.value, ("time_ns", "received_ns", "sequence"))
-    return Book(ticker, cursor.levels, depth, time_ns, received_ns, sequence, cursor.bounds)
+    time_ns = yield from call(lambda: last_update_ns(read, cursor))
+    received_ns, sequence = map(cursor.value, ("received_ns", "sequence"))
+    unit = yield from read_unit_text(context, ticker, timeout_s=timeout_s)
+    return Book(ticker, cursor.levels, depth, time_ns, received_ns, sequence, cursor.bounds, unit)
+
+
+def read_book_missing(
+    context: ClientContext, ticker: str, span: Range, *, timeout_s: float | None
+) -> Flow[list[Range]]:
+    """Read the parts of a range in which the book is not known. Row numbers alone do not show withdrawn time."""
+    from relay.protocol.books.stored import missing_of
+
+    ticker, read = yield from _opened(context, ticker, timeout_s)
+    return (yield from call(lambda: missing_of(read, span)))
 
 
 def read_book_updates(
@@ -102,7 +117,18 @@ def read_book_updates(
     if not len(rows):
         yield from check_readable(context, ticker, timeout_s=timeout_s)
     missing = subtract(span, union(one for _, proved, _ in pages for one in proved))
-    return BookUpdates(ticker, span, tuple(missing), is_simulated, rows)
+    unit = yield from read_unit_text(context, ticker, timeout_s=timeout_s)
+    return BookUpdates(ticker, span, tuple(missing), is_simulated, rows, unit)
+
+
+def read_update_pages(
+    context: ClientContext, ticker: str, span: Range, *, timeout_s: float | None
+) -> Flow[Iterator[pa.Table]]:
+    """Open the updates of a range, which are read a page at a time while they are iterated."""
+    from relay.protocol.books.updates import update_pages
+
+    ticker, read = yield from _opened(context, ticker, timeout_s)
+    return (updates for updates, _, _ in update_pages(read, span))
 
 
 def read_book_samples(
@@ -127,7 +153,8 @@ def read_book_samples(
     if len(unknown) == len(grid):
         yield from check_readable(context, ticker, timeout_s=timeout_s)
         missing = [span] if grid else []
-    return BookSamples(ticker, span, tuple(missing), is_simulated, rows)
+    unit = yield from read_unit_text(context, ticker, timeout_s=timeout_s)
+    return BookSamples(ticker, span, tuple(missing), is_simulated, rows, unit)
 
 
 def _opened(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[tuple[str, ReadPage]]:
@@ -144,14 +171,18 @@ def _is_simulated(context: ClientContext, ticker: str, timeout_s: float | None) 
 
 
 def _unavailable(tables: Tables, ticker: str, at_ns: int) -> BookUnavailableError:
-    times = tables.read_neighbors(BOOK, ticker, within=Range(at_ns, at_ns))["time_ns"].to_pylist()
+    neighbors = tables.read_neighbors(BOOK, ticker, within=Range(at_ns, at_ns))
+    times = neighbors["time_ns"].to_pylist()
     gap = Range(
         max((one + 1 for one in times if one < at_ns), default=0),
         min((one for one in times if one > at_ns), default=TIME_NS_MAX),
     )
     last = tables.read_records(BOOK, [ticker], within=Range(gap.start_ns - 1, gap.start_ns)) if gap.start_ns else None
     reasons = [] if last is None else last["reason"].drop_null().to_pylist()
-    if not times:
+    numbers = sorted(neighbors["number"].to_pylist())
+    if len(numbers) == 2 and numbers[0] + 1 == numbers[1] and not reasons:
+        text = "its rows do not prove that time: an update was lost, misdated or deleted, or the book stayed crossed"
+    elif not times:
         text = f"no book is stored near that time; record one with `relay record add {ticker} --kind book`"
     elif gap.end_ns == TIME_NS_MAX:
         text = f"the stored book ends at {format_ns(gap.start_ns - 1)}"

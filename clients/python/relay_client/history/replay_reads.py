@@ -9,7 +9,7 @@ from functools import cached_property
 from itertools import takewhile
 from typing import Generic, TypeVar
 
-from relay.protocol.kinds.registry import BOOK, TICK
+from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.topics import MarketTopic, split_feed
@@ -17,11 +17,12 @@ from relay_client.common.arguments import check_choice, checked_kind, flag
 from relay_client.common.flow import Flow
 from relay_client.common.times import TimeLike, parse_range
 from relay_client.connection.context import ClientContext
-from relay_client.history.book_flows import UpdatePages
+from relay_client.history.book_flows import UpdatePages, read_book_missing
 from relay_client.history.flows import history_query, known_history
 from relay_client.history.past_trades import fetch_trades
 from relay_client.history.record_pages import RecordPages
 from relay_client.history.tick_flows import check_reported, read_reports
+from relay_client.history.units import read_unit_text
 from relay_client.values.bar import Bar
 from relay_client.values.completeness import Completeness
 from relay_client.values.feed_events import Gap
@@ -48,6 +49,7 @@ class StoredTrack:
 
     Attributes:
         decimals: for scaled integers, the least decimals of price and amount.
+        unit: of the amounts of quotes, as messages name it.
     """
 
     pages: RecordPages
@@ -55,6 +57,7 @@ class StoredTrack:
     span: Range
     holes: tuple[Gap, ...]
     decimals: tuple[int, int] | None
+    unit: str = ""
 
 
 class ReplayReads:
@@ -100,7 +103,11 @@ class ReplayReads:
             markets, _ = yield from context.read(lambda tables: tables.markets(ticker=ticker), timeout_s=timeout_s)
             price, amount = (markets[0].tick_denom, markets[0].base_denom) if markets else (1, 1)
             decimals = len(str(price)) - 1, len(str(amount)) - 1
-        return StoredTrack(pages, ticker, self._span, _holes(ticker, name, reports[ticker].missing_ranges), decimals)
+        missing: Sequence[Range] = reports[ticker].missing_ranges
+        if pages.kind is BOOK:
+            missing = yield from read_book_missing(context, ticker, self._span, timeout_s=timeout_s)
+        unit = (yield from read_unit_text(context, ticker, timeout_s=timeout_s)) if pages.kind is QUOTE else ""
+        return StoredTrack(pages, ticker, self._span, _holes(ticker, name, missing), decimals, unit)
 
     def bars(self, ticker: str, period_seconds: int) -> Flow[Track[Bar]]:
         """Fetch and read the bars that both start and close within the range."""

@@ -7,10 +7,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from relay.protocol.books.levels import PriceLevels
+from relay.protocol.contracts import AmountUnit, parse_unit
 from relay.protocol.kinds.book.value import BookUpdate
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range, describe
-from relay.protocol.scaled import plain_text
+from relay.protocol.scaled import decimals_needed, plain_text, to_scaled
 from relay_client.common.frames import Tabular, row_at
 from relay_client.common.times import parse_time_ns
 from relay_client.history.outcome import RequestStatus
@@ -37,6 +38,7 @@ class _StoredBooks(Tabular, Generic[T]):
     missing: tuple[Range, ...]
     is_simulated: bool
     _rows: pa.Table
+    _unit: str = ""
 
     def __len__(self) -> int:
         return int(self._rows.num_rows)
@@ -57,6 +59,11 @@ class _StoredBooks(Tabular, Generic[T]):
     def __repr__(self) -> str:
         state = f"missing {describe(self.missing)}" if self.missing else self.status
         return f"{type(self).__name__}({self.ticker}: {len(self)}{' simulated' * self.is_simulated}, {state})"
+
+    @property
+    def amount_unit(self) -> AmountUnit | None:
+        """What an amount of 1 is; None for a contract whose size is not known."""
+        return parse_unit(self.ticker, self._unit)
 
     @property
     def status(self) -> RequestStatus:
@@ -93,13 +100,15 @@ class BookSamples(_StoredBooks[Book | None]):
     __slots__ = ()
 
     def to_arrow(self) -> pa.Table:
-        """Return ``time``, ``is_valid``, ``sequence``, and ``asks[0].price`` to ``bids[N].amount``."""
+        """Return ``time``, ``is_valid``, ``sequence``, ``asks[0].price`` to ``bids[N].amount``, and the known range."""
         return self._rows
 
     def _value(self, row: Mapping[str, Any]) -> Book | None:
         if not row["is_valid"]:
             return None
-        depth, levels = sum(name.startswith("bids") for name in row) // 2, PriceLevels(0, 0)
+        depth = sum(name.startswith("bids") for name in row) // 2
+        edges = row["complete_from"], row["complete_to"]
+        levels = PriceLevels(decimals_needed([edge for edge in edges if edge is not None]), 0)
 
         def side(name: str) -> bytes:
             pairs = ((row[f"{name}[{at}].price"], row[f"{name}[{at}].amount"]) for at in range(depth))
@@ -109,4 +118,5 @@ class BookSamples(_StoredBooks[Book | None]):
 
         levels.apply_json(side("bids"), side("asks"), 0)
         time_ns = parse_time_ns(row["time"])
-        return Book(self.ticker, levels, depth, time_ns, 0, row["sequence"])
+        low, high = (None if edge is None else to_scaled(edge, levels.decimals[0]) for edge in edges)
+        return Book(self.ticker, levels, depth, time_ns, 0, row["sequence"], (low, high), self._unit)

@@ -43,6 +43,7 @@ class StoredRecords(Tabular, Generic[T]):
     kind: Kind = TICK
     is_simulated: bool = False
     warning: str = ""
+    _unit: str = ""
 
     def __len__(self) -> int:
         return int(self._rows.num_rows)
@@ -85,14 +86,15 @@ class StoredRecords(Tabular, Generic[T]):
         return self._rows
 
     def _values(self, rows: pa.Table) -> Iterator[T]:
-        return records_of(self.kind, rows)
+        return records_of(self.kind, rows, self._unit)
 
     def _index(self) -> list[str]:
         return ["time"]
 
 
-def records_of(kind: Kind, rows: pa.Table) -> Iterator[Any]:
-    """Yield stored rows as the values of their kind."""
+def records_of(kind: Kind, rows: pa.Table, unit: str = "") -> Iterator[Any]:
+    """Yield stored rows as the values of their kind. Only quotes take a ``unit``."""
+    named = {"amount_unit": unit} if unit else {}
     for batch in rows.to_batches(max_chunksize=256):
         for row in batch.to_pylist():
-            yield kind.value(kind, kind.message(**kind.storage.series_fields(row)))
+            yield kind.value(kind, kind.message(**kind.storage.series_fields(row), **named))

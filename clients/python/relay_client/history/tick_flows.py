@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, cast
 from relay.protocol.codes import ErrorCode
 from relay.protocol.evidence import joined, runs_of, spans_of
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import GAP, TICK
+from relay.protocol.kinds.registry import GAP, QUOTE, TICK
 from relay.protocol.ranges import Range
 from relay.protocol.times import TimeUnit
 from relay_client.common.arguments import checked_kind, checked_ticker, whole
@@ -19,6 +19,7 @@ from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.engine.stored.completeness import Completeness, KnownGap, fold_gaps, measure
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
+from relay_client.history.units import read_unit_text
 from relay_client.market_flows import check_readable
 from relay_client.ticker_lists import takes_lists
 from relay_client.values.relay_info import RelayInfo
@@ -88,7 +89,8 @@ def read_records(
     relay = RelayInfo.of((yield from context.located(timeout_s=timeout_s)))
     is_simulated = not is_imported and relay.simulates(report.ticker)
     result = StoredTicks if found is TICK else StoredRecords
-    return result(report.ticker, span, report, rows, found, is_simulated)
+    named = (yield from read_unit_text(context, ticker, timeout_s=timeout_s)) if found is QUOTE else ""
+    return result(report.ticker, span, report, rows, found, is_simulated, _unit=named)
 
 
 @takes_lists

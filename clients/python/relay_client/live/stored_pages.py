@@ -36,7 +36,7 @@ def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
         rows, end_ns = track.pages.read(track.ticker, within, _PAGE_ROWS, columns)
         rows, end_ns = rows.combine_chunks(), end_ns if end_ns < span.end_ns else INT64_MAX
         if kind is not TICK:
-            return Page(rows["time_ns"].to_numpy(), end_ns, partial(_records, kind, rows), kind, rows)
+            return Page(rows["time_ns"].to_numpy(), end_ns, partial(_records, kind, rows, track.unit), kind, rows)
         ticks = TickPage(rows, decimals)
         if decimals is not None and len(rows):
             # A ticker's scale may have to grow, but it does not flutter from page to page.
@@ -46,8 +46,8 @@ def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
     return read
 
 
-def _records(kind: Kind, rows: pa.Table, start: int, end: int) -> Iterator[Any]:
-    return records_of(kind, rows.slice(start, end - start))
+def _records(kind: Kind, rows: pa.Table, unit: str, start: int, end: int) -> Iterator[Any]:
+    return records_of(kind, rows.slice(start, end - start), unit)
 
 
 def batch_of(window: Window, kind: Kind, *, is_scaled: bool) -> pa.RecordBatch | None:

@@ -15,6 +15,7 @@ from google.protobuf.message import Message
 from relay.access.owners import owned_id
 from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
 from relay.patterns.compile import PatternError, check_registration
+from relay.patterns.series import series_fault
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.feeds import feed_fault
 from relay.protocol.times import TimeUnit
@@ -200,7 +201,11 @@ def new_registration(
         one_shot=flag("one_shot", one_shot),
         expires_at=0 if expires is None else _expiry_ns(expires, unit),
     )
-    for feed in check_registration(request).feeds:
+    compiled = check_registration(request)
+    for source in compiled.sources:
+        if fault := series_fault(source.ticker):
+            raise PatternError("steps", fault)
+    for feed in compiled.feeds:
         if fault := feed_fault(*split_feed(feed)):
             raise PatternError("steps", fault)
     return request

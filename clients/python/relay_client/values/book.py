@@ -8,8 +8,9 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any, overload
 
 from relay.errors import PeerError
-from relay.protocol.books.levels import LEVELS_MAX, UNBOUNDED, Bounds, PriceLevels, is_within
+from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, known_counts, narrowed
 from relay.protocol.codes import ErrorCode
+from relay.protocol.contracts import AmountUnit, parse_unit
 from relay.protocol.kinds.book.value import Level
 from relay.protocol.kinds.quote.value import mid_price
 from relay.protocol.ranges import Range
@@ -40,16 +41,17 @@ class BookUnavailableError(PeerError):
 class Side(Sequence[Level]):
     """The bids or the asks, best first. A level becomes decimals when it is read."""
 
-    __slots__ = ("_is_ask", "_levels")
+    __slots__ = ("_count", "_is_ask", "_levels")
 
-    def __init__(self, levels: PriceLevels, *, is_ask: bool) -> None:
+    def __init__(self, levels: PriceLevels, *, is_ask: bool, count: int | None = None) -> None:
         self._levels, self._is_ask = levels, is_ask
+        self._count = levels.counts[is_ask] if count is None else count
 
     def __len__(self) -> int:
-        return self._levels.counts[self._is_ask]
+        return self._count
 
     def __iter__(self) -> Iterator[Level]:
-        return map(self._level, self._levels.side(self._is_ask, 0, LEVELS_MAX))
+        return map(self._level, self._levels.side(self._is_ask, 0, self._count))
 
     @overload
     def __getitem__(self, index: int) -> Level: ...
@@ -59,9 +61,9 @@ class Side(Sequence[Level]):
         if isinstance(index, slice):
             return [self[one] for one in range(len(self))[index]]
         at = index if index >= 0 else index + len(self)
-        if at < 0 or not (found := self._levels.side(self._is_ask, at, at + 1)):
+        if not 0 <= at < self._count:
             raise IndexError(f"expected one of the side's {len(self)} levels, got {index}")
-        return self._level(found[0])
+        return self._level(self._levels.side(self._is_ask, at, at + 1)[0])
 
     def __eq__(self, other: object) -> bool:
         return list(self) == list(other) if isinstance(other, Sequence) else NotImplemented
@@ -81,13 +83,15 @@ class Side(Sequence[Level]):
 class Book(Tabular):
     """The exchange's book after one update. It never changes. As a table, it has one row for each level.
 
+    It has only the levels within :attr:`complete_range`, so each is at its true place.
+
     Attributes:
         time_ns: the exchange's time of that update, or the time of receipt if it has none.
         sequence: the exchange's number of it, if it has one.
         depth: how many levels of each side were asked for; 0 for all.
     """
 
-    __slots__ = ("_bounds", "_levels", "depth", "received_ns", "sequence", "ticker", "time_ns")
+    __slots__ = ("_bounds", "_counts", "_levels", "_unit", "depth", "received_ns", "sequence", "ticker", "time_ns")
 
     def __init__(
         self,
@@ -98,19 +102,27 @@ class Book(Tabular):
         received_ns: int,
         sequence: int | None,
         bounds: Bounds = UNBOUNDED,
+        unit: str = "",
     ) -> None:
         self.ticker, self._levels, self.depth, self._bounds = ticker, levels.copy(depth), depth, bounds
         self.time_ns, self.received_ns, self.sequence = time_ns, received_ns, sequence
+        self._unit = unit
+        self._counts: tuple[int, int] | None = None
 
     @property
     def bids(self) -> Side:
         """Levels with ``price`` and ``amount``, the highest price first."""
-        return Side(self._levels, is_ask=False)
+        return Side(self._levels, is_ask=False, count=self._known_counts()[0])
 
     @property
     def asks(self) -> Side:
         """The lowest price first."""
-        return Side(self._levels, is_ask=True)
+        return Side(self._levels, is_ask=True, count=self._known_counts()[1])
+
+    @property
+    def amount_unit(self) -> AmountUnit | None:
+        """What an amount of 1 is, such as 0.01 BTC; None for a contract whose size is not known."""
+        return parse_unit(self.ticker, self._unit)
 
     @property
     def time(self) -> datetime:
@@ -121,23 +133,32 @@ class Book(Tabular):
     def mid(self) -> Decimal | None:
         """The middle of the best prices; None if a side is empty."""
         bid, bid_amount, ask, ask_amount = self._levels.best()
-        return mid_price(bid, ask, self._levels.decimals[0]) if bid_amount and ask_amount else None
+        return mid_price(bid, ask, self._levels.decimals[0]) if bid_amount and ask_amount and self.is_complete else None
 
     @property
     def spread(self) -> Decimal | None:
         """The best ask minus the best bid; None if a side is empty."""
         bid, bid_amount, ask, ask_amount = self._levels.best()
-        return from_scaled(ask - bid, self._levels.decimals[0]) if bid_amount and ask_amount else None
+        return (
+            from_scaled(ask - bid, self._levels.decimals[0]) if bid_amount and ask_amount and self.is_complete else None
+        )
 
     @property
     def is_complete(self) -> bool:
-        """False while a best price lies outside :attr:`complete_range`, where a better level may be missing."""
+        """False while a best price lies outside :attr:`complete_range`, where a better level may be missing.
+
+        That side is empty then.
+        """
         return is_within(self._levels.best(), self._bounds)
 
     @property
     def complete_range(self) -> tuple[Decimal | None, Decimal | None]:
-        """The prices between which no level is missing: the ends of a truncated snapshot. None means unbounded."""
-        low, high = (None if one is None else from_scaled(one, self._levels.decimals[0]) for one in self._bounds)
+        """The prices between which no level is missing. None means that the exchange has no further level.
+
+        It ends where the snapshot, the feed or ``depth`` has cut the book.
+        """
+        bounds = narrowed(self._levels, self._bounds, self.depth)
+        low, high = (None if one is None else from_scaled(one, self._levels.decimals[0]) for one in bounds)
         return low, high
 
     def as_dict(self) -> dict[str, Any]:
@@ -148,6 +169,8 @@ class Book(Tabular):
             "time": format_ns(self.time_ns),
             "sequence": self.sequence,
             "is_complete": self.is_complete,
+            "complete_range": [None if one is None else plain_text(one) for one in self.complete_range],
+            "amount_unit": None if (unit := self.amount_unit) is None else str(unit),
             **{name: [list(map(plain_text, level)) for level in side] for name, side in sides.items()},
         }
 
@@ -157,7 +180,8 @@ class Book(Tabular):
 
         from relay.protocol.kinds.storage import STORED_NUMBER
 
-        (bids, asks), levels = self._levels.counts, [*self.bids, *self.asks]
+        bids, asks = self._known_counts()
+        levels = [*self.bids, *self.asks]
         columns = {
             "side": pa.array(["bid"] * bids + ["ask"] * asks, pa.string()),
             "level": pa.array([*range(bids), *range(asks)], pa.int32()),
@@ -167,7 +191,7 @@ class Book(Tabular):
         return pa.table(columns)
 
     def __eq__(self, other: object) -> bool:
-        return self.as_dict() == other.as_dict() if isinstance(other, Book) else NotImplemented
+        return self._compared() == other._compared() if isinstance(other, Book) else NotImplemented
 
     def __hash__(self) -> int:
         return hash((self.ticker, self.time_ns, self.sequence))
@@ -177,8 +201,16 @@ class Book(Tabular):
         return f"Book({self.ticker} at {format_ns(self.time_ns)}{state}: bids {self.bids!r}, asks {self.asks!r})"
 
     def __reduce__(self) -> tuple[object, ...]:
-        rest = self.depth, self.time_ns, self.received_ns, self.sequence, self._bounds
+        rest = self.depth, self.time_ns, self.received_ns, self.sequence, self._bounds, self._unit
         return _unpickled, (self.ticker, self._levels.decimals, self._levels.encode(0), rest)
+
+    def _compared(self) -> tuple[object, ...]:
+        return self.ticker, self.time_ns, self.sequence, self.is_complete, self.bids, self.asks
+
+    def _known_counts(self) -> tuple[int, int]:
+        if self._counts is None:
+            self._counts = known_counts(self._levels, self._bounds)
+        return self._counts
 
     def _index(self) -> list[str]:
         return ["side", "level"]

@@ -11,11 +11,13 @@ from dataclasses import fields, is_dataclass
 from datetime import datetime
 from decimal import Decimal
 from typing import Any, Literal
+from urllib.parse import quote
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 from fastapi.responses import StreamingResponse
 
+from relay.protocol.contracts import AmountUnit
 from relay.protocol.kinds.kind import Record
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import plain_text
@@ -23,7 +25,7 @@ from relay.protocol.times import format_ns
 from relay_client.values.book import Book
 from relay_client.values.tick import Tick
 
-__all__ = ["MEDIA_TYPES", "Format", "plain", "simulated_header", "table_response"]
+__all__ = ["MEDIA_TYPES", "Format", "plain", "simulated_header", "table_response", "unit_summary"]
 
 Format = Literal["json", "csv", "arrow", "parquet"]
 MEDIA_TYPES = {
@@ -32,7 +34,7 @@ MEDIA_TYPES = {
     "arrow": "application/vnd.apache.arrow.stream",
     "parquet": "application/vnd.apache.parquet",
 }
-_TICK_FIELDS = ("ticker", "trade_id", "time_ns", "price", "amount", "taker_buy", "backfill")
+_TICK_FIELDS = ("ticker", "trade_id", "time_ns", "price", "amount", "quote_amount", "taker_buy", "backfill")
 _TEXT_BATCH_ROWS = 500
 _ARROW_BATCH_ROWS = 8_192
 _FORMULA = re.compile(r"(?!-[0-9]+\Z)\s*[=+\-@\t\r]")
@@ -68,6 +70,11 @@ def simulated_header(*, is_simulated: bool) -> dict[str, str]:
     return {"Relay-Simulated": str(is_simulated).lower()}
 
 
+def unit_summary(unit: AmountUnit | None) -> dict[str, str | None]:
+    """Return the entry of a summary that says what the rows' amounts count."""
+    return {"amount_unit": None if unit is None else str(unit)}
+
+
 def table_response(rows: pa.Table, form: Format, *, name: str, summary: Mapping[str, Any]) -> StreamingResponse:
     """Stream a table. JSON has the summary beside ``rows``; Arrow and Parquet have it in the schema's metadata."""
     head = json.dumps(plain(summary))
@@ -76,6 +83,8 @@ def table_response(rows: pa.Table, form: Format, *, name: str, summary: Mapping[
         "Relay-Status": str(summary["status"]),
         **simulated_header(is_simulated=bool(summary.get("is_simulated"))),
     }
+    if unit := summary.get("amount_unit"):
+        headers["Relay-Amount-Unit"] = quote(unit, safe=" ")
     if form == "json":
         return StreamingResponse(_json(rows, head), media_type=MEDIA_TYPES[form], headers=headers)
     headers["Content-Disposition"] = f'attachment; filename="{re.sub("[^A-Za-z0-9]+", "-", name).strip("-")}.{form}"'

@@ -14,7 +14,7 @@ from relay_client.async_client import AsyncClient
 from relay_client.history.outcome import Progress
 from relay_client.history.result import History
 from relay_client.web.book_routes import book_routes
-from relay_client.web.encoding import Format, plain, simulated_header, table_response
+from relay_client.web.encoding import Format, plain, simulated_header, table_response, unit_summary
 from relay_client.web.problems import api_error, parameter
 from relay_client.web.queries import BarSpan, BarsQuery
 from relay_client.web.record_routes import record_routes
@@ -41,7 +41,8 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
         with parameter("ticker"):
             bars = await client.history(**query.bars(rows_max(query.format)), fetch=fetch, timeout=_WAIT_SECONDS)
         name = f"{query.ticker} {query.period}"
-        return table_response(bars.to_arrow(), query.format, name=name, summary=_summary(bars))
+        summary = _summary(bars) | unit_summary(await client.amount_unit(bars.ticker))
+        return table_response(bars.to_arrow(), query.format, name=name, summary=summary)
 
     @router.post("/fetch", response_class=StreamingResponse, responses={200: {"content": {"application/x-ndjson": {}}}})
     async def fetch(query: BarSpan) -> Response:

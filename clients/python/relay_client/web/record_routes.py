@@ -12,7 +12,7 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, union
 from relay_client.async_client import AsyncClient
 from relay_client.common.arguments import checked_kind
-from relay_client.web.encoding import Format, plain, table_response
+from relay_client.web.encoding import Format, plain, table_response, unit_summary
 from relay_client.web.problems import parameter
 from relay_client.web.queries import RecordsQuery, SpanQuery, TicksQuery
 from relay_client.web.rights import require
@@ -40,8 +40,10 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
         stored, report = found.to_arrow(), found.completeness
         rows = stored.select(["ticker", "time_ns", "price", "amount", "taker_buy", "backfill"])
         rows = rows.add_column(1, "trade_id", stored["trade_number"].cast(pa.string()))
+        rows = rows.append_column("quote_amount", stored["quote_amount"])
         summary = {"status": found.status, "missing_count": report.missing_count, "missing": found.missing}
         summary["is_simulated"] = found.is_simulated
+        summary |= unit_summary(await client.amount_unit(found.ticker))
         return table_response(rows, query.format, name=f"{query.ticker} ticks", summary=summary)
 
     @router.get("/records", responses=RECORDS)
@@ -59,6 +61,7 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
         query.check_size(len(found), rows_max(query.format), "records")
         rows = found.to_arrow().drop_columns(["time", "log_partition", "log_offset"])
         summary = {"status": found.status, "missing": found.missing, "is_simulated": found.is_simulated}
+        summary |= unit_summary(await client.amount_unit(found.ticker))
         return table_response(rows, query.format, name=f"{query.ticker} {kind.storage.table}", summary=summary)
 
     @router.get("/repaired", responses=RANGES)

@@ -58,6 +58,7 @@ _TICK = {
     "amount": Decimal,
     "taker_buy": bool | None,
     "backfill": bool,
+    "quote_amount": Decimal | None,
 }
 BARS = _responses(
     {
@@ -67,15 +68,31 @@ BARS = _responses(
         "provisional": [Range],
         "missing": [Range],
         "is_simulated": bool,
+        "amount_unit": str | None,
         "rows": [Bar],
     },
     is_table=True,
 )
 TICKS = _responses(
-    {"status": str, "missing_count": int, "missing": [Range], "is_simulated": bool, "rows": [_TICK]}, is_table=True
+    {
+        "status": str,
+        "missing_count": int,
+        "missing": [Range],
+        "is_simulated": bool,
+        "amount_unit": str | None,
+        "rows": [_TICK],
+    },
+    is_table=True,
 )
 RECORDS = _responses(
-    {"status": str, "missing": [Range], "is_simulated": bool, "rows": [{"ticker": str, "time": str}]}, is_table=True
+    {
+        "status": str,
+        "missing": [Range],
+        "is_simulated": bool,
+        "amount_unit": str | None,
+        "rows": [{"ticker": str, "time": str}],
+    },
+    is_table=True,
 )
 BOOK = _responses(
     {
@@ -83,6 +100,8 @@ BOOK = _responses(
         "time": datetime,
         "sequence": int | None,
         "is_complete": bool,
+        "complete_range": [Decimal | None],
+        "amount_unit": str | None,
         "bids": [[Decimal]],
         "asks": [[Decimal]],
     }

@@ -44,6 +44,21 @@ class BookUpdate(Record):
         return int(self.message.received_at)
 
     @property
+    def complete_range(self) -> tuple[Decimal | None, Decimal | None]:
+        """The prices between which the book after it lacks no level. None is no limit other than :attr:`depth`."""
+        message = self.message
+        low, high = (
+            from_scaled(getattr(message, name), message.price_decimals) if message.HasField(name) else None
+            for name in ("complete_from", "complete_to")
+        )
+        return low, high
+
+    @property
+    def depth(self) -> int | None:
+        """How many levels of a side are known at most; None if the feed is not cut to a depth."""
+        return int(self.message.depth) or None
+
+    @property
     def bids(self) -> list[Level]:
         """Best first. The amount 0 removes a level."""
         return self._levels(self.message.bid_prices, self.message.bid_amounts)

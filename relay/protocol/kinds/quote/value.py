@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Any
 
+from relay.protocol.contracts import AmountUnit, parse_unit
 from relay.protocol.kinds.kind import Record
 from relay.protocol.scaled import from_scaled
 
@@ -23,6 +25,21 @@ class Quote(Record):
     """The best bid and ask. What depends on an empty side is None."""
 
     __slots__ = ()
+
+    @property
+    def time(self) -> datetime:
+        """:attr:`time_ns` in UTC, cut to microseconds."""
+        return datetime.fromtimestamp(0, UTC) + timedelta(microseconds=self.time_ns // 1000)
+
+    @property
+    def received_ns(self) -> int:
+        """When the ingestor received it."""
+        return int(self.message.received_at)
+
+    @property
+    def amount_unit(self) -> AmountUnit | None:
+        """What an amount of 1 is, such as 0.01 BTC; None for a contract whose size is not known."""
+        return parse_unit(self.ticker, self.message.amount_unit)
 
     @property
     def bid_price(self) -> Decimal | None:

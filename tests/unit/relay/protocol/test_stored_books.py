@@ -11,6 +11,7 @@ from relay.protocol.books.bars import bar_table
 from relay.protocol.books.journal import CHECKPOINT_NS, BookJournal
 from relay.protocol.books.levels import PriceLevels
 from relay.protocol.books.samples import grid_of, sample_table
+from relay.protocol.books.stored import last_update_ns, missing_of, sampled, stretches_of
 from relay.protocol.books.updates import level_table, update_pages
 from relay.protocol.envelope import EnvelopeError
 from relay.protocol.kinds.registry import BOOK, QUOTE
@@ -29,9 +30,11 @@ class Recorder:
         self.bodies = []
         self.journal = BookJournal(BTC, store=self.bodies.append)
 
-    def snapshot(self, seconds, bids, asks=(), bounds=(None, None), *, is_dated=True):
+    def snapshot(self, seconds, bids, asks=(), bounds=(None, None), *, is_dated=True, depth=0):
         (levels := PriceLevels(0, 0)).apply_json(json.dumps(bids).encode(), json.dumps(asks).encode(), 0)
-        self.journal.snapshot(levels, (T0 + int(seconds * S)) * is_dated, T0 + int(seconds * S), None, bounds)
+        self.journal.snapshot(
+            levels, (T0 + int(seconds * S)) * is_dated, T0 + int(seconds * S), None, bounds, depth=depth
+        )
         return self
 
     def delta(self, seconds, bids, asks=()):
@@ -120,13 +123,110 @@ def test_no_lost_row_gives_a_wrong_book(seed):
         assert any(gap.start_ns <= time_ns < gap.end_ns for gap in updates.missing) == (books[time_ns - S] is None)
 
 
+def quiet_for(recorder, start, end):
+    for second in range(start + 5, end + 1, 5):
+        recorder.journal.quiet(T0 + second * S)
+    return recorder
+
+
+@pytest.mark.parametrize(
+    ("reason", "later"),
+    [("updates are missing between sequence 1 and 3", None), ("the connection to the exchange ended", 2)],
+)
+def test_a_loss_withdraws_the_quiet_time_before_it_however_long(reason, later):
+    one = quiet_for(Recorder().snapshot(0, [[1, 1]]).delta(1, [[2, 1]]), 1, 700)
+    one.journal.invalidate(reason, T0 + 710 * S)
+    times = [T0 + seconds * S for seconds in (1, 2, 400, 690)]
+    for read in (one.read(), one.read(40)):
+        alone = [stored_books(read, [time_ns])[0] for time_ns in times]
+        assert alone == stored_books(read, times)
+        assert [book and book.bids[0].price for book in alone] == [2, later, later, later]
+
+
+def test_a_stored_book_has_the_time_of_its_last_update_and_not_that_of_a_quiet_row():
+    one = quiet_for(Recorder().snapshot(0, [[1, 1]]).delta(1, [[2, 1]]), 1, 1_500)
+    for seconds in (1, 20, 1_400):
+        at_ns = T0 + seconds * S
+        [cursor] = sampled(stretches_of(one.read(), Range(at_ns, at_ns + 1)), [at_ns])
+        assert last_update_ns(one.read(), cursor) == T0 + S
+
+
+def released(*rows):
+    """Return a reader of rows as release 0.3.0 stored them: kind, seconds, seconds of receipt, and a bid or None."""
+    updates = [
+        BookUpdate(
+            ticker=BTC,
+            number=number,
+            kind=kind,
+            timestamp=T0 + seconds * S,
+            received_at=T0 + received * S,
+            bid_prices=[] if bid is None else [bid[0]],
+            bid_amounts=[] if bid is None else [bid[1]],
+            ask_prices=[] if kind == "DELTA" else [100],
+            ask_amounts=[] if kind == "DELTA" else [1],
+        )
+        for number, (kind, seconds, received, bid) in enumerate(rows, 1)
+    ]
+    return pager(table_of([update.SerializeToString() for update in updates]), 2)
+
+
+def missing_seconds(read, end):
+    return [
+        (round((one.start_ns - T0) / S), round((one.end_ns - T0) / S))
+        for one in missing_of(read, Range(T0, T0 + end * S))
+    ]
+
+
+def test_released_deltas_that_were_raised_to_a_wrong_timestamp_prove_nothing():
+    raised = [("DELTA", 22, received, (received, 1)) for received in (2, 3, 4, 5)]
+    later = [("CHECKPOINT", 30, 30, (5, 1)), ("DELTA", 40, 40, (6, 1))]
+    read = released(("SNAPSHOT", 0, 0, (1, 1)), ("DELTA", 1, 1, (1, 2)), *raised, *later)
+    assert missing_seconds(read, 40) == [(1, 30)]
+    assert stored_books(read, [T0 + 10 * S]) == [None]
+
+
+def test_released_quiet_rows_by_a_fast_host_clock_are_withdrawn_by_the_delta_that_was_raised_to_them():
+    quiet = [("DELTA", seconds, 0, None) for seconds in (5, 10)]
+    read = released(("SNAPSHOT", 0, 0, (1, 1)), *quiet, ("DELTA", 10, 16, (2, 1)))
+    assert missing_seconds(read, 10) == [(0, 10)]
+
+
+def test_a_released_book_that_stays_crossed_is_unknown_until_a_whole_book_that_is_not():
+    rows = [("SNAPSHOT", 0, 0, (90, 1)), ("DELTA", 2, 2, (101, 1)), ("DELTA", 3, 3, (101, 0))]
+    rows += [("DELTA", seconds, seconds, (105, seconds)) for seconds in range(10, 30)]
+    rows += [("CHECKPOINT", 30, 30, (105, 1)), ("DELTA", 40, 40, (105, 0)), ("CHECKPOINT", 50, 40, (90, 1))]
+    read = released(*rows, ("DELTA", 60, 60, (91, 1)))
+    assert missing_seconds(read, 60) == [(14, 50)]
+    assert [bool(stored_books(read, [T0 + seconds * S])[0]) for seconds in (2, 20, 30, 55)] == [
+        True,
+        False,
+        False,
+        True,
+    ]
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+def test_the_known_range_of_a_book_of_fixed_depth_moves_with_its_worst_level(is_released):
+    bids, asks = ([[10_000 + sign * step, 1] for step in range(1, 6)] for sign in (-1, 1))
+    one = Recorder().snapshot(0, bids, asks, depth=5).delta(30, [[9_999, 0], [9_980, 1]]).delta(60, [], [[10_001, 2]])
+    rows = table_of(one.bodies)
+    if is_released:
+        rows = rows.set_column(rows.column_names.index("depth"), "depth", pa.nulls(len(rows), pa.int32()))
+    books = stored_books(pager(rows), [T0, T0 + 30 * S])
+    assert [book.complete_range for book in books] == [(9_995, 10_005), (9_980, 10_005)]
+    [bar] = bar_table(pager(rows), BTC, Range(T0, T0 + 60 * S), 60).to_pylist()
+    assert [bar[f"{side}_depth_{n}bp"] for n in (10, 50) for side in ("bid", "ask")] == [4, None, None, None]
+    assert {update.depth for update in updates_of(pager(rows), Range(T0 + S, T0 + 60 * S))} == {5}
+
+
 def test_samples_are_null_in_gaps_and_outside_the_range_of_a_snapshot():
     one = Recorder().snapshot(1, [[10.5, 1], [9, 2]], [[11, 3]], (90, None)).delta(3, [[10.5, 0], [9, 0], [8, 1]])
     one.delta(4, [[9.5, 4]])
     rows = sample_table(one.read(), BTC, grid_of(Range(T0 - 1, T0 + 6 * S), S), 2).to_pydict()
     assert rows["is_valid"] == [False, True, True, False, True, False]
     assert rows["bids[0].price"] == [None, Decimal("10.5"), Decimal("10.5"), None, Decimal("9.5"), None]
-    assert (rows["asks[0].amount"][1], rows["asks[1].price"][1], rows["bids[1].amount"][4]) == (3, None, 1)
+    assert (rows["asks[0].amount"][1], rows["asks[1].price"][1], rows["bids[1].amount"][4]) == (3, None, None)
+    assert rows["complete_from"] == [None, 9, 9, None, 9, None]
 
 
 def test_updates_as_a_table_have_a_row_for_each_level():

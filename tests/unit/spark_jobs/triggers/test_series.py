@@ -5,6 +5,7 @@ import uuid
 import pytest
 
 from relay.patterns.compile import PatternError, compile_pattern
+from relay.patterns.series import series_fault
 from relay.protocol.envelope import encode_record
 from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.record_batch import record_batch
@@ -61,6 +62,28 @@ def test_an_absence_is_not_claimed_across_a_gap(world, after_gap, fired):
     world.define(spread.crosses_above(2).then_not(spread.crosses_below(2), within="10s")).turn()
     world.quote(1, 100, 101).quote(2, 100, 103).quote(8, 100, 104, after_gap=after_gap).reach(30)
     assert world.seconds() == fired
+
+
+def test_a_funding_rate_or_open_interest_that_crosses_during_a_gap_fires_once_and_late(world):
+    world.define(when(BTC).funding_rate.crosses_below(0)).define(when(BTC).open_interest.crosses("1000"), IDS[1]).turn()
+    states = [(1, "0.0001", "900"), (2, "0.0001", "900"), (50, "-0.0002", "1100"), (51, "-0.0002", "900")]
+    for number, rate, interest in states:
+        numbers = {"funding_rate": rate, "open_interest": interest}
+        state = contract_pb2.DerivativeTicker(ticker=BTC, timestamp=at(number), number=number, **numbers)
+        world.log.append(QUOTE.log_topic, key=BTC.encode(), value=encode_record(state))
+        world.turn().start()
+    reached = {"feed": "derivative", "exchange_time_reached": at(70), "last_trade_id": "51"}
+    heartbeat = market_pb2.Heartbeat(source="INGESTOR", ticker=BTC, **reached)
+    world.log.append(QUOTE.log_topic, key=BTC.encode(), value=encode_record(heartbeat))
+    world.turn()
+    assert [world.seconds(one) for one in IDS[:2]] == [[50], [50, 51]]
+    assert [event.is_late for one in IDS[:2] for event in world.fired(one)] == [True, True, False]
+
+
+def test_only_a_perpetual_has_a_funding_rate():
+    assert "expires" in series_fault("BTC/USDT:USDT-260327.BINANCE|funding_rate")
+    assert not series_fault("BTC/USDT:USDT-260327.BINANCE|open_interest")
+    assert not series_fault("BTC/USDT:USDT.BINANCE|funding_rate")
 
 
 def test_a_series_needs_the_quotes_feed_and_a_known_name():

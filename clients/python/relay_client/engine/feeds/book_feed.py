@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import accumulate, pairwise
 from typing import NamedTuple
 
-from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels
+from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, guessed_depth, narrowed
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.topics import MarketTopic
 from relay.protocol.v1 import market_pb2
@@ -54,6 +54,8 @@ class BookFeed:
         self._is_whole_each_time, self._changed = topic.depth is not None, changed
         self._levels: PriceLevels | None = None
         self._bounds: Bounds = UNBOUNDED
+        self._depth = 0
+        self._unit = ""
         self._last = BookUpdate()
         self._epoch = self._sequence = self._attempt = self._heard_ns = 0
         self._promised = 0, 0
@@ -123,9 +125,10 @@ class BookFeed:
             return
         if self._shape is not None:
             sequence = last.sequence if last.HasField("sequence") else None
-            book = Book(
-                self._ticker, levels, self._shape.depth, last.timestamp, last.received_at, sequence, self._bounds
-            )
+            depth = self._shape.depth
+            # A book that is asked for with fewer levels than the feed has ends at its own depth.
+            bounds = self._bounds if 0 < depth <= self._depth else narrowed(levels, self._bounds, self._depth)
+            book = Book(self._ticker, levels, depth, last.timestamp, last.received_at, sequence, bounds, self._unit)
             self._out.append(book)
             return
         head = BookUpdate(
@@ -137,8 +140,20 @@ class BookFeed:
             number=last.number,
             complete_from=self._bounds[0],
             complete_to=self._bounds[1],
+            depth=self._depth,
+            amount_unit=self._unit,
         )
         self._out.append(BOOK.value(BOOK, joined_update(head, list(map(BookUpdate.FromString, levels.encode(0))))))
+
+    def _with_limits(self, delta: BookUpdate) -> BookUpdate:
+        low, high = self._bounds
+        if low is not None:
+            delta.complete_from = low
+        if high is not None:
+            delta.complete_to = high
+        if self._depth:
+            delta.depth = self._depth
+        return delta
 
     def _is_lost(self) -> bool:
         return self._levels is None and not self._is_awaiting
@@ -180,10 +195,15 @@ class BookFeed:
         except ValueError as error:
             self.lose(f"unreadable update: {error}")
             return
+        if kind:
+            self._depth = last.depth if last.HasField("depth") else guessed_depth(self._bounds, levels.counts)
+            self._unit = last.amount_unit
         self._levels, self._last = levels, last
         self._counters.received += 1
         if self._shape is None and not kind and not self.needs_snapshot:
-            self._out.append(BOOK.value(BOOK, last if len(parts) == 1 else joined_update(last, parts)))
+            self._out.append(
+                BOOK.value(BOOK, self._with_limits(last if len(parts) == 1 else joined_update(last, parts)))
+            )
         elif self._shape is not None and self._shape.is_conflating:
             self._changed[self] = None
         else:
