@@ -195,6 +195,7 @@ class OkxBooks(OkxProtocol):
                 is_snapshot,
                 row.seq_id,
                 None if is_snapshot else row.prev_seq_id,
+                depth=400,
             )
             for row in rows
         ]
