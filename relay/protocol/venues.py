@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 
+from relay.protocol.contracts import AmountUnit
 from relay.protocol.tickers import Ticker
 
-__all__ = ["AGGREGATE_MARK", "EXCHANGES_WITH_VENUES", "has_aggregate_ids", "market_of_venue", "venue_of"]
+__all__ = ["AGGREGATE_MARK", "EXCHANGES_WITH_VENUES", "has_aggregate_ids", "market_of_venue", "usual_unit", "venue_of"]
 
 _VENUES = {
     "binance": ("BINANCE", False),
@@ -35,6 +36,15 @@ def market_of_venue(venue: str, symbol: str) -> tuple[str, bool] | None:
     if venue in _SPOT_SYMBOLS:
         return venue.upper(), not re.fullmatch(_SPOT_SYMBOLS[venue], symbol)
     return _VENUES.get(venue)
+
+
+def usual_unit(ticker: Ticker) -> AmountUnit | None:
+    """Return what the amounts of a contract count in its exchange's files; None where each has a size of its own."""
+    is_inverse = ticker.settle_asset == ticker.base
+    if ticker.exchange == "OKX" or (is_inverse and ticker.exchange not in ("BYBIT", "DERIBIT")):
+        return None
+    is_option = (ticker.settle or "").count("-") > 1
+    return AmountUnit(is_inverse=is_inverse and not is_option)
 
 
 def venue_of(ticker: Ticker) -> str:

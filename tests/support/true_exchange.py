@@ -197,14 +197,14 @@ class Judge:
         self.counts = defaultdict(Counter)
         self.wrong = []
 
-    def live(self, way, ticker, shown, now_ns, *, may_miss_deltas=True):
+    def live(self, way, ticker, shown, now_ns, *, may_miss_deltas=True, until_ns=0):
         """A live answer may be three seconds old, or older until the message after a lost one has come."""
         market = self._exchange.market_of(ticker)
         since_ns = now_ns - GRACE_NS - self._exchange.latency_ns
         for lost_ns, revealed_ns in market.losses if may_miss_deltas else ():
             if revealed_ns is None or revealed_ns >= since_ns:
                 since_ns = min(since_ns, lost_ns - 1)
-        self._count(way, ticker, shown, market.between(since_ns, now_ns), now_ns)
+        self._count(way, ticker, shown, market.between(since_ns, until_ns or now_ns), now_ns)
 
     def stored(self, way, ticker, shown, time_ns, *, within_ns=0):
         market = self._exchange.market_of(ticker)

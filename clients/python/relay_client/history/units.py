@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from relay.protocol.contracts import BASE_UNIT, AmountUnit, is_contract
 from relay.protocol.tickers import parse_ticker
+from relay.protocol.venues import usual_unit
 from relay_client.common.flow import Flow
 from relay_client.connection.context import ClientContext
 
@@ -17,12 +18,8 @@ def read_unit(context: ClientContext, ticker: str, *, timeout_s: float | None) -
     markets, _ = yield from context.read(lambda tables: tables.markets(ticker=ticker), timeout_s=timeout_s)
     if markets and markets[0].contract_size:
         return AmountUnit.of(markets[0]).named(ticker)
-    parsed = parse_ticker(ticker)
-    is_inverse = parsed.settle_asset == parsed.base
-    if parsed.exchange == "OKX" or (is_inverse and parsed.exchange not in ("BYBIT", "DERIBIT")):
-        return None
-    is_option = (parsed.settle or "").count("-") > 1
-    return AmountUnit(is_inverse=is_inverse and not is_option).named(ticker)
+    unit = usual_unit(parse_ticker(ticker))
+    return None if unit is None else unit.named(ticker)
 
 
 def read_unit_text(context: ClientContext, ticker: str, *, timeout_s: float | None) -> Flow[str]:

@@ -30,7 +30,8 @@ class FeedState(StrEnum):
 
     The ingestor reports CONNECTING, UP, HALTED, MUTE and DOWN; the manager reports DOWN while no ingestor serves the
     ticker. A quiet market is UP. HALTED: the exchange lists the market as not trading. MUTE: there are trades, but the
-    exchange's channel is silent. NO_BEATS: no heartbeats arrive. RELAY_AWAY: the gateway does not answer.
+    exchange's channel is silent; or the last book, quote or derivative ticker is not proved to be current.
+    NO_BEATS: no heartbeats arrive. RELAY_AWAY: the gateway does not answer.
     """
 
     CONNECTING = "CONNECTING"

@@ -41,7 +41,7 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
         with parameter("ticker"):
             bars = await client.history(**query.bars(rows_max(query.format)), fetch=fetch, timeout=_WAIT_SECONDS)
         name = f"{query.ticker} {query.period}"
-        summary = _summary(bars) | unit_summary(await client.amount_unit(bars.ticker))
+        summary = _summary(bars) | unit_summary(await client.amount_unit(query.ticker))
         return table_response(bars.to_arrow(), query.format, name=name, summary=summary)
 
     @router.post("/fetch", response_class=StreamingResponse, responses={200: {"content": {"application/x-ndjson": {}}}})
