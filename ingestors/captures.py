@@ -196,8 +196,10 @@ class _Reader:
     def _on_messages(self, connection: CapturedConnection, kind: str, event: Messages) -> None:
         if (series := self._series.get((event.ticker, kind))) is None:
             series = self._series[event.ticker, kind] = MessageEngine(
-                connection.sequencers.get(kind, InOrder), quiet_ns=0, is_state=KINDS[kind].has_state
+                connection.sequencers.get(kind, InOrder), quiet_ns=0
             )
+            if KINDS[kind].has_state:
+                series.follow_state()
         is_in_doubt = self._received_ns < self._doubt_until_ns
         if is_in_doubt and any(one.timestamp == one.received_at for one in event.messages):
             # It may have waited in the connection, and only its time of receipt is known.

@@ -33,8 +33,7 @@ class BookQuoteFeed(MessageFeed):
         *,
         quiet_ns: int,
     ) -> None:
-        engine = MessageEngine(InOrder, quiet_ns=quiet_ns, is_state=True)
-        super().__init__(listing, engine, records, shared, resubscribe)
+        super().__init__(listing, MessageEngine(InOrder, quiet_ns=quiet_ns), records, shared, resubscribe)
         self._journal = BookJournal(records.ticker, store=lambda _: None)
         self._driver = BookDriver(listing, self._journal, sync, shared, resubscribe)
         self._quotes = BookQuotes(records.ticker, self._journal)

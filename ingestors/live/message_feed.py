@@ -53,6 +53,8 @@ class MessageFeed(Feed):
         self._current, self._is_leased = b"", is_leased
         self._unit = self._amount_unit() if self._kind is QUOTE else ""
         self._told = engine.state
+        if self._kind.has_state:
+            engine.follow_state()
 
     def on_event(self, event: SocketEvent) -> None:
         match event:

@@ -119,7 +119,7 @@ class TrueWorld:
                 if kind == "book":
                     feed = BookFeed(listing, BookSync(self._fetch), records, shared, again)
                 else:
-                    engine = MessageEngine(Rising, quiet_ns=5 * S, is_state=True)
+                    engine = MessageEngine(Rising, quiet_ns=5 * S)
                     feed = MessageFeed(listing, engine, records, shared, again)
                 self.feeds[feed_name(ticker, kind)] = feed
             self.feeds[f"{ticker}|book"].on_subscription(f"{ticker}|depth:100:0".encode(), is_on=True)

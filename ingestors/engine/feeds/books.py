@@ -18,6 +18,7 @@ from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BookChange
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import UNBOUNDED, PriceLevels, narrowed
+from relay.protocol.books.validity import CROSSED
 from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["BookAction", "BookEngine"]
@@ -171,10 +172,8 @@ class BookEngine:
         if self._ended:
             return None
         self.journal.may_cross = not is_trading
-        if self.journal.levels is not None:
-            self.journal.on_timer(now_ns)
-            if self.journal.levels is None:
-                self._on_invalid(now_ns, was_valid=True)
+        if self.journal.has_stayed_crossed(now_ns):
+            self.fail(CROSSED, now_ns)
         is_valid, fetched = self.journal.levels is not None, self._fetched
         if not self._is_connected or self._is_fetching or (is_valid and not self._wants_refresh):
             return None

@@ -26,16 +26,13 @@ _WAITING = "waiting for the exchange's first message since the subscription"
 class MessageEngine:
     """State of one feed.
 
-    Args:
-        is_state: each message replaces the one before, so their timestamps must be in order.
-
     Attributes:
         last_number, newest_ns: of the newest message.
         gap_count: runs that have ended.
         doubt: why the last published message may not be the present state.
     """
 
-    def __init__(self, make_sequencer: Callable[[], Sequencer], *, quiet_ns: int, is_state: bool = False) -> None:
+    def __init__(self, make_sequencer: Callable[[], Sequencer], *, quiet_ns: int) -> None:
         self._make_sequencer = make_sequencer
         self._sequencer = make_sequencer()
         self._margin_ns = quiet_ns
@@ -43,12 +40,12 @@ class MessageEngine:
         self._is_unbroken = False
         self._phase = FeedPhase.CONNECTING
         self._proof: ConnectionProof | None = None
-        self._timestamps = TimestampCheck() if is_state else None
+        self._timestamps: TimestampCheck | None = None
         self._rows: list[Any] = []
         self._suspects: list[Any] = []
         self._withheld: Any = None
         self._ended = ""
-        self._is_waiting = is_state
+        self._is_waiting = False
         self.last_number: int | None = None
         self.newest_ns = self.gap_count = 0
         self.doubt = ""
@@ -77,6 +74,11 @@ class MessageEngine:
     def exchange_ns(self) -> int:
         """The exchange's present time as far as the connection shows it; 0 if it does not."""
         return 0 if self._proof is None else self._proof.exchange_ns
+
+    def follow_state(self) -> None:
+        """Its kind has a state: each message replaces the one before, so their timestamps must be in order."""
+        self._timestamps = TimestampCheck()
+        self._is_waiting = True
 
     def on_messages(self, messages: Sequence[Any], wall_ns: int) -> tuple[list[Any], str]:
         """Return the numbered messages to publish, and the reason to subscribe again if there is one."""

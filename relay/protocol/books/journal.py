@@ -81,11 +81,6 @@ class BookJournal:
         """Whether :attr:`time_ns` is by the exchange's clock."""
         return not self._undated
 
-    @property
-    def is_current(self) -> bool:
-        """Whether subscribers have a book."""
-        return self.levels is not None and not self.doubt
-
     def snapshot(
         self,
         levels: PriceLevels,
@@ -176,10 +171,9 @@ class BookJournal:
         [body] = self._numbered(self._head(BookUpdate.DELTA, time_ns), PriceLevels(*self._decimals).encode(0))
         self._store(body)
 
-    def on_timer(self, now_ns: int) -> None:
-        """End a book that has stayed crossed without a further message."""
-        if self.levels is not None and self._stays_crossed(self.levels, now_ns):
-            self.invalidate(CROSSED, now_ns)
+    def has_stayed_crossed(self, now_ns: int) -> bool:
+        """Return whether the book must end although no further message has come."""
+        return self.levels is not None and self._stays_crossed(self.levels, now_ns)
 
     def withhold(self, doubt: str) -> None:
         """Take the book from its subscribers while it may be outdated, or with an empty text give it back.

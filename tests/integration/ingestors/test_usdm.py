@@ -97,12 +97,15 @@ def test_a_silent_channel_is_mute_until_it_sends_and_a_polled_value_expires():
             now.ns = now_ns
             await asyncio.sleep(0)
             if sends:
-                mark = make_derivative(TICKER, time_ns=MS * 10**6 + now_ns, received_ns=1, mark_price="1")
+                mark = make_derivative(
+                    TICKER, time_ns=MS * 10**6 + now_ns, received_ns=MS * 10**6 + now_ns + 1, mark_price="1"
+                )
                 feed.on_event(Messages(TICKER, [mark]))
             return feed.status()["state"], sent and DerivativeTicker.FromString(sent[-1][1:]).open_interest
 
         feed.on_event(Connected(TICKER))
-        assert await step(0, sends=False) == ("UP", [])
+        assert await step(0, sends=False) == ("MUTE", [])
+        assert ("waiting" in feed.status()["reason"], again) == (True, [])
         assert await step(10, sends=False) == ("MUTE", [])
         feed.on_event(Connected(TICKER))
         assert (feed.status()["state"], again) == ("MUTE", [1])
