@@ -86,7 +86,7 @@ def command(
         _check(topics, form)
         sources = {topic: found for topic in topics if (found := _source(client, topic, span, timeout)) is not None}
         counts = dict.fromkeys(topics, 0)
-        _write(client, sources, form, output, counts)
+        _write(client, sources, form, output, counts, timeout)
         if not any(counts.values()):
             raise PeerError(
                 "expected stored rows, found none in the range; `relay data list` shows what is stored, and "
@@ -144,7 +144,9 @@ def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: i
     return client.batches(str(topic), start=whole.start_ns, end=end_ns, unit="ns", timeout=timeout)
 
 
-def _write(client: Client, sources: _Sources, form: str, output: Path, counts: dict[MarketTopic, int]) -> None:
+def _write(
+    client: Client, sources: _Sources, form: str, output: Path, counts: dict[MarketTopic, int], timeout: int | None
+) -> None:
     from relay.protocol.venues import venue_of
     from relay_client.export.files import write_batches
     from relay_client.export.layouts import freqtrade_path, freqtrade_rows, with_unit
@@ -157,7 +159,7 @@ def _write(client: Client, sources: _Sources, form: str, output: Path, counts: d
             parts = iter(source)
             if form == "tardis":
                 parts = _update_batches(client, topic, source.span) if topic.kind == "book" else parts
-                symbol = _native_symbol(client, topic)
+                symbol = _native_symbol(client, topic, timeout)
                 parts = tardis_batches(topic.kind, parts, exchange=venue_of(topic.ticker), symbol=symbol)
             elif names_units:
                 parts = with_unit(parts, client.amount_unit(str(topic.ticker)))
@@ -178,15 +180,15 @@ def _write(client: Client, sources: _Sources, form: str, output: Path, counts: d
         counts[topic] = write_batches(rows, freqtrade_path(output, topic), "feather")
 
 
-def _market(client: Client, topic: MarketTopic) -> Symbol | None:
+def _market(client: Client, topic: MarketTopic, timeout: int | None) -> Symbol | None:
     # Imported tickers may be of an exchange that the relay does not know.
     with suppress(PeerError):
-        return next(iter(client.symbols(ticker=str(topic.ticker))), None)
+        return next(iter(client.symbols(ticker=str(topic.ticker), timeout=timeout)), None)
     return None
 
 
-def _native_symbol(client: Client, topic: MarketTopic) -> str:
-    market = _market(client, topic)
+def _native_symbol(client: Client, topic: MarketTopic, timeout: int | None) -> str:
+    market = _market(client, topic, timeout)
     return market.native_symbol if market and market.native_symbol else topic.ticker.base + topic.ticker.quote
 
 
