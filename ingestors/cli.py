@@ -22,6 +22,7 @@ from ingestors.live.factory import live_slots, open_live_service
 from ingestors.settings import IngestorSettings
 from ingestors.worker import Worker
 from relay.config import load_settings
+from relay.config.public_data import inherited_notice, keep_public_data
 from relay.errors import RelayError, SettingsError
 from relay.eventlog import EventLog
 from relay.observability import StatusServer, configure_logging, new_counters, watch_parent
@@ -88,6 +89,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     Raises:
         SettingsError: an exchange has no adapter, the spill folder is in use, or the status port is taken.
     """
+    settings = _with_public_data(settings)
     clock, randomness = system_clock(), random.SystemRandom()
     counters, shared = new_counters("ingestor", shared_memory=settings.shared_memory)
     exchanges = {
@@ -154,6 +156,16 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         if shared is not None:
             shared.close()
     _LOG.info("ingestor_stopped")
+
+
+def _with_public_data(settings: IngestorSettings) -> IngestorSettings:
+    """Note the folder's age before the spill makes it look used, and say what an older one goes on using."""
+    inherited = settings.inherited_public_data()
+    keep_public_data(settings.spill_path, inherited)
+    is_chosen = "public_data" in settings.model_fields_set or bool(settings.simulation_url)
+    if not is_chosen and (notice := inherited_notice(inherited, settings.exchanges)):
+        _LOG.warning("public_data_inherited", reason=notice)
+    return settings.with_inherited_public_data()
 
 
 def _open_log(settings: IngestorSettings) -> EventLog:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from ingestors.engine.history.funding import INTERVAL_MAX_NS, settlements_of
+from ingestors.engine.history.funding import INTERVAL_MAX_NS, Settlement, settlements_of
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.port import FundingSource
@@ -14,7 +14,6 @@ from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, to_wire
-from relay.protocol.scaled import plain_text
 from relay.protocol.v1 import contract_pb2, work_pb2
 
 __all__ = ["fetch_funding"]
@@ -45,14 +44,15 @@ async def fetch_funding(
         max(_EARLIEST_NS, within.start_ns - INTERVAL_MAX_NS),
         min(server_ns, within.end_ns + INTERVAL_MAX_NS),
     )
-    rates: dict[int, str] = {}
+    rates: list[Settlement] = []
     while start_ns < end_ns:
         window = Range(max(start_ns, end_ns - source.funding_window_ns), end_ns)
         page = await ask(partial(source.fetch_funding_page, listing, window))
-        own = {time_ns: plain_text(rate) for time_ns, rate in page if window.start_ns <= time_ns < window.end_ns}
+        own = [one for one in dict.fromkeys(page) if window.start_ns <= one.time_ns < window.end_ns]
         if rates and not own:
             break
-        rates, end_ns = rates | own, window.start_ns
+        rates += own
+        end_ns = window.start_ns
         log.notify(f"{len(rates):,} settlements from {exchange.name}")
     found, covered = settlements_of(rates, within, settled_ns=server_ns - _SETTLING_NS)
     # A settlement proves at least its own moment, so that a client can always wait for a span.

@@ -31,7 +31,7 @@ from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.retry import GiveUp, Park, RetryPolicy
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.values import BARS, Listing
-from ingestors.exchanges.archives import ArchivedBars
+from ingestors.exchanges.archives import LONG_FETCH_REQUESTS, ArchivedBars
 from ingestors.exchanges.exchange import Exchange
 from ingestors.funding_fetch import fetch_funding
 from ingestors.log_writer import AttemptLog, Progress
@@ -42,7 +42,7 @@ from relay.errors import PeerError, RelayError
 from relay.eventlog import HISTORY_TOPIC, PAST_TOPIC, SYMBOL_TOPIC, TICKER_STATS_TOPIC, EventLog
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import check_period
+from relay.protocol.periods import NANOSECONDS, check_period
 from relay.protocol.ranges import Range, from_wire
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import market_pb2, work_pb2
@@ -234,7 +234,8 @@ class JobRunner:
         files = None
         if archive and listing and not params.refresh and not params.HasField("limit"):
             files = archive.bars(listing, Range(params.start_time, params.end_time), now_ns=self._clock.wall_ns())
-        result = await self._drive(exchange, listing, engine, deque(commands), attempt, files)
+        advice = _archive_advice(exchange, params)
+        result = await self._drive(exchange, listing, engine, deque(commands), attempt, files, advice)
         self._report(request, engine, result)
         return result
 
@@ -246,6 +247,7 @@ class JobRunner:
         commands: deque[Command],
         attempt: AttemptLog,
         files: ArchivedBars | None,
+        advice: str,
     ) -> JobResult:
         while True:
             command = commands.popleft()
@@ -262,7 +264,7 @@ class JobRunner:
                 await asyncio.sleep(0)
             else:
                 commands.extend(await self._answer(exchange, listing, engine, command, attempt))
-                attempt.notify(engine.notice(self._clock.wall_ns()))
+                attempt.notify(engine.notice(self._clock.wall_ns()) or advice)
 
     async def _answer(
         self,
@@ -369,6 +371,15 @@ class JobRunner:
             quarantined=counts.quarantined,
             holes=counts.gaps,
         )
+
+
+def _archive_advice(exchange: Exchange, params: work_pb2.HistoricalParams) -> str:
+    """Return what to tell a long fetch of candles about an archive that is switched off."""
+    if exchange.past is None or not exchange.past.advice or params.refresh or params.HasField("limit"):
+        return ""
+    page_ns = max(1, params.period_seconds) * NANOSECONDS * exchange.adapter.capabilities.page_rows_max
+    requests = (params.end_time - params.start_time) // page_ns
+    return f"about {requests:,} requests: {exchange.past.advice}" if requests >= LONG_FETCH_REQUESTS else ""
 
 
 def _failed(error: RelayError) -> JobResult:

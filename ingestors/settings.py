@@ -15,10 +15,11 @@ from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.registry import definition_of
 from ingestors.exchanges.settings import ExchangeConfig
 from ingestors.released import EXCHANGE_SETTINGS, with_released_settings
-from relay.config.exchanges import registered_exchanges
+from relay.config.exchanges import PUBLIC_DATA, registered_exchanges
 from relay.config.forms import BootstrapServers, Endpoints, TopicPrefix
 from relay.config.known import nearest
 from relay.config.log_client import LogClientSettings
+from relay.config.public_data import inherited_public_data
 from relay.protocol.envelope import LOG_RECORD_BYTES_MAX, LOG_RECORD_ROWS_MAX
 from relay.protocol.settling import SettlingTimes
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
@@ -102,6 +103,11 @@ class IngestorSettings(_Base):
 
     exchange: _ExchangeTables = Field(default_factory=_ExchangeTables)
     """Each exchange's own settings, by its name in lower case."""
+    public_data: tuple[str, ...] = ()
+    """Hosts with terms of their own that may be used, by name; see the manual's page on exchanges.
+
+    If unset, a folder from an earlier release goes on using those that it used.
+    """
     simulation_url: str = Field("", pattern=r"^(https?://[^\s/?#]+/?)?$")
     """Address of ``relay simulation``. If set, it replaces every exchange URL that is not on loopback."""
     socket_tickers_max: int = Field(default=200, ge=1, le=1_024)
@@ -150,6 +156,14 @@ class IngestorSettings(_Base):
             raise ValueError("expected http://HOST:PORT or https://HOST:PORT, optionally with USER:PASSWORD@")
         return value
 
+    @field_validator("public_data")
+    @classmethod
+    def _check_public_data(cls, names: tuple[str, ...]) -> tuple[str, ...]:
+        for name in names:
+            if name not in PUBLIC_DATA:
+                raise ValueError(f"expected {' or '.join(PUBLIC_DATA)}, got {name!r}{nearest(name, list(PUBLIC_DATA))}")
+        return names
+
     @model_validator(mode="before")
     @classmethod
     def _apply_released_exchange_settings(cls, values: dict[str, Any]) -> dict[str, Any]:
@@ -172,15 +186,26 @@ class IngestorSettings(_Base):
 
     def config_of(self, exchange: str) -> ExchangeConfig[Any]:
         """Return the settings as they apply to an exchange."""
+        own = dict(self.exchange).get(exchange.lower()) or CcxtSettings()
         return ExchangeConfig(
             exchange,
-            dict(self.exchange).get(exchange.lower()) or CcxtSettings(),
+            own if self.simulation_url else own.with_public_data(self.public_data),
             self.settling_of(exchange),
             self.simulation_url,
             self.proxy_url.get_secret_value(),
             self.request_timeout_seconds,
             self.spill_path,
         )
+
+    def inherited_public_data(self) -> tuple[str, ...]:
+        """Return the names that the spill folder brings along. Every ingestor has left its lock there."""
+        return inherited_public_data(self.spill_path, is_used=(self.spill_path / "lock").exists())
+
+    def with_inherited_public_data(self) -> IngestorSettings:
+        """Return these settings with the folder's names, unless they have their own."""
+        if "public_data" in self.model_fields_set:
+            return self
+        return self.model_copy(update={"public_data": self.inherited_public_data()})
 
     def slots_of(self, exchange: str) -> int:
         """Return how many historical jobs of an exchange may run at once."""

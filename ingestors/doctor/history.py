@@ -76,7 +76,7 @@ class HistoryChecks:
             return ok("the exchange has no funding history")
         within = Range(self._now_ns - 2 * 86_400 * NANOSECONDS, self._now_ns)
         page = await source.fetch_funding_page(perpetual, within)
-        if not (times := [time_ns for time_ns, _ in page if within.start_ns <= time_ns < within.end_ns]):
+        if not (times := [one.time_ns for one in page if within.start_ns <= one.time_ns < within.end_ns]):
             return wrong(f"expected settlements of {perpetual.ticker} in the last two days, got none")
         return ok(f"{len(times)} settlements of {perpetual.ticker}; the newest is of {format_ns(max(times))}")
 

@@ -35,7 +35,7 @@ def check_exchanges(config: Path | None, record: Path | None, up_exchanges: Sequ
     Raises:
         SettingsError: the settings are invalid, or ``record`` is no name for a capture.
     """
-    settings = load_settings(IngestorSettings, config_file=config)
+    settings = load_settings(IngestorSettings, config_file=config).with_inherited_public_data()
     own = settings.exchanges if "exchanges" in settings.model_fields_set or not up_exchanges else ()
     # The findings say all that the adapters would log, and standard output may have to be JSON.
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))

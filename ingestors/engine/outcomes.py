@@ -161,11 +161,11 @@ def classify(
     )
 
 
-def blocked(outcome: CallOutcome, *, host: str, setting: str) -> CallOutcome:
+def blocked(outcome: CallOutcome, *, host: str, setting: str, advice: str = "") -> CallOutcome:
     """Return a refusal as BLOCKED, with the settings that help; ``setting`` names the host's URL, if one does."""
     elsewhere = f"ingestor.{setting} to a host that serves it, or " if setting else ""
-    advice = f"set {elsewhere}ingestor.proxy_url (or HTTPS_PROXY) to a proxy that may reach the exchange"
-    text = f"{host} has blocked this country or network; {advice}; {outcome.message}"
+    remedy = f"set {elsewhere}ingestor.proxy_url (or HTTPS_PROXY) to a proxy that may reach the exchange"
+    text = "; ".join(filter(None, (f"{host} has blocked this country or network", advice, remedy, outcome.message)))
     return CallOutcome(OutcomeKind.BLOCKED, text, status=outcome.status)
 
 

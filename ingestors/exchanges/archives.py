@@ -12,7 +12,10 @@ from relay.protocol.ranges import Range
 if TYPE_CHECKING:
     from ingestors.engine.history.past_trades import TradeColumns
 
-__all__ = ["ArchiveError", "ArchiveFile", "ArchivedBars", "FileArchive"]
+__all__ = ["LONG_FETCH_REQUESTS", "ArchiveError", "ArchiveFile", "ArchivedBars", "FileArchive"]
+
+LONG_FETCH_REQUESTS = 100
+"""A fetch of so many requests mentions an archive that is switched off."""
 
 
 class ArchiveError(Exception):

@@ -79,10 +79,11 @@ class RestSide(NamedTuple):
 
 
 class PastSide(NamedTuple):
-    """Where an exchange's past trades come from."""
+    """Where an exchange's past trades come from. ``advice`` tells a long fetch of an archive that is switched off."""
 
     trades: PastTradeSource
     archive: FileArchive | None = None
+    advice: str = ""
 
 
 class ConsecutiveIds(NamedTuple):
@@ -168,6 +169,7 @@ class LiveSide(NamedTuple):
         ordering: how the feed is ordered and repaired: :class:`ConsecutiveIds` or :class:`LocalNumbers` for ticks,
             :class:`BookSync` for books, and for other kinds the class of a sequencer, such as ``Latest``.
         feed: names the exchange's channel on the status page.
+        advice: what else helps if the host blocks this location.
     """
 
     url_setting: str
@@ -175,6 +177,7 @@ class LiveSide(NamedTuple):
     ordering: Ordering
     feed: str = "json trade"
     headers: Mapping[str, str] | None = None
+    advice: str = ""
 
 
 @dataclass(frozen=True)

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections import Counter
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import MINUTE_NS, HostBudget
@@ -35,6 +36,8 @@ class HostGate:
         self._unexplained = Counter[str]()
         self.budget = budget
         self.host, self.url = name, ""
+        self.advice = ""
+        """What else helps if the host blocks this location, or cannot be reached."""
         self.on_answer: Callable[[str, bytes], None] | None = None
         """Is told the URL and body of every answer."""
 
@@ -75,7 +78,9 @@ class HostGate:
         elif not self.budget.is_paused(now_ns):
             self._unexplained.update(scopes)
         if outcome.kind is OutcomeKind.BLOCKED or any(self._unexplained[one] > UNEXPLAINED_403_MAX for one in scopes):
-            outcome = blocked(outcome, host=self.host, setting=self._setting)
+            outcome = blocked(outcome, host=self.host, setting=self._setting, advice=self.advice)
+        elif outcome.is_unreachable and self.advice:
+            outcome = replace(outcome, message=f"{outcome.message}; {self.advice}")
         self._counters.add(f"{self._name}.answers.{outcome.kind}")
         if outcome.kind is OutcomeKind.OK:
             self.budget.succeeded()

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from decimal import Decimal
 from typing import Protocol, runtime_checkable
 
+from ingestors.engine.history.funding import Settlement
 from ingestors.engine.history.trades_reader import TradesWanted
 from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import StatisticsPage
@@ -66,5 +66,5 @@ class FundingSource(Protocol):
     def funding_window_ns(self) -> int:
         """The longest range whose settlements fit one answer, even if they are hourly."""
 
-    async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[tuple[int, Decimal]]:
-        """Return the time and the rate of each settlement in a range."""
+    async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[Settlement]:
+        """Return the settlements in a range."""

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import ipaddress
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import ClassVar, Generic, TypeVar
+from typing import ClassVar, Generic, Literal, Self, TypeVar
 from urllib.parse import urlsplit
 
 from pydantic import BaseModel, ConfigDict
 
 from relay.protocol.settling import SLOWEST_SETTLING, SettlingTimes
 
-__all__ = ["ExchangeConfig", "ExchangeSettings", "SettingsT"]
+__all__ = ["BookChannel", "ExchangeConfig", "ExchangeSettings", "SettingsT"]
+
+BookChannel = Literal["standard", "fast"]
+"""The setting ``book_channel`` of an exchange that has a finer channel for its books."""
 
 
 class ExchangeSettings(BaseModel):
@@ -24,6 +27,10 @@ class ExchangeSettings(BaseModel):
 
     simulated_paths: ClassVar[Mapping[str, str]] = {}
     """By URL setting: where the stand-in serves that host. A host without an entry has no stand-in."""
+
+    def with_public_data(self, names: Collection[str]) -> Self:  # noqa: ARG002 - for exchanges that have some
+        """Return these settings with the hosts that ``ingestor.public_data`` switches on, where no URL is set."""
+        return self
 
 
 SettingsT = TypeVar("SettingsT", bound=ExchangeSettings)

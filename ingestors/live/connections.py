@@ -69,6 +69,7 @@ class LiveConnections:
         headers: of each handshake.
         proxy_url: empty for the proxy of the environment.
         setting: the setting that holds ``base_url``, named when the host blocks us.
+        advice: what else helps then.
         lanes: get every message first.
         batched: surrounds the work on several messages of one read, where there are no lanes.
     """
@@ -89,6 +90,7 @@ class LiveConnections:
         headers: Mapping[str, str] | None = None,
         proxy_url: str = "",
         setting: str = "",
+        advice: str = "",
         lanes: ExchangeLanes | None = None,
         batched: Callable[[], contextlib.AbstractContextManager[None]] | None = None,
     ) -> None:
@@ -102,6 +104,7 @@ class LiveConnections:
         self._sockets: dict[int, LiveSocket] = {}
         self._opening: dict[int, asyncio.Task[None]] = {}
         self._proxy_url, self._setting = proxy_url, setting
+        self._advice = advice
         self._host = urlsplit(base_url).hostname or ""
         self._unexplained = 0
         self._consumers: dict[str, EventConsumer | None] = {}
@@ -290,7 +293,7 @@ class LiveConnections:
             return
         self._unexplained = self._unexplained + 1 if outcome.is_unexplained_403 else 0
         if outcome.kind is OutcomeKind.BLOCKED or self._unexplained > UNEXPLAINED_403_MAX:
-            outcome = blocked(outcome, host=self._host, setting=self._setting)
+            outcome = blocked(outcome, host=self._host, setting=self._setting, advice=self._advice)
         self._counters.add(f"{self._prefix}.connects.failed")
         _LOG.warning("socket_refused", exchange=self._exchange, kind=str(outcome.kind), reason=outcome.message)
         self._execute(self._plan.on_open_failed(number, outcome, self._clock.monotonic_ns()))

@@ -99,6 +99,7 @@ def open_live(
         lambda: tap(make_protocol()),
         base_url=config.url(parts.url_setting),
         setting=config.setting(parts.url_setting),
+        advice=parts.advice,
         proxy_url=settings.proxy_url.get_secret_value(),
         clock=clock,
         counters=counters,

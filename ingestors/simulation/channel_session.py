@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Mapping, Sequence
-from typing import Any, ClassVar
+from typing import Any
 
 import msgspec
 
@@ -34,7 +34,7 @@ class ChannelSession(PlainSession):
         depth: of books; levels that leave it are removed. None for whole books.
     """
 
-    depth: ClassVar[int | None] = None
+    depth: int | None = None
 
     def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits) -> None:
         super().__init__(feeds, limits=limits)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections import deque
 from dataclasses import dataclass
 
-__all__ = ["Limits", "TokenBucket"]
+__all__ = ["Limits", "SlidingWindow", "TokenBucket"]
 
 _SECOND_NS = 10**9
 
@@ -18,6 +19,7 @@ class Limits:
         binance_refusals_max: refused calls in a minute before the address is banned.
         kraken_per_second, kraken_burst: public calls for each pair.
         coinbase_per_second, coinbase_burst: public calls, both Coinbase interfaces.
+        other_factor: multiplies the documented limits of the other exchanges.
     """
 
     binance_weight_per_minute: int = 6_000
@@ -27,6 +29,7 @@ class Limits:
     kraken_burst: int = 5
     coinbase_per_second: int = 10
     coinbase_burst: int = 15
+    other_factor: int = 1
 
 
 class TokenBucket:
@@ -47,3 +50,27 @@ class TokenBucket:
             return False
         self._level_ns -= _SECOND_NS
         return True
+
+
+class SlidingWindow:
+    """Weight within the last so many seconds."""
+
+    def __init__(self, *, weight_max: int, seconds: int) -> None:
+        self._weight_max = weight_max
+        self._length_ns = seconds * _SECOND_NS
+        self._spent: deque[tuple[int, int]] = deque()
+        self._used = 0
+
+    def take(self, weight: int, *, wall_ns: int) -> bool:
+        """Count a call if it fits."""
+        while self._spent and not 0 <= wall_ns - self._spent[0][0] < self._length_ns:
+            self._used -= self._spent.popleft()[1]
+        if self._used + weight > self._weight_max:
+            return False
+        self.add(weight, wall_ns=wall_ns)
+        return True
+
+    def add(self, weight: int, *, wall_ns: int) -> None:
+        """Count weight that is known only with the answer."""
+        self._spent.append((wall_ns, weight))
+        self._used += weight

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections import defaultdict
 from collections.abc import Callable, Mapping
-from typing import NamedTuple
+from functools import partial
+from typing import ClassVar, NamedTuple
 
 from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse, bent
 from ingestors.simulation.candle_pages import newest_candles, oldest_candles
 from ingestors.simulation.contract_state import funding_hours, funding_rate, mark_price, next_funding_ns, open_interest
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.limits import Limits
+from ingestors.simulation.limits import Limits, SlidingWindow
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.number_text import shortest_text
 from ingestors.simulation.records import MarketSource, SimulatedListing, SimulatedTrade
@@ -102,7 +104,15 @@ def feeds_by(
 
 
 class PlainRest(ABC):
-    """Base of a :class:`~ingestors.simulation.answers.RestShape`."""
+    """Base of a :class:`~ingestors.simulation.answers.RestShape`.
+
+    Attributes:
+        allowance: the weight that an address may use, and in how many seconds.
+        is_limited_by_path: each path has the whole allowance.
+    """
+
+    allowance: ClassVar[tuple[int, int]]
+    is_limited_by_path: ClassVar[bool] = False
 
     @staticmethod
     @abstractmethod
@@ -110,12 +120,18 @@ class PlainRest(ABC):
         """Return the exchange's name of a market."""
 
     def __init__(self, markets: Mapping[str, MarketSource], *, limits: Limits) -> None:
-        del limits
+        weight, seconds = self.allowance
+        window = partial(SlidingWindow, weight_max=weight * limits.other_factor, seconds=seconds)
+        self._windows: defaultdict[str, SlidingWindow] = defaultdict(window)
         self._markets = {self.name_of(source.listing): source for source in markets.values()}
 
-    def admit(self, call: RestRequest) -> RestResponse | None:  # noqa: ARG002 - the port's signature
-        """Admit every call."""
-        return None
+    def admit(self, call: RestRequest) -> RestResponse | None:
+        """Refuse a call that exceeds the allowance."""
+        window = self._windows[call.path if self.is_limited_by_path else ""]
+        return None if window.take(self._weight(call), wall_ns=call.wall_ns) else self.failure(429)
+
+    def _weight(self, call: RestRequest) -> int:  # noqa: ARG002 - for exchanges that weigh calls
+        return 1
 
     def headers(self) -> Mapping[str, str]:
         """Return no header of its own."""

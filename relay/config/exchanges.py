@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cache
+from typing import NamedTuple
 
 from relay.plugins import with_plugins
 
-__all__ = ["registered_exchanges"]
+__all__ = ["PUBLIC_DATA", "RELEASED_PUBLIC_DATA", "PublicData", "registered_exchanges"]
 
 _EXCHANGES = {
     "BINANCE": "ingestors.exchanges.binance",
@@ -18,6 +19,24 @@ _EXCHANGES = {
     "DERIBIT": "ingestors.exchanges.deribit",
     "HYPERLIQUID": "ingestors.exchanges.hyperliquid",
 }
+
+
+class PublicData(NamedTuple):
+    """Hosts that an exchange offers beside its ordinary ones, under terms of their own."""
+
+    exchange: str
+    hosts: str
+    terms_url: str
+
+
+_BINANCE_TERMS = "https://github.com/binance/binance-public-data/blob/master/TERMS_AND_CONDITIONS.md"
+PUBLIC_DATA = {
+    "binance.vision": PublicData("BINANCE", "data, data-api and data-stream.binance.vision", _BINANCE_TERMS),
+    "binance-archive": PublicData("BINANCE", "data.binance.vision", _BINANCE_TERMS),
+}
+"""By the name that switches them on in ``ingestor.public_data``."""
+RELEASED_PUBLIC_DATA = ("binance.vision",)
+"""What releases up to 0.3.0 used without being asked."""
 
 
 @cache

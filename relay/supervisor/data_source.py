@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
+from relay.config.public_data import VARIABLE, inherited_notice, inherited_public_data, keep_public_data
 from relay.errors import SettingsError
 from relay.protocol.tickers import parse_ticker
 from relay.supervisor.settings import UpSettings
@@ -42,11 +44,22 @@ def claim_source(settings: UpSettings, report: Callable[[str], None] = lambda _:
         if has_tables and not found.kind:
             (folder / MIXED_FILE).touch()
         (folder / SOURCE_FILE).write_text(f"{wanted}\n")
+    _pass_on_public_data(settings, is_used=has_tables, report=report)
     marked = folder / _MARKED_FILE
     if not (found.kind and marked.exists() and marked.read_text() == str(wanted)):
         if has_tables:
             _mark_imports(tables, FolderSource.read(folder), report)
         marked.write_text(str(wanted))
+
+
+def _pass_on_public_data(settings: UpSettings, *, is_used: bool, report: Callable[[str], None]) -> None:
+    """The ingestor looks into its spill folder, which a backup leaves out, so the data folder has the note too."""
+    folder = settings.data_folder.resolve()
+    names = inherited_public_data(folder, is_used=is_used)
+    keep_public_data(folder, names)
+    keep_public_data(folder / "ingestor" / "spill", names)
+    if settings.live and VARIABLE not in os.environ and (notice := inherited_notice(names, settings.exchanges)):
+        report(notice)
 
 
 def _mark_imports(tables: TableSettings, source: FolderSource, report: Callable[[str], None]) -> None:

@@ -40,7 +40,11 @@ def read_funding(record: RawRecord, message: PastFunding) -> Settlements:
     if not all(TIME_NS_MIN <= time_ns <= message.fetched_at < TIME_NS_MAX for time_ns in times):
         raise ValueError("expected times from 1985 until the fetch")
     for one in message.settlements:
-        one.ticker, one.received_at, one.number = message.ticker, message.fetched_at, settlement_number(one.timestamp)
+        number = settlement_number(one.timestamp)
+        is_second = one.is_special and one.number == number + 1
+        one.ticker = message.ticker
+        one.received_at = message.fetched_at
+        one.number = number + 1 if is_second else number
     count = len(message.settlements)
     rows = FUNDING.storage.series_table(list(message.settlements), [record.partition] * count, [record.offset] * count)
     spans = [

@@ -22,7 +22,7 @@ TICKER = "SOL/USDT.BINANCE"
 def traded(platform, start_ns, end_ns):
     found, start = [], f"startTime={start_ns // 10**6}"
     while page := platform.simulation(f"/binance/api/v3/aggTrades?symbol=SOLUSDT&limit=1000&{start}"):
-        found += [(row["a"], Decimal(row["p"]), Decimal(row["q"])) for row in page if row["T"] * 10**6 < end_ns]
+        found += [(row["f"], Decimal(row["p"]), Decimal(row["q"])) for row in page if row["T"] * 10**6 < end_ns]
         if len(page) < 1000 or page[-1]["T"] * 10**6 >= end_ns:
             return found
         start = f"fromId={page[-1]['a'] + 1}"

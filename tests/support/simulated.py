@@ -12,6 +12,7 @@ GENEROUS = Limits(
     kraken_burst=100_000,
     coinbase_per_second=100_000,
     coinbase_burst=100_000,
+    other_factor=100_000,
 )
 APIS = [
     ("BINANCE", "exchange", "BTC/USDT", "binance"),

@@ -2,31 +2,51 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable
+from decimal import Decimal
 from itertools import pairwise
+from typing import NamedTuple
 
 from relay.protocol.kinds.funding.value import settlement_number
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, union
+from relay.protocol.scaled import plain_text
 from relay.protocol.v1.contract_pb2 import Funding
 
-__all__ = ["INTERVAL_MAX_NS", "settlements_of"]
+__all__ = ["INTERVAL_MAX_NS", "Settlement", "settlements_of"]
 
 _MINUTE_NS = 60 * NANOSECONDS
 INTERVAL_MAX_NS = 12 * 60 * _MINUTE_NS
 """The longest usual interval is eight hours, so a longer time means that a settlement is missing."""
 
 
-def settlements_of(rates: Mapping[int, str], within: Range, *, settled_ns: int) -> tuple[list[Funding], list[Range]]:
+class Settlement(NamedTuple):
+    """A payment as an exchange lists it. A special one, such as a dividend, stands beside the regular ones."""
+
+    time_ns: int
+    rate: Decimal
+    is_special: bool = False
+
+
+def settlements_of(
+    listed: Iterable[Settlement], within: Range, *, settled_ns: int
+) -> tuple[list[Funding], list[Range]]:
     """Return the settlements of a range, and the parts of it that are covered.
 
-    Time is covered between two settlements, and for one interval after the newest. Before the first, an exchange may
-    just have dropped its history.
+    Time is covered between two regular settlements, and for one interval after the newest. Before the first, an
+    exchange may just have dropped its history.
 
     Args:
-        rates: by time, including those within :data:`INTERVAL_MAX_NS` of the range.
+        listed: in any order, including those within :data:`INTERVAL_MAX_NS` of the range.
         settled_ns: the exchange shows every settlement before this time.
     """
+    rates: dict[int, str] = {}
+    special: dict[int, Decimal] = {}
+    for one in listed:
+        if one.is_special:
+            special[one.time_ns] = special.get(one.time_ns, Decimal(0)) + one.rate
+        else:
+            rates[one.time_ns] = plain_text(one.rate)
     times = sorted(rates)
     lengths = {late: late - early for early, late in pairwise(times) if late - early <= INTERVAL_MAX_NS}
     covered = [Range(time_ns - length_ns, time_ns + 1) for time_ns, length_ns in lengths.items()]
@@ -43,4 +63,9 @@ def settlements_of(rates: Mapping[int, str], within: Range, *, settled_ns: int) 
         for time_ns in times
         if within.start_ns <= time_ns < within.end_ns
     ]
+    for time_ns, rate in special.items():
+        if within.start_ns <= time_ns < within.end_ns:
+            number = settlement_number(time_ns) + (1 if time_ns in rates else 0)
+            found.append(Funding(timestamp=time_ns, number=number, rate=plain_text(rate), is_special=True))
+    found.sort(key=lambda one: one.number)
     return found, list(intersect(within, union(covered)))

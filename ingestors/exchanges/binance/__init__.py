@@ -5,12 +5,12 @@ from __future__ import annotations
 from functools import partial
 
 from ingestors.engine.feeds.ordering import Rising
-from ingestors.exchanges.binance.archive import ARCHIVE_URL, BinanceArchive
+from ingestors.exchanges.binance.archive import BinanceArchive
 from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol, fetch_snapshot
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
-from ingestors.exchanges.binance.fills import MARKET_DATA_HOST, BinanceFiller
+from ingestors.exchanges.binance.fills import BinanceFiller
 from ingestors.exchanges.binance.rest import BinanceAdapter
-from ingestors.exchanges.binance.settings import BinanceSettings
+from ingestors.exchanges.binance.settings import ARCHIVE, VISION, BinanceSettings
 from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.binance.transport import api_key_headers, sbe_protocol
 from ingestors.exchanges.binance.usdm.definition import USDM
@@ -26,33 +26,43 @@ from ingestors.exchanges.definition import (
 )
 from ingestors.exchanges.http import HostClient, transport_for
 from ingestors.exchanges.settings import ExchangeConfig
+from relay.config.public_data import switch_advice
 from relay.protocol.settling import SettlingTimes
 
 __all__ = ["DEFINITION"]
 
+_OTHER_HOSTS = switch_advice(VISION, "binance.vision serves spot markets to most blocked locations, without a proxy")
+_FILES = switch_advice(ARCHIVE, "Binance's public archive would replace these requests by daily or monthly files")
+
 
 def _open_rest(context: AdapterContext[BinanceSettings]) -> RestSide:
-    fallback_url = _own_url(context.config, "fallback_url", f"https://{MARKET_DATA_HOST}")
+    config = context.config
+    fallback_url = config.url("fallback_url") if config.own.fallback_url else ""
     host = context.host("base_url", DIALECT, DEFAULT_LIMITS, fallback_url=fallback_url)
+    if _would_help(config, config.own.fallback_url):
+        host.gate.advice = _OTHER_HOSTS
     return RestSide(BinanceAdapter(host), host.gate, host)
 
 
 def _open_past(context: AdapterContext[BinanceSettings], host: HostClient) -> PastSide:
     config, stream = context.config, context.config.own.stream
-    filler, url = BinanceFiller(host, clock=context.clock, stream=stream), _own_url(config, "archive_url", ARCHIVE_URL)
-    if not url:
-        return PastSide(filler)
-    transport, url = context.transport or transport_for(url, config.proxy_url), f"{url.rstrip('/')}/data/spot"
-    folder = config.download_folder
+    filler = BinanceFiller(host, clock=context.clock, stream=stream)
+    if not config.own.archive_url:
+        return PastSide(filler, advice=_FILES if _would_help(config, config.own.archive_url) else "")
+    url = config.url("archive_url")
+    transport = context.transport or transport_for(url, config.proxy_url)
+    url, folder = f"{url.rstrip('/')}/data/spot", config.download_folder
     return PastSide(filler, BinanceArchive(url, transport, stream=stream, folder=folder, counters=context.counters))
 
 
-def _own_url(config: ExchangeConfig[BinanceSettings], key: str, default: str) -> str:
-    if (url := getattr(config.own, key)) is not None:
-        return config.url(key) if url else ""
-    # Another base URL may be another market (Binance.US, a test net), whose data must not be mixed with this one's.
-    is_default = config.url("base_url").rstrip("/") == BinanceSettings().base_url
-    return default if is_default else ""
+def _would_help(config: ExchangeConfig[BinanceSettings], url: str | None) -> bool:
+    """Return whether ``public_data`` would fill a URL in. An empty one is the user's choice of none."""
+    return url is None and config.own.is_main_market and not config.simulation_url
+
+
+def _socket_advice(context: AdapterContext[BinanceSettings]) -> str:
+    is_default = "socket_url" not in context.config.own.model_fields_set
+    return _OTHER_HOSTS if is_default and not context.config.simulation_url else ""
 
 
 def _open_ticks(context: AdapterContext[BinanceSettings], host: HostClient) -> LiveSide:
@@ -65,6 +75,7 @@ def _open_ticks(context: AdapterContext[BinanceSettings], host: HostClient) -> L
             lambda: BinanceProtocol(stream=stream),
             ConsecutiveIds(filler, f"binance {stream}"),
             f"json {stream}",
+            advice=_socket_advice(context),
         )
     return LiveSide(
         "sbe_socket_url", sbe_protocol(stream), ConsecutiveIds(filler), f"sbe {stream}", api_key_headers(own)
@@ -73,11 +84,11 @@ def _open_ticks(context: AdapterContext[BinanceSettings], host: HostClient) -> L
 
 def _open_books(context: AdapterContext[BinanceSettings], host: HostClient) -> LiveSide:
     fetch = partial(fetch_snapshot, host, context.clock, context.config.own.book_depth)
-    return LiveSide("socket_url", BinanceBookProtocol, BookSync(fetch), "json depth")
+    return LiveSide("socket_url", BinanceBookProtocol, BookSync(fetch), "json depth", advice=_socket_advice(context))
 
 
-def _open_quotes(_context: AdapterContext[BinanceSettings], _host: HostClient) -> LiveSide:
-    return LiveSide("socket_url", BinanceQuoteProtocol, Rising, "json bookTicker")
+def _open_quotes(context: AdapterContext[BinanceSettings], _host: HostClient) -> LiveSide:
+    return LiveSide("socket_url", BinanceQuoteProtocol, Rising, "json bookTicker", advice=_socket_advice(context))
 
 
 DEFINITION = ExchangeDefinition(

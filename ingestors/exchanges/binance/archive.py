@@ -32,9 +32,8 @@ from relay.protocol.ranges import Range
 if TYPE_CHECKING:
     from ingestors.engine.history.past_trades import TradeColumns
 
-__all__ = ["ARCHIVE_URL", "BinanceArchive"]
+__all__ = ["BinanceArchive"]
 
-ARCHIVE_URL = "https://data.binance.vision"
 _LOG = structlog.get_logger(__name__)
 _DAY_NS = 86_400 * NANOSECONDS
 _TRADES_MIN_NS = 3_600 * NANOSECONDS

@@ -9,15 +9,15 @@ from ingestors.clock import Clock
 from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.values import Listing
+from ingestors.exchanges.binance.settings import MARKET_DATA_HOST
 from ingestors.exchanges.binance.socket import BinanceStream
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.numbers import as_list, whole
 from ingestors.exchanges.trade_paging import PAGES_MAX, IdPage, ReadRow, not_shown, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade, ticks_ns
 
-__all__ = ["MARKET_DATA_HOST", "BinanceFiller", "read_aggregate"]
+__all__ = ["BinanceFiller", "read_aggregate"]
 
-MARKET_DATA_HOST = "data-api.binance.vision"
 """Serves public data where the main host does not, but has no ``historicalTrades``."""
 _PAGE_ROWS_MAX = 1_000
 _MICROSECONDS = {"X-MBX-TIME-UNIT": "MICROSECOND"}

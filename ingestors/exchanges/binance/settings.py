@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Annotated, ClassVar, Literal
+from collections.abc import Collection, Mapping
+from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import BeforeValidator, SecretStr
 
-from ingestors.exchanges.settings import ExchangeSettings
+from ingestors.exchanges.settings import BookChannel, ExchangeSettings
 
-__all__ = ["BinanceSettings"]
+__all__ = ["ARCHIVE", "MARKET_DATA_HOST", "VISION", "BinanceSettings"]
+
+VISION, ARCHIVE = "binance.vision", "binance-archive"
+"""Names in ``ingestor.public_data``."""
+MARKET_DATA_HOST = "data-api.binance.vision"
 
 
 class BinanceSettings(ExchangeSettings):
@@ -28,15 +32,15 @@ class BinanceSettings(ExchangeSettings):
     fallback_url: str | None = None
     """Used when Binance blocks this location or is unreachable; empty for none.
 
-    If unset, it is ``https://data-api.binance.vision`` as long as ``base_url`` has its default.
+    If unset, ``public_data`` decides.
     """
     archive_url: str | None = None
     """Where whole days and months of trades and candles are downloaded; empty for none.
 
-    If unset, it is ``https://data.binance.vision`` as long as ``base_url`` has its default.
+    If unset, ``public_data`` decides.
     """
-    socket_url: str = "wss://data-stream.binance.vision"
-    """WebSocket URL."""
+    socket_url: str = "wss://stream.binance.com:9443"
+    """WebSocket URL. If unset, ``public_data`` may replace it."""
     stream: Literal["trade", "aggTrade"] = "trade"
     """Single trades, or aggregates where those are unavailable. Aggregates have their own ids.
 
@@ -44,6 +48,8 @@ class BinanceSettings(ExchangeSettings):
     """
     book_depth: Annotated[Literal[100, 500, 1_000, 5_000], BeforeValidator(int)] = 1_000
     """Levels of a book's snapshot on each side. A deeper one weighs more, and is fetched again less often."""
+    book_channel: BookChannel = "standard"
+    """``fast`` gives the books of USD-M contracts in real time, on an undocumented stream, instead of every 100 ms."""
     transport: Literal["json", "sbe"] = "json"
     """The encoding of live trades: JSON, or Simple Binary Encoding, which needs a key and the accelerator.
 
@@ -57,3 +63,19 @@ class BinanceSettings(ExchangeSettings):
     """REST URL of the USD-M contracts. If ``base_url`` is changed, they are listed only when this is set too."""
     usdm_socket_url: str = "wss://fstream.binance.com"
     """Their WebSocket URL."""
+
+    @property
+    def is_main_market(self) -> bool:
+        """Another base URL may be another market (Binance.US, a test net), whose data must not be mixed with these."""
+        return bool(self.base_url.rstrip("/") == type(self).model_fields["base_url"].default)
+
+    def with_public_data(self, names: Collection[str]) -> Self:
+        """An explicit URL is the user's choice, whatever the names are."""
+        urls = {}
+        if VISION in names and "socket_url" not in self.model_fields_set:
+            urls["socket_url"] = "wss://data-stream.binance.vision"
+        if VISION in names and self.is_main_market and self.fallback_url is None:
+            urls["fallback_url"] = f"https://{MARKET_DATA_HOST}"
+        if (VISION in names or ARCHIVE in names) and self.is_main_market and self.archive_url is None:
+            urls["archive_url"] = "https://data.binance.vision"
+        return self.model_copy(update=urls)

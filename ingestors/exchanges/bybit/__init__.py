@@ -12,10 +12,11 @@ from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.bybit.derivatives import BybitDerivatives, BybitLiquidations
 from ingestors.exchanges.bybit.recent import recent_trades
 from ingestors.exchanges.bybit.rest import BybitAdapter
-from ingestors.exchanges.bybit.socket import BybitBooks, BybitProtocol, BybitQuotes, BybitTrades
+from ingestors.exchanges.bybit.socket import BybitBooks, BybitFastBooks, BybitProtocol, BybitQuotes, BybitTrades
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
 from ingestors.exchanges.definition import BookSync, ExchangeDefinition, LiveSide, LocalNumbers, Ordering
+from ingestors.exchanges.settings import BookChannel
 from relay.protocol.tickers import Ticker
 
 __all__ = ["DEFINITION", "BybitSettings"]
@@ -40,8 +41,11 @@ class BybitSettings(CcxtSettings):
     """REST URL for trades."""
     socket_url: str = "wss://stream.bybit.com/v5/public"
     """WebSocket URL, without the category."""
+    book_channel: BookChannel = "standard"
+    """200 levels every 100 ms, or with ``fast`` 50 levels every 20 ms."""
 
 
+_BOOKS = {"standard": BybitBooks, "fast": BybitFastBooks}
 _OPEN_REST = rest_through_ccxt(BybitAdapter, coded_errors(lambda body: body.get("retCode"), _ERRORS))
 
 
@@ -54,7 +58,7 @@ def _of_category(category: str) -> ExchangeDefinition[BybitSettings]:
         _OPEN_REST,
         live={
             "tick": lambda context, host: side(BybitTrades, LocalNumbers(partial(recent_trades, host, context.clock))),
-            "book": lambda _context, _host: side(BybitBooks, BookSync()),
+            "book": lambda context, _host: side(_BOOKS[context.config.own.book_channel], BookSync()),
             "quote": lambda _context, _host: side(BybitQuotes, Rising),
         },
     )

@@ -26,7 +26,7 @@ from ingestors.exchanges.trade_parsing import Scale, SequenceNumber, make_unnumb
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["BybitBooks", "BybitMessage", "BybitProtocol", "BybitQuotes", "BybitTrades"]
+__all__ = ["BybitBooks", "BybitFastBooks", "BybitMessage", "BybitProtocol", "BybitQuotes", "BybitTrades"]
 
 _TOPICS_PER_MESSAGE = 10
 _NAMED_TOPIC = re.compile(r"(?:topic:|\[)[\w.]*\.([\w-]+)")
@@ -158,15 +158,31 @@ class BybitBooks(BybitProtocol):
     """200 levels. ``u`` counts the messages, and a snapshot may come at any time."""
 
     topic = "orderbook.200"
+    depth = 200
 
     def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
         row, is_snapshot = _BOOKS.decode(message.data), message.type == "snapshot"
         time_ns, previous = ticks_ns(message.cts or message.ts), None if is_snapshot else row.u - 1
         return (
             BookChange(
-                scale.ticker, bytes(row.b), bytes(row.a), time_ns, received_ns, is_snapshot, row.u, previous, depth=200
+                scale.ticker,
+                bytes(row.b),
+                bytes(row.a),
+                time_ns,
+                received_ns,
+                is_snapshot,
+                row.u,
+                previous,
+                depth=self.depth,
             ),
         )
+
+
+class BybitFastBooks(BybitBooks):
+    """50 levels, every 20 ms."""
+
+    topic = "orderbook.50"
+    depth = 50
 
 
 class BybitQuotes(BybitProtocol):

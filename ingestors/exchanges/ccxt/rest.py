@@ -7,13 +7,13 @@ import importlib.util
 import random
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
-from decimal import Decimal
 from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar
 
 from ingestors.clock import system_clock
 from ingestors.engine.budget import BudgetLimits
+from ingestors.engine.history.funding import Settlement
 from ingestors.engine.history.row_search import RowSearch, Search
 from ingestors.engine.history.rows import place_rows
 from ingestors.engine.history.trades_reader import TradesWanted
@@ -245,14 +245,16 @@ class CcxtAdapter:
         """See :class:`~ingestors.exchanges.port.FundingSource`."""
         return ((self._rules.funding_rows if self._rules else _PAGE_ROWS_MAX) - 2) * 3_600 * NANOSECONDS
 
-    async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[tuple[int, Decimal]]:
+    async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[Settlement]:
         """Deribit pays continuously, so its rate is that of the hour, not ccxt's of eight hours."""
         since_ms, until_ms = within.start_ns // _MILLISECOND_NS - 1, within.end_ns // _MILLISECOND_NS + 1
         end = {self._rules.funding_end if self._rules else "until": until_ms}
         rows_max = self._rules.funding_rows if self._rules else _PAGE_ROWS_MAX
         rows = await self.call("fetch_funding_rate_history", listing.native_symbol, since_ms, rows_max, end)
         return [
-            (from_unit(whole(row["timestamp"]), "ms"), number(row["info"].get("interest_1h", row["fundingRate"])))
+            Settlement(
+                from_unit(whole(row["timestamp"]), "ms"), number(row["info"].get("interest_1h", row["fundingRate"]))
+            )
             for row in rows
         ]
 

@@ -15,7 +15,13 @@ from ingestors.exchanges.http import Dialect
 from ingestors.exchanges.hyperliquid.derivatives import HyperliquidDerivatives
 from ingestors.exchanges.hyperliquid.recent import recent_trades
 from ingestors.exchanges.hyperliquid.rest import HyperliquidAdapter
-from ingestors.exchanges.hyperliquid.socket import HyperliquidBooks, HyperliquidQuotes, HyperliquidTrades
+from ingestors.exchanges.hyperliquid.socket import (
+    HyperliquidBooks,
+    HyperliquidFastBooks,
+    HyperliquidQuotes,
+    HyperliquidTrades,
+)
+from ingestors.exchanges.settings import BookChannel
 
 __all__ = ["DEFINITION", "HyperliquidSettings"]
 
@@ -30,8 +36,11 @@ class HyperliquidSettings(CcxtSettings):
     """REST URL for trades."""
     socket_url: str = "wss://api.hyperliquid.xyz/ws"
     """WebSocket URL."""
+    book_channel: BookChannel = "standard"
+    """20 levels every 5 s, or with ``fast`` 5 levels every 0.5 s."""
 
 
+_BOOKS = {"standard": HyperliquidBooks, "fast": HyperliquidFastBooks}
 _SPOT = ExchangeDefinition(
     HyperliquidSettings,
     rest_through_ccxt(HyperliquidAdapter, Dialect(lambda _: None)),
@@ -39,7 +48,9 @@ _SPOT = ExchangeDefinition(
         "tick": lambda context, host: LiveSide(
             "socket_url", HyperliquidTrades, LocalNumbers(partial(recent_trades, host, context.clock)), "json trades"
         ),
-        "book": lambda _context, _host: LiveSide("socket_url", HyperliquidBooks, BookSync(), "json l2Book"),
+        "book": lambda context, _host: LiveSide(
+            "socket_url", _BOOKS[context.config.own.book_channel], BookSync(), "json l2Book"
+        ),
         "quote": lambda _context, _host: LiveSide("socket_url", HyperliquidQuotes, Latest, "json bbo"),
     },
 )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import ClassVar
 
 import msgspec
@@ -23,7 +23,7 @@ from ingestors.exchanges.quotes import make_quote
 from ingestors.exchanges.trade_parsing import make_unnumbered, ticks_ns
 from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["HyperliquidBooks", "HyperliquidProtocol", "HyperliquidQuotes", "HyperliquidTrades"]
+__all__ = ["HyperliquidBooks", "HyperliquidFastBooks", "HyperliquidProtocol", "HyperliquidQuotes", "HyperliquidTrades"]
 
 
 class _Message(msgspec.Struct, gc=False):
@@ -91,13 +91,14 @@ class HyperliquidProtocol(ChannelProtocol):
     ping, ping_ns = b'{"method":"ping"}', 20 * NANOSECONDS
     symbol_pattern = re.compile(rb'"coin":"([^"]*)"')
     channel: ClassVar[str]
+    options: ClassVar[Mapping[str, bool]] = {}
 
     def __init__(self) -> None:
         super().__init__()
         self._just_subscribed: dict[str, bool] = {}
 
     def _requests(self, action: str, symbols: Sequence[str]) -> list[bytes]:
-        subscriptions = ({"type": self.channel, "coin": symbol} for symbol in symbols)
+        subscriptions = ({"type": self.channel, "coin": symbol, **self.options} for symbol in symbols)
         return [msgspec.json.encode({"method": action, "subscription": one}) for one in subscriptions]
 
     def _read(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
@@ -156,6 +157,7 @@ class HyperliquidBooks(HyperliquidProtocol):
     """Every message is a snapshot of 20 levels, and replaces the book."""
 
     channel = "l2Book"
+    depth = 20
 
     def __init__(self) -> None:
         super().__init__()
@@ -170,7 +172,14 @@ class HyperliquidBooks(HyperliquidProtocol):
             return ()
         self._newest_ms[row.coin] = row.time
         bids, asks = map(bytes, row.levels)
-        return (BookChange(scale.ticker, bids, asks, ticks_ns(row.time), received_ns, True, depth=20),)
+        return (BookChange(scale.ticker, bids, asks, ticks_ns(row.time), received_ns, True, depth=self.depth),)
+
+
+class HyperliquidFastBooks(HyperliquidBooks):
+    """Five levels, every half second instead of every five."""
+
+    options: ClassVar[Mapping[str, bool]] = {"fast": True}
+    depth = 5
 
 
 class HyperliquidQuotes(HyperliquidProtocol):

@@ -21,7 +21,7 @@ def depth_answer(book: BookStep) -> bytes:
 
 def book_event(kind: str, stream: BookStream, step: BookStep, *, unit_ns: int) -> str:
     """Return a step's event on one of :data:`BOOK_STREAMS`; empty if it has none there."""
-    if kind == BOOK_STREAMS[0]:
+    if kind.startswith("depth"):
         if step.is_snapshot:
             return ""
         bids, asks = level_texts(step.best(), _LEVEL, (PLACES, PLACES))

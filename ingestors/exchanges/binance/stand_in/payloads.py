@@ -6,9 +6,20 @@ from ingestors.simulation.day_window import DAY_NS, DAY_PLACES, PERCENT_PLACES, 
 from ingestors.simulation.number_text import fixed_text, ratio_units
 from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade
 
-__all__ = ["PLACES", "agg_trade_row", "binance_day", "kline_row", "native_name", "symbol_entry", "trade_row"]
+__all__ = [
+    "AGGREGATE_OFFSET",
+    "PLACES",
+    "agg_trade_row",
+    "binance_day",
+    "kline_row",
+    "native_name",
+    "symbol_entry",
+    "trade_row",
+]
 
 PLACES = 8
+AGGREGATE_OFFSET = 5_000_000_000
+"""From a spot trade's id to that of its aggregate. Binance counts them apart, so code that mixes them must fail."""
 
 
 def native_name(symbol: str) -> str:
@@ -52,10 +63,10 @@ def trade_row(trade: SimulatedTrade, listing: SimulatedListing, *, unit_ns: int)
     }
 
 
-def agg_trade_row(trade: SimulatedTrade, listing: SimulatedListing, *, unit_ns: int) -> dict[str, object]:
+def agg_trade_row(trade: SimulatedTrade, listing: SimulatedListing, *, unit_ns: int, offset: int) -> dict[str, object]:
     """Return a row of aggTrades: each trade is an aggregate of its own."""
     return {
-        "a": trade.trade_id,
+        "a": trade.trade_id + offset,
         "p": fixed_text(trade.price_units, listing.price_decimals, PLACES),
         "q": fixed_text(trade.size_units, listing.size_decimals, PLACES),
         "f": trade.trade_id,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from functools import partial
 from typing import Protocol
 
 from ingestors.exchanges.binance.stand_in.books import depth_answer
@@ -19,6 +20,7 @@ from ingestors.exchanges.binance.stand_in.parameters import (
     unit_ns_of,
 )
 from ingestors.exchanges.binance.stand_in.payloads import (
+    AGGREGATE_OFFSET,
     agg_trade_row,
     binance_day,
     kline_row,
@@ -62,6 +64,7 @@ class BinanceRest:
     """
 
     name = "binance"
+    aggregate_offset = AGGREGATE_OFFSET
 
     def __init__(self, markets: Mapping[str, MarketSource], *, limits: Limits) -> None:
         self._markets = {native_name(symbol): source for symbol, source in markets.items()}
@@ -166,8 +169,9 @@ class BinanceRest:
         end = source.position_at(call.visible.until_ns)
         if bounds.end_ns is not None:
             end = min(end, source.position_at(bounds.end_ns + 1))
-        start = _from_id(call, source) if bounds.start_ns is None else source.position_at(bounds.start_ns)
-        return _trade_page(call, source, start=start, end=end, row=agg_trade_row)
+        offset = self.aggregate_offset
+        start = _from_id(call, source, offset) if bounds.start_ns is None else source.position_at(bounds.start_ns)
+        return _trade_page(call, source, start=start, end=end, row=partial(agg_trade_row, offset=offset))
 
     def _trades(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "limit")
@@ -214,9 +218,9 @@ def _candles(call: RestRequest, source: MarketSource, grid: Grid) -> list[Candle
     return choose(source, grid, start_ns=bounds.start_ns or 0, end_ns=end_ns, limit=limit, visible=visible, flat=True)
 
 
-def _from_id(call: RestRequest, source: MarketSource) -> int | None:
+def _from_id(call: RestRequest, source: MarketSource, offset: int = 0) -> int | None:
     from_id = integer_of(call, "fromId")
-    return None if from_id is None or call.ignores_start else source.position_of(from_id)
+    return None if from_id is None or call.ignores_start else source.position_of(max(0, from_id - offset))
 
 
 def _trade_page(

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping, Sequence
+from typing import ClassVar
 
 import msgspec
 
 from ingestors.exchanges.binance.stand_in.books import BOOK_STREAMS, book_event
-from ingestors.exchanges.binance.stand_in.payloads import PLACES
+from ingestors.exchanges.binance.stand_in.payloads import AGGREGATE_OFFSET, PLACES
 from ingestors.simulation.books.stream import BookStream
 from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.records import BookStep, SimulatedTrade
@@ -34,6 +35,9 @@ class BinanceSession(SocketSession):
         is_wrapped: ``{stream, data}`` around every event.
         unit_ns: of times; microseconds when asked for.
     """
+
+    book_streams: ClassVar[tuple[str, ...]] = BOOK_STREAMS
+    aggregate_offset: ClassVar[int] = AGGREGATE_OFFSET
 
     def __init__(
         self,
@@ -111,7 +115,7 @@ class BinanceSession(SocketSession):
     def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
         """Return an event for each subscribed stream."""
         texts = []
-        for kind in BOOK_STREAMS:
+        for kind in self.book_streams:
             name = f"{stream.name.lower()}@{kind}"
             if name in self._streams and (event := book_event(kind, stream, step, unit_ns=self._unit_ns)):
                 texts.append((f'{{"stream":"{name}","data":{event}}}' if self._is_wrapped else event).encode())
@@ -145,8 +149,8 @@ class BinanceSession(SocketSession):
             head, tail = f'{{"stream":"{stream}","data":{head}', f"{tail}}}"
         texts = []
         for trade in trades:
-            number = trade.trade_id
-            own = "" if is_trade else f'"f":{number},"l":{number},'
+            number = trade.trade_id if is_trade else trade.trade_id + self.aggregate_offset
+            own = "" if is_trade else f'"f":{trade.trade_id},"l":{trade.trade_id},'
             maker = "false" if trade.taker_buy else "true"
             texts.append(
                 f'{head}{number},"p":"{price(trade.price_units)}","q":"{size(trade.size_units)}",'
@@ -190,7 +194,7 @@ class BinanceSession(SocketSession):
             feed = self._feeds.get(name.partition("@")[0])
             if feed is not None and name.partition("@")[2] in _KINDS:
                 feed.join(self, now_ns=moment.now_ns)
-            elif feed is not None and name.partition("@")[2] in BOOK_STREAMS:
+            elif feed is not None and name.partition("@")[2] in self.book_streams:
                 feed.book.join(self, now_ns=moment.now_ns)
 
     def _unsubscribe(self, streams: Sequence[str]) -> None:
@@ -200,7 +204,7 @@ class BinanceSession(SocketSession):
             feed = self._feeds.get(symbol)
             if feed is not None and not any(f"{symbol}@{kind}" in self._streams for kind in _KINDS):
                 feed.leave(self)
-            if feed is not None and not any(f"{symbol}@{kind}" in self._streams for kind in BOOK_STREAMS):
+            if feed is not None and not any(f"{symbol}@{kind}" in self._streams for kind in self.book_streams):
                 feed.book.leave(self)
 
 

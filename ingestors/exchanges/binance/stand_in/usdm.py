@@ -31,7 +31,7 @@ __all__ = ["UsdmRest", "UsdmSession"]
 
 _MILLISECOND_NS, _SECOND_NS = 10**6, 10**9
 _WEIGHTS = {"klines": 5, "aggTrades": 20, "depth": 20, "24hr": 40}
-_PUBLIC = ("depth@100ms", "bookTicker")
+_PUBLIC = ("depth@100ms", "depth@0ms", "bookTicker")
 _LIQUIDATED_EVERY = 10
 """Every tenth trade closes a position."""
 
@@ -40,6 +40,8 @@ class UsdmRest(BinanceRest):
     """Paths below ``/fapi/v1``."""
 
     name = "binance-usdm"
+    # Only aggregates are served here, and the model counts them.
+    aggregate_offset = 0
 
     def routes(self) -> Mapping[str, Handler]:
         """Return the handlers by path."""
@@ -97,6 +99,9 @@ class UsdmRest(BinanceRest):
 class UsdmSession(BinanceSession):
     """One connection. As at the exchange, a stream of the other path is confirmed and stays silent."""
 
+    book_streams = _PUBLIC
+    aggregate_offset = 0
+
     def __init__(
         self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits, streams: Sequence[str], is_market: bool
     ) -> None:
@@ -138,7 +143,7 @@ class UsdmSession(BinanceSession):
         for kind in _PUBLIC:
             name = f"{stream.name.lower()}@{kind}"
             if name in self._streams and (event := book_event(kind, stream, step, unit_ns=_MILLISECOND_NS)):
-                own = f'"pu":{step.previous}' if kind == _PUBLIC[0] else '"e":"bookTicker"'
+                own = f'"pu":{step.previous}' if kind.startswith("depth") else '"e":"bookTicker"'
                 texts.append(
                     f'{{"stream":"{name}","data":{event[:-1]},{own},"T":{step.time_ns // _MILLISECOND_NS}}}}}'.encode()
                 )

@@ -8,7 +8,14 @@ from ingestors.engine.feeds.ordering import Distinct, Rising
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.binance.settings import BinanceSettings
 from ingestors.exchanges.binance.usdm.rest import UsdmAdapter, UsdmFiller, UsdmPolls, fetch_snapshot
-from ingestors.exchanges.binance.usdm.socket import UsdmBooks, UsdmLiquidations, UsdmMarks, UsdmQuotes, UsdmTrades
+from ingestors.exchanges.binance.usdm.socket import (
+    UsdmBooks,
+    UsdmFastBooks,
+    UsdmLiquidations,
+    UsdmMarks,
+    UsdmQuotes,
+    UsdmTrades,
+)
 from ingestors.exchanges.definition import (
     AdapterContext,
     BookSync,
@@ -34,8 +41,7 @@ def _open_rest(context: _Context) -> RestSide:
 
 def _is_listed(config: ExchangeConfig[BinanceSettings]) -> bool:
     """Another spot host may be another exchange, such as Binance.US, which has no contracts."""
-    own, fields = config.own, BinanceSettings.model_fields
-    return own.base_url.rstrip("/") == fields["base_url"].default or "usdm_url" in own.model_fields_set
+    return config.own.is_main_market or "usdm_url" in config.own.model_fields_set
 
 
 def _open_ticks(context: _Context, host: HostClient) -> LiveSide:
@@ -45,6 +51,8 @@ def _open_ticks(context: _Context, host: HostClient) -> LiveSide:
 
 def _open_books(context: _Context, host: HostClient) -> LiveSide:
     fetch = partial(fetch_snapshot, host, context.clock, context.config.own.book_depth)
+    if context.config.own.book_channel == "fast":
+        return LiveSide(_URL, UsdmFastBooks, BookSync(fetch), "json depth@0ms")
     return LiveSide(_URL, UsdmBooks, BookSync(fetch), "json depth")
 
 

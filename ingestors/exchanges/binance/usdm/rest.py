@@ -5,22 +5,24 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
-from decimal import Decimal
 from typing import Any
 
 from ingestors.clock import Clock
 from ingestors.engine.feeds.values import BookChange, LiveTrade, TradeMark
+from ingestors.engine.history.funding import Settlement
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.binance.books import read_snapshot
 from ingestors.exchanges.binance.fills import read_aggregate
 from ingestors.exchanges.binance.rest import BinanceAdapter, Endpoints
+from ingestors.exchanges.binance.settings import ARCHIVE
 from ingestors.exchanges.derivatives import make_derivative
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import LeftOutError, Listings, make_ticker, read_listings
 from ingestors.exchanges.numbers import as_list, as_object, number, whole
 from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import ticks_ns
+from relay.config.exchanges import PUBLIC_DATA
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
@@ -65,13 +67,20 @@ class UsdmAdapter(BinanceAdapter):
         """See :class:`~ingestors.exchanges.port.FundingSource`."""
         return (_PAGE_ROWS_MAX - 1) * _HOUR_SECONDS * NANOSECONDS
 
-    async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[tuple[int, Decimal]]:
+    async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[Settlement]:
         """The endpoint allows 100 requests a minute, which the weight stands for."""
         bounds = {"startTime": within.start_ns // _MILLISECOND_NS, "endTime": within.end_ns // _MILLISECOND_NS}
         query: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": _PAGE_ROWS_MAX, **bounds}
         answer = await self._host.get("/fapi/v1/fundingRate", query, weight=24)
         rows = [as_object(row, "a settlement") for row in as_list(answer.json, "fundingRate")]
-        return [(whole(row.get("fundingTime")) * _MILLISECOND_NS, number(row.get("fundingRate"))) for row in rows]
+        return [
+            Settlement(
+                whole(row.get("fundingTime")) * _MILLISECOND_NS,
+                number(row.get("fundingRate")),
+                is_special=row.get("rateType") == "Special",
+            )
+            for row in rows
+        ]
 
     def _listing(self, entry: Mapping[str, Any]) -> Listing | None:
         listing, (_, _, date) = super()._listing(entry), str(entry["symbol"]).partition("_")
@@ -118,7 +127,8 @@ class UsdmFiller:
         if time_ns < now_ns - _TRADES_KEPT_NS:
             raise PeerError(
                 f"Binance USD-M serves the trades of the last 48 hours, got {format_ns(time_ns)}; load older "
-                f"aggTrades files of data.binance.vision with `relay import --ticker {listing.ticker}`",
+                f"aggTrades files of data.binance.vision with `relay import --ticker {listing.ticker}`, if their "
+                f"terms ({PUBLIC_DATA[ARCHIVE].terms_url}) allow your use",
                 code=ErrorCode.NOT_IMPLEMENTED,
             )
         rows = await self._rows(listing, startTime=time_ns // _MILLISECOND_NS, limit=1)

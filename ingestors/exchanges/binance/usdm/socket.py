@@ -17,7 +17,7 @@ from ingestors.exchanges.quotes import make_quote
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, Scale, SequenceNumber, ticks_ns
 from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["UsdmBooks", "UsdmLiquidations", "UsdmMarks", "UsdmQuotes", "UsdmTrades"]
+__all__ = ["UsdmBooks", "UsdmFastBooks", "UsdmLiquidations", "UsdmMarks", "UsdmQuotes", "UsdmTrades"]
 
 _LIMITS = replace(LIMITS, silence_ns=200 * NANOSECONDS, polls_per_minute=10)
 """The exchange pings every three minutes, and a poll weighs 20."""
@@ -122,6 +122,12 @@ class UsdmBooks(_Stream):
     def _read(self, event: _Depth, scale: Scale, received_ns: int) -> FeedEvent:
         bids, asks, time_ns = bytes(event.b), bytes(event.a), ticks_ns(event.T)
         return BookChange(scale.ticker, bids, asks, time_ns, received_ns, sequence=event.u, previous=event.pu)
+
+
+class UsdmFastBooks(UsdmBooks):
+    """The same deltas without waiting. Binance does not document this stream."""
+
+    name = "depth@0ms"
 
 
 class UsdmQuotes(_Stream):

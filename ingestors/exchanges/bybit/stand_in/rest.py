@@ -23,6 +23,7 @@ class BybitRest(PlainRest):
     """The shape."""
 
     name = "bybit"
+    allowance = (600, 5)
 
     @staticmethod
     def name_of(listing: SimulatedListing) -> str:

@@ -22,6 +22,7 @@ __all__ = ["BybitSession"]
 _KINDS = {
     "publicTrade": "tick",
     "orderbook.200": "book",
+    "orderbook.50": "book",
     "orderbook.1": "quote",
     "tickers": "derivative",
     "allLiquidation": "liquidation",
@@ -33,7 +34,7 @@ _MESSAGE_TRADES_MAX = 1_024
 class BybitSession(ChannelSession):
     """One connection to the path of a category."""
 
-    depth = 200
+    depth: int = 200
 
     def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits, category: str) -> None:
         super().__init__(feeds, limits=limits)
@@ -60,8 +61,11 @@ class BybitSession(ChannelSession):
         found = []
         for topic in map(str, topics):
             head, _, symbol = topic.rpartition(".")
-            if head not in _KINDS or (feed := self._feed(f"{self._category}/{symbol}", moment)) is None:
+            is_served = head in _KINDS and (self._category != "spot" or head != "allLiquidation")
+            if not is_served or (feed := self._feed(f"{self._category}/{symbol}", moment)) is None:
                 return [answer(f"error:handler not found,topic:{topic}", success=False)]
+            if _KINDS[head] == "book":
+                self.depth = int(head.partition(".")[2])
             self._states.pop(feed.name, None)
             found.append((_KINDS[head], feed))
         first = [text for kind, feed in found for text in self._follow(kind, feed, moment, is_on=action == "subscribe")]
@@ -96,7 +100,7 @@ class BybitSession(ChannelSession):
 
     def _book(self, name: str, sent: BookStep, view: BookStep) -> bytes:  # noqa: ARG002 - the base's signature
         self._updates[name] += 1
-        return _message(200, name, sent, self._updates[name])
+        return _message(self.depth, name, sent, self._updates[name])
 
     def _quote(self, name: str, best: BookStep) -> bytes:
         return _message(1, name, best._replace(is_snapshot=True), best.sequence)

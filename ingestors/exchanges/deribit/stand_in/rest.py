@@ -22,7 +22,6 @@ def trade_row(name: str, trade: TradeTexts) -> dict[str, object]:
     """Return a trade as REST and the socket write it."""
     row: dict[str, object] = {"trade_seq": trade.number, "trade_id": str(sequence_of(trade.number))}
     row |= {"timestamp": trade.time_ms, "price": _bare(trade.price), "instrument_name": name}
-    row |= {"liquidation": "T"} if trade.is_liquidation and name.endswith("PERPETUAL") else {}
     return row | {"direction": "buy" if trade.taker_buy else "sell", "amount": _bare(trade.amount)}
 
 
@@ -30,6 +29,7 @@ class DeribitRest(PlainRest):
     """The shape."""
 
     name = "deribit"
+    allowance = (120, 5)
 
     @staticmethod
     def name_of(listing: SimulatedListing) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from itertools import islice
 from typing import Any
 
@@ -30,6 +30,7 @@ class HyperliquidRest(PlainRest):
     """The shape."""
 
     name = "hyperliquid"
+    allowance = (1_200, 60)
 
     @staticmethod
     def name_of(listing: SimulatedListing) -> str:
@@ -45,6 +46,13 @@ class HyperliquidRest(PlainRest):
         del code, message
         return json_answer(None, status=status or 500)
 
+    def _weight(self, call: RestRequest) -> int:
+        return 2 if asked_object(call.body).get("type") == "exchangeStatus" else 20
+
+    def _weighed(self, rows: Sequence[object], call: RestRequest, *, rows_per_weight: int) -> RestResponse:
+        self._windows[""].add(len(rows) // rows_per_weight, wall_ns=call.wall_ns)
+        return json_answer(rows)
+
     def _info(self, call: RestRequest) -> RestResponse:  # noqa: PLR0911 - one for each query
         asked = asked_object(call.body)
         match asked.get("type"):
@@ -57,9 +65,9 @@ class HyperliquidRest(PlainRest):
             case "spotMeta" | "spotMetaAndAssetCtxs" as query:
                 return json_answer(self._spot(call)[0] if query == "spotMeta" else self._spot(call))
             case "candleSnapshot":
-                return json_answer(self._bars(asked["req"], call))
+                return self._weighed(self._bars(asked["req"], call), call, rows_per_weight=60)
             case "fundingHistory":
-                return json_answer(self._funding(asked, call))
+                return self._weighed(self._funding(asked, call), call, rows_per_weight=20)
             case "recentTrades":
                 trades = self._trades(self._market(asked.get("coin"), call), call, _RECENT_TRADES)
                 return json_answer([trade_row(asked["coin"], one) for one in reversed(trades)])

@@ -37,6 +37,8 @@ class HyperliquidSession(ChannelSession):
         kind, feed = _KINDS.get(str(wanted.get("type"))), self._feed(wanted.get("coin"), moment)
         if kind is None or feed is None:
             return [msgspec.json.encode({"channel": "error", "data": "Invalid subscription"})]
+        if kind == "book":
+            self.depth = 5 if wanted.get("fast") else 20
         first = self._follow(kind, feed, moment, is_on=method == "subscribe")
         if kind == "tick" and method == "subscribe":
             first += self.traded(feed, feed.newest(_REPEATED_TRADES), moment)

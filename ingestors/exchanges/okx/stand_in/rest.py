@@ -26,6 +26,8 @@ class OkxRest(PlainRest):
     """The shape. The model's amounts of a perpetual count contracts."""
 
     name = "okx"
+    allowance = (20, 2)
+    is_limited_by_path = True
 
     @staticmethod
     def name_of(listing: SimulatedListing) -> str:

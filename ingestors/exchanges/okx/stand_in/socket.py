@@ -17,7 +17,6 @@ from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
 __all__ = ["OkxSession"]
 
 _KINDS = {"trades-all": "tick", "books": "book", "bbo-tbt": "quote", "mark-price": "derivative"}
-_WITH_MARK_PRICE = ("open-interest", "funding-rate", "index-tickers")
 _LEVEL = '%s["%s","%s","0","1"]'
 
 
@@ -41,7 +40,7 @@ class OkxSession(ChannelSession):
         answers: list[ToSend] = []
         for argument in (one if isinstance(one, dict) else {} for one in arguments):
             channel, name = str(argument.get("channel")), argument.get("instId")
-            if channel in (*_WITH_MARK_PRICE, "liquidation-orders") and not self._is_business:
+            if not self._is_business and self._has_side_channel(channel, argument):
                 answers.append(msgspec.json.encode({"event": action, "arg": argument}))
                 swaps = [one for one in self._feeds.values() if one.source.listing.settle]
                 for swap in swaps if argument.get("instType") == "SWAP" else ():
@@ -54,6 +53,21 @@ class OkxSession(ChannelSession):
             answers.append(msgspec.json.encode({"event": action, "arg": argument, "connId": "a4d3ae55"}))
             answers += self._follow(kind, feed, moment, is_on=action == "subscribe")
         return answers
+
+    def _has_side_channel(self, channel: str, argument: Mapping[str, object]) -> bool:
+        """Return whether a channel exists that needs no subscription of its own here."""
+        contracts = {name: feed.source.listing for name, feed in self._feeds.items() if feed.source.listing.settle}
+        name = str(argument.get("instId"))
+        match channel:
+            case "liquidation-orders":
+                return argument.get("instType") in ("SWAP", "FUTURES")
+            case "index-tickers":
+                return any(name == _index_of(own) for own in contracts)
+            case "open-interest":
+                return name in contracts
+            case "funding-rate":
+                return name in contracts and contracts[name].expiry is None
+        return False
 
     def _trades(self, feed: MarketFeed, trades: Sequence[TradeTexts], moment: Moment) -> list[bytes]:  # noqa: ARG002
         head = {"arg": {"channel": "trades-all", "instId": feed.name}}
@@ -72,7 +86,7 @@ class OkxSession(ChannelSession):
             ("mark-price", name, {"markPx": state.price}),
             ("open-interest", name, {"oi": state.open_interest}),
             ("funding-rate", name, funding),
-            ("index-tickers", name.removesuffix("-SWAP"), {"idxPx": state.price}),
+            ("index-tickers", _index_of(name), {"idxPx": state.price}),
         )
         return [
             msgspec.json.encode(
@@ -92,6 +106,10 @@ class OkxSession(ChannelSession):
 
     def _quote(self, name: str, best: BookStep) -> bytes:
         return _message("bbo-tbt", name, best)
+
+
+def _index_of(name: str) -> str:
+    return "-".join(name.split("-")[:2])
 
 
 def _message(channel: str, name: str, step: BookStep, action: str = "", link: str = "") -> bytes:

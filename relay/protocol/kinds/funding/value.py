@@ -31,6 +31,11 @@ class Funding(Record):
         """The time since the settlement before; None if that is not known."""
         return int(self.message.interval_seconds) or None
 
+    @property
+    def is_special(self) -> bool:
+        """Whether it is an extra payment beside the regular ones, such as a stock's dividend."""
+        return bool(self.message.is_special)
+
     def as_dict(self) -> dict[str, Any]:
-        own = {"rate": self.rate, "interval_seconds": self.interval_seconds}
+        own = {"rate": self.rate, "interval_seconds": self.interval_seconds, "is_special": self.is_special}
         return {"ticker": self.ticker, "time_ns": self.time_ns, **own}

@@ -100,9 +100,10 @@ async def test_kraken_is_asked_again_when_it_says(error, seconds):
 @pytest.mark.parametrize(
     ("settings", "hosts"),
     [
-        ({}, ["api.binance.com", "data-api.binance.vision"]),
-        ({"binance_fallback_url": ""}, ["api.binance.com"]),
-        ({"binance_base_url": "http://127.0.0.1:1"}, ["127.0.0.1"]),
+        ({}, ["api.binance.com"]),
+        ({"public_data": ["binance.vision"]}, ["api.binance.com", "data-api.binance.vision"]),
+        ({"public_data": ["binance.vision"], "binance_fallback_url": ""}, ["api.binance.com"]),
+        ({"public_data": ["binance.vision"], "binance_base_url": "http://127.0.0.1:1"}, ["127.0.0.1"]),
     ],
 )
 @in_loop

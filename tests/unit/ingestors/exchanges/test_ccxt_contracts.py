@@ -194,5 +194,5 @@ def test_funding_history_has_the_rate_that_was_paid_and_is_asked_for_with_both_b
         finally:
             await adapter.close()
 
-    assert asyncio.run(run()) == [(MS * 10**6, Decimal(RATE))]
+    assert asyncio.run(run()) == [(MS * 10**6, Decimal(RATE), False)]
     assert str(MS + 9_000_001) in asked[0]

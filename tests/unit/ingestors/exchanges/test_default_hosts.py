@@ -10,7 +10,7 @@ from relay.config.exchanges import registered_exchanges
 
 pro = pytest.importorskip("ccxt.pro")
 CCXT_IDS = {"COINBASE": ("coinbase", "coinbaseexchange")}
-UNKNOWN_TO_CCXT = {"stream-sbe.binance.com", "data-stream.binance.vision"}
+UNKNOWN_TO_CCXT = {"stream-sbe.binance.com"}
 
 
 def address(url):

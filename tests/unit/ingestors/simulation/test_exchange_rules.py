@@ -121,7 +121,10 @@ def test_binance_errors_carry_their_code(parameters: dict[str, object], code: in
 
 def test_binance_trades_page_by_id_and_by_time() -> None:
     first = value_of(ask(binance, AGG_TRADES, parameters={"symbol": "BTCUSDT", "fromId": 1, "limit": 1_000}))
-    assert [row["a"] for row in first] == list(range(1, 1_001))
+    assert [row["f"] for row in first] == list(range(1, 1_001))
+    assert all(row["a"] != row["f"] for row in first)
+    later = value_of(ask(binance, AGG_TRADES, parameters={"symbol": "BTCUSDT", "fromId": first[5]["a"], "limit": 2}))
+    assert later == first[5:7]
     between = value_of(
         ask(
             binance,

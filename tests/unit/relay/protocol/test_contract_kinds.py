@@ -8,14 +8,16 @@ from types import SimpleNamespace
 import pytest
 
 from ingestors.engine.feeds.ordering import Distinct, Merged
-from ingestors.engine.history.funding import settlements_of
+from ingestors.engine.history.funding import Settlement, settlements_of
 from ingestors.exchanges.derivatives import make_derivative, make_liquidation
 from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION
 from relay.protocol.ranges import Range
+from relay.protocol.v1.contract_pb2 import PastFunding
 from relay.protocol.v1.market_pb2 import PastTrades
 from relay_client.ccxt.source import Source
 from relay_client.history.stored_records import records_of
 from spark_jobs.past.decode import Fetched, rows_of
+from spark_jobs.past.funding import read_funding
 
 T, NOW = "BTC/USD:BTC.DERIBIT", 1_750_000_000 * 10**9
 
@@ -71,9 +73,23 @@ def test_an_invalid_price_is_refused(text):
 def test_funding_covers_neither_the_time_before_its_first_settlement_nor_a_hole():
     hour_ns = 3_600 * 10**9
     rates = {NOW + hours * hour_ns + late_ns: "0.1" for hours, late_ns in ((8, 0), (16, 5 * 10**6), (32, 0), (33, 0))}
-    found, covered = settlements_of(rates, Range(NOW, NOW + 99 * hour_ns), settled_ns=NOW + 50 * hour_ns)
+    listed = [Settlement(time_ns, Decimal(rate)) for time_ns, rate in rates.items()]
+    found, covered = settlements_of(listed, Range(NOW, NOW + 99 * hour_ns), settled_ns=NOW + 50 * hour_ns)
     assert [one.interval_seconds // 3_600 for one in found] == [0, 8, 0, 1]
     assert [((one.start_ns - NOW) // hour_ns, (one.end_ns - NOW) // hour_ns) for one in covered] == [(8, 16), (32, 34)]
+
+
+def test_a_dividend_is_kept_beside_the_regular_settlement_of_its_millisecond_and_changes_no_interval():
+    hour_ns = 3_600 * 10**9
+    listed = [Settlement(NOW + hours * hour_ns, Decimal("0.1")) for hours in (0, 8, 16)]
+    listed += [Settlement(NOW + hours * hour_ns, Decimal("-0.5"), is_special=True) for hours in (8, 11)]
+    found, _ = settlements_of(listed, Range(NOW, NOW + 99 * hour_ns), settled_ns=NOW)
+    told = [(one.is_special, one.interval_seconds // 3_600) for one in found]
+    assert told == [(False, 0), (False, 8), (True, 0), (True, 0), (False, 8)]
+    record = SimpleNamespace(key=b"A/B:B.X", partition=0, offset=0)
+    rows = read_funding(record, PastFunding(ticker="A/B:B.X", fetched_at=NOW + 99 * hour_ns, settlements=found)).rows
+    assert len(set(rows["number"].to_pylist())) == 5
+    assert rows["is_special"].to_pylist() == [is_special for is_special, _ in told]
 
 
 def test_fetched_trades_of_an_inverse_contract_have_their_quote_amount():

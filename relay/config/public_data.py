@@ -1,0 +1,52 @@
+"""Which public data a folder uses while the settings do not say: none if it is new, and as before if it is older."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from relay.config.exchanges import PUBLIC_DATA, RELEASED_PUBLIC_DATA
+
+__all__ = ["VARIABLE", "inherited_notice", "inherited_public_data", "keep_public_data", "switch_advice"]
+
+VARIABLE = "RELAY_INGESTOR_PUBLIC_DATA"
+_FILE = "public-data"
+
+
+def inherited_public_data(folder: Path, *, is_used: bool) -> tuple[str, ...]:
+    """Return a folder's names. One that ``is_used`` but has no note of them is from an earlier release."""
+    try:
+        return tuple(name for name in (folder / _FILE).read_text(errors="replace").split() if name in PUBLIC_DATA)
+    except FileNotFoundError:
+        return RELEASED_PUBLIC_DATA if is_used else ()
+    except OSError:
+        return ()
+
+
+def keep_public_data(folder: Path, names: Iterable[str]) -> None:
+    """Note a folder's names. Whoever uses the folder next reports that it cannot be written."""
+    text = "".join(f"{name}\n" for name in names)
+    path = folder / _FILE
+    with suppress(OSError):
+        if not path.exists() or path.read_text(errors="replace") != text:
+            folder.mkdir(parents=True, exist_ok=True)
+            draft = path.with_suffix(".draft")
+            draft.write_text(text)
+            draft.replace(path)
+
+
+def inherited_notice(names: Iterable[str], exchanges: Collection[str]) -> str:
+    """Return what to tell a user who has not chosen the names in use; empty if none concerns the exchanges."""
+    return "; ".join(
+        f"this folder is from an earlier release and still uses {PUBLIC_DATA[name].hosts}, whose terms are at "
+        f"{PUBLIC_DATA[name].terms_url}; set {VARIABLE}={name} to go on without this notice, or {VARIABLE}=[] to use "
+        "only the ordinary hosts"
+        for name in names
+        if PUBLIC_DATA[name].exchange in exchanges
+    )
+
+
+def switch_advice(name: str, saving: str) -> str:
+    """Return a sentence on what a name would save, where its terms are, and how to switch it on."""
+    return f"{saving}; if its terms ({PUBLIC_DATA[name].terms_url}) allow your use, set {VARIABLE}={name}"

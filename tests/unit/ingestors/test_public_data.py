@@ -1,0 +1,107 @@
+"""Hosts with terms of their own are used only by choice, or by a folder that used them before."""
+
+import httpx
+import pytest
+from pydantic import ValidationError
+
+from ingestors.cli import _with_public_data
+from ingestors.settings import IngestorSettings
+from relay.config import load_settings
+from relay.protocol.v1 import work_pb2
+from relay.supervisor.data_source import claim_source
+from relay.supervisor.settings import UpSettings
+from tests.support.ingestors import bench, history_request, minutes
+from tests.support.stand_in import in_loop
+
+ALL = {"data.binance.vision", "data-api.binance.vision", "data-stream.binance.vision"}
+
+
+def vision_hosts(settings):
+    urls = [str(value) for _, value in settings.config_of("BINANCE").own]
+    return {url.partition("://")[2] for url in urls if url.endswith(".vision")}
+
+
+@pytest.mark.parametrize(
+    ("given", "hosts"),
+    [
+        ({}, set()),
+        ({"public_data": ["binance.vision"]}, ALL),
+        ({"public_data": ["binance-archive"]}, {"data.binance.vision"}),
+        ({"binance_socket_url": "wss://data-stream.binance.vision"}, {"data-stream.binance.vision"}),
+        ({"public_data": ["binance.vision"], "binance_socket_url": "wss://own"}, ALL - {"data-stream.binance.vision"}),
+        ({"public_data": ["binance.vision"], "simulation_url": "http://127.0.0.1:1"}, set()),
+    ],
+)
+def test_only_named_hosts_and_explicit_urls_are_used(given, hosts):
+    assert vision_hosts(IngestorSettings(**given)) == hosts
+
+
+def test_an_unknown_name_is_refused_with_the_known_ones():
+    with pytest.raises(ValidationError, match=r"expected binance\.vision or binance-archive, got 'binance'"):
+        IngestorSettings(public_data=["binance"])
+
+
+def started(spill, **given):
+    settings = _with_public_data(IngestorSettings(spill_path=spill, **given))
+    (spill / "lock").touch()
+    return vision_hosts(settings)
+
+
+def test_a_new_ingestor_folder_stays_new(tmp_path):
+    assert [started(tmp_path / "spill") for _ in range(2)] == [set(), set()]
+
+
+def test_an_older_ingestor_folder_goes_on_as_before_until_the_user_chooses(tmp_path, monkeypatch):
+    (tmp_path / "lock").touch()
+    assert [started(tmp_path) for _ in range(2)] == [ALL, ALL]
+    monkeypatch.setenv("RELAY_INGESTOR_PUBLIC_DATA", "[]")
+    assert vision_hosts(_with_public_data(load_settings(IngestorSettings, overrides={"spill_path": tmp_path}))) == set()
+
+
+def up(folder):
+    said = []
+    claim_source(UpSettings(data_folder=folder, live=True), said.append)
+    return started(folder / "ingestor" / "spill"), " ".join(said)
+
+
+def with_tables(folder):
+    (folder / "lake").mkdir()
+    (folder / "lake" / "catalog.db").touch()
+    (folder / "imports-marked").write_text("live")
+    (folder / "source").write_text("live\n")
+
+
+def test_an_older_data_folder_is_told_at_each_start_and_a_new_one_never(tmp_path):
+    new, older = tmp_path / "new", tmp_path / "older"
+    new.mkdir()
+    older.mkdir()
+    assert up(new) == (set(), "")
+    with_tables(new)
+    assert up(new) == (set(), "")
+    with_tables(older)
+    for _ in range(2):
+        hosts, said = up(older)
+        assert hosts == ALL
+        assert "TERMS_AND_CONDITIONS" in said
+
+
+@in_loop
+async def test_a_blocked_location_is_told_what_would_help_and_where_its_terms_are():
+    used = bench("BINANCE", transport=httpx.MockTransport(lambda _: httpx.Response(451)))
+    result = await used.run(work_pb2.DataRequest(type=work_pb2.DataRequest.SYMBOLS, ticker="BINANCE"))
+    assert result.code == "BLOCKED"
+    assert "TERMS_AND_CONDITIONS.md) allow your use, set RELAY_INGESTOR_PUBLIC_DATA=binance.vision" in result.message
+
+
+@in_loop
+async def test_a_long_fetch_of_candles_is_told_what_the_archive_would_save():
+    def answer(request):
+        market = {"symbol": "AB", "status": "TRADING", "baseAsset": "A", "quoteAsset": "B"}
+        bodies = {"exchangeInfo": {"symbols": [market]}, "time": {"serverTime": 1_790_000_000_000}}
+        body = bodies.get(request.url.path.rpartition("/")[2])
+        return httpx.Response(200, json=body) if body else httpx.Response(400, json={"code": -1121})
+
+    used, notices = bench("BINANCE", transport=httpx.MockTransport(answer)), []
+    await used.runner.run(history_request("A/B.BINANCE", minutes(0, 200_000)), lambda *_: None, notices.append)
+    assert notices[0].startswith("about 200 requests: Binance's public archive would replace")
+    assert notices[0].endswith("set RELAY_INGESTOR_PUBLIC_DATA=binance-archive")
