@@ -63,6 +63,8 @@ x-ingestor: &ingestor
     RELAY_INGESTOR_RELAY_ENDPOINTS: '["tcp://gateway:5556"]'
     RELAY_INGESTOR_SPILL_PATH: /var/lib/relay/ingestor/spill
     TICK_RECORDS: ${TICK_RECORDS:-}
+    # Passed on only if it is set.
+    RELAY_INGESTOR_PUBLIC_DATA:
     # 96 MiB for each exchange, within the memory limit below.
     RELAY_INGESTOR_SOCKET_BACKLOG_BYTES_MAX: "100663296"
     RELAY_INGESTOR_STATUS_ADDRESS: 0.0.0.0

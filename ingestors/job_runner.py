@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 from functools import partial
 from importlib import import_module
 from typing import TypeVar
@@ -52,6 +53,7 @@ __all__ = ["BannedError", "JobRunner"]
 _LOG = structlog.get_logger(__name__)
 T = TypeVar("T")
 _Type = work_pb2.DataRequest
+_PAGE_TRADES = 1_000
 _RUNNING_SHARED_NS = 1_000_000_000
 _TOPICS = {
     _Type.SYMBOLS: SYMBOL_TOPIC,
@@ -112,6 +114,7 @@ class JobRunner:
             StorageError: the event log refuses its records for good.
         """
         whole = self._exchanges[request.ticker.rpartition(".")[2]]
+        whole.learn_from(request)
         exchange = whole.of(request.ticker)
         attempt = AttemptLog(
             self._log,
@@ -140,7 +143,7 @@ class JobRunner:
             # NumPy is loaded on a thread, because this loop carries the live ticks.
             fetch = (await asyncio.to_thread(import_module, "ingestors.trades_fetch")).TradesFetch
             result: JobResult = await fetch(exchange, request, attempt, ask=self._call, clock=self._clock).run()
-            return result
+            return _with_archive_advice(result, exchange, is_cost=request.type == _Type.TRADES_COST)
         if request.type == _Type.FUNDING:
             return await self._funding(exchange, request, attempt)
         if request.type == _Type.RUNNING_BAR:
@@ -380,6 +383,14 @@ def _archive_advice(exchange: Exchange, params: work_pb2.HistoricalParams) -> st
     page_ns = max(1, params.period_seconds) * NANOSECONDS * exchange.adapter.capabilities.page_rows_max
     requests = (params.end_time - params.start_time) // page_ns
     return f"about {requests:,} requests: {exchange.past.advice}" if requests >= LONG_FETCH_REQUESTS else ""
+
+
+def _with_archive_advice(result: JobResult, exchange: Exchange, *, is_cost: bool) -> JobResult:
+    """Tell the estimate or the refusal of a long fetch of trades about an archive that is switched off."""
+    is_long = result.code == ErrorCode.TOO_MANY_ROWS or (is_cost and result.rows >= LONG_FETCH_REQUESTS * _PAGE_TRADES)
+    if not is_long or exchange.past is None or not exchange.past.advice:
+        return result
+    return replace(result, message=f"{result.message}; {exchange.past.advice}")
 
 
 def _failed(error: RelayError) -> JobResult:

@@ -26,6 +26,14 @@ atexit.register(_CONFIG_HOME.cleanup)
 os.environ["XDG_CONFIG_HOME"] = _CONFIG_HOME.name
 
 REPOSITORY = Path(__file__).resolve().parent.parent
+_NO_RECORDED_DATA = "no recorded market data"
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Say how many tests had no real traffic to run on."""
+    count = sum(_NO_RECORDED_DATA in str(report.longrepr) for report in terminalreporter.stats.get("skipped", ()))
+    if count:
+        terminalreporter.write_line(f"{count} tests were skipped for lack of recorded data; see CONTRIBUTING.md")
 
 
 @pytest.fixture(scope="session")
@@ -36,7 +44,7 @@ def recorded_data() -> Path:
     """
     folder = Path(os.environ.get("MARKET_RELAY_RECORDED_DATA", REPOSITORY.parent / "shared" / "data"))
     if not folder.is_dir():
-        pytest.skip(f"no recorded market data at {folder}; set MARKET_RELAY_RECORDED_DATA to its folder")
+        pytest.skip(f"{_NO_RECORDED_DATA} at {folder}; set MARKET_RELAY_RECORDED_DATA to its folder")
     return folder
 
 

@@ -11,21 +11,27 @@ from ingestors.doctor.capture import Capture, SocketCapture
 from ingestors.doctor.findings import Findings, Verdict, ok, unknown, warning, wrong
 from ingestors.doctor.history import HistoryChecks, judge_clock
 from ingestors.doctor.listener import Listener
+from ingestors.doctor.markets import judge_names, unusual_markets
 from ingestors.doctor.route import Route, handshake, judge_route, trace
 from ingestors.doctor.stream import compare_native, compare_recent, fetch_book, judge_stream, refetch
+from ingestors.engine.feeds.values import BadTrade
+from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.outcomes import CallOutcome, ExchangeError
-from ingestors.engine.values import Fidelity, Listing, ListingStatus
+from ingestors.engine.values import BARS, Fidelity, Listing, ListingStatus
 from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LiveSide, LocalNumbers
 from ingestors.exchanges.exchange import open_exchange
 from ingestors.exchanges.registry import definition_of, segment_of
 from ingestors.live.markets import open_live
 from ingestors.settings import IngestorSettings
 from relay.observability import Counters
-from relay.protocol.periods import NANOSECONDS
+from relay.protocol.kinds.feeds import feed_fault
+from relay.protocol.periods import NANOSECONDS, align_down_ns
+from relay.protocol.ranges import Range
 
 __all__ = ["Examination"]
 
 _OF_CONTRACTS = ("derivative", "liquidation")
+_UNUSUAL_NS = 2 * NANOSECONDS
 
 
 class Examination:
@@ -88,7 +94,61 @@ class Examination:
                 self._stream(kind, side, self._perpetual or listing if kind in _OF_CONTRACTS else listing, listen_ns)
                 for kind, side in self._sides.items()
             )
+            listings = await self._exchange.markets.recent()
+            if not self._segment or self._exchange.adapter is not self._whole.adapter:
+                found.add("names", judge_names(listings))
+            own = (one for ticker, one in listings.items() if segment_of(ticker) == self._segment)
+            unusual = unusual_markets(own, listing)
             await asyncio.gather(self._history(listing), *streams)
+            if unusual:
+                await found.check("unusual markets", self._try_unusual(unusual, min(listen_ns, _UNUSUAL_NS)))
+
+    async def _try_unusual(self, listings: list[Listing], listen_ns: int) -> Verdict:
+        """Such markets may be quiet, so only refusals and unreadable answers count."""
+        by_kind = (self._subscribe(kind, side, listings, listen_ns) for kind, side in self._sides.items())
+        results = await asyncio.gather(self._fetch_candles(listings), *by_kind)
+        if faults := [fault for result in results for fault in result]:
+            return wrong("; ".join(faults))
+        return ok(f"{', '.join(str(one.ticker) for one in listings)}: nothing was refused or unreadable")
+
+    async def _fetch_candles(self, listings: list[Listing]) -> list[str]:
+        adapter, faults = self._exchange.adapter, []
+        period = min((one for one in adapter.capabilities.native_periods if one >= 60), default=0)
+        for listing in listings:
+            if not period or BARS in dict(listing.unserved):
+                continue
+            end_ns = align_down_ns(self._clock.wall_ns() + self._offset_ns, period)
+            wanted = BarsWanted(period, Range(end_ns - 10 * period * NANOSECONDS, end_ns), 10)
+            try:
+                page = await adapter.fetch_bars_page(listing, wanted)
+            except ExchangeError as error:
+                faults.append(f"candles of {listing.ticker}: {error}")
+            else:
+                faults += [f"candles of {listing.ticker}: {row.reason}" for row in page.bad[:1]]
+        return faults
+
+    async def _subscribe(self, kind: str, side: LiveSide, listings: list[Listing], listen_ns: int) -> list[str]:
+        faults = []
+        for listing in listings:
+            if kind in dict(listing.unserved) or feed_fault(str(listing.ticker), kind):
+                continue
+            heard = Listener(SocketCapture(self._socket_url(side), self._name), self._clock)
+            market = open_live(
+                self._name,
+                self._settings,
+                self._whole,
+                clock=self._clock,
+                counters=self._counters,
+                jitter=random.randrange,
+                kind=kind,
+                segment=self._segment,
+                tap=heard.tap,
+            )
+            await heard.listen(market.connections, listing, duration_ns=listen_ns)
+            fault = heard.fault or next((event.text for event in heard.events(BadTrade)), "")
+            if fault or heard.confirmed_after_ns is None:
+                faults.append(f"{kind} of {listing.ticker}: {fault or 'not acknowledged'}")
+        return faults
 
     def _on_answer(self, url: str, body: bytes) -> None:
         self._answers, self._answered_bytes = self._answers + 1, self._answered_bytes + len(body)
@@ -105,6 +165,7 @@ class Examination:
         text = f"{len(listings)} markets, {self._answered_bytes / 1e6:.1f} MB in {seconds:.1f} s"
         text += f"; {listings.notice or 'none left out'}"
         active = {ticker: one for ticker, one in listings.items() if one.status is ListingStatus.ACTIVE}
+        active = {ticker: one for ticker, one in active.items() if "tick" not in dict(one.unserved)}
         busy = f"{self._definition.busy_symbol}.{self._name}"
         perpetuals = [
             one
@@ -119,7 +180,10 @@ class Examination:
             return ok(f"{text}; {busy} is there")
         if not active:
             return wrong(f"{text}; none of them is trading")
-        self._listing = min(active.values(), key=lambda one: one.ticker.base != busy.partition("/")[0])
+        self._listing = min(
+            active.values(),
+            key=lambda one: (segment_of(str(one.ticker)) != self._segment, one.ticker.base != busy.partition("/")[0]),
+        )
         return warning(f"{text}; {busy} is not trading, so {self._listing.ticker} is used", "check the exchange's URL")
 
     async def _rest_route(self) -> Verdict:

@@ -9,6 +9,7 @@ import httpx
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, Jitter
+from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.markets.names import StoredName
 from ingestors.exchanges.definition import AdapterContext, ExchangeDefinition, PastSide, RestSide
 from ingestors.exchanges.host_gate import HostGate
@@ -19,6 +20,7 @@ from ingestors.exchanges.registry import definition_of, segment_of
 from ingestors.exchanges.settings import ExchangeConfig
 from relay.observability import Counters
 from relay.protocol.settling import SettlingTimes
+from relay.protocol.v1.work_pb2 import DataRequest
 
 __all__ = ["Exchange", "open_exchange"]
 
@@ -54,6 +56,8 @@ class Exchange:
         self.gate = gate
         self.markets = MarketList(adapter.markets, clock=clock)
         self.segments: dict[str, Exchange] = {}
+        self.addresses: dict[str, AddressBudget] = {}
+        """By socket host, what the connections of all kinds and segments share."""
         self.is_listed = True
         self.timeouts = 0
         """How often it was too slow for :func:`~ingestors.segments.ask_segments`."""
@@ -62,6 +66,10 @@ class Exchange:
     def of(self, ticker: str) -> Exchange:
         """Return the segment that serves a ticker."""
         return self.segments.get(segment_of(ticker), self) if self.segments else self
+
+    def learn_from(self, request: DataRequest) -> None:
+        """Take note of the stored names that come with a job."""
+        self.learn([StoredName(one.ticker, one.native_symbol, one.is_alias) for one in request.names])
 
     def learn(self, names: Sequence[StoredName]) -> None:
         """Take note of what stored tickers mean."""

@@ -12,6 +12,7 @@ import structlog
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
+from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.connections.commands import (
     CloseSocket,
     LiveProtocol,
@@ -26,6 +27,7 @@ from ingestors.engine.feeds.values import (
     BadTrade,
     BookChange,
     Disconnected,
+    Refused,
     RequestRejected,
     SocketEvent,
     Stalled,
@@ -39,6 +41,7 @@ from ingestors.live.lanes import ExchangeLanes
 from ingestors.live.live_socket import LiveSocket, SocketBounds, open_socket
 from relay.errors import RelayError
 from relay.observability import Counters
+from relay.protocol.codes import ErrorCode
 
 __all__ = ["EventConsumer", "FetchLatestId", "LiveConnections"]
 
@@ -70,6 +73,7 @@ class LiveConnections:
         proxy_url: empty for the proxy of the environment.
         setting: the setting that holds ``base_url``, named when the host blocks us.
         advice: what else helps then.
+        address: shared with the other kinds and segments on this host.
         lanes: get every message first.
         batched: surrounds the work on several messages of one read, where there are no lanes.
     """
@@ -91,6 +95,7 @@ class LiveConnections:
         proxy_url: str = "",
         setting: str = "",
         advice: str = "",
+        address: AddressBudget | None = None,
         lanes: ExchangeLanes | None = None,
         batched: Callable[[], contextlib.AbstractContextManager[None]] | None = None,
     ) -> None:
@@ -105,6 +110,7 @@ class LiveConnections:
         self._opening: dict[int, asyncio.Task[None]] = {}
         self._proxy_url, self._setting = proxy_url, setting
         self._advice = advice
+        self._address = address or AddressBudget(make_protocol().limits)
         self._host = urlsplit(base_url).hostname or ""
         self._unexplained = 0
         self._consumers: dict[str, EventConsumer | None] = {}
@@ -120,7 +126,12 @@ class LiveConnections:
 
     def add(self, listing: Listing, consumer: EventConsumer | None = None) -> None:
         """Subscribe a market; its events come from now on."""
-        self._consumers[str(listing.ticker)] = consumer or self._deliver
+        ticker, consumer = str(listing.ticker), consumer or self._deliver
+        if refusal := self._address.subscribe((self, ticker)):
+            if consumer is not None:
+                consumer(Refused(ticker, ErrorCode.RATE_LIMITED, refusal))
+            return
+        self._consumers[ticker] = consumer
         self._plan.add(listing, self._clock.monotonic_ns())
         if self._turning is None:
             self._turning = asyncio.get_running_loop().create_task(self._turn())
@@ -129,6 +140,7 @@ class LiveConnections:
         """Unsubscribe a market."""
         self._to_poll.pop(ticker, None)
         self._consumers.pop(ticker, None)
+        self._address.unsubscribe((self, ticker))
         self._execute(self._plan.remove(ticker))
 
     def resubscribe(self, ticker: str) -> None:
@@ -180,6 +192,7 @@ class LiveConnections:
         self._backlog.put(partial(self._on_pong, ping_number), number, [], received_ns)
 
     def socket_ended(self, number: int, text: str) -> None:
+        self._address.disconnect((self, number))
         if self._sockets.pop(number, None) is None:
             return
         self._counters.add(f"{self._prefix}.disconnects")
@@ -274,7 +287,9 @@ class LiveConnections:
         number = command.connection
         socket = LiveSocket(number, self, wall_ns=self._clock.wall_ns, bounds=self._bounds)
         try:
-            outcome = await open_socket(
+            while wait_ns := self._address.connect_wait_ns(self._clock.monotonic_ns()):
+                await self._clock.sleep_ns(wait_ns)
+            outcome = self._address.connect((self, number), self._clock.monotonic_ns()) or await open_socket(
                 socket,
                 self._base_url + command.path,
                 wall_ns=self._clock.wall_ns(),
@@ -291,6 +306,7 @@ class LiveConnections:
             self._opening.pop(number, None)
         if outcome is None:
             return
+        self._address.disconnect((self, number))
         self._unexplained = self._unexplained + 1 if outcome.is_unexplained_403 else 0
         if outcome.kind is OutcomeKind.BLOCKED or self._unexplained > UNEXPLAINED_403_MAX:
             outcome = blocked(outcome, host=self._host, setting=self._setting, advice=self._advice)
@@ -299,6 +315,7 @@ class LiveConnections:
         self._execute(self._plan.on_open_failed(number, outcome, self._clock.monotonic_ns()))
 
     def _close(self, command: CloseSocket) -> None:
+        self._address.disconnect((self, command.connection))
         socket = self._sockets.pop(command.connection, None)
         opening = self._opening.pop(command.connection, None)
         if socket is not None:

@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import cast
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.feeds.commands import GapFillRules
-from ingestors.exchanges.definition import AdapterContext, LocalNumbers
+from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
+from ingestors.exchanges.definition import AdapterContext, LocalNumbers, TradeStream
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
+from ingestors.live.connections import LiveConnections
 from ingestors.live.feed import FeedDependencies
 from ingestors.live.forwarder import LogForwarder
 from ingestors.live.markets import open_live
 from ingestors.live.service import LiveMarket, LiveService
 from ingestors.live.spill import LogEntry, Spill
+from ingestors.live.stored_names import AliasedConnections, NamedLiveService
 from ingestors.settings import IngestorSettings
 from relay.eventlog import EventLog
 from relay.observability import Counters
@@ -82,17 +88,10 @@ def open_live_service(
             lagging_after_ns=settings.lagging_after_ms * 1_000_000,
             is_batched=settings.tick_records == "batched",
         )
+        opening = partial(open_live, settings=settings, clock=clock, counters=counters, jitter=jitter, shared=shared)
         markets = {
-            feed_name(f"{name}:{segment}" if segment else name, kind): open_live(
-                name,
-                settings,
-                exchange,
-                segment=segment,
-                clock=clock,
-                counters=counters,
-                jitter=jitter,
-                shared=shared,
-                kind=kind,
+            feed_name(f"{name}:{segment}" if segment else name, kind): _with_aliases(
+                partial(opening, name, exchange=exchange, segment=segment, kind=kind), exchange
             )
             for name, exchange in exchanges.items()
             if live_slots(settings, name)
@@ -108,7 +107,8 @@ def open_live_service(
     except BaseException:
         spill.close()
         raise
-    live = LiveService(
+    live = NamedLiveService(
+        exchanges,
         shared=shared,
         log=log,
         markets=markets,
@@ -118,3 +118,11 @@ def open_live_service(
         clock=clock,
     )
     return live
+
+
+def _with_aliases(open_market: Callable[[], LiveMarket], exchange: Exchange) -> LiveMarket:
+    market = open_market()
+    if not isinstance(exchange.adapter, OwnMarketsAdapter):
+        return market
+    both = (cast("LiveConnections", one.connections) for one in (market, open_market()))
+    return replace(market, connections=cast("TradeStream", AliasedConnections(*both)))

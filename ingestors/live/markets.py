@@ -6,9 +6,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from urllib.parse import urlsplit
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
+from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.connections.commands import LiveProtocol, PlanRules
 from ingestors.engine.connections.isolation import IsolatedBooks
 from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LocalNumbers
@@ -29,8 +31,6 @@ from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["open_live"]
 
-_BOOKS_MAX = 16
-"""On one connection: Coinbase refuses many more, and a snapshot delays every book behind it."""
 _BOOK_FRAME_FACTOR = 8
 """A book's message over the limit is still received up to this multiple of it, so that only its own book fails."""
 
@@ -65,6 +65,7 @@ def open_live(
         SettingsError: UNKNOWN_EXCHANGE, the exchange has no live feed here; or its settings do not fit together.
     """
     open_side = definition_of(name).of_segment(segment).live.get(kind)
+    addresses = exchange.addresses
     exchange = exchange.segments.get(segment, exchange)
     if exchange.host is None or open_side is None:
         raise SettingsError(
@@ -93,13 +94,17 @@ def open_live(
         make_protocol = partial(IsolatedBooks.around, make_protocol, bytes_max=bounds.message_bytes_max)
     if is_book:
         bounds = replace(bounds, message_bytes_max=_BOOK_FRAME_FACTOR * bounds.message_bytes_max)
-    tickers_max = min(settings.socket_tickers_max, _BOOKS_MAX) if is_book else settings.socket_tickers_max
+    limits = parts.make_protocol().limits
+    tickers_max = min(settings.socket_tickers_max, limits.books_max) if is_book else settings.socket_tickers_max
+    # By the default's host, because a simulation serves all hosts at one address.
+    host = urlsplit(type(config.own).model_fields[parts.url_setting].default or "").hostname or parts.url_setting
     connections = LiveConnections(
         name,
         lambda: tap(make_protocol()),
         base_url=config.url(parts.url_setting),
         setting=config.setting(parts.url_setting),
         advice=parts.advice,
+        address=addresses.setdefault(host, AddressBudget(limits)),
         proxy_url=settings.proxy_url.get_secret_value(),
         clock=clock,
         counters=counters,

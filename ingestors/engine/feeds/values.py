@@ -230,6 +230,8 @@ class LiveLimits:
         subscribe_within_ns: of the connection's start. None for no bound.
         is_rate_shared: ``messages_per_second_max`` holds for all connections together.
         polls_per_minute: REST requests that checking on silent markets may take.
+        connections_max, subscriptions_max: for an address, of all kinds and segments together. None for no bound.
+        books_max: on one connection. Coinbase refuses many more than 16, and a snapshot delays every book behind it.
     """
 
     tickers_max: int
@@ -241,3 +243,6 @@ class LiveLimits:
     subscribe_within_ns: int | None = None
     is_rate_shared: bool = False
     polls_per_minute: int = 60
+    connections_max: int | None = None
+    subscriptions_max: int | None = None
+    books_max: int = 16

@@ -85,6 +85,8 @@ class DeribitProtocol(ChannelProtocol):
 
     limits = LiveLimits(
         tickers_max=200,
+        books_max=32,
+        connections_max=32,
         messages_per_second_max=3,
         connects_max=30,
         connects_window_ns=60 * NANOSECONDS,

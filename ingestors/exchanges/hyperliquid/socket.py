@@ -79,11 +79,14 @@ class HyperliquidProtocol(ChannelProtocol):
     """One type of subscription for many markets. An address may have ten connections."""
 
     limits = LiveLimits(
-        tickers_max=200,
+        tickers_max=1_000,
+        books_max=1_000,
+        connections_max=10,
+        subscriptions_max=1_000,
         # Of 2,000 a minute for all connections of all kinds.
         messages_per_second_max=8,
         is_rate_shared=True,
-        connects_max=7,
+        connects_max=28,
         connects_window_ns=60 * NANOSECONDS,
         silence_ns=45 * NANOSECONDS,
         polls_per_minute=6,

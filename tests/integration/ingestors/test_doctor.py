@@ -38,7 +38,7 @@ from tests.support.tls import ISSUER, certificate, over_tls
 
 BUSY = {"binance": "BTC/USDT", "kraken": "BTC/USD", "coinbase": "BTC/USD"}
 CHECKS = {"REST route", "tick route", "clock", "markets", "bars", "minute", "oldest bar", "statistics"}
-CHECKS |= {"tick stream", "tick refetch"}
+CHECKS |= {"tick stream", "tick refetch", "names", "unusual markets"}
 
 
 @pytest.fixture(autouse=True)

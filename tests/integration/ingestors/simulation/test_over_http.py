@@ -350,12 +350,10 @@ def test_replayed_trades_page_in_the_shapes_of_all_three_exchanges(recorded_data
 
     async def steps(browser: Browser) -> None:
         binance: list[int] = []
-        while page := (
-            await browser.get(
-                "/binance/api/v3/aggTrades?symbol=XRPETH&limit=1000&fromId=" + str(binance[-1] + 1 if binance else 0)
-            )
-        ).value:
-            binance += [row["a"] for row in page]
+        from_id = 0
+        while page := (await browser.get(f"/binance/api/v3/aggTrades?symbol=XRPETH&limit=1000&fromId={from_id}")).value:
+            binance += [row["f"] for row in page]
+            from_id = page[-1]["a"] + 1
         kraken: list[int] = []
         since = "0"
         while rows := (

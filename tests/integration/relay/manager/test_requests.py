@@ -339,3 +339,12 @@ def test_what_a_listing_left_out_comes_with_the_symbols(
     tables.commit_markets([market_pb2.Market(market_id=BTC, exchange_id="BINANCE")])
     for ticker in (BTC, "NO/COIN.BINANCE"):
         assert relay.ask(request_pb2.SymbolQuery(ticker=ticker), SymbolReply).notices == ["BINANCE: 2 left out"]
+
+
+def test_a_job_tells_its_ingestor_which_market_the_stored_ticker_means(start_manager, tables, open_peer) -> None:
+    tables.commit_markets([market_pb2.Market(market_id=BTC, exchange_id="BINANCE", native_symbol="@200")])
+    endpoints = start_manager().endpoints
+    ingestor = open_peer(Ingestor(endpoints))
+    ingestor.offer()
+    open_peer(Relay(endpoints)).submit(history())
+    assert [(one.ticker, one.native_symbol) for one in ingestor.work().names] == [(BTC, "@200")]

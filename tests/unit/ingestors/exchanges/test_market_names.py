@@ -5,6 +5,7 @@ import pytest
 from ingestors.engine.markets.names import MarketNames, StoredName
 from ingestors.engine.values import Listing
 from relay.protocol.tickers import parse_ticker
+from relay.protocol.v1.work_pb2 import DataRequest
 from tests.support.own_lists import answering, hyperliquid_lists, listed
 from tests.support.stand_in import in_loop
 
@@ -51,7 +52,7 @@ def test_tokens_are_found_by_their_index_and_not_their_position():
 async def test_a_name_that_is_learned_after_the_list_was_fetched_holds_at_once():
     async with answering("HYPERLIQUID", hyperliquid_lists(*MOGS)) as exchange:
         assert (await exchange.markets.find("MOG/USDC.HYPERLIQUID")).socket_symbol == "@1"
-        exchange.learn([StoredName("MOG/USDC.HYPERLIQUID", "@2")])
+        exchange.learn_from(DataRequest(names=[{"ticker": "MOG/USDC.HYPERLIQUID", "native_symbol": "@2"}]))
         assert (await exchange.markets.find("MOG/USDC.HYPERLIQUID")).socket_symbol == "@2"
         assert "@1 is named MOG-1/USDC.HYPERLIQUID, because" in (await exchange.markets.recent()).notice
 

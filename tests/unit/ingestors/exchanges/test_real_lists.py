@@ -1,0 +1,109 @@
+"""Whole market lists and single messages as the exchanges sent them."""
+
+import gzip
+import json
+import re
+from collections import Counter
+from decimal import Decimal
+
+import pytest
+
+from ingestors.doctor.markets import judge_names, unusual_markets
+from ingestors.engine.feeds.values import BadTrade, BookChange, Messages, Trades
+from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import AdapterContext
+from ingestors.exchanges.registry import definition_of
+from ingestors.settings import IngestorSettings
+from relay.observability import Counters
+from relay.protocol.ranges import Range
+from relay.protocol.tickers import parse_ticker
+from tests.support.ingestors import SteppedClock, bench
+from tests.support.own_lists import answering, listed
+from tests.support.stand_in import in_loop, stand_in
+
+pytest.importorskip("ccxt")
+
+
+@pytest.fixture(scope="module")
+def folder(recorded_data):
+    return recorded_data / "exchanges-more"
+
+
+def read(path):
+    return json.loads(gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes())
+
+
+@pytest.fixture(scope="module")
+def hyperliquid(folder):
+    answers = {
+        ("spotMetaAndAssetCtxs", None): read(folder / "hyperliquid-spot-markets-2025-08.json.gz"),
+        ("metaAndAssetCtxs", None): read(folder / "hyperliquid-perpetuals-2026-02.json.gz"),
+        ("metaAndAssetCtxs", "xyz"): read(folder / "hyperliquid-xyz-perpetuals-2026-02.json.gz"),
+        ("fundingHistory", None): read(folder / "hyperliquid-funding-btc-2023.json.gz"),
+        ("perpDexs", None): [None, {"name": "xyz"}],
+    }
+    return lambda _, asked: answers[asked["type"], asked.get("dex")]
+
+
+@in_loop
+async def test_every_market_of_hyperliquid_is_offered_with_its_statistics(hyperliquid):
+    async with answering("HYPERLIQUID", hyperliquid) as exchange:
+        listings = await exchange.markets.all()
+        calls = exchange.adapter.statistics_calls(listings, now_ns=lambda: 1)
+        rows = [row for call in calls for row in (await call()).rows]
+        perpetual = listings["BTC/USDC:USDC.HYPERLIQUID"]
+        funding = await exchange.adapter.fetch_funding_page(perpetual, Range(10**18, 2 * 10**18))
+    ids = {ticker.removesuffix(".HYPERLIQUID"): one.socket_symbol for ticker, one in listings.items()}
+    assert (len(set(ids.values())), len(rows), listings.left_out) == (427 + 43, 427 + 43, [])
+    expected = {"PUMP": "@20", "UPUMP": "@188", "PMP": "@188", "MOG": "@43", "UMOG": "@200", "BTC": "@142"}
+    assert {base: ids[f"{base}/USDC"] for base in expected} == expected
+    assert ids["XYZ-TSLA/USDC:USDC"] == "xyz:TSLA"
+    assert funding[0] == (1_683_849_600_048 * 10**6, Decimal("-0.00061334"), False)
+    assert judge_names(listings).state == "ok"
+    assert len(unusual_markets(listings.values(), perpetual)) == 2
+
+
+def test_deribit_leaves_out_only_its_spreads(folder):
+    listings = listed("DERIBIT", lambda *_: read(folder / "deribit-markets-2026-07.json.gz"))
+    assert (len(listings), Counter(listings.reasons.values()), listings.notes) == (113, {"spreads": 132}, [])
+    assert listings["BTC/USD:BTC.DERIBIT"].unit.is_inverse
+    assert judge_names(listings).state == "ok"
+
+
+def test_every_inverse_contract_of_bybit_is_offered(folder):
+    sent = read(folder / "bybit-inverse-markets-2026-07.json.gz")
+    listings = listed("BYBIT", lambda _, asked: sent if asked["category"] == "inverse" else {"result": {"list": []}})
+    assert {one.socket_symbol for one in listings.values()} == {row["symbol"] for row in sent["result"]["list"]}
+    assert all(one.unit.is_inverse for one in listings.values())
+
+
+@in_loop
+async def test_every_contract_of_binance_is_offered(folder):
+    sent = read(folder / "binance-usdm-markets-2026-07.json.gz")
+    async with stand_in(lambda _: sent) as server:
+        exchange = bench("BINANCE", exchange={"binance": {"usdm_url": server.url}}).exchange
+        listings = await exchange.segments["usdm"].markets.all()
+        await exchange.close()
+    assert (len(listings), listings.notice) == (845, "")
+
+
+def events_of(row):
+    name, _, segment = row["exchange"].partition(" ")
+    definition = definition_of(name)
+    part = definition.segments.get(segment or {"OKX": "contracts", "BYBIT": "linear"}.get(name), definition)
+    context = AdapterContext(IngestorSettings().config_of(name), SteppedClock().clock(), lambda _: 0, Counters())
+    if row["kind"] not in part.live:
+        return None
+    protocol = part.live[row["kind"]](context, object()).make_protocol()
+    protocol.subscribe([Listing(parse_ticker(f"A/B:B.{name}"), row["symbol"], socket_symbol=row["symbol"])])
+    newest_ms = max(map(int, re.findall(r"\b1[5-7]\d{11}\b", row["message"])), default=1_790_000_000_000)
+    return protocol.on_message(row["message"].encode(), newest_ms * 10**6)
+
+
+def test_real_messages_give_records(folder):
+    rows = [json.loads(line) for line in (folder / "socket-messages.jsonl").read_text().splitlines()]
+    tried = [(row, events) for row in rows if (events := events_of(row)) is not None]
+    assert len(tried) >= 60
+    for row, events in tried:
+        assert not [event.text for event in events if isinstance(event, BadTrade)], row["message"]
+        assert any(isinstance(event, Trades | BookChange | Messages) for event in events), row["message"]
