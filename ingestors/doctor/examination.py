@@ -31,7 +31,8 @@ from relay.protocol.ranges import Range
 __all__ = ["Examination"]
 
 _OF_CONTRACTS = ("derivative", "liquidation")
-_UNUSUAL_NS = 2 * NANOSECONDS
+_UNUSUAL_SHARE = 10
+"""An unusual market is listened to for one part in this many of the busy one's time."""
 
 
 class Examination:
@@ -101,7 +102,7 @@ class Examination:
             unusual = unusual_markets(own, listing)
             await asyncio.gather(self._history(listing), *streams)
             if unusual:
-                await found.check("unusual markets", self._try_unusual(unusual, min(listen_ns, _UNUSUAL_NS)))
+                await found.check("unusual markets", self._try_unusual(unusual, listen_ns // _UNUSUAL_SHARE))
 
     async def _try_unusual(self, listings: list[Listing], listen_ns: int) -> Verdict:
         """Such markets may be quiet, so only refusals and unreadable answers count."""
@@ -144,7 +145,7 @@ class Examination:
                 segment=self._segment,
                 tap=heard.tap,
             )
-            await heard.listen(market.connections, listing, duration_ns=listen_ns)
+            await heard.listen(market.connections, listing, duration_ns=listen_ns, may_be_quiet=True)
             fault = heard.fault or next((event.text for event in heard.events(BadTrade)), "")
             if fault or heard.confirmed_after_ns is None:
                 faults.append(f"{kind} of {listing.ticker}: {fault or 'not acknowledged'}")

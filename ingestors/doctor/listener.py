@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import TypeVar
 
 from ingestors.clock import Clock
@@ -62,7 +63,14 @@ class Listener:
         live = (trade for event in self.events(Trades) if not event.is_snapshot for trade in event.trades)
         return {trade.number: trade for trade in sorted(live, key=lambda trade: trade.number)}
 
-    async def listen(self, connections: LiveConnections | TradeStream, listing: Listing, *, duration_ns: int) -> None:
+    async def listen(
+        self,
+        connections: LiveConnections | TradeStream,
+        listing: Listing,
+        *,
+        duration_ns: int,
+        may_be_quiet: bool = False,
+    ) -> None:
         """Subscribe for a time from the acknowledgement on, or until the subscription fails."""
         started_ns = self.clock.monotonic_ns()
 
@@ -78,18 +86,19 @@ class Listener:
 
         connections.add(listing, on_event)
         try:
-            while not self.fault and not self._has_enough(self.clock.monotonic_ns() - started_ns, duration_ns):
+            has_enough = partial(self._has_enough, duration_ns=duration_ns, may_be_quiet=may_be_quiet)
+            while not self.fault and not has_enough(self.clock.monotonic_ns() - started_ns):
                 await self.clock.sleep_ns(_TURN_NS)
                 self.fault = self.fault or connections.fault(str(listing.ticker))
         finally:
             await connections.close()
 
-    def _has_enough(self, elapsed_ns: int, duration_ns: int) -> bool:
+    def _has_enough(self, elapsed_ns: int, *, duration_ns: int, may_be_quiet: bool) -> bool:
         if elapsed_ns >= max(_QUIET_NS, duration_ns):
             return True
         if self.confirmed_after_ns is None or elapsed_ns < self.confirmed_after_ns + duration_ns:
             return False
-        return len(self.trades()) + len(self.events(Messages)) + len(self.events(BookChange)) > 1
+        return may_be_quiet or len(self.trades()) + len(self.events(Messages)) + len(self.events(BookChange)) > 1
 
 
 class _Tapped:

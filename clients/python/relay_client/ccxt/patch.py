@@ -94,7 +94,7 @@ class Attachment:
         """One sequence of pages comes from one source, also when a later run of the program continues it."""
         params = params or {}
         market = yield from self._market(symbol)
-        question = {"call": "trades", "ticker": self._ticker(market)}
+        question: dict[str, Any] = {"call": "trades", "ticker": self._ticker(market)}
         page = self._pages.get(market["symbol"], {})
         unknown = params.keys() - _UNDERSTOOD - {"fetchTradesMethod"}
         if self._name == "BINANCE" and unknown == {"fromId"} and str(params["fromId"]) in page:
