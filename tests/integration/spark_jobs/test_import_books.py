@@ -103,7 +103,9 @@ def test_a_capture_gives_its_expected_books(lake, recorded_data, name, checksums
         quotes = lake.rows(QUOTE, BTC).select(["sequence", "bid_price"]).to_pydict()
         best = dict(zip(*quotes.values(), strict=True))
         books = lake.books(BTC, sorted(set(lake.rows(BOOK, BTC)["time_ns"].to_pylist())), 1)
-        assert all(book.bids[0].price == best[book.sequence] for book in books if book.sequence in best)
+        known = [book for book in books if book.bids and book.sequence in best]
+        assert known
+        assert all(book.bids[0].price == best[book.sequence] for book in known)
         assert sum(not book.is_complete for book in books) == 918
         assert not any(book.is_complete for book in books if book.sequence in (50093478174, 50093480542))
 

@@ -17,8 +17,10 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from fastapi.responses import StreamingResponse
 
-from relay.protocol.contracts import AmountUnit
+from relay.protocol.contracts import AmountUnit, parse_unit
+from relay.protocol.kinds.book.value import BookUpdate
 from relay.protocol.kinds.kind import Record
+from relay.protocol.kinds.quote.value import Quote
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import format_ns
@@ -53,6 +55,11 @@ def plain(value: Any) -> Any:
         value = {"start_ns": value.start_ns, "end_ns": value.end_ns}
     elif isinstance(value, Tick):
         value = {name: getattr(value, name) for name in _TICK_FIELDS}
+    elif isinstance(value, Quote):
+        value = value.as_dict() | unit_summary(value.amount_unit)
+    elif isinstance(value, BookUpdate):
+        named = unit_summary(parse_unit(value.ticker, value.message.amount_unit)) if value.is_snapshot else {}
+        value = value.as_dict() | {"complete_range": value.complete_range, "depth": value.depth} | named
     elif isinstance(value, Record | Book):
         value = value.as_dict()
     elif is_dataclass(value):

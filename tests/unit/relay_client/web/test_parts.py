@@ -13,7 +13,8 @@ from starlette.requests import HTTPConnection
 
 from relay.config import load_settings
 from relay.errors import SettingsError
-from relay_client.web.encoding import table_response
+from relay.protocol.kinds.registry import BOOK, QUOTE
+from relay_client.web.encoding import plain, table_response
 from relay_client.web.logins import COOKIE, SESSION_SECONDS, SKEW_SECONDS, Logins
 from relay_client.web.outbox import Outbox, Update
 from relay_client.web.problems import ApiError
@@ -107,3 +108,10 @@ def test_the_system_report_has_one_row_for_each_exchange():
     sources = dict.fromkeys(["OKX", "OKX|book", "OKX:contracts", "OKX:contracts|book", "KRAKEN"], "")
     report = summarize({"ingestor": {"feeds": sources, "tickers": {"BTC/USDT:USDT.OKX|book": feed}}})
     assert [(one.name, one.tickers) for one in report.exchanges] == [("KRAKEN", 0), ("OKX", 1)]
+
+
+def test_streamed_quotes_and_snapshots_name_their_unit_and_updates_their_range():
+    named = {"ticker": "BTC/USDT:USDT.OKX", "amount_unit": "0.01 BTC"}
+    assert plain(QUOTE.value(QUOTE, QUOTE.message(**named)))["amount_unit"] == "0.01 BTC"
+    update = plain(BOOK.value(BOOK, BOOK.message(**named, kind="SNAPSHOT", complete_from=5, depth=400)))
+    assert (update["amount_unit"], update["complete_range"], update["depth"]) == ("0.01 BTC", ["5", None], 400)
