@@ -15,6 +15,7 @@ from ingestors.exchanges.ccxt.stream import CcxtStream
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.settings import ExchangeConfig
 from relay.observability import Counters
+from tests.support.processes import wait_until
 from tests.support.stand_in import in_loop
 
 pro = pytest.importorskip("ccxt.pro")
@@ -50,9 +51,7 @@ async def watching(name, answer):
 
 
 async def until(condition):
-    async with asyncio.timeout(120):
-        while not condition():  # noqa: ASYNC110 - any condition
-            await asyncio.sleep(0.02)
+    await asyncio.to_thread(wait_until, condition, what="the awaited event", deadline_s=120)
 
 
 @in_loop

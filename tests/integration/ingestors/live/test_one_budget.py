@@ -21,6 +21,7 @@ from ingestors.simulation.server import SimulatedExchange
 from relay.observability import Counters
 from relay.protocol.ranges import Range
 from tests.support.ingestors import SteppedClock
+from tests.support.processes import wait_until
 from tests.support.simulated import GENEROUS
 from tests.support.stand_in import in_loop, stand_in
 
@@ -29,9 +30,7 @@ PERPETUAL, SPOT, HOST = "BTC/USDC:USDC.HYPERLIQUID", "BTC/USDC.HYPERLIQUID", "ap
 
 
 async def until(condition):
-    async with asyncio.timeout(120):
-        while not condition():  # noqa: ASYNC110 - any condition
-            await asyncio.sleep(0.01)
+    await asyncio.to_thread(wait_until, condition, what="the awaited event", deadline_s=120)
 
 
 @contextlib.asynccontextmanager
