@@ -8,6 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from ingestors.clock import Clock
+from ingestors.engine.feeds.values import TradeMark
 from ingestors.engine.history.past_trades import TradeWalk, columns_of
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.values import Listing
@@ -18,6 +19,7 @@ from ingestors.log_writer import AttemptLog
 from ingestors.statistics_fetch import Retrying
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.id_series import SERIES_STEP, exchange_id
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, from_wire, subtract
 from relay.protocol.scaled import plain_text
@@ -32,6 +34,8 @@ PAGED_TRADES_MAX = 100_000_000
 _PAGE_TRADES = 1_000
 _CALL_TRADES_MAX = 50 * _PAGE_TRADES
 """The retry policy counts failures for each call, and a filler bounds the pages of one."""
+_STEPS_BACK_SECONDS = tuple(60 * 16**n for n in range(7))
+"""How far before a range an earlier trade is looked for: a minute, a quarter of an hour, … up to thirty years."""
 
 
 class _Piece(NamedTuple):
@@ -41,6 +45,7 @@ class _Piece(NamedTuple):
     first_ns: int
     files: Sequence[ArchiveFile]
     quiet_until_ns: int
+    is_start_proved: bool
 
     @property
     def trades(self) -> int:
@@ -62,6 +67,8 @@ class TradesFetch:
     ) -> None:
         self._exchange, self._request, self._log, self._ask, self._clock = exchange, request, log, ask, clock
         self._rows = self._records = self._skipped = 0
+        self._listed_ns = 0
+        self._unserved = ""
 
     async def run(self) -> JobResult:
         """Return the result; the last record of a fetch says the same.
@@ -81,12 +88,19 @@ class TradesFetch:
         except PeerError as error:
             result = JobResult(False, self._rows, error.code, str(error))
         else:
-            lack = f"{self._exchange.name} did not send {self._skipped:,} of the trades"
-            result = JobResult(True, self._rows, *((ErrorCode.NO_DATA, lack) if self._skipped else ("", "")))
+            result = self._result()
         if request.type == work_pb2.DataRequest.TRADES:
             closing = {"total_rows": self._rows, "error_code": result.code, "error_message": result.message[:500]}
             await self._emit(market_pb2.PastTrades(is_last=True, **closing))  # type: ignore[arg-type]
         return result
+
+    def _result(self) -> JobResult:
+        if self._skipped:
+            lack = f"{self._exchange.name} did not send {self._skipped:,} of the trades"
+            return JobResult(True, self._rows, ErrorCode.NO_DATA, lack)
+        if self._unserved:
+            return JobResult(True, self._rows, ErrorCode.BEFORE_LISTING, self._unserved)
+        return JobResult(True, self._rows)
 
     @property
     def _past(self) -> PastSide:
@@ -107,42 +121,103 @@ class TradesFetch:
             after = first
             if first is not None and first[1] < within.end_ns:
                 after = await self._ask(partial(source.first_at, self._listing, align_up_ns(within.end_ns, 1)))
+            is_proved = first is not None and await self._is_start_proved(within, first)
             if first is not None and after is not None:
-                pieces.append(self._piece(within, first[0], after[0] - 1, first[1], now_ns, within.end_ns))
+                self._check_one_series(first, after[0])
+                pieces.append(self._piece(within, first, after[0] - 1, now_ns, within.end_ns, is_proved=is_proved))
                 continue
             # Nothing follows yet. The newest trade is the evidence, for as long ago as the API may lag.
             newest = await self._ask(partial(source.newest, self._listing))
             if newest is not None:
                 first = first or (newest, 0)
-                pieces.append(self._piece(within, first[0], newest, first[1], now_ns, now_ns - self._lag_ns))
+                self._check_one_series(first, newest)
+                pieces.append(self._piece(within, first, newest, now_ns, now_ns - self._lag_ns, is_proved=is_proved))
         return pieces
+
+    async def _is_start_proved(self, within: Range, first: TradeMark) -> bool:
+        """Return whether no trade lies before the first that the exchange sends; it may have dropped the old ones."""
+        if self._request.type == work_pb2.DataRequest.TRADES_COST or first[1] < within.start_ns:
+            return True
+        if first[0] <= 1:
+            # The market's first trade, unless it was listed before under this name. Only the tables can tell.
+            self._listed_ns = first[1]
+            return True
+        earlier = await self._earlier_trade(align_down_ns(within.start_ns, 1))
+        if earlier is None:
+            self._unserved = f"{self._exchange.name} serves no trades from before {format_ns(first[1])}"
+            return False
+        if first[1] < within.end_ns or earlier[0] == first[0] - 1:
+            return True
+        # A whole range is called empty only between consecutive ids.
+        return bool(await self._ask(partial(self._is_sent, first[0] - 1, earlier[1], within.start_ns)))
+
+    async def _earlier_trade(self, time_ns: int) -> TradeMark | None:
+        for seconds in _STEPS_BACK_SECONDS:
+            since_ns = max(0, time_ns - seconds * NANOSECONDS)
+            try:
+                found: TradeMark | None = await self._ask(partial(self._past.trades.first_at, self._listing, since_ns))
+            except PeerError as error:
+                if error.code != ErrorCode.UNSUPPORTED_PERIOD:
+                    raise
+                return None
+            if found is not None and found[1] < time_ns:
+                return found
+        return None
+
+    async def _is_sent(self, number: int, after_ns: int, before_ns: int) -> bool:
+        pages = self._past.trades.fill(self._listing, first=number, last=number, after_time_ns=after_ns)
+        return any([trade.time_ns < before_ns async for page in pages for trade in page])
+
+    def _check_one_series(self, first: TradeMark, later: int) -> None:
+        if later < first[0]:
+            raise PeerError(
+                f"{self._exchange.name}'s trade ids start again after {format_ns(first[1])}: {later} follows "
+                f"{first[0]}; fetch the time before the restart and the time after it separately",
+                code=ErrorCode.REQUEST_CONFLICT,
+            )
 
     @property
     def _lag_ns(self) -> int:
         return self._exchange.settling.trades_seconds * NANOSECONDS
 
-    def _piece(self, within: Range, first: int, last: int, first_ns: int, now_ns: int, quiet_ns: int) -> _Piece:
+    def _piece(
+        self, within: Range, mark: TradeMark, last: int, now_ns: int, quiet_ns: int, *, is_proved: bool
+    ) -> _Piece:
+        first, first_ns = mark
         archive = self._past.archive
         traded = Range(min(max(within.start_ns, align_down_ns(first_ns, 86_400)), within.end_ns), within.end_ns)
         is_long = last - first > 3 * _PAGE_TRADES
         files = archive.trade_files(self._listing, traded, now_ns=now_ns) if archive and is_long else ()
-        return _Piece(within, first, last, first_ns, files, quiet_ns)
+        return _Piece(within, first, last, first_ns, files, quiet_ns, is_proved)
 
     async def _check_ids(self, stored: market_pb2.TradeReference) -> None:
         """Single and aggregated trades have ids of their own, and one ticker must not get both."""
         first_at, second_ns = partial(self._past.trades.first_at, self._listing), align_down_ns(stored.timestamp, 1)
         first = await self._ask(partial(first_at, second_ns - NANOSECONDS))
         after = await self._ask(partial(first_at, second_ns + 2 * NANOSECONDS))
-        if first is not None and (stored.number < first[0] or (after is not None and stored.number >= after[0])):
-            raise PeerError(
-                f"the stored trade {stored.number} of {format_ns(stored.timestamp)} has another kind of id than "
-                f"{self._exchange.name}'s trades of that time, which begin at {first[0]}; aggregated and single trades "
-                "never mix. Set the ingestor's stream to the stored kind, or remove them with `relay data delete`",
-                code=ErrorCode.REQUEST_CONFLICT,
-            )
+        if first is None:
+            return
+        number = exchange_id(stored.number) if first[0] < SERIES_STEP else stored.number
+        if first[0] <= number and (after is None or number < after[0] or after[0] < first[0]):
+            return
+        if first[1] > stored.timestamp and (first[0] <= 1 or await self._earlier_trade(second_ns) is None):
+            # The exchange has dropped that time, so there is nothing to compare with.
+            return
+        raise PeerError(
+            f"the stored trade {stored.number} of {format_ns(stored.timestamp)} has another kind of id than "
+            f"{self._exchange.name}'s trades of that time, which begin at {first[0]}; aggregated and single trades "
+            "never mix. Set the ingestor's stream to the stored kind, or remove them with `relay data delete`",
+            code=ErrorCode.REQUEST_CONFLICT,
+        )
 
     async def _fetch(self, piece: _Piece) -> None:
-        walk = TradeWalk(piece.within, piece.first, piece.last, quiet_until_ns=piece.quiet_until_ns)
+        walk = TradeWalk(
+            piece.within,
+            piece.first,
+            piece.last,
+            quiet_until_ns=piece.quiet_until_ns,
+            is_start_proved=piece.is_start_proved,
+        )
         walk.next_ns = piece.first_ns
         for file in piece.files:
             await self._read(walk, file)
@@ -188,6 +263,7 @@ class TradesFetch:
         request = self._request
         record.ticker, record.job_id, record.attempt = request.ticker, request.job_id, request.attempt
         record.batch_index, record.fetched_at = self._records, self._clock.wall_ns()
+        record.listed_at = self._listed_ns
         self._records, self._rows = self._records + 1, self._rows + len(record.taker_buys)
         if record.taker_buys and not (unit := self._listing.unit).is_base:
             record.contract_size, record.is_inverse = plain_text(unit.size), unit.is_inverse

@@ -174,7 +174,8 @@ class Worker:
 
         def live_progress(ticks: int, newest_ns: int, logged: Logged) -> None:
             self._engine.on_progress(key, rows=ticks, last_event_ns=newest_ns, logged=logged)
-            self._engine.on_notice(key, self._live.problem(request) if self._live else "")
+            if self._live is not None:
+                self._engine.on_notice(key, self._live.problem(request), log_error=self._live.log_error(request))
 
         if request.type in LIVE_TYPES and self._live is not None:
             return await self._live.run(

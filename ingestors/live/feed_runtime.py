@@ -27,11 +27,12 @@ from ingestors.engine.feeds.values import (
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing
-from ingestors.exchanges.trade_paging import LiveFiller
+from ingestors.exchanges.trade_paging import LiveFiller, not_shown
 from ingestors.live.feed import Feed, FeedDependencies
 from ingestors.live.lanes import TickerLane
 from ingestors.live.spill import LogEntry
 from relay.protocol.envelope import VERSION_FRAME
+from relay.protocol.id_series import series_base
 from relay.protocol.topics import market_topic
 
 __all__ = ["FeedRuntime"]
@@ -163,7 +164,7 @@ class FeedRuntime(Feed):
         self._flush_batcher()
         for record in records:
             self._engine.advance(record.last[0], record.newest_ns)
-            self._watermark.saw(*record.last)
+            self._watermark.saw(record.last[0], record.newest_ns)
             self._log_trades(record)
         count = record.last[0] - records[0].first[0] + 1
         self._shared.stamper.skip(self._tick_topic, count)
@@ -217,6 +218,8 @@ class FeedRuntime(Feed):
         is_given_up = gap.state is GapPhase.UNFILLABLE and gap.first is not None and gap.last is not None
         first, last = (gap.first or 0, gap.last or 0) if is_given_up else (0, -1)
         self._log(stamped, first, last, is_kept=True)
+        if is_given_up and series_base(first - 1) != series_base(last + 1):
+            _LOG.warning("trade_ids_restarted", ticker=self._records.ticker, last_number=first - 1)
         self._shared.counters.add(f"live.gaps.{gap.state.value.lower()}")
 
     def _log_trades(self, record: TradeRecord) -> None:
@@ -239,9 +242,11 @@ class FeedRuntime(Feed):
             return
         monotonic_ns = self._shared.monotonic_ns
         try:
-            pages = self._filler.fill(self._listing, first=fill.first, last=fill.last, after_time_ns=fill.after_ns)
-            async for page in pages:
-                self._execute(self._current().on_filled(page))
+            first = self._engine.exchange_id(fill.first) - fill.is_overlapping
+            last = None if fill.last is None else self._engine.exchange_id(fill.last)
+            has_come = await self._page(self._filler, fill, first, last, after_ns=fill.after_ns)
+            if fill.gap is None and fill.is_overlapping and not has_come:
+                await self._check_newest(self._filler, fill, first)
         except ExchangeError as error:
             self._shared.counters.add("live.fills.failed")
             is_final = error.outcome.kind in _FINAL
@@ -257,3 +262,25 @@ class FeedRuntime(Feed):
                 self._execute(self._current().on_fill_failed(fill, monotonic_ns(), is_final=False))
             else:
                 self._execute(self._current().on_fill_done(fill))
+
+    async def _page(self, filler: LiveFiller, fill: Fill, first: int, last: int | None, *, after_ns: int) -> bool:
+        """Hand the trades of the exchange's ids to the engine; return whether there were any."""
+        has_come = False
+        async for page in filler.fill(self._listing, first=first, last=last, after_time_ns=after_ns):
+            has_come |= bool(page)
+            self._execute(self._current().on_filled(page, fill))
+        return has_come
+
+    async def _check_newest(self, filler: LiveFiller, poll: Fill, ours: int) -> None:
+        """The exchange has not sent our last trade, so its answer proves no quiet unless that trade is its newest.
+
+        Raises:
+            ExchangeError: its newest trade has a lower id, and begins no new series.
+        """
+        newest = await filler.newest(self._listing)
+        if newest is not None and newest >= ours:
+            return
+        if newest is not None:
+            await self._page(filler, poll, newest, newest, after_ns=poll.after_ns)
+        if self._engine.last_number == poll.first - 1:
+            raise not_shown(newest or 0, ours)

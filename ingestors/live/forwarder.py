@@ -9,12 +9,13 @@ from ingestors.live.spill import LogEntry, Spill
 from relay.errors import RelayError, RetryableError, StorageError
 from relay.eventlog import EventLog
 from relay.observability import Counters
-from relay.protocol.record_batch import RECORD_BATCH_PREFIX
+from relay.protocol.kinds.registry import TICK
 
 __all__ = ["LogForwarder"]
 
 _TURN_MAX = 2_000
 """Spilled records that are forwarded in one turn, so that sockets are served in between."""
+_REFUSAL_CHARACTERS_MAX = 400
 
 
 class LogForwarder:
@@ -32,9 +33,11 @@ class LogForwarder:
         self._acknowledged = acknowledged
         self._done: deque[tuple[LogEntry, BaseException | None]] = deque()
         self._refused: deque[LogEntry] = deque()
+        self._refusals: dict[tuple[str, bytes], str] = {}
         self.outstanding = 0
         self.is_prepared = False
         """Set once the log knows the topic: an append never waits then."""
+        self.prepare_error = ""
 
     @property
     def is_straight(self) -> bool:
@@ -45,6 +48,10 @@ class LogForwarder:
     def is_crowded(self) -> bool:
         """Whether half of the spill is used. The other half is kept for trades."""
         return self._spill.is_half_full
+
+    def refusal_of(self, topic: str, key: bytes) -> str:
+        """Return why the log refused the last record of a key; empty if it took it."""
+        return self._refusals.get((topic, key), "") if self.is_prepared else self.prepare_error
 
     def append(self, entry: LogEntry, *, is_kept: bool = False) -> bool:
         """Append an entry; return False when it could be kept nowhere."""
@@ -64,8 +71,10 @@ class LogForwarder:
             entry, error = self._done.popleft()
             self.outstanding -= 1
             if error is None:
+                if self._refusals:
+                    self._refusals.pop((entry.topic, entry.key), None)
                 self._acknowledged(entry)
-            elif not self._gives_up(entry):
+            elif not self._gives_up(entry, error):
                 # The log refused it although it was reachable: it goes again, in front of everything newer.
                 self._refused.append(entry)
         while self._refused and self._append(self._refused[0]):
@@ -92,12 +101,13 @@ class LogForwarder:
         except RetryableError:
             self._counters.add("live.log.waits")
             return False
-        except RelayError:
-            return self._gives_up(entry)
+        except RelayError as error:
+            return self._gives_up(entry, error)
         self.outstanding += 1
         return True
 
-    def _gives_up(self, refused: LogEntry) -> bool:
+    def _gives_up(self, refused: LogEntry, error: BaseException) -> bool:
         """Count a refusal. A topic that refuses books must not hold up trades; their numbers show the hole."""
         self._counters.add("live.log.refused")
-        return refused.value.startswith(RECORD_BATCH_PREFIX)
+        self._refusals[refused.topic, refused.key] = str(error)[:_REFUSAL_CHARACTERS_MAX]
+        return not refused.topic.endswith(TICK.log_topic)

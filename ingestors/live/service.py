@@ -35,7 +35,8 @@ from relay.errors import RelayError
 from relay.eventlog import EventLog
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.feeds import feed_fault
-from relay.protocol.kinds.registry import BOOK, LIQUIDATION, LOG_TOPICS, TICK
+from relay.protocol.kinds.registry import BOOK, KINDS, LIQUIDATION, LOG_TOPICS, TICK
+from relay.protocol.recordings import FEED_STARTING
 from relay.protocol.topics import feed_name, feed_type_id
 from relay.protocol.v1 import market_pb2, work_pb2
 
@@ -54,6 +55,8 @@ _HEARTBEAT_PHASE_NS = 100_000_000
 _HEARTBEATS_AT_ONCE = 32
 _EARLY_NS = 5_000_000
 _FLUSH_NS = 2_000_000_000
+_CLOCK_BEHIND_MAX_NS = 600_000_000_000
+"""The archive refuses trades that are further ahead of the host's clock."""
 _FAILURE_SHOWN_NS = 90_000_000_000
 """The manager tries a failed feed again within about a minute, for as long as it is wanted."""
 
@@ -139,10 +142,22 @@ class LiveService:
     def problem(self, request: work_pb2.DataRequest) -> str:
         """Return why a job's feed receives nothing; empty if it is connected."""
         feed = self._feeds.get(feed_name(request.ticker, request.realtime.kind or TICK.name))
-        if feed is None or (status := feed.status())["state"] != FeedPhase.CONNECTING.value:
+        if feed is None:
+            return FEED_STARTING
+        status = feed.status()
+        if status["state"] == FeedPhase.MUTE.value:
+            return f"the channel is mute: {status['reason'] or 'subscribing again'}"
+        if status["state"] not in (FeedPhase.CONNECTING.value, FeedPhase.DOWN.value):
             return ""
         what = "no book" if isinstance(feed, BookFeed) else "no connection to the exchange"
         return f"{what}: {status['reason'] or 'connecting'}"
+
+    def log_error(self, request: work_pb2.DataRequest) -> str:
+        """Return why the event log refuses the records of a job's feed; empty if it takes them."""
+        kind = KINDS.get(request.realtime.kind or TICK.name)
+        if kind is None:
+            return ""
+        return self._shared.forwarder.refusal_of(self._shared.topic_prefix + kind.log_topic, request.ticker.encode())
 
     async def run(
         self, request: work_pb2.DataRequest, progress: LiveProgress, is_leased: Callable[[], bool] = lambda: True
@@ -252,7 +267,16 @@ class LiveService:
         text = request.realtime.resume_after_trade_id
         resume_after = int(text) if text.isascii() and text.isdigit() else None
         resumed_ns = request.realtime.resume_after_time
-        counters = self._shared.counters
+        known_until_ns = request.realtime.resume_until_time
+        until_ns = known_until_ns or self._clock.wall_ns() + _CLOCK_BEHIND_MAX_NS
+        watermark = LogWatermark(resume_after, resumed_ns, known_until_ns)
+        new_engine = partial(
+            FeedEngine,
+            resume_after=resume_after,
+            resumed_ns=resumed_ns,
+            until_ns=until_ns,
+            count=self._shared.counters.add,
+        )
         if isinstance(market.ordering, LocalNumbers):
             rules = replace(self._rules, fill_trades_max=0, hold_ns=0)
             return NumberedFeed(
@@ -260,10 +284,10 @@ class LiveService:
                 LocalNumbering(resume_after, resumed_ns),
                 is_leased,
                 listing=listing,
-                engine=FeedEngine(resume_after=resume_after, resumed_ns=resumed_ns, rules=rules, count=counters.add),
+                engine=new_engine(rules=rules),
                 records=records,
                 shared=self._shared,
-                watermark=LogWatermark(resume_after, resumed_ns),
+                watermark=watermark,
             )
         rules = replace(
             self._rules,
@@ -272,13 +296,13 @@ class LiveService:
         )
         return FeedRuntime(
             listing=listing,
-            engine=FeedEngine(resume_after=resume_after, resumed_ns=resumed_ns, rules=rules, count=counters.add),
+            engine=new_engine(rules=rules),
             records=records,
             shared=self._shared,
             filler=market.ordering.filler,
             settling_ns=market.settling_ns,
             lane=market.connections.lanes.of(listing) if market.connections.lanes else None,
-            watermark=LogWatermark(resume_after, resumed_ns),
+            watermark=watermark,
         )
 
     async def _settle(self, feed: Feed, progress: LiveProgress) -> None:
@@ -365,7 +389,8 @@ class LiveService:
             try:
                 for topic in LOG_TOPICS:
                     await asyncio.to_thread(self._log.prepare, self._shared.topic_prefix + topic)
-            except RelayError:
+            except RelayError as error:
+                self._shared.forwarder.prepare_error = str(error)
                 await self._clock.sleep_ns(_HEARTBEAT_NS)
             else:
                 self._shared.forwarder.is_prepared = True

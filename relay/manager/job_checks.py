@@ -34,6 +34,10 @@ class JobChecks:
             self._is_reading = True
             self._lookups.ask(JobsQuestion(tuple(jobs), self._log_watch.latest))
 
+    def hurry(self) -> None:
+        """Make the next reconciliation due now."""
+        self._reconcile_due_ns = 0
+
     def answered(self, table: JobTable, result: Answered, now_ns: int) -> list[Command]:
         """Decide the jobs by what the read has found."""
         self._is_reading = False

@@ -39,6 +39,7 @@ _encode = json.JSONEncoder(
 ).encode
 _SINCE_FORMAT_4 = ("trade_number", "trade_ns")
 """Left out of the jobs that an older manager of the cluster knows, so that it can still read them."""
+_LATER_OF_LIVE_JOBS = ("kind", "resume_until_ns")
 _NEVER_STORED = ("partial_code",)
 
 
@@ -79,8 +80,9 @@ def decode_request(text: str) -> HistoryRequest:
 
 
 def encode_realtime(job: RealtimeJob) -> str:
-    """Return a live job as text. A job of ticks names no kind, so that older managers of a cluster can read it."""
-    return _encode({f.name: getattr(job, f.name) for f in fields(job) if f.name != "kind" or job.kind != f.default})
+    """Return a live job as text. Later fields are left out while they have their defaults, for older managers."""
+    unset = [f.name for f in fields(job) if f.name in _LATER_OF_LIVE_JOBS and getattr(job, f.name) == f.default]
+    return _encode({f.name: getattr(job, f.name) for f in fields(job) if f.name not in unset})
 
 
 def decode_realtime(text: str) -> RealtimeJob:

@@ -74,6 +74,7 @@ def run_loop(service: ManagerService, sockets: ManagerSockets, waker: Waker, is_
 def turn(service: ManagerService, sockets: ManagerSockets, ready: Container[object] | None = None) -> None:
     """Handle a bounded number of messages from each socket that is ``ready`` (None: all), then what is due."""
     now_ns = time.time_ns()
+    service.on_clock(now_ns=now_ns, monotonic_ns=time.monotonic_ns())
     service.on_subscriptions(now_ns=now_ns)
     for socket, handle in (
         (sockets.requests, service.on_requests),

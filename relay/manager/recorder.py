@@ -1,18 +1,19 @@
-"""Serves standing recordings: answers requests, and reads the markets and the coverage that the engines need."""
+"""Serves standing recordings: answers requests, and reads from the tables what the engines need."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
 import structlog
 
 from relay.access.table import Caller
 from relay.errors import PeerError, RelayError
+from relay.manager.engine.archive_watch import ArchiveWatch
 from relay.manager.engine.backfill import Backfill, wanted_ranges
 from relay.manager.engine.commands import Command, SendReply
 from relay.manager.engine.model import Job, JobKind, Route
-from relay.manager.engine.recording_health import RecordingHealth
+from relay.manager.engine.recording_health import FeedStates, RecordingHealth, restart_event
 from relay.manager.engine.recordings import Entry, RecordingList
 from relay.manager.workers import Lane
 from relay.protocol.periods import NANOSECONDS
@@ -21,13 +22,14 @@ from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
 from relay.protocol.v1.request_pb2 import SubmitResponse
 from relay.protocol.v1.user_event_pb2 import UserEvent
-from relay.tables.port import SeriesRange, TableReader
+from relay.tables.port import FeedRange, SeriesRange, TableReader
 
 __all__ = ["Recorder", "RecorderReads"]
 
 _log = structlog.get_logger(__name__)
 _READ_EVERY_NS, _READ_SOON_NS = 60 * NANOSECONDS, 2 * NANOSECONDS
 _CHECK_EVERY_NS = 5 * NANOSECONDS
+_COMPARE_EVERY_NS = 20 * NANOSECONDS
 _LISTINGS_EVERY_NS = 3_600 * NANOSECONDS
 _MARKETS_MAX = 1_000_000
 _REPLY_BYTES_MAX = 200_000
@@ -51,6 +53,9 @@ class RecorderReads:
         found = zip(self._opened().coverage_of(wanted), self._opened().deleted_of(wanted), strict=True)
         return [[*covered, *deleted] for covered, deleted in found]
 
+    def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:
+        return self._opened().having_rows(wanted)
+
     def _opened(self) -> TableReader:
         self._tables = self._tables or self._open_tables()
         return self._tables
@@ -60,7 +65,7 @@ class Recorder:
     """Reads nothing while there is no recording.
 
     Args:
-        feed_problem: returns why a feed receives nothing; empty if it runs.
+        lag_max_ns: how long a feed's rows may take to reach the tables.
         fetch_symbols: starts a fetch of an exchange's markets.
     """
 
@@ -70,12 +75,17 @@ class Recorder:
         backfill: Backfill,
         reads: RecorderReads,
         *,
-        feed_problem: Callable[[str], str],
+        feeds: FeedStates,
+        lag_max_ns: int,
         fetch_symbols: Callable[[str, int], list[Command]],
         now_ns: int,
     ) -> None:
         self.recordings, self._backfill, self._reads = recordings, backfill, reads
-        self.health = RecordingHealth(feed_problem, backfill.failures)
+        self._feeds = feeds
+        self._archive = ArchiveWatch(lag_max_ns)
+        self._compare_due_ns = 0
+        self._is_comparing = False
+        self.health = RecordingHealth(feeds, self._archive, backfill.failures)
         self._fetch_symbols = fetch_symbols
         self._markets: list[str] | None = None
         self._served: frozenset[str] = frozenset()
@@ -117,6 +127,9 @@ class Recorder:
         if not self._reads.lane.tasks and not now_ns < self._read_due_ns <= now_ns + _READ_EVERY_NS:
             self._read_due_ns = now_ns + _READ_EVERY_NS
             self._reads.lane.submit(self._reads.markets, self._on_markets)
+        if now_ns >= self._compare_due_ns:
+            self._compare_due_ns = now_ns + _COMPARE_EVERY_NS
+            self._compare(now_ns)
         commands = self._backfill.start(now_ns)
         if now_ns >= self._listings_due_ns:
             self._listings_due_ns = now_ns + _LISTINGS_EVERY_NS
@@ -135,6 +148,15 @@ class Recorder:
             _log.warning("recording_stalled", details=event.payload.decode())
         return events
 
+    def restarts(self, new_series: Mapping[str, str], now_ns: int) -> list[UserEvent]:
+        """Return an event for each recording of a ticker whose trade ids have started again."""
+        return [
+            restart_event(entry, ticker, number, now_ns)
+            for ticker, number in new_series.items()
+            for entry in self.recordings.entries.values()
+            if ticker in entry.feeds
+        ]
+
     def ended(self, job: Job, *, now_ns: int) -> None:
         """Take the end of any job."""
         if job.kind is JobKind.SYMBOLS:
@@ -151,9 +173,26 @@ class Recorder:
             size += reply.states[-1].ByteSize()
         return reply
 
+    def _compare(self, now_ns: int) -> None:
+        """Look for the rows of the earlier marks, and set new ones. Those age also while a read hangs."""
+        wanted = self._archive.wanted()
+        self._archive.note({feed: self._feeds.newest_of(feed) for feed in self.recordings.feeds}, now_ns)
+        if wanted and not self._is_comparing:
+            self._is_comparing = True
+            self._reads.lane.submit(partial(self._reads.having_rows, wanted), self._on_rows)
+
+    def _on_rows(self, result: Sequence[FeedRange] | RelayError, _now_ns: int) -> None:
+        self._is_comparing = False
+        if isinstance(result, RelayError):
+            _log.warning("tables_not_read", error_code=result.code, error=str(result))
+            self._archive.read_error = str(result)
+        else:
+            self._archive.found(result)
+
     def _on_markets(self, result: list[str] | RelayError, now_ns: int) -> None:
         if isinstance(result, RelayError):
             _log.warning("tables_not_read", error_code=result.code, error=str(result))
+            self.health.read_error = str(result)
         else:
             self._markets = result or None
         self.recordings.resolve(self._markets)
@@ -165,6 +204,8 @@ class Recorder:
         if wanted := wanted_ranges(self.recordings.entries.values(), now_ns=now_ns):
             done = partial(self._on_coverage, self._version, wanted)
             self._reads.lane.submit(partial(self._reads.coverage, list(wanted)), done)
+        elif not isinstance(result, RelayError):
+            self.health.read_error = ""
 
     def _on_coverage(
         self,
@@ -173,6 +214,7 @@ class Recorder:
         result: Sequence[Sequence[Range]] | RelayError,
         now_ns: int,
     ) -> None:
+        self.health.read_error = str(result) if isinstance(result, RelayError) else ""
         if isinstance(result, RelayError):
             _log.warning("tables_not_read", error_code=result.code, error=str(result))
         elif version == self._version:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 
 import structlog
@@ -10,13 +11,19 @@ from relay.manager.engine.broker import Broker
 from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Job
 from relay.manager.engine.realtime import RealtimeTable
+from relay.manager.engine.recording_health import Cause
 from relay.manager.recorder import Recorder
 from relay.observability import Counters
+from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import WANTED_PERIODS_MAX
+from relay.protocol.times import format_ns
 
-__all__ = ["engine_gauges", "report_end", "report_refused_periods"]
+__all__ = ["engine_gauges", "recording_failures", "report_end", "report_refused_periods"]
 
 _log = structlog.get_logger(__name__)
+_FAILURES_MAX = 100
+_FEED_KINDS = [kind.name for kind in KINDS.values() if kind.storage.number]
+_FEED_CAUSES = (Cause.STUCK, Cause.REFUSED, Cause.BEHIND)
 
 
 def report_refused_periods(counters: Counters, periods: Mapping[str, int]) -> None:
@@ -35,9 +42,35 @@ def report_end(counters: Counters, job: Job) -> None:
     )
 
 
+def recording_failures(recorder: Recorder, now_ns: int) -> list[dict[str, object]]:
+    """Return the first failure of each recording that has one, for the status page."""
+    found: list[dict[str, object]] = []
+    for key, problems in recorder.health.problems.items():
+        failures = [one for one in problems if one.is_failure(now_ns)]
+        if not failures or (entry := recorder.recordings.entries.get(key)) is None:
+            continue
+        first = failures[0]
+        found.append(
+            {
+                "name": entry.recording.name,
+                "ticker": first.place.ticker,
+                "kind": first.place.kind,
+                "cause": first.cause.value,
+                "reason": first.reason,
+                "since": format_ns(first.since_ns),
+                "count": len(failures),
+            }
+        )
+    return found[:_FAILURES_MAX]
+
+
 def engine_gauges(table: JobTable, broker: Broker, feeds: RealtimeTable, recorder: Recorder) -> list[tuple[str, int]]:
     """Return the gauges of jobs, slots, feeds and recordings."""
+    troubled = {(one.place, one.cause) for problems in recorder.health.problems.values() for one in problems}
+    counts = Counter((place.kind, cause) for place, cause in troubled)
     return [
+        *((f"manager.recorded.{kind}.{cause}", counts[kind, cause]) for kind in _FEED_KINDS for cause in _FEED_CAUSES),
+        ("manager.realtime.restarts", feeds.restart_count),
         ("manager.jobs.unfinished", len(table.jobs) - table.refetch_count),
         ("manager.jobs.refetches", table.refetch_count),
         ("manager.jobs.queued", broker.queued_count),

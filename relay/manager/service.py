@@ -38,7 +38,7 @@ from relay.manager.ports import JobStore
 from relay.manager.publisher import Publisher
 from relay.manager.recorder import Recorder, RecorderReads
 from relay.manager.repairs import RepairService
-from relay.manager.reports import engine_gauges, report_end, report_refused_periods
+from relay.manager.reports import engine_gauges, recording_failures, report_end, report_refused_periods
 from relay.manager.request_handler import RequestHandler
 from relay.manager.settings import ManagerSettings
 from relay.manager.sockets import ManagerSockets
@@ -59,6 +59,8 @@ from relay.tables.port import PrematureRange, TableReader
 __all__ = ["Leadership", "ManagerService", "ManagerSockets"]
 
 _log = structlog.get_logger(__name__)
+_CLOCK_STEP_NS = 3 * NANOSECONDS
+_PRUNE_EVERY_NS = 3_600 * NANOSECONDS
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +137,8 @@ class ManagerService:
         self._inbox = Inbox(settings, store, self._executor.answer, counters)
         self._notifier = TriggerNotifier(settings, pool, self._inbox, now_ns)
         self._next_heartbeat_ns = self._next_prune_ns = 0
+        self._failing_recordings: list[dict[str, object]] = []
+        self._clock_offset_ns: int | None = None
         self._exchanges = set(settings.exchanges)
         self._symbol_schedule = ExchangeSchedule(settings.symbols_every_seconds * NANOSECONDS, now_ns=now_ns)
         self._statistics = StatisticsService(
@@ -181,11 +185,13 @@ class ManagerService:
         self._recordings = recordings = RecordingList(state.recordings, exchanges=self._exchanges, quotas=self._quotas)
         self._configured = recordings.configure([one.message() for one in self._settings.recordings], now_ns=now_ns)
         self._realtime.is_recorded = recordings.names_feed
+        self._realtime.why_barred = self._imported.reason
         self._recorder = Recorder(
             recordings,
             Backfill(self._table, self._quotas, _new_job_id),
             self._recorder_reads,
-            feed_problem=lambda feed: self._imported.reason(feed) or self._realtime.problem_of(feed),
+            feeds=self._realtime,
+            lag_max_ns=self._settings.archive_lag_seconds * NANOSECONDS,
             fetch_symbols=self._symbols.refresh,
             now_ns=now_ns,
         )
@@ -222,6 +228,19 @@ class ManagerService:
         """Tell peers that this manager leads."""
         claims = [SendReply(route, work_pb2.LeaderReply(is_leader=True, term=self._term)) for route in gateways]
         self._execute([*claims, *(self._work.ping(route, now_ns=now_ns) for route in ingestors)], now_ns=now_ns)
+
+    def on_clock(self, *, now_ns: int, monotonic_ns: int) -> None:
+        """Begin a new epoch after a step of the wall clock, which would end all leases at once or stop every timer."""
+        before_ns = self._clock_offset_ns
+        self._clock_offset_ns = now_ns - monotonic_ns
+        if before_ns is None or abs(self._clock_offset_ns - before_ns) < _CLOCK_STEP_NS:
+            return
+        self._counters.add("manager.clock_steps")
+        _log.warning("clock_stepped", seconds=(self._clock_offset_ns - before_ns) // NANOSECONDS)
+        self._next_heartbeat_ns = 0
+        self._next_prune_ns = now_ns + _PRUNE_EVERY_NS
+        self._checks.hurry()
+        self._start_engines(now_ns=now_ns)
 
     def on_requests(self, messages: Sequence[Sequence[bytes]], *, now_ns: int) -> None:
         """Handle messages of relays; all of them are stored by one commit."""
@@ -311,6 +330,8 @@ class ManagerService:
         self._control.tick(now_ns)
         self._inbox.tick(now_ns)
         self._notifier.on_events(self._recorder.stalls(now_ns))
+        self._notifier.on_events(self._recorder.restarts(self._realtime.new_series, now_ns))
+        self._realtime.new_series.clear()
         self._notifier.tick(self._triggers.notified, now_ns)
         for read in self._startup_reads.values():
             read.tick(now_ns)
@@ -322,6 +343,7 @@ class ManagerService:
             "part": "manager",
             "role": "leader",
             "unfinished_jobs": len(self._table.jobs) - self._table.refetch_count,
+            "failing_recordings": self._failing_recordings,
         }
 
     def _run_periodic(self, *, now_ns: int) -> None:
@@ -339,8 +361,9 @@ class ManagerService:
                 self._publisher.heartbeat_down(ticker, reason=IMPORTED_REASON, now_ns=now_ns)
             for name, count in self._gauges():
                 self._counters.set(name, count)
+            self._failing_recordings = recording_failures(self._recorder, now_ns)
         if now_ns >= self._next_prune_ns:
-            self._next_prune_ns = now_ns + 3_600 * NANOSECONDS
+            self._next_prune_ns = now_ns + _PRUNE_EVERY_NS
             self._prune(now_ns=now_ns)
             self._execute(self._realtime.prune(now_ns), now_ns=now_ns)
 

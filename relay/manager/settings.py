@@ -93,6 +93,9 @@ class ManagerSettings(LogClientSettings):
     """How long a live feed continues after its last subscriber has left."""
     realtime_jobs_max: int = Field(default=10_000, ge=1)
     """Most live tickers."""
+    archive_lag_seconds: Seconds = 60
+    """A recorded feed whose rows take longer to reach the tables has a problem. Keep it well above the jobs'
+    ``ticks_trigger_seconds``."""
     recordings: tuple[RecordingSetting, ...] = ()
     """Standing recordings, each with ``ticker`` and optionally ``kinds``, ``bars`` and ``since``."""
     attempts_max: int = Field(default=3, ge=1, le=100)

@@ -12,10 +12,12 @@ from relay.protocol.times import check_time_ns, format_ns
 from relay.protocol.user_events import check_user
 from relay.protocol.v1.recording_pb2 import Recording
 
-__all__ = ["BARS", "FROM_SETTINGS", "checked_recording"]
+__all__ = ["BARS", "FEED_STARTING", "FROM_SETTINGS", "checked_recording"]
 
 BARS = "ohlc"
 """Stands for bars where a data kind is expected."""
+FEED_STARTING = "starting"
+"""The problem of a feed until its attempt has said whether it works."""
 FROM_SETTINGS = "settings"
 """The owner of the entries in the manager's settings."""
 

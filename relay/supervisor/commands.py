@@ -43,6 +43,7 @@ from relay.supervisor.status_page import (
     managers_table,
     parts_table,
     queries_table,
+    recordings_table,
     tickers_table,
 )
 from relay.supervisor.supervise import Supervisor
@@ -160,7 +161,7 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
 
     If no platform runs here and no data folder is named, it describes the relay that the client is set to use.
 
-    Exit codes: 0 all ready, 1 something is not ready, a live feed has failed, or the platform is not running.
+    Exit codes: 0 all ready, 1 something is not ready, a live feed or a recording fails, or the platform is not running.
     """
     settings = load_settings(UpSettings, overrides=overrides, config_file=config)
     state = read_state(settings.data_folder)
@@ -187,6 +188,8 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
             table_console().print(queries)
         if (tickers := tickers_table(parts)) is not None:
             table_console().print(tickers)
+        if (recordings := recordings_table(parts)) is not None:
+            table_console().print(recordings)
         largest = ", ".join(f"{name} {decimal(size)}" for name, size in list(sizes.items())[:3])
         click.echo(f"data: {decimal(sum(sizes.values()))} ({largest}); disk: {disk}")
         for warning in filter(None, (disk.warning, *(text for part in parts for text in part.get("warnings", ())))):

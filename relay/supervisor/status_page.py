@@ -19,8 +19,11 @@ __all__ = [
     "parts_table",
     "queries_table",
     "query_errors",
+    "recordings_table",
     "tickers_table",
 ]
+
+_STATUS_FIELDS = ("queries", "tickers", "cluster", "warnings", "failing_recordings")
 
 
 def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
@@ -34,7 +37,7 @@ def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
     described["health"] = _health(part)
     described["memory_bytes"] = _memory_bytes(part["pid"])
     status = _status(part["ready_url"], token) if described["health"] in ("ready", "not ready") else {}
-    described |= {name: status[name] for name in ("queries", "tickers", "cluster", "warnings") if status.get(name)}
+    described |= {name: status[name] for name in _STATUS_FIELDS if status.get(name)}
     if any(query.get("error") for query in status.get("queries", {}).values()):
         described["health"] = "not ready"
     return described
@@ -107,9 +110,24 @@ def tickers_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
     return table if table.row_count else None
 
 
+def recordings_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
+    """Return one row for each recording that fails, or None when there is none."""
+    table = Table("failing recording", "feed", "since", "reason")
+    for part in parts:
+        for one in part.get("failing_recordings", ()):
+            feed = f"{one['ticker']} {one['kind']}".strip()
+            if one["count"] > 1:
+                feed += f" and {one['count'] - 1} more"
+            reason = "".join(character if character.isprintable() else " " for character in one["reason"])
+            table.add_row(f"[red]{escape(one['name'])}[/red]", escape(feed), one["since"], escape(reason))
+    return table if table.row_count else None
+
+
 def is_working(part: Mapping[str, Any]) -> bool:
-    """Return whether a described part is ready, and none of its feeds has failed."""
-    return part["health"] == "ready" and not any(feed.get("reason") for feed in part.get("tickers", {}).values())
+    """Return whether a described part is ready, and none of its feeds or recordings has failed."""
+    if part["health"] != "ready" or part.get("failing_recordings"):
+        return False
+    return not any(feed.get("reason") for feed in part.get("tickers", {}).values())
 
 
 def _health(part: Mapping[str, Any]) -> str:

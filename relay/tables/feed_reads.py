@@ -8,14 +8,14 @@ import pyarrow as pa
 
 from relay.protocol.evidence import Run
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.ranges import Range
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.catalog_file import FollowedCatalog
 from relay.tables.filters import spans_of_filter, tickers_filter
 from relay.tables.imported import ImportMark, import_marks
 from relay.tables.inventory import inventory
-from relay.tables.port import StoredSeries
+from relay.tables.port import FeedRange, StoredSeries
 from relay.tables.scan_cache import read_cached
 from relay.tables.schema import (
     GAPS_COLUMNS,
@@ -58,6 +58,15 @@ class FeedReads:
     ) -> list[StoredSeries]:
         """See :func:`relay.tables.inventory.inventory`."""
         return inventory(self._catalog.current(), pattern, kind=kind, since_ns=since_ns, allowed=allowed)
+
+    def having_rows(self, wanted: Sequence[FeedRange]) -> list[FeedRange]:
+        """Return the ranges that hold a row."""
+        found = []
+        for kind in sorted({one.kind for one in wanted}):
+            asked = [(one.ticker, one.within) for one in wanted if one.kind == kind]
+            held = self.snapshot(KINDS[kind]).having_rows(asked)
+            found += [FeedRange(ticker, kind, within) for ticker, within in held]
+        return found
 
     def snapshot(self, kind: Kind) -> SeriesSnapshot:
         """Return the newest version of a kind's table."""

@@ -12,7 +12,7 @@ from relay.protocol.v1 import market_pb2
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["CoverageRow", "PrematureRange", "SeriesRange", "StoredSeries", "TableReader"]
+__all__ = ["CoverageRow", "FeedRange", "PrematureRange", "SeriesRange", "StoredSeries", "TableReader"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +103,14 @@ class SeriesRange(NamedTuple):
     within: Range
 
 
+class FeedRange(NamedTuple):
+    """A range of one ticker and data kind."""
+
+    ticker: str
+    kind: str
+    within: Range
+
+
 class TableReader(Protocol):
     """Reads of the three tables. Coverage is read first, then bars: covered implies visible.
 
@@ -136,6 +144,10 @@ class TableReader(Protocol):
     def deleted_of(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
         """Return what of each range was deleted or has expired. The period 0 stands for trades."""
         return [() for _ in wanted]
+
+    def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:  # noqa: ARG002
+        """Return the ranges that hold a row. A reader that cannot tell vouches for none."""
+        return []
 
     def imported_markets(self) -> frozenset[str]:
         """Return the tickers that have imported rows."""

@@ -12,12 +12,14 @@ from typing import NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
+from pyiceberg.catalog.noop import NoopCatalog
 from pyiceberg.io import FileIO, load_file_io
 from pyiceberg.io import pyarrow as iceberg
 from pyiceberg.manifest import DataFile
-from pyiceberg.table import DataScan
+from pyiceberg.table import DataScan, Table
 from pyiceberg.table.metadata import TableMetadata
 
+from relay.protocol.kinds.storage import Storage
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.times import TIME_NS_MAX
@@ -26,6 +28,7 @@ from relay.tables.data_files import write_file
 from relay.tables.deleted import admitted
 from relay.tables.filters import ticks_filter
 from relay.tables.schema import TABLE_COLUMNS, TICKS_TABLE, fitted
+from relay.tables.series_snapshot import SeriesSnapshot
 
 __all__ = ["SeriesFileWriter", "SeriesFiles"]
 
@@ -62,6 +65,11 @@ class SeriesFileWriter:
     @property
     def _key(self) -> tuple[str, str]:
         return "ticker", self.number
+
+    def snapshot(self, storage: Storage) -> SeriesSnapshot:
+        """Return a reader of this version of the table."""
+        io = load_file_io(self.properties, self.metadata.location)
+        return SeriesSnapshot(Table((self.name,), self.metadata, "", io, NoopCatalog("none")), storage)
 
     def write(self, rows: pa.Table) -> SeriesFiles:
         """Write the rows that the table does not hold, each once.

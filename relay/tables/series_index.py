@@ -36,17 +36,24 @@ class IndexedFile(NamedTuple):
     buckets: int
     bucket: int
 
+    def may_hold(self, ticker: str | None, within: Range) -> bool:
+        """Return whether it may hold rows of a range, and of a ticker or any."""
+        if self.last_ns < within.start_ns or self.first_ns >= within.end_ns:
+            return False
+        if not ticker:
+            return True
+        return self.ticker_min <= ticker.encode() <= self.ticker_max and _bucket(ticker, self.buckets) == self.bucket
+
 
 def indexed_files(table: Table, ticker: str | None, within: Range) -> list[IndexedFile]:
     """Return the files that may hold rows of a range, and of a ticker or any, ascending by their first time."""
-    snapshot, name = table.current_snapshot(), (ticker or "").encode()
+    snapshot = table.current_snapshot()
     return sorted(
         file
         for manifest in (manifests_of(snapshot, table.io) if snapshot and within else ())
         if manifest.content == ManifestContent.DATA and _touches(table, manifest, within)
         for file in _files(table, manifest)
-        if file.last_ns >= within.start_ns and file.first_ns < within.end_ns
-        if not ticker or (file.ticker_min <= name <= file.ticker_max and _bucket(ticker, file.buckets) == file.bucket)
+        if file.may_hold(ticker, within)
     )
 
 

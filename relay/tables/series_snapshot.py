@@ -18,7 +18,7 @@ from pyiceberg.utils.concurrent import ExecutorFactory
 
 from relay.protocol.evidence import REACH_NS, Run, joined, runs_of, unnumbered_in
 from relay.protocol.kinds.storage import Storage
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, union
 from relay.tables.catalog import storage_errors
 from relay.tables.row_groups import RowGroup, row_groups
 from relay.tables.scan_cache import manifests_of
@@ -83,6 +83,18 @@ class SeriesSnapshot:
         with storage_errors(self._what):
             return pa.concat_tables([self._nearest(ticker, before, -1), self._nearest(ticker, after, 1)])
 
+    def having_rows(self, wanted: Sequence[tuple[str, Range]]) -> set[tuple[str, Range]]:
+        """Return the tickers and ranges that hold a row. A file is opened only while it can answer an open one."""
+        waiting = set(wanted)
+        if self._table is None:
+            return set()
+        with storage_errors(self._what):
+            for span in union(within for _, within in wanted):
+                for file in reversed(indexed_files(self._table, None, span)):
+                    if asked := [one for one in waiting if file.may_hold(*one)]:
+                        waiting -= self._held_by(self._groups_of(self._table, file), asked)
+        return set(wanted) - waiting
+
     def groups(self, ticker: str | None, within: Range, sign: int = 1) -> Iterator[RowGroup]:
         """Yield the row groups that may hold rows, by first time, or for ``sign`` -1 back from the last.
 
@@ -95,8 +107,7 @@ class SeriesSnapshot:
             while waiting and waiting[0][0] <= _distance(file, sign):
                 yield heapq.heappop(waiting)[-1]
             for group in self._groups_of(self._table, file):
-                has_ticker = not ticker or not group.tickers or group.tickers[0] <= ticker <= group.tickers[1]
-                if has_ticker and group.last_ns >= within.start_ns and group.first_ns < within.end_ns:
+                if _may_hold(group, ticker, within):
                     heapq.heappush(waiting, (_distance(group, sign), group.path, group.index, group))
         while waiting:
             yield heapq.heappop(waiting)[-1]
@@ -115,6 +126,23 @@ class SeriesSnapshot:
             start, end = times.searchsorted([within.start_ns, min(within.end_ns, 2**63 - 1)]).tolist()
             return rows.slice(start, end - start)
         return rows.filter((times >= within.start_ns) & (times < within.end_ns))
+
+    def _held_by(self, groups: Sequence[RowGroup], asked: Sequence[tuple[str, Range]]) -> set[tuple[str, Range]]:
+        held: set[tuple[str, Range]] = set()
+        columns = pa.schema([self._storage.columns.field(name) for name in ("ticker", "time_ns")])
+        for group in groups:
+            rows = None
+            for ticker, within in asked:
+                if (ticker, within) in held or not _may_hold(group, ticker, within):
+                    continue
+                if group.ticker == ticker and (within.start_ns <= group.first_ns or group.last_ns < within.end_ns):
+                    held.add((ticker, within))
+                    continue
+                rows = self._whole(group, columns) if rows is None else rows
+                times = rows["time_ns"].filter(pc.equal(rows["ticker"], ticker)).to_numpy()
+                if ((times >= within.start_ns) & (times < within.end_ns)).any():
+                    held.add((ticker, within))
+        return held
 
     def _whole(self, group: RowGroup, columns: pa.Schema) -> pa.Table:
         if (table := self._table) is None:
@@ -184,6 +212,11 @@ def _each(function: Callable[[RowGroup], T], groups: Sequence[RowGroup]) -> Iter
 
 def _distance(bounds: IndexedFile | RowGroup, sign: int) -> int:
     return bounds.first_ns if sign > 0 else -bounds.last_ns
+
+
+def _may_hold(group: RowGroup, ticker: str | None, within: Range) -> bool:
+    has_ticker = not ticker or not group.tickers or group.tickers[0] <= ticker <= group.tickers[1]
+    return has_ticker and group.last_ns >= within.start_ns and group.first_ns < within.end_ns
 
 
 def _is_inside(group: RowGroup, within: Range) -> bool:

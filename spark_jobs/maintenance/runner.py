@@ -65,6 +65,8 @@ class MaintenanceRunner:
         self._open_lake = open_lake or (lambda: TableMaintenance(settings.tables()))
         self._lake: TableMaintenance | None = None
         self.warnings: list[str] = []
+        counters.add("maintenance.failures", 0)
+        counters.add("maintenance.retention.held", 0)
         self._names = checked_names(settings.maintenance_tables)
         self._rules = CompactionRules(
             target_file_bytes=settings.maintenance_target_file_mebibytes * _MEBIBYTE,

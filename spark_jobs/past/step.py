@@ -12,6 +12,7 @@ import pyarrow.compute as pc
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode, RejectReason
 from relay.protocol.envelope import EnvelopeError, decode_record
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.registry import MessageType
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1.contract_pb2 import PastFunding
@@ -21,6 +22,7 @@ from relay.tables.schema import TICKS_TABLE
 from relay.tables.series_files import SeriesFiles, SeriesFileWriter
 from spark_jobs.past.decode import Fetched, coverage_of, read_fetched, rows_of, span_rows
 from spark_jobs.past.funding import Settlements, read_funding
+from spark_jobs.past.series import fit_to_stored
 from spark_jobs.runtime.records import in_log_order, quarantine_row, records_of
 
 __all__ = ["PastParameters", "PastResult", "past_step"]
@@ -34,6 +36,11 @@ _BEING_DELETED = (
     ErrorCode.REQUEST_CONFLICT,
     "a deletion of trades of this time has not finished, and would take fetched ones too; ask again when "
     "`relay data deletions` shows it as done",
+)
+_EARLIER_IDS = (
+    ErrorCode.REQUEST_CONFLICT,
+    "these trades have higher ids than stored ones that came after them, so the ids are of another kind or of an "
+    "earlier listing; remove the stored trades with `relay data delete` and fetch the oldest first",
 )
 
 
@@ -71,6 +78,9 @@ def past_step(state: bytes, parameters: PastParameters, records: pa.Table) -> tu
     written = defaultdict[str, list[pa.Array]](list)
     # One attempt at a time: they may be years apart, and the table is searched between the first row and the last.
     for (ticker, _, _), own in attempts.items():
+        if not fit_to_stored([one.message for one in own], parameters.writer.snapshot(TICK.storage)):
+            result.coverage.append(coverage_of(own, refusal=_EARLIER_IDS))
+            continue
         if tables := [rows_of(one) for one in own if one.message.taker_buys]:
             rows = pa.concat_tables(tables)
             writer = replace(parameters.writer, highest={ticker: INT64_MAX}, fetched_ns=own[0].message.fetched_at)

@@ -49,5 +49,3 @@ class QueryProgress:
         counters.set(f"{job}.progress.rows_per_second", self.rows_per_second)
         counters.set(f"{job}.progress.batch_ms", self.batch_ms)
         counters.set(f"{job}.progress.process_ms", self.process_ms)
-        for topic, records in self.lag.items():
-            counters.set(f"{job}.lag.{topic}", records)

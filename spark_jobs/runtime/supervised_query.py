@@ -44,6 +44,10 @@ class SupervisedQuery:
         self._progress: QueryProgress | None = None
         self._lag: dict[str, int] = {}
         self._cause = ""
+        self._worked_at = time.monotonic()
+        # A rate misses the first rise of a counter that was not there before.
+        counters.add(f"{name}.query.failures", 0)
+        counters.add(f"{name}.records.lost_to_retention", 0)
 
     @property
     def is_running(self) -> bool:
@@ -87,6 +91,7 @@ class SupervisedQuery:
         Raises:
             SettingsError: the job cannot run with its settings.
         """
+        self._measure()
         if (running := self._running) is not None:
             # The last micro-batch that succeeded says nothing of one that keeps failing.
             self._lag = running.lag if self._cause or running.error else {}
@@ -118,6 +123,19 @@ class SupervisedQuery:
                 running.close()
             except RelayError as error:
                 _LOG.error("job_not_closed", job=self.name, error=str(error))
+
+    def _measure(self) -> None:
+        """Set the gauges that matter most while no micro-batch ends."""
+        now_s = time.monotonic()
+        if (running := self._running) is not None:
+            lag = running.lag
+            for topic, records in lag.items():
+                self._counters.set(f"{self.name}.lag.{topic}", records)
+            # A job that has just restarted knows of no lag until it has looked at the log.
+            has_ended_a_batch = running.progress is not None and running.progress is not self._progress
+            if has_ended_a_batch or not (any(lag.values()) or self._cause):
+                self._worked_at = now_s
+        self._counters.set(f"{self.name}.stuck_seconds", int(now_s - self._worked_at))
 
     def _is_active(self, running: JobQuery) -> bool:
         if time.monotonic() - self._polled_at < _ASK_SPARK_S:

@@ -199,7 +199,7 @@ class ConnectionPlan:
         """The exchange reported which trade is a silent market's newest; None when it could not be asked."""
         watch = self._watches.get(ticker)
         if watch is not None and last_number is not None:
-            watch.on_evidence(last_number, now_ns)
+            watch.on_poll(last_number, now_ns)
 
     def on_timer(self, now_ns: int, *, is_behind: bool = False) -> list[PlanCommand]:
         """Do what is due; ``is_behind`` says that messages wait to be processed, so silence proves nothing."""

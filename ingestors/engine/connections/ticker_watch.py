@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from ingestors.engine.connections.commands import PlanRules
 from ingestors.engine.values import Listing
+from relay.protocol.evidence import LOCAL_NUMBERS
 
 __all__ = ["TickerWatch"]
 
@@ -58,6 +59,13 @@ class TickerWatch:
         """A connection or a request failed, which is the ticker's fault only if no connection serves it."""
         if not self.serving:
             self.fault = text[:_FAULT_CHARACTERS_MAX]
+
+    def on_poll(self, number: int, now_ns: int) -> None:
+        """REST has named the newest trade of a silent market. A lower id than ours may be that of a relisted one."""
+        if self.newest is not None and number < self.newest < LOCAL_NUMBERS.start:
+            self.newest = number - 1
+            self.evidence = 0
+        self.on_evidence(number, now_ns)
 
     def on_evidence(self, number: int, now_ns: int) -> None:
         """The exchange reported a trade of this number."""

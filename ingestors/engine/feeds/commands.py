@@ -86,15 +86,17 @@ class Fill:
     """Fetch trades by REST and hand them to ``on_filled``, then ``on_fill_done`` or ``on_fill_failed``.
 
     Attributes:
-        first, last: ids, inclusive; ``last`` None for "as far as there are any".
+        first, last: trade numbers, inclusive; ``last`` None for "as far as there are any".
         after_ns: exchange time of the trade before, for exchanges that page by time.
         gap: what is to be filled; None for a poll at what was traded since.
+        is_overlapping: fetch the trade before ``first`` too. Its time shows whether the ids have started again.
     """
 
     first: int
     last: int | None
     after_ns: int
     gap: TradeGap | None = field(default=None, compare=False)
+    is_overlapping: bool = field(default=False, compare=False)
 
 
 FeedCommand = Emit | EmitGap | Fill

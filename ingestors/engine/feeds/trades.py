@@ -4,7 +4,8 @@
 
     trade n of next   what happens
     n = next          emitted, and whatever was buffered behind it
-    n < next          missing in a declared gap: emitted as backfill; else a repeat, dropped
+    n < next          newer than every earlier trade: the ids have started again, and a new series begins;
+                      missing in a declared gap: emitted as backfill; else a repeat, dropped
     n > next          buffered; after hold_ns the gap [next, n) is declared (Gap OPEN), fetched, and the rest emitted
 
 An interruption (start after another attempt, lost connection, silence) is a gap without an end until the first trade
@@ -14,12 +15,15 @@ after it, or a poll by REST, shows what was missed.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+import msgspec
 
 from ingestors.engine.feeds.commands import Emit, EmitGap, FeedCommand, FeedPhase, Fill, GapFillRules, GapPhase
 from ingestors.engine.feeds.gaps import TradeGap
 from ingestors.engine.feeds.quiet import QuietTime
 from ingestors.engine.feeds.values import LatestTrade, LiveTrade, LostCause, TradeMark
+from relay.protocol.id_series import SERIES_STEP, is_restart, series_base
 
 __all__ = ["FeedEngine"]
 
@@ -42,11 +46,20 @@ class FeedEngine:
     Args:
         resume_after: highest id that earlier attempts settled; None for a ticker's first attempt.
         resumed_ns: exchange time of that trade, or of one before it; 0 where it is not known.
+        until_ns: no trade up to that id is later; ``resumed_ns`` if that is the later of the two.
         count: called with a counter's name and an amount.
+
+    Trades come in with the exchange's ids. Commands carry trade numbers, which differ once the ids have started again.
     """
 
     def __init__(
-        self, *, resume_after: int | None, resumed_ns: int = 0, rules: GapFillRules, count: Callable[[str, int], None]
+        self,
+        *,
+        resume_after: int | None,
+        resumed_ns: int = 0,
+        until_ns: int = 0,
+        rules: GapFillRules,
+        count: Callable[[str, int], None],
     ) -> None:
         self._rules, self._count = rules, count
         self._has_started = resume_after is not None
@@ -58,6 +71,9 @@ class FeedEngine:
         self._poll_due_ns: int | None = None
         self._is_polling = False
         self._newest_ns = resumed_ns
+        self._until_ns = until_ns
+        self._base = series_base(resume_after or 0)
+        self._doubted: int | None = None
         self._reached_ns = 0
         self._trusted: tuple[int, int] | None = None
         self._quiet = QuietTime()
@@ -95,9 +111,15 @@ class FeedEngine:
         """Whether :meth:`on_timer` may have something to do."""
         return bool(self._buffered or self._gaps or self._latest or self._poll_due_ns is not None)
 
+    def exchange_id(self, number: int) -> int:
+        """Return the exchange's id for a trade number of a :class:`Fill`."""
+        return number % SERIES_STEP if self._base else number
+
     def advance(self, last: int, newest_ns: int, received_ns: int = 0) -> None:
         """Account for the trades from :attr:`expected` to ``last``, which were emitted."""
-        self._next, self._newest_ns = last + 1, max(self._newest_ns, newest_ns)
+        self._next = last + 1
+        self._newest_ns = max(self._newest_ns, newest_ns)
+        self._until_ns = 0
         self._quiet.on_live(newest_ns, received_ns)
 
     def start(self) -> list[FeedCommand]:
@@ -115,20 +137,13 @@ class FeedEngine:
         if not self._has_started:
             commands += self._begin(min(trades, key=lambda trade: trade.number))
         ready: list[LiveTrade] = []
-        for trade in trades:
-            number = trade.number
-            if number == self._next:
-                ready.append(trade)
-                self._next = number + 1
-                if self._buffered:
-                    self._release(ready)
-            elif number > self._next:
-                if number in self._buffered:
-                    self._count("feed.repeats", 1)
-                else:
-                    self._buffered[number] = (trade, now_ns)
-            else:
-                commands += self._late(trade)
+        for sent in trades:
+            trade = self._numbered(sent)
+            if trade.number < self._next and self._is_restart(trade, ready):
+                commands += [*self._emit(ready, is_backfill=is_snapshot), *self._restart(sent, now_ns)]
+                ready = []
+                trade = self._numbered(sent)
+            commands += self._take(trade, ready, now_ns)
         commands += self._emit(ready, is_backfill=is_snapshot)
         if is_snapshot and not self._buffered:
             commands += self._resume(self._next - 1, self._newest_ns)
@@ -140,6 +155,10 @@ class FeedEngine:
         """The exchange reported which trade is its newest."""
         if not self._has_started:
             return []
+        if latest.last_number < SERIES_STEP:
+            latest = replace(latest, last_number=self._base + latest.last_number)
+        if latest.last_number < self._next - 1:
+            return self._doubt(latest, now_ns)
         if latest.last_number < self._next:
             self._reached_ns = max(self._reached_ns, latest.time_ns)
             return self._resume(self._next - 1, latest.time_ns) if self.state is FeedPhase.UP else []
@@ -191,10 +210,21 @@ class FeedEngine:
         is_emitted = self._has_started and first[0] <= last[0] < self._next
         return self.on_dropped(first, last) if is_emitted and not is_open and self.state is not FeedPhase.DOWN else []
 
-    def on_filled(self, trades: Sequence[LiveTrade]) -> list[FeedCommand]:
+    def on_filled(self, trades: Sequence[LiveTrade], fill: Fill | None = None) -> list[FeedCommand]:
         """Take trades of a REST page, ascending."""
+        gap = None if fill is None else fill.gap
+        if not trades or (gap is not None and series_base(gap.first) != self._base):
+            return []
         commands: list[FeedCommand] = []
         ready: list[LiveTrade] = []
+        first = self._numbered(trades[0])
+        if gap is None and self._is_polling and self._is_restart(first, ready):
+            commands += self._restart(trades[0], 0)
+        elif fill is not None and fill.is_overlapping and first.number == fill.first - 1:
+            trades = trades[1:]
+            if gap is not None and gap.check_previous(first):
+                self._count("feed.restarts", 1)
+        trades = [one for one in map(self._numbered, trades) if not self._is_of_ended_series(one)]
         for trade in trades:
             if trade.number < self._next:
                 commands += self._late(trade)
@@ -208,7 +238,8 @@ class FeedEngine:
             self._latest = LatestTrade("", trades[-1].number, trades[-1].time_ns), 0
         self._count("feed.backfilled", len(ready))
         if ready:
-            self._newest_ns = max(self._newest_ns, ready[-1].time_ns)
+            self._newest_ns = max(self._newest_ns, *(trade.time_ns for trade in ready))
+            self._until_ns = 0
             self._quiet.on_past()
             commands.append(Emit(ready, is_backfill=True))
         return commands
@@ -251,13 +282,12 @@ class FeedEngine:
         for gap in self._gaps:
             if not gap.is_filling and gap.retry_ns <= now_ns:
                 gap.is_filling = True
-                first, last = gap.missing.spans[0][0], gap.missing.spans[-1][1]
-                commands.append(Fill(first, last, gap.after_ns, gap))
+                commands.append(_fill_of(gap))
         if self._poll_due_ns is not None and self._poll_due_ns <= now_ns and not self._is_polling:
             self._poll_due_ns = None
             if self._interrupted is not None:
                 self._is_polling = True
-                commands.append(Fill(self._next, None, self._newest_ns))
+                commands.append(Fill(self._next, None, self._newest_ns, is_overlapping=self._next > self._base + 1))
         return commands
 
     def stop(self, now_ns: int) -> list[FeedCommand]:
@@ -276,6 +306,75 @@ class FeedEngine:
         before = (LostCause.DISCONNECT, None, first.number - 1, day_ns, first.time_ns)
         return [EmitGap(GapPhase.OPEN, *before), EmitGap(GapPhase.UNFILLABLE, *before)]
 
+    def _take(self, trade: LiveTrade, ready: list[LiveTrade], now_ns: int) -> list[FeedCommand]:
+        """Append a trade of the socket to those that are ready, or buffer it, or take it as a late one."""
+        if trade.number < self._next:
+            return self._late(trade)
+        if trade.number == self._next:
+            ready.append(trade)
+            self._next += 1
+            if self._buffered:
+                self._release(ready)
+        elif trade.number in self._buffered or self._is_of_ended_series(trade):
+            self._count("feed.repeats", 1)
+        else:
+            self._buffered[trade.number] = (trade, now_ns)
+        return []
+
+    def _numbered(self, trade: LiveTrade) -> LiveTrade:
+        if not self._base:
+            return trade
+        if trade.number >= SERIES_STEP:
+            # The exchange's own ids are this high, so the resumed id named no series.
+            self._base = 0
+            return trade
+        return msgspec.structs.replace(trade, number=self._base + trade.number)
+
+    def _is_restart(self, trade: LiveTrade, ready: Sequence[LiveTrade]) -> bool:
+        until_ns = max(self._newest_ns, self._until_ns)
+        if not until_ns or not is_restart((self._next - 1, until_ns), (trade.number, trade.time_ns)):
+            return False
+        return all(one.time_ns < trade.time_ns for one in ready)
+
+    def _is_of_ended_series(self, trade: LiveTrade) -> bool:
+        """A snapshot or a second connection may still deliver old trades, whose ids are above those of the new ones."""
+        if not self._base or trade.number <= self._next:
+            return False
+        return is_restart((trade.number, trade.time_ns), (self._next - 1, self._newest_ns))
+
+    def _restart(self, first: LiveTrade, now_ns: int) -> list[FeedCommand]:
+        """Begin a new series. Nothing shows where the old one ended, so the time between them is missing for good."""
+        self._count("feed.restarts", 1)
+        declared = self._declare(now_ns, everything=True)
+        commands: list[FeedCommand] = [command for command in declared if not isinstance(command, Fill)]
+        for gap in tuple(self._gaps):
+            # These ids now mean other trades.
+            commands += self._give_up(gap)
+        old_ns = self._newest_ns
+        self._base += SERIES_STEP
+        jump = (LostCause.SEQUENCE, self._next, self._base + min(0, first.number - 1), old_ns, first.time_ns)
+        self.gap_count += 1
+        commands += [EmitGap(GapPhase.OPEN, *jump), EmitGap(GapPhase.UNFILLABLE, *jump)]
+        commands += self._resume(self._next - 1, first.time_ns)
+        self._next = self._base + first.number
+        if first.number > 1:
+            head = TradeGap(self._base + 1, self._next - 1, old_ns, first.time_ns, LostCause.SEQUENCE)
+            head.earliest_ns = old_ns + 1
+            commands += self._open(head)
+        self._newest_ns = first.time_ns
+        self._until_ns = 0
+        self._quiet.on_past()
+        return commands
+
+    def _doubt(self, latest: LatestTrade, now_ns: int) -> list[FeedCommand]:
+        """The exchange's newest id is below ours. That proves no quiet, and if it is no stale news, REST is asked."""
+        ours = self._next - 1, max(self._newest_ns, self._until_ns)
+        if not is_restart(ours, (latest.last_number, latest.time_ns)) or self._doubted == self._next:
+            return []
+        self._doubted = self._next
+        self._poll_due_ns = now_ns
+        return [] if self._interrupted is not None else self._interrupt(LostCause.SEQUENCE)
+
     def _interrupt(self, cause: LostCause) -> list[FeedCommand]:
         self._interrupted = _Interruption(cause, self._next, self._newest_ns)
         return [EmitGap(GapPhase.OPEN, cause, self._next, None, self._newest_ns, 0)]
@@ -293,6 +392,7 @@ class FeedEngine:
             return []
         commands = self._resume(ready[0].number - 1, ready[0].time_ns)
         self._newest_ns = max(self._newest_ns, *(trade.time_ns for trade in ready))
+        self._until_ns = 0
         if is_backfill:
             self._quiet.on_past()
         else:
@@ -343,8 +443,11 @@ class FeedEngine:
     def _declare_until(self, number: int, to_ns: int) -> list[FeedCommand]:
         cause = LostCause.SEQUENCE if self._interrupted is None else self._interrupted.cause
         gap = TradeGap(self._next, number - 1, self._newest_ns, to_ns, cause)
+        if self._interrupted is not None and self._next > self._base + 1:
+            gap.previous_until_ns = max(self._newest_ns, self._until_ns)
         commands = [*self._open(gap), *self._resume(self._next - 1, to_ns)]
         self._next = number
+        self._until_ns = max(self._until_ns, to_ns)
         self._quiet.on_past()
         return commands
 
@@ -356,7 +459,7 @@ class FeedEngine:
             return [opened, _gap_command(gap, GapPhase.UNFILLABLE, gap.first, gap.last)]
         self._gaps.append(gap)
         gap.is_filling = True
-        return [opened, Fill(gap.first, gap.last, gap.from_ns, gap)]
+        return [opened, _fill_of(gap)]
 
     def _give_up(self, gap: TradeGap) -> list[FeedCommand]:
         """Close a gap: parts that did not come are UNFILLABLE, and FILLED closes the whole when some did."""
@@ -368,6 +471,12 @@ class FeedEngine:
         if gap.missing.spans == [(gap.first, gap.last)]:
             return lost
         return [*lost, _gap_command(gap, GapPhase.FILLED, gap.first, gap.last)]
+
+
+def _fill_of(gap: TradeGap) -> Fill:
+    first = gap.missing.spans[0][0]
+    last = gap.missing.spans[-1][1]
+    return Fill(first, last, gap.after_ns, gap, is_overlapping=first == gap.first and gap.previous_until_ns > 0)
 
 
 def _gap_command(gap: TradeGap, state: GapPhase, first: int, last: int) -> EmitGap:

@@ -60,7 +60,7 @@ class TradeWalk:
 
     Args:
         within: trades outside it are dropped, and nothing outside it is claimed.
-        first: no earlier trade lies in that range.
+        first: no earlier trade lies in that range, if ``is_start_proved``.
         last: no later trade lies in it before ``quiet_until_ns``.
 
     Attributes:
@@ -69,13 +69,15 @@ class TradeWalk:
         skipped: how many ids never came.
     """
 
-    def __init__(self, within: Range, first: int, last: int, *, quiet_until_ns: int) -> None:
+    def __init__(
+        self, within: Range, first: int, last: int, *, quiet_until_ns: int, is_start_proved: bool = True
+    ) -> None:
         self._quiet_until_ns = quiet_until_ns
         self.within, self.next, self.last = within, first, last
         self.next_ns, self.skipped = within.start_ns, 0
-        self._proved_ns: int | None = within.start_ns
+        self._proved_ns: int | None = within.start_ns if is_start_proved else None
         self._newest: tuple[int, int] | None = None
-        self._is_unbroken = True
+        self._is_unbroken = is_start_proved
 
     @property
     def is_done(self) -> bool:

@@ -88,6 +88,9 @@ class RunningJob:
         heartbeat_ns, previous_heartbeat_ns: the newest heartbeat, and the one before it.
         rows, covered: what the log has acknowledged.
         logged: of a realtime job, up to where everything is logged or given up.
+        notice: why a job is slow, or why a feed receives nothing.
+        log_error: why the event log refuses a feed's records.
+        has_news: the next heartbeat is due at once.
     """
 
     slot_id: int
@@ -102,6 +105,8 @@ class RunningJob:
     is_realtime: bool = False
     logged: Logged = NOT_LOGGED
     notice: str = ""
+    log_error: str = ""
+    has_news: bool = False
 
 
 @dataclass(frozen=True, slots=True)

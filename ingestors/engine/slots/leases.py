@@ -31,6 +31,7 @@ from ingestors.engine.slots.table import SlotTable
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, to_wire
+from relay.protocol.recordings import FEED_STARTING
 from relay.protocol.v1 import work_pb2
 
 __all__ = ["HEARTBEAT_INTERVAL_NS", "LIVE_TYPES", "OFFER_INTERVAL_NS", "SlotCounts", "SlotEngine"]
@@ -125,15 +126,19 @@ class SlotEngine:
         if isinstance(message, work_pb2.BrokerPing):
             return self._on_ping(message, now_ns)
         if isinstance(message, work_pb2.WorkStop):
-            return self._cancel(message.job_id)
+            return self._cancel(message.job_id, attempt_max=message.attempt)
         if isinstance(message, work_pb2.IngestorControl):
             return self._on_control(message, now_ns)
         return []
 
-    def on_notice(self, key: JobKey, text: str) -> None:
+    def on_notice(self, key: JobKey, text: str, *, log_error: str = "") -> None:
         """Take what a job's next heartbeat tells those who wait for it."""
-        if (job := self._jobs.get(key)) is not None:
-            job.notice = text
+        if (job := self._jobs.get(key)) is None:
+            return
+        # The manager counts a feed as starting until it hears that it works.
+        job.has_news |= job.is_realtime and bool(job.notice) and not text
+        job.notice = text
+        job.log_error = log_error
 
     def on_progress(
         self, key: JobKey, *, rows: int, covered: Iterable[Range] = (), last_event_ns: int, logged: Logged = NOT_LOGGED
@@ -204,7 +209,10 @@ class SlotEngine:
             since_ns = max(self._arrived_ns(now_ns), slot.first_offered_ns or 0)
         job = RunningJob(slot.slot_id, slot.exchange, lease_ns, since_ns + lease_ns, since_ns, since_ns)
         job.is_realtime = slot.is_realtime
-        job.logged = Logged(request.realtime.resume_after_trade_id, request.realtime.resume_after_time)
+        if slot.is_realtime:
+            job.notice = FEED_STARTING
+        asked = request.realtime
+        job.logged = Logged(asked.resume_after_trade_id, asked.resume_after_time, asked.resume_until_time)
         self._jobs[key] = job
         self.counts.started += 1
         return [StartJob(key, request)]
@@ -257,8 +265,9 @@ class SlotEngine:
         limits = [SetRateLimit(limit.host, limit.weight_per_minute) for limit in control.config.rate_limits]
         return [*limits, *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)]
 
-    def _cancel(self, job_id: str) -> list[SlotCommand]:
-        return [CancelJob(key, ErrorCode.CANCELLED) for key in self._jobs if key.job_id == job_id]
+    def _cancel(self, job_id: str, *, attempt_max: int = 0) -> list[SlotCommand]:
+        keys = [key for key in self._jobs if key.job_id == job_id and key.attempt <= (attempt_max or key.attempt)]
+        return [CancelJob(key, ErrorCode.CANCELLED) for key in keys]
 
     def _end(self, key: JobKey, message: Message, now_ns: int) -> list[SlotCommand]:
         job = self._jobs.pop(key, None)
@@ -284,8 +293,9 @@ class SlotEngine:
     def _heartbeats(self, now_ns: int, *, every_ns: int, only: JobKey | None = None) -> list[SlotCommand]:
         commands: list[SlotCommand] = []
         for key, job in self._jobs.items():
-            if (only is not None and key != only) or now_ns - job.heartbeat_ns < every_ns:
+            if (only is not None and key != only) or (now_ns - job.heartbeat_ns < every_ns and not job.has_news):
                 continue
+            job.has_news = False
             job.previous_heartbeat_ns, job.heartbeat_ns = job.heartbeat_ns, now_ns
             self._unanswered[key] = job
             heartbeat = work_pb2.WorkHeartbeat(
@@ -297,6 +307,8 @@ class SlotEngine:
                 covered=to_wire(job.covered),
                 last_logged_trade_id=job.logged.trade_id,
                 last_logged_time=job.logged.time_ns,
+                last_logged_until=job.logged.until_ns,
+                log_error=job.log_error,
             )
             commands.append(SendToBroker(heartbeat))
         return commands

@@ -18,10 +18,12 @@ class Logged(NamedTuple):
     Attributes:
         trade_id: everything up to it is in the log or given up; empty while nothing is known.
         time_ns: exchange time of that trade, or of one before it; 0 where it is not known.
+        until_ns: no trade up to it is later, so a later one with such an id is no repeat; 0 where it is not known.
     """
 
     trade_id: str = ""
     time_ns: int = 0
+    until_ns: int = 0
 
 
 NOT_LOGGED = Logged()
@@ -33,10 +35,12 @@ class LogWatermark:
     Args:
         base: everything up to here is settled already; None until the first trade says where it begins.
         time_ns: exchange time of that trade; 0 where it is not known.
+        until_ns: as in :class:`Logged`.
     """
 
-    def __init__(self, base: int | None = None, time_ns: int = 0) -> None:
+    def __init__(self, base: int | None = None, time_ns: int = 0, until_ns: int = 0) -> None:
         self._base, self._time_ns = base, time_ns
+        self._bound = (-1 if base is None else base, until_ns)
         self._times: deque[tuple[int, int]] = deque(maxlen=_TIMES_MAX)
         self._spans = IntervalSet()
 
@@ -51,8 +55,14 @@ class LogWatermark:
         if self._base is None:
             return NOT_LOGGED
         while self._times and self._times[0][0] <= self._base:
-            self._time_ns = max(self._time_ns, self._times.popleft()[1])
-        return Logged(str(self._base), self._time_ns)
+            number, time_ns = self._times.popleft()
+            self._time_ns = max(self._time_ns, time_ns)
+            self._bound = number, self._time_ns
+        number, until_ns = self._bound
+        if number < self._base:
+            # The watermark lies in a gap, or inside a batch. The next trade that was seen is no earlier.
+            until_ns = max(self._time_ns, self._times[0][1]) if self._times else 0
+        return Logged(str(self._base), self._time_ns, until_ns)
 
     def saw(self, number: int, time_ns: int) -> None:
         """Remember the time of a trade; ascending."""

@@ -232,7 +232,8 @@ class RealtimeJob:
         attempt: of the newest dispatch; grows for ever, so that an older one's heartbeats are known as such.
         resume_after: highest trade id up to which everything is in the log or given up; empty before the first.
         resume_after_ns: exchange time of that trade, or of one before it; 0 where it is not known.
-        failures: attempts in a row that ended without a heartbeat of progress.
+        resume_until_ns: no trade up to that id is later; 0 where it is not known.
+        failures: attempts in a row that ended without having worked.
         not_before_ns: the next attempt starts no earlier.
     """
 
@@ -251,6 +252,7 @@ class RealtimeJob:
     error_code: str = ""
     error_message: str = ""
     kind: str = TICK.name
+    resume_until_ns: int = 0
 
     @property
     def feed(self) -> str:

@@ -7,10 +7,13 @@ from dataclasses import dataclass, replace
 
 from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, DropRealtime, SaveRealtime, SendWork
+from relay.manager.engine.feed_watchdog import FeedWatchdog
 from relay.manager.engine.model import Assignment, RealtimeJob, RealtimeState, Route
 from relay.protocol.codes import ErrorCode
+from relay.protocol.id_series import series_base
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.recordings import FEED_STARTING
 from relay.protocol.topics import split_feed
 from relay.protocol.v1 import market_pb2, work_pb2
 
@@ -18,9 +21,12 @@ __all__ = ["RealtimeRules", "RealtimeTable"]
 
 _State = RealtimeState
 _NO_DEMAND = "nobody has subscribed to it for a while"
+_NOT_WORKING = "it has not worked for too long, and is started afresh"
 _NO_SLOT = "waiting for a slot; start an ingestor for this exchange, or raise its realtime_slots"
 _RECORDED_FILL_TRADES = 10_000_000
 """Days of a busy market. A subscriber does not want to wait for that many, but a recording does."""
+_BRIEF_NS = 5 * NANOSECONDS
+"""An attempt that is lost sooner than this has failed, so that losses in a row are spaced out."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +53,10 @@ class RealtimeTable:
     Args:
         broker: slots and leases, shared with the other jobs.
         exchanges: known ones; grows with offers. A feed of any other makes no job.
+
+    Attributes:
+        restart_count: attempts that the watchdog has ended.
+        new_series: the tickers whose trade ids have started again, with a trade number; emptied by its reader.
     """
 
     def __init__(self, broker: Broker, rules: RealtimeRules, *, exchanges: set[str], new_id: Callable[[], str]) -> None:
@@ -57,9 +67,14 @@ class RealtimeTable:
         self._unwanted_ns: dict[str, int] = {}
         self._refused: set[str] = set()
         self._admitting: tuple[frozenset[str], int] | None = None
-        self._notices: dict[str, str] = {}
+        self._reports: dict[str, work_pb2.WorkHeartbeat] = {}
+        self._watchdog = FeedWatchdog()
+        self.restart_count = 0
+        self.new_series: dict[str, str] = {}
         self.is_recorded: Callable[[str], bool] = lambda _: False
         """Whether a standing recording names a feed."""
+        self.why_barred: Callable[[str], str] = lambda _: ""
+        """Why a feed is kept out of the demand; empty if it is not."""
 
     @property
     def refused_count(self) -> int:
@@ -86,12 +101,29 @@ class RealtimeTable:
 
     def problem_of(self, feed: str) -> str:
         """Return why a wanted feed receives nothing; empty if it runs."""
+        if barred := self.why_barred(feed):
+            return barred
         job = self._jobs.get(self._by_feed.get(feed, ""))
         if job is None:
-            return "the manager's realtime_jobs_max is reached" if feed in self._refused else "starting"
-        if job.state is _State.RUNNING and not job.failures:
-            return self._notices.get(job.job_id, "")
-        return self.failure_of(feed) or _NO_SLOT
+            return "the manager's realtime_jobs_max is reached" if feed in self._refused else FEED_STARTING
+        if job.state not in (_State.RUNNING, _State.STOPPING):
+            return self.failure_of(feed) or _NO_SLOT
+        report = self._report_of(job)
+        if report is not None and report.notice not in ("", FEED_STARTING):
+            return report.notice
+        if report is not None and not report.notice and job.state is _State.RUNNING:
+            return ""
+        return self.failure_of(feed) or FEED_STARTING
+
+    def log_error_of(self, feed: str) -> str:
+        """Return why the event log refused the feed's last record; empty if it took it."""
+        report = self._reports.get(self._by_feed.get(feed, ""))
+        return "" if report is None else report.log_error
+
+    def newest_of(self, feed: str) -> int:
+        """Return the time of the newest message that the feed has reported; 0 if there is none."""
+        report = self._reports.get(self._by_feed.get(feed, ""))
+        return 0 if report is None else report.last_event_at
 
     def restore(self, jobs: Iterable[RealtimeJob], *, now_ns: int) -> None:
         """Take over what was stored: demand is not known yet, so everything has one grace to be wanted again."""
@@ -102,8 +134,12 @@ class RealtimeTable:
                 self._unwanted_ns[job.job_id] = now_ns
             if job.state in (_State.RUNNING, _State.STOPPING) and job.assignment is not None:
                 self._broker.restore(job.job_id, job.attempt, job.assignment, now_ns=now_ns)
+                if job.state is _State.RUNNING:
+                    self._watchdog.started(job.job_id, now_ns)
+                else:
+                    self._watchdog.stopping(job.job_id, now_ns)
             elif job.state is _State.QUEUED:
-                self._enqueue(job)
+                self._enqueue(job, now_ns=now_ns)
 
     def demand(self, feeds: frozenset[str], *, now_ns: int) -> list[Command]:
         """Take the set of wanted feeds."""
@@ -132,8 +168,10 @@ class RealtimeTable:
         return [SendWork(lease.route, control)] if lease is not None and lease.route else []
 
     def on_timer(self, now_ns: int) -> list[Command]:
-        """Stop what nobody has wanted for the grace; start what is wanted of an exchange that is known by now."""
+        """Stop what nobody has wanted for the grace, restart what does not work, start what can be by now."""
         commands: list[Command] = []
+        for job_id in self._watchdog.overdue(now_ns):
+            commands += self._restart(self._jobs[job_id], now_ns=now_ns)
         # This runs for every request, so one client's refused feeds must not be gone through each time.
         if self._refused and (admitting := (frozenset(self._exchanges), len(self._jobs))) != self._admitting:
             self._admitting = admitting
@@ -151,10 +189,11 @@ class RealtimeTable:
             job
             for job in self._jobs.values()
             if job.state is _State.IDLE and now_ns - job.changed_ns > self._rules.keep_ns
+            # A later feed must go on with the numbers of a restarted series.
+            if not series_base(int(job.resume_after or 0))
         ]
         for job in old:
             del self._jobs[job.job_id], self._by_feed[job.feed]
-            self._notices.pop(job.job_id, None)
         return [DropRealtime(job.job_id) for job in old]
 
     def assigned(self, lease: Lease, slot: Assignment, *, lease_ms: int, now_ns: int) -> list[Command]:
@@ -166,6 +205,7 @@ class RealtimeTable:
             assignment=slot,
             changed_ns=now_ns,
         )
+        self._watchdog.started(job.job_id, now_ns)
         return [self._save(job), self.data_request(job, slot, lease, lease_ms=lease_ms)]
 
     def data_request(self, job: RealtimeJob, slot: Assignment, lease: Lease, *, lease_ms: int) -> SendWork:
@@ -187,6 +227,7 @@ class RealtimeTable:
         elif job.resume_after:
             message.realtime.resume_after_trade_id = job.resume_after
             message.realtime.resume_after_time = job.resume_after_ns
+            message.realtime.resume_until_time = job.resume_until_ns
         epoch, left_ns = self._broker.predecessor_of(lease)
         message.realtime.predecessor_epoch, message.realtime.predecessor_lease_ms = epoch, -(-left_ns // 10**6)
         if job.kind == TICK.name and self.is_recorded(job.feed):
@@ -199,15 +240,29 @@ class RealtimeTable:
         if not self._broker.on_heartbeat(job.job_id, message.attempt, route, now_ns=now_ns):
             if message.attempt >= job.attempt and job.state is _State.RUNNING:
                 return []
-            return [SendWork(route, work_pb2.WorkStop(job_id=job.job_id, reason="another attempt has this job"))]
-        self._notices[job.job_id] = message.notice
-        again: list[Command] = [self._stop_message(job, route)] if job.state is _State.STOPPING else []
+            stop = work_pb2.WorkStop(job_id=job.job_id, attempt=message.attempt, reason="another attempt has this job")
+            return [SendWork(route, stop)]
+        self._reports[job.job_id] = message
+        again: list[Command] = []
+        changed = job
+        if job.state is _State.STOPPING:
+            again.append(self._stop_message(job, route))
+        elif message.notice:
+            self._watchdog.not_working(job.job_id, now_ns)
+        else:
+            self._watchdog.forget(job.job_id)
+            changed = replace(job, failures=0) if job.failures else job
         resume_after = _later_id(job.resume_after, message.last_logged_trade_id)
-        if resume_after == job.resume_after and not job.failures:
-            return again
-        after_ns = job.resume_after_ns if resume_after == job.resume_after else message.last_logged_time
-        saved = replace(job, resume_after=resume_after, resume_after_ns=after_ns, failures=0)
-        return [self._save(saved), *again]
+        if resume_after != job.resume_after:
+            if job.resume_after and series_base(int(resume_after)) > series_base(int(job.resume_after)):
+                self.new_series[job.ticker] = resume_after
+            changed = replace(
+                changed,
+                resume_after=resume_after,
+                resume_after_ns=message.last_logged_time,
+                resume_until_ns=message.last_logged_until,
+            )
+        return again if changed is job else [self._save(changed), *again]
 
     def completed(self, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
         """An attempt ended by its worker's word: it was stopped, or the exchange refused the ticker."""
@@ -225,10 +280,37 @@ class RealtimeTable:
             return self._ended(job, now_ns=now_ns)
         return self._failed(job, code=code, text="an ingestor rejected it", now_ns=now_ns)
 
-    def lost(self, job_id: str, *, now_ns: int) -> list[Command]:
-        """An attempt's lease has ended without its worker's word: the next slot takes over at once."""
+    def lost(self, job_id: str, why: str = "", *, now_ns: int) -> list[Command]:
+        """An attempt's lease has ended without its worker's word: the next slot takes over.
+
+        Args:
+            why: empty if the attempt never reached an ingestor.
+        """
         job = self._jobs.get(job_id)
-        return self._ended(job, now_ns=now_ns) if job is not None else []
+        if job is None:
+            return []
+        if not why or self._report_of(job) is not None or now_ns - job.changed_ns >= _BRIEF_NS:
+            return self._ended(job, now_ns=now_ns)
+        return self._failed(job, code=ErrorCode.LEASE_LOST, text=why, now_ns=now_ns, is_first_at_once=True)
+
+    def _restart(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
+        """End an attempt that has passed its deadline. One that does not end when it is told to loses its lease."""
+        if job.state is _State.STOPPING:
+            self._broker.withdraw(job.job_id, now_ns=now_ns)
+            return self._ended(job, now_ns=now_ns)
+        if job.state is not _State.RUNNING:
+            return []
+        self.restart_count += 1
+        self._watchdog.restarted(job.job_id)
+        # The failure stands for the feed until the next attempt reports, so the reason stays on view.
+        text = self.problem_of(job.feed).removeprefix(f"{job.error_code}: ")
+        failed = replace(job, failures=job.failures + 1, error_code=ErrorCode.UNAVAILABLE, error_message=text[:500])
+        return self._stop(failed, now_ns=now_ns)
+
+    def _report_of(self, job: RealtimeJob) -> work_pb2.WorkHeartbeat | None:
+        """Return the last heartbeat of the job's newest attempt."""
+        report = self._reports.get(job.job_id)
+        return report if report is not None and report.attempt == job.attempt else None
 
     def _want(self, feed: str, *, now_ns: int) -> list[Command]:
         job = self._jobs.get(self._by_feed.get(feed, ""))
@@ -249,18 +331,19 @@ class RealtimeTable:
 
     def _queue(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
         waiting = replace(job, state=_State.QUEUED, assignment=None, changed_ns=now_ns)
-        self._enqueue(waiting)
+        self._enqueue(waiting, now_ns=now_ns)
         return [self._save(waiting)]
 
     def _stop(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
         if job.state is _State.QUEUED:
             self._broker.withdraw(job.job_id, now_ns=now_ns)
-            return [self._save(replace(job, state=_State.IDLE, changed_ns=now_ns))]
+            return self._idle(job, now_ns=now_ns)
         if job.state is not _State.RUNNING:
             return []
         lease = self._broker.lease_of(job.job_id, job.attempt)
         if lease is None:
-            return [self._save(replace(job, state=_State.IDLE, assignment=None, changed_ns=now_ns))]
+            return self._ended(job, now_ns=now_ns)
+        self._watchdog.stopping(job.job_id, now_ns)
         stopping = self._save(replace(job, state=_State.STOPPING, changed_ns=now_ns))
         return [stopping, self._stop_message(job, lease.route)] if lease.route else [stopping]
 
@@ -268,17 +351,26 @@ class RealtimeTable:
         """No attempt runs now: wait for a slot again while the feed is wanted or in its grace."""
         if job.feed in self._wanted or job.job_id in self._unwanted_ns:
             return self._queue(job, now_ns=now_ns)
+        return self._idle(job, now_ns=now_ns)
+
+    def _idle(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
+        self._watchdog.forget(job.job_id)
+        self._reports.pop(job.job_id, None)
         return [self._save(replace(job, state=_State.IDLE, assignment=None, changed_ns=now_ns))]
 
-    def _failed(self, job: RealtimeJob, *, code: str, text: str, now_ns: int) -> list[Command]:
+    def _failed(
+        self, job: RealtimeJob, *, code: str, text: str, now_ns: int, is_first_at_once: bool = False
+    ) -> list[Command]:
         failures = job.failures + 1
         wait_ns = min(self._rules.backoff_ns << min(failures - 1, 16), self._rules.backoff_max_ns)
+        if is_first_at_once and failures == 1:
+            wait_ns = 0
         failed = replace(
             job, failures=failures, not_before_ns=now_ns + wait_ns, error_code=code, error_message=text[:500]
         )
         return self._ended(failed, now_ns=now_ns)
 
-    def _enqueue(self, job: RealtimeJob) -> None:
+    def _enqueue(self, job: RealtimeJob, *, now_ns: int) -> None:
         self._broker.enqueue(
             job.job_id,
             attempt=job.attempt + 1,
@@ -286,7 +378,8 @@ class RealtimeTable:
             slot_type=work_pb2.WorkerReady.REALTIME,
             client_id="",
             created_ns=job.created_ns,
-            not_before_ns=job.not_before_ns,
+            # The stored time may come from a clock that has been set back since.
+            not_before_ns=min(job.not_before_ns, now_ns + self._rules.backoff_max_ns),
         )
 
     def _save(self, job: RealtimeJob) -> SaveRealtime:
@@ -294,7 +387,8 @@ class RealtimeTable:
         return SaveRealtime(job)
 
     def _stop_message(self, job: RealtimeJob, route: Route) -> SendWork:
-        return SendWork(route, work_pb2.WorkStop(job_id=job.job_id, reason=_NO_DEMAND))
+        reason = _NOT_WORKING if job.feed in self._wanted else _NO_DEMAND
+        return SendWork(route, work_pb2.WorkStop(job_id=job.job_id, attempt=job.attempt, reason=reason))
 
     def _state_of(self, feed: str) -> RealtimeState | None:
         job = self._jobs.get(self._by_feed.get(feed, ""))

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import json
 import uuid
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from enum import StrEnum
+from typing import NamedTuple, Protocol
 
+from relay.manager.engine.archive_watch import ArchiveWatch
 from relay.manager.engine.recordings import Entry
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
@@ -16,91 +19,180 @@ from relay.protocol.user_events import LOCAL_USER
 from relay.protocol.v1.recording_pb2 import RecordingProblem, RecordingState
 from relay.protocol.v1.user_event_pb2 import EVENT_ERROR, DeliverySpec, UserEvent
 
-__all__ = ["STALL_NS", "RecordingHealth"]
+__all__ = ["STALL_NS", "Cause", "FeedStates", "Problem", "RecordingHealth", "restart_event"]
 
 STALL_NS = 120 * NANOSECONDS
 """Longer than a restart of the platform or a reconnect takes."""
 _PROBLEMS_MAX, _REASON_MAX = 100, 500
-_Place = tuple[str, str, int]
+
+
+class Cause(StrEnum):
+    """Where a recording's data are held up."""
+
+    STUCK = "stuck"
+    """The feed receives nothing."""
+    REFUSED = "refused"
+    """The event log does not take its records."""
+    BEHIND = "behind"
+    """What it has received is not in the tables."""
+    UNFETCHED = "unfetched"
+    """Markets, bars or past trades cannot be fetched."""
+
+
+class _Place(NamedTuple):
+    """All empty for a whole entry."""
+
+    ticker: str = ""
+    kind: str = ""
+    period_seconds: int = 0
+
+
+class Problem(NamedTuple):
+    """One thing that is wrong with a recording."""
+
+    place: _Place
+    cause: Cause
+    reason: str
+    since_ns: int
+
+    def is_failure(self, now_ns: int) -> bool:
+        """Return whether it is more than the wait that a start or a reconnect brings."""
+        return self.cause in (Cause.REFUSED, Cause.BEHIND) or now_ns - self.since_ns >= STALL_NS
+
+
+class FeedStates(Protocol):
+    """What the ingestors have reported, by the name of a feed."""
+
+    def problem_of(self, feed: str) -> str:
+        """Return why a feed receives nothing; empty if it runs."""
+
+    def log_error_of(self, feed: str) -> str:
+        """Return why the event log refuses its records; empty if it takes them."""
+
+    def newest_of(self, feed: str) -> int:
+        """Return the time of its newest message; 0 if there is none."""
 
 
 class RecordingHealth:
-    """Times each problem, and reports each stall once.
+    """Times each problem, and reports each stall once. Every view of a recording's health comes from here.
 
     Args:
-        feed_problem: returns why a feed receives nothing; empty if it runs.
-        bar_failures: by ticker and period.
+        fetch_failures: by ticker and period; the period 0 stands for past trades.
 
     Attributes:
+        problems: of each entry at the last :meth:`check`, by its key, oldest first.
         stalled: the keys of the entries with a problem that is older than ``STALL_NS``.
+        read_error: why the tables could not tell what is to be fetched; empty if they could.
     """
 
-    def __init__(self, feed_problem: Callable[[str], str], bar_failures: Mapping[tuple[str, int], str]) -> None:
-        self._feed_problem, self._bar_failures = feed_problem, bar_failures
-        self._since_ns: dict[str, dict[_Place, int]] = {}
+    def __init__(self, feeds: FeedStates, archive: ArchiveWatch, fetch_failures: Mapping[tuple[str, int], str]) -> None:
+        self._feeds = feeds
+        self._archive = archive
+        self._fetch_failures = fetch_failures
+        self.problems: dict[str, list[Problem]] = {}
         self.stalled: set[str] = set()
+        self.read_error = ""
 
     def check(self, entries: Iterable[Entry], now_ns: int) -> list[UserEvent]:
         """Return an event for each entry that has stalled since the last call."""
-        events, stalled, since_ns = [], set(), {}
+        events: list[UserEvent] = []
+        stalled: set[str] = set()
+        found: dict[str, list[Problem]] = {}
         for entry in entries:
-            problems = self._problems(entry, now_ns)
-            since_ns[entry.key] = {(one.ticker, one.kind, one.period_seconds): one.since for one in problems}
-            if problems and now_ns - problems[0].since >= STALL_NS:
-                stalled.add(entry.key)
-                events += [_event(entry, problems, now_ns)] * (entry.key not in self.stalled)
-        self._since_ns, self.stalled = since_ns, stalled
+            problems = found[entry.key] = self._problems(entry, now_ns)
+            if not _is_stalled(problems, now_ns):
+                continue
+            stalled.add(entry.key)
+            if entry.key not in self.stalled:
+                events.append(_stall_event(entry, problems, now_ns))
+        self.problems = found
+        self.stalled = stalled
         return events
 
     def state(self, entry: Entry, now_ns: int) -> RecordingState:
         """Return an entry as clients see it."""
         problems = self._problems(entry, now_ns)
+        shown = [
+            RecordingProblem(**one.place._asdict(), reason=one.reason, since=one.since_ns)
+            for one in problems[:_PROBLEMS_MAX]
+        ]
         return RecordingState(
             recording=entry.recording,
             tickers=entry.tickers,
-            problems=problems[:_PROBLEMS_MAX],
+            problems=shown,
             problem_count=len(problems),
-            is_stalled=bool(problems) and now_ns - problems[0].since >= STALL_NS,
+            is_stalled=_is_stalled(problems, now_ns),
         )
 
-    def _problems(self, entry: Entry, now_ns: int) -> list[RecordingProblem]:
-        """Oldest first."""
-        since_ns = self._since_ns.get(entry.key, {})
+    def _problems(self, entry: Entry, now_ns: int) -> list[Problem]:
+        """Oldest first. A place keeps its time while one cause follows another."""
+        known_ns = {one.place: one.since_ns for one in self.problems.get(entry.key, ())}
         problems = [
-            RecordingProblem(
-                ticker=place[0],
-                kind=place[1],
-                period_seconds=place[2],
-                reason=reason[:_REASON_MAX],
-                since=since_ns.get(place, now_ns),
-            )
-            for place, reason in self._reasons(entry)
-            if reason
+            one._replace(reason=one.reason[:_REASON_MAX], since_ns=min(one.since_ns, known_ns.get(one.place, now_ns)))
+            for one in self._present(entry, now_ns)
         ]
-        return sorted(problems, key=lambda problem: problem.since)
+        return sorted(problems, key=lambda problem: problem.since_ns)
 
-    def _reasons(self, entry: Entry) -> Iterator[tuple[_Place, str]]:
-        yield ("", "", 0), entry.problem
+    def _present(self, entry: Entry, now_ns: int) -> Iterator[Problem]:
+        recording = entry.recording
+        if entry.problem:
+            yield Problem(_Place(), Cause.UNFETCHED, entry.problem, now_ns)
+        elif self.read_error and (recording.periods or recording.since or "*" in recording.name):
+            yield Problem(_Place(), Cause.UNFETCHED, f"the tables cannot be read: {self.read_error}", now_ns)
         for ticker in entry.tickers:
-            past = self._bar_failures.get((ticker, 0), "") if entry.recording.since else ""
-            for kind in entry.recording.kinds:
-                yield (ticker, kind, 0), self._feed_problem(feed_name(ticker, kind)) or past * (kind == TICK.name)
-            for period in entry.recording.periods:
-                yield (ticker, BARS, period), self._bar_failures.get((ticker, period), "")
+            past = self._fetch_failures.get((ticker, 0), "") if recording.since else ""
+            for kind in recording.kinds:
+                if (problem := self._of_feed(_Place(ticker, kind), now_ns)) is not None:
+                    yield problem
+                elif past and kind == TICK.name:
+                    yield Problem(_Place(ticker, kind), Cause.UNFETCHED, past, now_ns)
+            for period in recording.periods:
+                if reason := self._fetch_failures.get((ticker, period)):
+                    yield Problem(_Place(ticker, BARS, period), Cause.UNFETCHED, reason, now_ns)
+
+    def _of_feed(self, place: _Place, now_ns: int) -> Problem | None:
+        feed = feed_name(place.ticker, place.kind)
+        unstored = self._archive.unstored(feed, now_ns)
+        since_ns = now_ns if unstored is None else unstored.since_ns
+        if error := self._feeds.log_error_of(feed):
+            return Problem(place, Cause.REFUSED, f"the event log does not take its records: {error}", since_ns)
+        if reason := self._feeds.problem_of(feed):
+            return Problem(place, Cause.STUCK, reason, since_ns)
+        return None if unstored is None else Problem(place, Cause.BEHIND, unstored.reason, since_ns)
 
 
-def _event(entry: Entry, problems: list[RecordingProblem], now_ns: int) -> UserEvent:
+def restart_event(entry: Entry, ticker: str, number: str, now_ns: int) -> UserEvent:
+    """Return the event that tells a recording's owner that a market's trade ids have started again."""
+    payload = {
+        "recording": entry.recording.name,
+        "ticker": ticker,
+        "reason": "the exchange's trade ids have started again; the time between the old and the new ones is missing",
+        "trade_number": number,
+    }
+    return _event(entry, f"{entry.key} {ticker} {number}", payload, now_ns)
+
+
+def _is_stalled(problems: list[Problem], now_ns: int) -> bool:
+    return bool(problems) and now_ns - problems[0].since_ns >= STALL_NS
+
+
+def _stall_event(entry: Entry, problems: list[Problem], now_ns: int) -> UserEvent:
     first = problems[0]
     payload = {
         "stalled_recording": entry.recording.name,
-        "since": format_ns(first.since),
-        "ticker": first.ticker or None,
+        "since": format_ns(first.since_ns),
+        "ticker": first.place.ticker or None,
+        "kind": first.place.kind or None,
         "reason": first.reason,
         "problems": len(problems),
     }
+    return _event(entry, f"{entry.key} {first.since_ns}", payload, now_ns)
+
+
+def _event(entry: Entry, name: str, payload: Mapping[str, object], now_ns: int) -> UserEvent:
     return UserEvent(
         user_id=entry.recording.notify_user or LOCAL_USER,
-        event_id=str(uuid.uuid5(uuid.NAMESPACE_OID, f"{entry.key} {first.since}")),
+        event_id=str(uuid.uuid5(uuid.NAMESPACE_OID, name)),
         timestamp=now_ns // 1_000_000,
         event_type=EVENT_ERROR,
         payload=json.dumps(payload).encode(),

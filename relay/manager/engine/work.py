@@ -206,7 +206,7 @@ class WorkEngine:
 
     def _lost(self, job_id: str, why: str, *, now_ns: int) -> list[Command]:
         if self._realtime.owns(job_id):
-            return self._realtime.lost(job_id, now_ns=now_ns)
+            return self._realtime.lost(job_id, why, now_ns=now_ns)
         job = self._table.jobs.get(job_id)
         if job is None:
             return []

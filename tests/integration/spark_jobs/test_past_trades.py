@@ -13,12 +13,16 @@ from ingestors.simulation.stand_in import stand_ins
 from relay.errors import PeerError
 from relay.eventlog import PAST_TOPIC, TICK_TOPIC
 from relay.protocol.envelope import encode_record
+from relay.protocol.evidence import proved, spans_of
+from relay.protocol.id_series import SERIES_STEP
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range, intersect, subtract, to_wire, union
 from relay.protocol.times import parse_iso_ns
 from relay.protocol.v1 import market_pb2
 from relay.protocol.v1.work_pb2 import DataRequest
 from relay.tables.deleted import Deletion
 from relay.tables.deletion import TableDeleter
+from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
 from spark_jobs.past.decode import read_fetched, rows_of
 from spark_jobs.run import STREAMING_JOBS
@@ -218,11 +222,52 @@ def test_nothing_is_claimed_around_trades_that_the_exchange_has_lost(seed, lake)
 def test_time_without_trades_is_complete_only_on_evidence(lake):
     exchange, first_ns, last_ns = BinanceWithFiles(TRADES), TRADES[0].time_ns, TRADES[-1].time_ns
     before, after = Range(first_ns - 400 * DAY, first_ns - 100 * DAY), Range(last_ns + 50 * DAY, last_ns + 51 * DAY)
-    assert [lake.fetch(exchange, span).rows for span in (before, after)] == [0, 0]
-    assert open_tables(lake.settings.tables()).coverage(TICKER, 0, within=ALWAYS) == [before, after]
+    dropped = lake.fetch(exchange, before)
+    assert (dropped.code, dropped.message[:37]) == ("BEFORE_LISTING", "BINANCE serves no trades from before ")
+    assert lake.fetch(exchange, after).rows == 0
+    assert open_tables(lake.settings.tables()).coverage(TICKER, 0, within=ALWAYS) == [after]
     exchange.lost = {trade.number for trade in TRADES}
     lake.fetch(exchange, DAYS)
     assert not open_tables(lake.settings.tables()).coverage(TICKER, 0, within=DAYS)
+
+
+def _listed_at(start_ns, first_number):
+    return [Trade(first_number + n, start_ns + n * S, Decimal(5), Decimal(n + 1), True) for n in range(100)]
+
+
+def _is_complete(lake, span):
+    tables = open_tables(lake.settings.tables())
+    runs, _ = tables.snapshot(TICK).runs(TICKER, ALWAYS)
+    spans = spans_of(tables.read_spans(TICK, TICKER, within=ALWAYS), tables.read_gaps(TICKER))
+    return not subtract(span, proved(runs, spans))
+
+
+def test_the_time_before_the_oldest_trade_that_is_served_stays_missing(lake):
+    served = _listed_at(NEW_YEAR, 5_000)
+    result = lake.fetch(BinanceWithFiles(served), Range(NEW_YEAR - DAY, NEW_YEAR + 50 * S), archive=False)
+    assert (result.code, lake.trades()) == ("BEFORE_LISTING", served[:50])
+    assert not _is_complete(lake, Range(NEW_YEAR - S, NEW_YEAR))
+    assert _is_complete(lake, Range(NEW_YEAR + 1, NEW_YEAR + 50 * S))
+
+
+def test_the_time_before_a_markets_first_trade_is_empty(lake):
+    before = Range(NEW_YEAR - DAY, NEW_YEAR - S)
+    lake.fetch(BinanceWithFiles(_listed_at(NEW_YEAR, 1)), before)
+    assert _is_complete(lake, before)
+
+
+@pytest.mark.parametrize("old_first", [20, 1_000_000])
+def test_a_relisted_market_keeps_both_series_and_the_time_between_is_missing(lake, old_first):
+    old, new = _listed_at(NEW_YEAR, old_first), _listed_at(NEW_YEAR + 600 * S, 1)
+    lake.fetch(BinanceWithFiles(old), Range(NEW_YEAR, NEW_YEAR + 50 * S), archive=False)
+    relisted, between = BinanceWithFiles(new), Range(NEW_YEAR + 60 * S, NEW_YEAR + 90 * S)
+    cost = lake.fetch(relisted, between, kind=DataRequest.TRADES_COST, trade=(old[49].number, old[49].time_ns))
+    assert cost.success
+    for span in (between, Range(NEW_YEAR + 50 * S, NEW_YEAR + 640 * S), Range(NEW_YEAR + 620 * S, NEW_YEAR + 690 * S)):
+        lake.fetch(relisted, span, archive=False)
+    assert lake.trades() == [*old[:50], *(one._replace(number=SERIES_STEP + one.number) for one in new[:90])]
+    assert not _is_complete(lake, Range(between.start_ns, between.start_ns + 1))
+    assert _is_complete(lake, Range(NEW_YEAR + 600 * S, NEW_YEAR + 690 * S))
 
 
 def test_an_interrupted_fetch_resumes_and_overlapping_ones_store_each_trade_once(lake):
@@ -330,3 +375,12 @@ def test_a_fetch_into_an_unfinished_deletion_is_refused_until_that_is_done(lake)
     assert lake.trades() == []
     lake.fetch(exchange, DAYS)
     assert lake.trades() == inside(TRADES, DAYS)
+
+
+def test_the_manager_finds_which_ranges_hold_a_row(lake):
+    lake.fetch(BinanceWithFiles(_listed_at(NEW_YEAR, 1)), Range(NEW_YEAR, NEW_YEAR + 50 * S), archive=False)
+    held = [Range(NEW_YEAR - S, NEW_YEAR + 1), Range(NEW_YEAR + 7 * S, NEW_YEAR + 7 * S + 1), ALWAYS]
+    empty = [Range(NEW_YEAR + 7 * S + 1, NEW_YEAR + 8 * S), Range(NEW_YEAR + 50 * S, NEW_YEAR + 99 * S)]
+    wanted = [FeedRange(TICKER, "tick", within) for within in (*held, *empty)]
+    others = [FeedRange("A/B.BINANCE", "tick", ALWAYS), FeedRange(TICKER, "book", ALWAYS)]
+    assert set(open_tables(lake.settings.tables()).having_rows([*wanted, *others])) == set(wanted[:3])

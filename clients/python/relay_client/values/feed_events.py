@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+from relay.protocol.id_series import series_base
 from relay.protocol.times import format_ns
 from relay.protocol.v1 import market_pb2
 
@@ -104,7 +105,17 @@ class Gap:
         """Whether it only marks the time before the ticker was first recorded. That is not an outage."""
         return self.cause == "DISCONNECT" and not self.from_trade_id
 
+    @property
+    def is_id_restart(self) -> bool:
+        """Whether the exchange's trade ids have started again here, as after a relisting."""
+        if not (self.from_trade_id.isdecimal() and self.to_trade_id.isdecimal()):
+            return False
+        return series_base(int(self.from_trade_id) - 1) < series_base(int(self.to_trade_id) + 1)
+
     def __str__(self) -> str:
+        if self.is_id_restart:
+            between = f"between {format_ns(self.from_ns)} and {format_ns(self.to_ns)}"
+            return f"{self.ticker}: the exchange's trade ids have started again; trades {between} may be missing"
         if self.is_before_all:
             return f"{self.ticker}: not recorded before {format_ns(self.to_ns)}: nothing was lost"
         return repr(self)

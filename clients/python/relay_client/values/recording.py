@@ -14,7 +14,7 @@ __all__ = ["Recording", "RecordingProblem"]
 
 @dataclass(frozen=True, slots=True)
 class RecordingProblem:
-    """Why a part of a recording receives nothing. ``ticker`` and ``kind`` are empty if it affects all of it."""
+    """Why a part of a recording receives or stores nothing. ``ticker`` and ``kind`` are empty for all of it."""
 
     ticker: str
     kind: str

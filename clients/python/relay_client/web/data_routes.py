@@ -12,6 +12,7 @@ from relay.protocol.ranges import Range, intersect, union
 from relay.tables.port import StoredSeries
 from relay_client.async_client import AsyncClient
 from relay_client.common.times import from_ns
+from relay_client.values.recording import RecordingProblem
 from relay_client.web.problems import ApiError, parameter
 from relay_client.web.queries import SpanQuery
 from relay_client.web.rights import require
@@ -116,7 +117,7 @@ def data_routes(client: AsyncClient) -> APIRouter:
                 kinds=one.kinds,
                 periods=one.periods,
                 markets=len(one.tickers),
-                problems=[f"{problem.ticker} {problem.reason}".strip() for problem in one.problems],
+                problems=[_problem_text(problem) for problem in one.problems],
             )
             for one in await client.recordings.list()
         ]
@@ -157,3 +158,8 @@ def _days(series: StoredSeries, starts_ns: range, now_ns: int) -> SeriesDays:
         size_bytes=series.size_bytes,
         days=[share(start_ns) for start_ns in starts_ns],
     )
+
+
+def _problem_text(problem: RecordingProblem) -> str:
+    place = f"{problem.ticker} {problem.kind}".strip()
+    return f"{place}: {problem.reason}" if place else problem.reason

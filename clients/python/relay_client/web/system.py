@@ -111,6 +111,7 @@ def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
         for name, feed in page.get("tickers", {}).items()
         if feed["state"] != "UP"
     ]
+    recordings = [_recording(one) for page in answers for one in page.get("failing_recordings", ())]
 
     def total(name: str) -> int | None:
         counters = (page.get("counters", {}) for page in answers if page.get("role", "leader") == "leader")
@@ -127,8 +128,13 @@ def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
         queued_jobs=total("manager.jobs.queued"),
         messages=sum(published) if feeds else None,
         rows=sum(archived) if archived else None,
-        failures=failures[:_FAILURES_MAX],
+        failures=[*recordings, *failures][:_FAILURES_MAX],
     )
+
+
+def _recording(failing: Mapping[str, Any]) -> FeedFailure:
+    feed = f"{failing['ticker'] or failing['name']} {failing['kind']}".strip()
+    return FeedFailure(feed=feed, state="RECORDING", reason=failing["reason"])
 
 
 def _process(name: str, page: Mapping[str, Any] | None) -> ProcessHealth:

@@ -282,7 +282,7 @@ async def test_the_next_attempt_goes_on_behind_the_mark_of_the_last_one(tmp_path
         last = max(
             (m for m in first.logged(BTC) if isinstance(m, market_pb2.Tick)), key=lambda tick: int(tick.trade_id)
         )
-        assert watermark == (last.trade_id, last.timestamp)
+        assert watermark == (last.trade_id, last.timestamp, last.timestamp)
         down = [m for m in first.logged(BTC) if isinstance(m, market_pb2.Heartbeat)][-1]
         assert down.state == market_pb2.Heartbeat.DOWN
         second = RunningService(server, tmp_path / "b", log)

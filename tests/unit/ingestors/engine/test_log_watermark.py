@@ -34,11 +34,11 @@ def test_the_time_is_that_of_the_marks_trade_or_of_one_before_it() -> None:
     watermark.settle(12, 12)
     assert watermark.logged == Logged("10", 1_000)
     watermark.settle(11, 11)
-    assert watermark.logged == Logged("12", 1_200)
+    assert watermark.logged == Logged("12", 1_200, 1_200)
     watermark.settle(13, 13)
-    assert watermark.logged == Logged("13", 1_200), "13 was given up, and nothing is known of its time"
+    assert watermark.logged == Logged("13", 1_200, 1_400), "13 was given up, and its neighbors bound its time"
     watermark.settle(14, 14)
-    assert watermark.logged == Logged("14", 1_400)
+    assert watermark.logged == Logged("14", 1_400, 1_400)
     assert LogWatermark().logged == NOT_LOGGED == Logged("", 0)
 
 

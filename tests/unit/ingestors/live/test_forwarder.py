@@ -54,7 +54,7 @@ class World:
         self.forwarder.is_prepared = True
 
     def put(self, numbers: Sequence[int]) -> list[bool]:
-        return [self.forwarder.append(LogEntry("t", b"k", b"%d" % n, n, n)) for n in numbers]
+        return [self.forwarder.append(LogEntry("market-tick", b"k", b"%d" % n, n, n)) for n in numbers]
 
     def logged(self) -> list[int]:
         return [int(value) for value in self.log.values]
@@ -141,3 +141,17 @@ def test_refused_books_are_given_up_and_hold_up_no_trade(world: World) -> None:
     world.forwarder.turn()
     world.put([1])
     assert world.logged() == [1]
+
+
+def test_a_topic_that_refuses_records_is_reported_for_their_feed_and_holds_up_no_trade(world: World) -> None:
+    world.log.refusals = 1
+    world.forwarder.append(LogEntry("market-quote", b"k", b"0"))
+    world.forwarder.turn()
+    world.put([1])
+    world.forwarder.turn()
+    assert world.logged() == [1]
+    assert world.forwarder.refusal_of("market-quote", b"k") == "refused"
+    assert world.forwarder.refusal_of("market-tick", b"k") == ""
+    world.forwarder.append(LogEntry("market-quote", b"k", b"2"))
+    world.forwarder.turn()
+    assert world.forwarder.refusal_of("market-quote", b"k") == ""

@@ -211,3 +211,53 @@ def test_a_ticker_is_wanted_until_its_last_topic_is_gone() -> None:
     assert not table.changed(b"BTC/USDT.BINANCE|tick", on=False)
     assert table.changed(b"BTC/USDT.BINANCE|gap", on=False)
     assert not table.changed(b"BTC/USDT.BINANCE|gap", on=False)
+
+
+def _stopped_after_seconds(world: LiveWorld, data: work_pb2.DataRequest, notice: str) -> int:
+    """Let an attempt report the same until it is told to stop."""
+    world.sent.clear()
+    for seconds in range(5, 4_000, 5):
+        world.pass_seconds(5)
+        if world.stops():
+            return seconds
+        world.tell(work_pb2.WorkHeartbeat(job_id=data.job_id, attempt=data.attempt, notice=notice))
+    return 0
+
+
+def test_a_feed_that_does_not_work_is_started_afresh_with_a_growing_wait(world: LiveWorld) -> None:
+    world.want(BTC)
+    waits = []
+    for _ in range(6):
+        world.slot()
+        (data,) = world.started()
+        waits.append(_stopped_after_seconds(world, data, "no connection"))
+        world.complete(data, ErrorCode.CANCELLED)
+        assert world.realtime.problem_of(BTC) == "UNAVAILABLE: no connection"
+    assert waits == [180, 360, 720, 1_440, 1_800, 1_800]
+    world.slot()
+    (data,) = world.started()
+    assert _stopped_after_seconds(world, data, "") == 0
+    assert world.realtime.problem_of(BTC) == ""
+    assert _stopped_after_seconds(world, data, "no connection") == 185
+
+
+def test_an_attempt_that_does_not_end_when_it_is_told_to_loses_its_lease(world: LiveWorld) -> None:
+    world.want(BTC)
+    world.slot()
+    (stuck,) = world.started()
+    _stopped_after_seconds(world, stuck, "starting")
+    for _ in range(6):
+        world.pass_seconds(5)
+        world.tell(work_pb2.WorkHeartbeat(job_id=stuck.job_id, attempt=stuck.attempt, notice="starting"))
+    world.slot(1)
+    assert [data.attempt for data in world.started()] == [2]
+
+
+def test_attempts_that_are_lost_at_once_are_spaced_out(world: LiveWorld) -> None:
+    world.want(BTC)
+    attempts = 0
+    for _ in range(600):
+        world.now_ns += NANOSECONDS // 10
+        world.slot()
+        attempts += len(world.started())
+    assert attempts == 6

@@ -10,12 +10,14 @@ from pydantic import ValidationError
 from relay.access.policy import authorize_request
 from relay.access.table import AccessTable, Caller, Limits, User
 from relay.config.recordings import RecordingSetting
-from relay.errors import AccessError
+from relay.errors import AccessError, RetryableError
 from relay.manager.engine.backfill import Backfill
 from relay.manager.engine.commands import SendReply
 from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.recordings import RecordingList
 from relay.manager.recorder import Recorder
+from relay.manager.reports import engine_gauges, recording_failures
+from relay.protocol.id_series import SERIES_STEP
 from relay.protocol.ranges import Range, union
 from relay.protocol.v1.recording_pb2 import Recording, RecordingRequest
 from relay.protocol.v1.work_pb2 import WorkHeartbeat
@@ -31,6 +33,7 @@ class Desk(LiveWorld):
     def __init__(self, *, users=None, configured=()):
         self.listed, self.tasks, self.lane, self.configured = [BTC, "ETH/BTC.BINANCE", ETH], deque(), self, configured
         self.access, self.refreshed, self.events = AccessTable(users=users or {}), [], []
+        self.stored_ns = 0
         super().__init__()
 
     def restart(self):
@@ -43,7 +46,8 @@ class Desk(LiveWorld):
             self.list,
             Backfill(self.table, quotas, lambda: str(uuid.uuid4())),
             self,
-            feed_problem=self.realtime.problem_of,
+            feeds=self.realtime,
+            lag_max_ns=60 * SECOND,
             fetch_symbols=lambda exchange, _: self.refreshed.append(exchange) or [],
             now_ns=self.now_ns,
         )
@@ -56,6 +60,11 @@ class Desk(LiveWorld):
 
     def coverage(self, wanted):
         return self.tables.coverage_of(wanted)
+
+    def having_rows(self, wanted):
+        if isinstance(self.stored_ns, Exception):
+            return self.stored_ns
+        return [one for one in wanted if one.within.start_ns <= self.stored_ns]
 
     def ask(self, action, name="", user=None, offset=0, **fields):
         request = RecordingRequest(action=action, recording=Recording(name=name, **fields), offset=offset)
@@ -185,6 +194,8 @@ def test_what_waits_is_named_and_each_stall_is_reported_once():
     desk.turn()
     desk.slot()
     [running] = desk.started()
+    assert desk.ask("LIST").states[0].problems[0].reason == "starting"
+    desk.heartbeat(running)
     [state] = desk.ask("LIST").states
     assert [(one.ticker, one.reason[:18]) for one in state.problems] == [(ETH, "waiting for a slot")]
     for seconds in (100, 30, 30):
@@ -194,7 +205,7 @@ def test_what_waits_is_named_and_each_stall_is_reported_once():
     assert (event.user_id, json.loads(event.payload)["ticker"]) == ("ann", ETH)
     assert desk.ask("LIST").states[0].is_stalled
     desk.slot(1)
-    desk.started()
+    desk.heartbeat(*desk.started())
     desk.turn(5)
     assert not desk.recorder.health.stalled
     desk.tell(WorkHeartbeat(job_id=running.job_id, attempt=running.attempt, notice="no connection"))
@@ -252,3 +263,69 @@ def test_a_long_list_comes_in_pages_that_fit_a_frame():
     assert [page.next_offset for page in pages] == [1, 2, 0]
     assert max(page.ByteSize() for page in pages) < 2**20
     assert "6000 markets match" in pages[0].states[0].problems[0].reason
+
+
+def _recording_books():
+    desk = Desk()
+    desk.ask("ADD", BTC, kinds=["book"])
+    desk.turn()
+    desk.slot()
+    [data] = desk.started()
+    return desk, data
+
+
+def _receive(desk, data, seconds, *, lag_s=None, **fields):
+    """Let the feed receive for a while, with its rows stored after a lag or never; return the reasons then."""
+    for _ in range(seconds // 5):
+        desk.tell(WorkHeartbeat(job_id=data.job_id, attempt=data.attempt, last_event_at=desk.now_ns, **fields))
+        if lag_s is not None:
+            desk.stored_ns = desk.now_ns - lag_s * SECOND
+        desk.turn(5)
+    return [one.reason for one in desk.ask("LIST").states[0].problems]
+
+
+def test_a_feed_whose_rows_lag_is_one_stall_until_they_catch_up():
+    desk, data = _recording_books()
+    assert _receive(desk, data, 600, lag_s=10) == []
+    [reason] = _receive(desk, data, 1_800, lag_s=300)
+    assert reason.startswith("received, but not stored since 2023-")
+    assert [json.loads(one.payload)["kind"] for one in desk.events] == ["book"]
+    [failing] = recording_failures(desk.recorder, desk.now_ns)
+    assert (failing["ticker"], failing["cause"]) == (BTC, "behind")
+    assert dict(engine_gauges(desk.table, desk.broker, desk.realtime, desk.recorder))["manager.recorded.book.behind"]
+    assert _receive(desk, data, 25, lag_s=10) == []
+    assert recording_failures(desk.recorder, desk.now_ns) == []
+
+
+def test_a_quiet_feed_whose_last_row_is_stored_has_no_problem():
+    desk, data = _recording_books()
+    _receive(desk, data, 5, lag_s=0)
+    for _ in range(100):
+        desk.turn(20)
+    assert not desk.ask("LIST").states[0].problems
+
+
+def test_a_feed_that_the_log_refuses_fails_at_once():
+    desk, data = _recording_books()
+    reasons = _receive(desk, data, 10, log_error="not authorized")
+    assert reasons == ["the event log does not take its records: not authorized"]
+    assert [one["cause"] for one in recording_failures(desk.recorder, desk.now_ns)] == ["refused"]
+
+
+def test_tables_that_cannot_be_read_prove_no_health():
+    desk, data = _recording_books()
+    desk.stored_ns = RetryableError("the catalog is away")
+    assert _receive(desk, data, 120) == ["whether it is stored is unknown: the catalog is away"]
+
+
+def test_the_owner_is_told_when_trade_ids_start_again():
+    desk = Desk()
+    desk.ask("ADD", BTC, notify_user="ann")
+    desk.turn()
+    desk.slot()
+    [data] = desk.started()
+    desk.heartbeat(data, "900")
+    assert not desk.realtime.new_series
+    desk.heartbeat(data, str(SERIES_STEP + 3))
+    [event] = desk.recorder.restarts(desk.realtime.new_series, desk.now_ns)
+    assert (event.user_id, json.loads(event.payload)["ticker"]) == ("ann", BTC)

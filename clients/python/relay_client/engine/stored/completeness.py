@@ -10,6 +10,7 @@ from dataclasses import replace
 from itertools import pairwise
 
 from relay.protocol.evidence import LOCAL_NUMBERS, Run, Span, joined, proved
+from relay.protocol.id_series import series_base
 from relay.protocol.intervals import IntervalSet
 from relay.protocol.ranges import Range, subtract
 from relay_client.values.completeness import Completeness, KnownGap, MissingIds
@@ -73,6 +74,8 @@ def measure(
     inside = [run for run in around if runs and run.last >= runs[0].first and run.first <= runs[-1].last]
     stored = unnumbered + sum(run.last - run.first + 1 for run in runs)
     is_local = any(run.first in LOCAL_NUMBERS for run in around)
+    # The numbers between two series stand for no trades.
+    is_counted = first is not None and last is not None and not is_local and series_base(first) == series_base(last)
     lost = list(unproved)
     began_ns = around[0].first_ns if around and not unnumbered else -1
     if lost and lost[0].start_ns == span.start_ns and lost[0].end_ns <= began_ns + 1:
@@ -85,9 +88,9 @@ def measure(
         span=span,
         first=first,
         last=last,
-        expected=stored if first is None or last is None or is_local else unnumbered + last - first + 1,
+        expected=unnumbered + runs[-1].last - runs[0].first + 1 if is_counted else stored,
         stored=stored,
-        missing=() if is_local else tuple(_missing(inside, touching)),
+        missing=tuple(_missing(inside, touching)) if is_counted else (),
         gaps=tuple(touching),
         covered_ns=span.end_ns - span.start_ns - sum(part.end_ns - part.start_ns for part in unproved),
         missing_ranges=tuple(unproved),

@@ -26,6 +26,8 @@ function draw(report) {
   const failing = report.processes.filter(({ health }) => health !== "ready").map(({ name }) => name);
   const healthy = report.processes.length ? "All processes are ready" : "No process is monitored";
   const faults = report.exchanges.flatMap(({ name, reasons }) => reasons.slice(0, 1).map((reason) => `${name}: ${reason}`));
+  const recordings = report.failures.filter(({ state }) => state === "RECORDING");
+  if (recordings.length) faults.unshift(`A recording fails: ${recordings[0].feed}`);
   if (failing.length) faults.unshift(`Not ready: ${failing.join(", ")}`);
   byId("verdict").replaceChildren(faults.length ? toned(faults.join(". "), false) : healthy);
   fillFigures("totals", {

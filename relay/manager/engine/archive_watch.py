@@ -1,0 +1,101 @@
+"""Compares what each recorded feed has received with what the tables hold. No I/O.
+
+The time of a feed's newest message is noted now and then, as a mark. A mark is cleared when the table has a row of that
+time or a little later. One that stays too long shows that the rows do not arrive, wherever they are held up or lost.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range
+from relay.protocol.times import format_ns
+from relay.protocol.topics import split_feed
+from relay.tables.port import FeedRange
+
+__all__ = ["ArchiveWatch", "Unstored"]
+
+_MARKS_MAX = 8
+_WINDOW_NS = 60 * NANOSECONDS
+"""Bounds the read for a mark whose row will never come."""
+
+
+class _Mark(NamedTuple):
+    time_ns: int
+    noted_ns: int
+
+
+class Unstored(NamedTuple):
+    """Why a feed counts as not stored, and since when."""
+
+    reason: str
+    since_ns: int
+
+
+@dataclass(slots=True)
+class _Feed:
+    newest_ns: int = 0
+    marks: list[_Mark] = field(default_factory=list)
+
+
+class ArchiveWatch:
+    """The marks of all recorded feeds.
+
+    Args:
+        lag_max_ns: a mark that is older is a problem.
+
+    Attributes:
+        read_error: why the tables could not be read the last time; empty if they could.
+    """
+
+    def __init__(self, lag_max_ns: int) -> None:
+        self._lag_max_ns = lag_max_ns
+        self._feeds: dict[str, _Feed] = {}
+        self.read_error = ""
+
+    def note(self, newest_ns: Mapping[str, int], now_ns: int) -> None:
+        """Take the time of the newest message of every recorded feed; 0 for one that has reported none."""
+        self._feeds = {name: self._feeds.get(name) or _Feed() for name in newest_ns}
+        for name, feed in self._feeds.items():
+            if newest_ns[name] in (0, feed.newest_ns):
+                continue
+            feed.newest_ns = newest_ns[name]
+            feed.marks.append(_Mark(feed.newest_ns, now_ns))
+            if len(feed.marks) > _MARKS_MAX:
+                # The oldest dates the problem, and the newest ones show when it has ended.
+                del feed.marks[1]
+
+    def wanted(self) -> list[FeedRange]:
+        """Return where to look for a row of each mark."""
+        return [_range_of(name, mark) for name, feed in self._feeds.items() for mark in feed.marks]
+
+    def found(self, stored: Iterable[FeedRange]) -> None:
+        """Take the ranges that hold a row. A later row clears earlier marks too: what it skips is a reported hole."""
+        self.read_error = ""
+        having = set(stored)
+        for name, feed in self._feeds.items():
+            cleared = [index for index, mark in enumerate(feed.marks) if _range_of(name, mark) in having]
+            if cleared:
+                del feed.marks[: cleared[-1] + 1]
+
+    def unstored(self, name: str, now_ns: int) -> Unstored | None:
+        """Return what is wrong with a feed's rows; None if they arrive."""
+        feed = self._feeds.get(name)
+        if feed is None or not feed.marks or now_ns - feed.marks[0].noted_ns <= self._lag_max_ns:
+            return None
+        oldest = feed.marks[0]
+        if self.read_error:
+            return Unstored(f"whether it is stored is unknown: {self.read_error}", oldest.noted_ns)
+        reason = (
+            f"received, but not stored since {format_ns(oldest.time_ns)}; "
+            "see the event log and the jobs in `relay status`"
+        )
+        return Unstored(reason, oldest.noted_ns)
+
+
+def _range_of(name: str, mark: _Mark) -> FeedRange:
+    ticker, kind = split_feed(name)
+    return FeedRange(ticker, kind, Range(mark.time_ns, mark.time_ns + _WINDOW_NS))
