@@ -1,6 +1,5 @@
 """Live trades through ccxt, against a local server: KuCoin's whole handshake, and the start of every exchange."""
 
-import asyncio
 import contextlib
 import time
 
@@ -15,7 +14,7 @@ from ingestors.exchanges.ccxt.stream import CcxtStream
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.settings import ExchangeConfig
 from relay.observability import Counters
-from tests.support.processes import wait_until
+from tests.support.processes import eventually
 from tests.support.stand_in import in_loop
 
 pro = pytest.importorskip("ccxt.pro")
@@ -35,13 +34,15 @@ async def watching(name, answer):
     adapter, events = open_ccxt(name, context), []
     stream = CcxtStream(context, adapter)
     prepared = stream._prepared
+    # Nado's ids are numbers.
+    market = MARKET | {"id": "17"} if name == "NADO" else MARKET
 
     def with_market(client):
-        client.set_markets([client.safe_market_structure(MARKET)])
+        client.set_markets([client.safe_market_structure(market)])
         return prepared(client)
 
     stream._prepared = with_market
-    stream.add(adapter._listing(MARKET), events.append)
+    stream.add(adapter._listing(market), events.append)
     try:
         yield stream, events
     finally:
@@ -51,7 +52,7 @@ async def watching(name, answer):
 
 
 async def until(condition):
-    await asyncio.to_thread(wait_until, condition, what="the awaited event", deadline_s=120)
+    await eventually(condition, what="the awaited event", deadline_s=120)
 
 
 @in_loop

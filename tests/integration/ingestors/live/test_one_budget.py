@@ -1,6 +1,5 @@
 """Connections and subscriptions are counted for the address, across kinds and segments; and the finer books."""
 
-import asyncio
 import contextlib
 from dataclasses import replace
 from functools import partial
@@ -21,7 +20,7 @@ from ingestors.simulation.server import SimulatedExchange
 from relay.observability import Counters
 from relay.protocol.ranges import Range
 from tests.support.ingestors import SteppedClock
-from tests.support.processes import wait_until
+from tests.support.processes import eventually
 from tests.support.simulated import GENEROUS
 from tests.support.stand_in import in_loop, stand_in
 
@@ -30,7 +29,7 @@ PERPETUAL, SPOT, HOST = "BTC/USDC:USDC.HYPERLIQUID", "BTC/USDC.HYPERLIQUID", "ap
 
 
 async def until(condition):
-    await asyncio.to_thread(wait_until, condition, what="the awaited event", deadline_s=120)
+    await eventually(condition, what="the awaited event", deadline_s=120)
 
 
 @contextlib.asynccontextmanager
