@@ -19,7 +19,7 @@ from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.slots.log_watermark import Logged, LogWatermark
-from ingestors.engine.values import Listing
+from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumbers, Ordering, SteadyState, TradeStream
 from ingestors.exchanges.registry import segment_name
 from ingestors.live.book_feed import BookFeed
@@ -228,8 +228,12 @@ class LiveService:
             self._heartbeats[name] = heartbeat
             while not (await asyncio.wait([feed.refused], timeout=LISTING_CHECK_NS / 1e9))[0]:
                 if self._clock.wall_ns() - feed.newest_ns >= LISTING_CHECK_NS:
-                    with contextlib.suppress(RelayError):
+                    try:
                         feed.on_listing(await market.find(ticker))
+                    except RelayError as error:
+                        # Some exchanges drop a delisted market from their list. Its state must not stand for ever.
+                        if error.code == ErrorCode.UNKNOWN_SYMBOL and not isinstance(feed, FeedRuntime):
+                            feed.on_listing(replace(listing, status=ListingStatus.DELISTED))
             return JobResult(False, feed.emitted, feed.refused.result().code, feed.refused.result().text)
         finally:
             self._heartbeats.pop(name, None)

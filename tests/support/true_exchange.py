@@ -57,11 +57,13 @@ class TrueMarket:
         head = {"s": self.symbol, "E": stamp_ms, "T": stamp_ms, "u": state.sequence}
         best = dict(zip("bBaA", map(str, (*state.bids[0], *state.asks[0])), strict=True))
         sent = {"bookTicker": head | best}
-        if self.losses and self.losses[-1][1] is None:
-            self.losses[-1][1] = now_ns
+        is_unrevealed = self.losses and self.losses[-1][1] is None
         if faults.get("is_lost"):
-            self.losses.append([state.time_ns, None])
+            if not is_unrevealed:
+                self.losses.append([state.time_ns, None])
         else:
+            if is_unrevealed:
+                self.losses[-1][1] = now_ns
             links = {"U": state.sequence, "pu": state.sequence - 1}
             sent["depth@100ms"] = head | links | {"b": _texts(bids.items()), "a": _texts(asks.items())}
         return sent
