@@ -14,7 +14,7 @@ lane() { exec env --default-signal=INT setsid "$pytest" "$@"; }
 # Grouped so that the lanes end at about the same time. The list is split into words on purpose.
 light="tests/security tests/integration/relay tests/integration/relay_accel"
 ignored=$(printf ' --ignore=%s' $light)
-(lane "$@" tests/unit tests/tidy tests/conformance $light >"$said/pure" 2>&1) &
+(lane "$@" tests/unit tests/tidy tests/conformance tests/simulation $light >"$said/pure" 2>&1) &
 pure=$!
 (lane "$@" tests/integration $ignored --ignore=tests/integration/live >"$said/parts" 2>&1) &
 parts=$!
