@@ -1,0 +1,1 @@
+"""The whole collector on a virtual clock; see README.md."""

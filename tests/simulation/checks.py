@@ -1,0 +1,212 @@
+"""What must hold. Each check compares the product's word with the models' truth, and yields what is wrong."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import Counter, deque
+from operator import attrgetter
+
+import pyarrow.compute as pc
+
+from relay.protocol.books.stored import sampled, stretches_of
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.ranges import Range
+from relay.protocol.topics import feed_name, split_feed
+from relay.protocol.v1.book_pb2 import BookUpdate
+from tests.simulation.scheduler import HOUR, MINUTE, SECOND, START
+
+_TIME = attrgetter("time_ns")
+_REPORTED_WITHIN = 150 * SECOND
+_STALE_MAX = 3 * SECOND
+_QUEUE_MAX = 200
+_CACHES = {"LocalNumbering._seen": 5_000, "SlotEngine._ended": 1_000}
+_PRODUCT = ("relay.", "ingestors.")
+
+
+def safety(world):
+    """Nothing is stored twice or made up, and what is called complete equals the exchange's truth."""
+    yield from world.tables.conflicts
+    for ticker, market in world.markets.items():
+        yield from _trades(world, market)
+        yield from _quotes(world, market)
+        times = [book.time_ns for book in market.books]
+        for time_ns, best in _stored_books(world, ticker, times):
+            if best != _book_at(market, time_ns).best:
+                yield f"safety: the stored book of {ticker} is wrong at {_at(time_ns)}"
+
+
+def progress(world, start_ns, end_ns):
+    """In a time without faults, every wanted feed stores everything, and nothing else runs."""
+    wanted = world.recorded_feeds()
+    for feed in wanted:
+        ticker, kind = split_feed(feed)
+        market = world.markets[ticker]
+        if kind == "book":
+            times = [book.time_ns for book in _between(market.books, start_ns, end_ns)]
+            is_stored = len(list(_stored_books(world, ticker, times))) == len(times)
+        elif kind == "quote":
+            stored = {row.sequence for row in world.tables.rows[feed].values()}
+            is_stored = all(book.sequence in stored for book in _between(market.books, start_ns, end_ns))
+        else:
+            stored = {row.amount for row in world.tables.rows[feed].values()}
+            is_stored = all(trade.serial in stored for trade in _between(market.trades, start_ns, end_ns))
+        if not is_stored and not _may_be_mute(world, feed, end_ns):
+            yield f"progress: {feed} does not work from {_at(start_ns)} on"
+    running = Counter(feed for one in world.ingestors for feed in one.live._feeds)
+    for feed in running - Counter(wanted):
+        yield f"progress: {feed} runs twice, or for nobody"
+    for feed in Counter(wanted) - running:
+        yield f"progress: {feed} does not run"
+    for problems in world.manager.service._recorder.health.problems.values():
+        for problem in problems:
+            yield f"progress: {problem.place} is still reported: {problem.reason}"
+    for ticker, market in world.markets.items():
+        if ticker not in world.tables.listed and ticker.endswith(".BINANCE") and start_ns > market.listed_ns + HOUR:
+            yield f"progress: the listing of {ticker} has not been noticed for an hour"
+
+
+def growth(world):
+    """No queue, table of leases or other record of a process is longer than its work explains."""
+    roots = [world.manager.service, *(one.worker for one in world.ingestors)]
+    for name, size in _sizes(roots).items():
+        if size > _CACHES.get(name, _QUEUE_MAX):
+            yield f"growth: {name} holds {size:,} entries"
+    for ingestor in world.ingestors:
+        if len(ingestor.process.tasks) > _QUEUE_MAX or ingestor.spill:
+            yield f"growth: {ingestor.name} has {len(ingestor.process.tasks)} tasks, {len(ingestor.spill)} spilled"
+    for exchange in world.exchanges.values():
+        # Each feed has at most a connection of its own, and one that replaces it.
+        if len(exchange.sockets) > 2 * 3 * len(exchange.markets):
+            yield f"growth: {exchange.name} has {len(exchange.sockets)} connections"
+
+
+class HealthAudit:
+    """A recorded feed that has been shown without a problem for a while has rows of that time in the tables."""
+
+    def __init__(self, world):
+        self.violations = []
+        self._world = world
+        self._healthy_since = {}
+        self._health = None
+        world.scheduler.every(5 * SECOND, self._sample)
+
+    def _sample(self):
+        world = self._world
+        now = world.scheduler.now
+        health = world.manager.service._recorder.health
+        if health is not self._health or world.manager.process.is_dead or world.manager.process.is_paused:
+            self._health = health
+            self._healthy_since = {}
+            return
+        reported = {feed_name(*one.place[:2]) for problems in health.problems.values() for one in problems}
+        healthy = sorted(world.manager.service._recordings.feeds - reported)
+        self._healthy_since = {feed: self._healthy_since.get(feed, now) for feed in healthy}
+        for feed, since in self._healthy_since.items():
+            ticker, kind = split_feed(feed)
+            market = world.markets[ticker]
+            events = market.trades if kind == "tick" else market.books
+            due = _between(events, since, now - _REPORTED_WITHIN)
+            if due and not world.tables.has_row(feed, due[-1].time_ns, 2**63) and not _may_be_mute(world, feed, now):
+                self.violations.append(f"health: at {_at(now)}, {feed} stores nothing and has no problem")
+                self._healthy_since[feed] = now
+
+
+class LiveBookAudit:
+    """A book that is published as current is at most three seconds behind the exchange's."""
+
+    def __init__(self, world):
+        self.violations = []
+        self._world = world
+
+    def on_published(self, topic, body):
+        if not topic.endswith(b"|book"):
+            return
+        update = BookUpdate.FromString(body[1:])
+        if update.kind == BookUpdate.INVALID:
+            return
+        later = self._world.markets[update.ticker].books[update.sequence :]
+        now = self._world.scheduler.now
+        if later and now - later[0].time_ns > _STALE_MAX + self._world.scheduler.slack:
+            age = (now - later[0].time_ns) / SECOND
+            self.violations.append(f"safety: at {_at(now)}, a book of {update.ticker} is {age:.1f} s old and current")
+
+
+def _trades(world, market):
+    rows = world.tables.rows[market.ticker].values()
+    stored = Counter(row.amount for row in rows)
+    for row in rows:
+        if stored[row.amount] > 1 or market.trades[row.amount - 1].time_ns != row.timestamp:
+            yield f"safety: the trade of {market.ticker} at {_at(row.timestamp)} is doubled or wrong"
+    for span in world.tables.complete_time(market.ticker):
+        for trade in _between(market.trades, span.start_ns, span.end_ns):
+            if trade.serial not in stored and not _is_unrevealed(world, market, trade):
+                yield f"safety: {market.ticker} is called complete at {_at(trade.time_ns)}, and lacks a trade"
+
+
+def _quotes(world, market):
+    feed = feed_name(market.ticker, "quote")
+    stored = {row.sequence for row in world.tables.rows[feed].values()}
+    for span in world.tables.complete_time(feed):
+        for book in _between(market.books, span.start_ns, span.end_ns):
+            if book.sequence not in stored:
+                yield f"safety: {feed} is called complete at {_at(book.time_ns)}, and lacks a quote"
+
+
+def _stored_books(world, ticker, times):
+    """Yield the best levels at those of the times at which a read gives a book."""
+    messages = sorted(world.tables.rows[feed_name(ticker, "book")].values(), key=attrgetter("timestamp", "number"))
+    if not messages or not times:
+        return
+    table = BOOK.storage.series_table(messages, [0] * len(messages), range(len(messages)))
+
+    def read(within, columns):
+        inside = table.filter((pc.field("time_ns") >= within.start_ns) & (pc.field("time_ns") < within.end_ns))
+        return inside if columns is None else inside.select(columns.names), within.end_ns
+
+    stretches = stretches_of(read, Range(times[0], times[-1] + 1))
+    for time_ns, cursor in zip(times, sampled(stretches, times), strict=True):
+        if cursor is not None:
+            yield time_ns, cursor.levels.best()
+
+
+def _is_unrevealed(world, market, trade):
+    """A mute channel counts as quiet until a poll shows otherwise, and its connection may end before that."""
+    is_in_run = any(run.first_ns < trade.time_ns < run.last_ns for run in world.tables.runs(market.ticker))
+    return _may_be_mute(world, market.ticker, trade.time_ns) and not is_in_run
+
+
+def _may_be_mute(world, feed, time_ns):
+    """Polls of a quiet market are up to ten minutes apart."""
+    patience = 11 * MINUTE if world.markets[split_feed(feed)[0]].pause > 5 * SECOND else 2 * MINUTE
+    return any(0 <= time_ns - muted_ns < patience for muted_ns in world.faults.muted.get(feed, ()))
+
+
+def _book_at(market, time_ns):
+    return market.books[bisect_right(market.books, time_ns, key=_TIME) - 1]
+
+
+def _between(events, start_ns, end_ns):
+    return events[bisect_left(events, start_ns, key=_TIME) : bisect_left(events, end_ns, key=_TIME)]
+
+
+def _sizes(roots):
+    """Return the largest size of each container attribute of the product's objects that the roots can reach."""
+    sizes = Counter()
+    seen = set()
+    waiting = [("", root) for root in roots]
+    while waiting:
+        name, value = waiting.pop()
+        if id(value) in seen:
+            continue
+        seen.add(id(value))
+        if isinstance(value, dict | list | set | frozenset | deque):
+            sizes[name] = max(sizes[name], len(value))
+            waiting += [(name, one) for one in (value.values() if isinstance(value, dict) else value)]
+        elif type(value).__module__.startswith(_PRODUCT):
+            fields = getattr(value, "__dict__", None) or getattr(value, "__slots__", ())
+            waiting += [(f"{type(value).__name__}.{field}", getattr(value, field, None)) for field in fields]
+    return sizes
+
+
+def _at(time_ns):
+    return f"{(time_ns - START) / SECOND:.1f} s"

@@ -1,0 +1,327 @@
+"""Exchanges that remember everything they did. Their wire is the simplest that carries the adapters' events."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import marshal
+from bisect import bisect_left
+from dataclasses import replace
+from typing import NamedTuple
+
+from ingestors.engine.feeds.values import BookChange, LiveLimits, LiveTrade, Messages, Refused, Subscribed, Trades
+from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
+from ingestors.engine.values import ListingStatus
+from ingestors.exchanges.trade_paging import IdPage, page_by_id
+from relay.errors import PeerError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.v1.book_pb2 import Quote
+from tests.simulation.scheduler import MINUTE, MS, SECOND, Pipe
+from tests.support.live import listing
+
+LIMITS = LiveLimits(
+    tickers_max=2,
+    messages_per_second_max=5,
+    connects_max=60,
+    connects_window_ns=MINUTE,
+    silence_ns=20 * SECOND,
+    lifetime_ns=8 * MINUTE,
+)
+_PAGE = 50
+
+
+class Trade(NamedTuple):
+    """``serial`` is unique in a market, and travels as the amount."""
+
+    trade_id: int
+    time_ns: int
+    serial: int
+
+
+class Book(NamedTuple):
+    """Levels are (price, amount), best first."""
+
+    sequence: int
+    time_ns: int
+    bids: tuple
+    asks: tuple
+
+    @property
+    def best(self):
+        return (*self.bids[0], *self.asks[0])
+
+
+class Market:
+    """All trades and books that there ever were. ``served`` has the trades of the present listing."""
+
+    def __init__(self, ticker, pause, first_id, now):
+        self.ticker = ticker
+        self.pause = pause
+        self.next_id = first_id
+        self.is_listed = True
+        self.listed_ns = now
+        self.trades = []
+        self.served = []
+        self.books = [Book(1, now, ((99, 1), (98, 1)), ((101, 1), (102, 1)))]
+
+
+class Exchange:
+    """One exchange.
+
+    Args:
+        has_ids: its trade ids count up, and books begin with a snapshot by REST. Otherwise ids are opaque, and a
+            snapshot comes on the stream.
+
+    Attributes:
+        refusal: the answer to every handshake; None accepts it.
+        handshake: how long that answer takes.
+    """
+
+    def __init__(self, name, scheduler, random, *, has_ids):
+        self.name = name
+        self.has_ids = has_ids
+        self.markets = {}
+        self.sockets = []
+        self.refusal = None
+        self.handshake = 50 * MS
+        self.rest_latency = 50 * MS
+        self.is_rest_down = False
+        self.scheduler = scheduler
+        self._random = random
+
+    def list_market(self, base, pause):
+        ticker = f"{base}/USDT.{self.name}"
+        market = self.markets[ticker] = Market(ticker, pause, 1_000_000, self.scheduler.now)
+        self._plan(market, self._trade)
+        self._plan(market, self._change_book)
+        return market
+
+    def delist(self, market):
+        market.is_listed = False
+
+    def relist(self, market):
+        """The ids start again, and the old trades are not served any more."""
+        market.is_listed = True
+        market.next_id = 1
+        market.served = []
+
+    def _plan(self, market, act):
+        def step():
+            if market.is_listed:
+                act(market)
+            self._plan(market, act)
+
+        self.scheduler.after(MS + round(self._random.expovariate(1) * market.pause / MS) * MS, step)
+
+    def _trade(self, market):
+        for _ in range(self._random.choice((1, 1, 1, 3))):
+            trade = Trade(market.next_id, self.scheduler.now, len(market.trades) + 1)
+            market.next_id += 1
+            market.trades.append(trade)
+            market.served.append(trade)
+            self._broadcast("tick", market.ticker, "trade", tuple(trade))
+
+    def _change_book(self, market):
+        before = market.books[-1]
+        amount = before.sequence + 1
+        if self._random.random() < 0.5:
+            book = before._replace(bids=((99, amount), before.bids[1]))
+        else:
+            book = before._replace(asks=((101, amount), before.asks[1]))
+        book = book._replace(sequence=amount, time_ns=self.scheduler.now)
+        market.books.append(book)
+        bids = book.bids[:1] if book.bids != before.bids else ()
+        asks = book.asks[:1] if book.asks != before.asks else ()
+        self._broadcast("book", market.ticker, "delta", (book.sequence, book.time_ns, bids, asks))
+        self._broadcast("quote", market.ticker, "quote", (book.sequence, book.time_ns, book.best))
+
+    def _broadcast(self, kind, ticker, what, content):
+        for socket in self.sockets:
+            if socket.kind == kind and ticker in socket.tickers:
+                socket.push(what, ticker, content)
+
+    async def open(self, socket, kind):
+        """Answer a handshake."""
+        await asyncio.sleep(self.handshake / SECOND)
+        if self.refusal is None and not socket.process.is_dead:
+            socket.attach(self, kind)
+            return None
+        return self.refusal or CallOutcome(OutcomeKind.TRANSIENT, "killed")
+
+    async def _rest(self, ticker):
+        await asyncio.sleep(self.rest_latency / SECOND)
+        if self.is_rest_down:
+            raise ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, "HTTP 502"))
+        if not self.markets[ticker].is_listed:
+            raise ExchangeError(CallOutcome(OutcomeKind.BAD_SYMBOL, "invalid symbol"))
+        return self.markets[ticker]
+
+    async def find(self, ticker):
+        if ticker not in self.markets:
+            raise PeerError(f"{ticker} is not listed", code=ErrorCode.UNKNOWN_SYMBOL)
+        found = listing(ticker, price_increment="1", amount_increment="1")
+        return found if self.markets[ticker].is_listed else replace(found, status=ListingStatus.DELISTED)
+
+    async def fill(self, wanted, *, first, last, after_time_ns):
+        async def fetch(from_id):
+            served = (await self._rest(str(wanted.ticker))).served
+            start = bisect_left(served, (from_id,))
+            return IdPage(self._read(served[start : start + _PAGE]), is_end=start + _PAGE > len(served))
+
+        async for page in page_by_id(fetch, first=first, last=last):
+            yield page
+
+    async def newest(self, wanted):
+        served = (await self._rest(str(wanted.ticker))).served
+        return served[-1].trade_id if served else None
+
+    async def recent(self, wanted):
+        return self._read((await self._rest(str(wanted.ticker))).served[-_PAGE:])
+
+    async def snapshot(self, wanted):
+        ticker = str(wanted.ticker)
+        book = (await self._rest(ticker)).books[-1]
+        return _book_change(ticker, book._replace(time_ns=0), _wall_ns(), is_snapshot=True)
+
+    def _read(self, trades):
+        return [_live_trade(trade, _wall_ns(), has_ids=self.has_ids) for trade in trades]
+
+
+class Socket:
+    """Stands for ``LiveSocket``, with the exchange's end of the connection.
+
+    Attributes:
+        skipped: how many of the next messages are lost.
+    """
+
+    def __init__(self, number, owner, **_):
+        self.process = asyncio.get_running_loop()
+        self.kind = ""
+        self.tickers = []
+        self.skipped = 0
+        self.down = Pipe(self.process.scheduler, 20 * MS)
+        self._up = Pipe(self.process.scheduler, 20 * MS)
+        self._number = number
+        self._owner = owner
+        self._exchange = None
+        self._is_closed = False
+
+    def attach(self, exchange, kind):
+        self._exchange = exchange
+        self.kind = kind
+        exchange.sockets.append(self)
+        self._owner.socket_opened(self._number, self)
+
+    def push(self, *message):
+        if self.skipped and message[0] in ("trade", "delta"):
+            self.skipped -= 1
+            return
+        self.down.send(self.process.call_soon, self._receive, marshal.dumps(message))
+
+    def drop(self):
+        """The exchange ends the connection."""
+        self._detach()
+        self.down.send(self.process.call_soon, self._call_owner, "socket_ended", "closed by the exchange")
+
+    def send_text(self, data):
+        self._up.send(self._on_request, *marshal.loads(data))
+
+    def send_ping(self, number):
+        self._up.send(self.down.send, self.process.call_soon, self._on_pong, number)
+
+    def set_reading(self, is_on):
+        pass
+
+    def close(self):
+        self._is_closed = True
+        self._detach()
+
+    async def closed(self):
+        pass
+
+    def _detach(self):
+        if self._exchange is not None and self in self._exchange.sockets:
+            self._exchange.sockets.remove(self)
+
+    def _on_request(self, is_on, tickers):
+        for ticker in tickers:
+            if ticker in self.tickers:
+                self.tickers.remove(ticker)
+            if is_on:
+                self._subscribe(self._exchange.markets[ticker])
+
+    def _subscribe(self, market):
+        if not market.is_listed:
+            self.push("refused", market.ticker, None)
+            return
+        self.tickers.append(market.ticker)
+        self.push("subscribed", market.ticker, None)
+        book = market.books[-1]._replace(time_ns=self.process.scheduler.now)
+        if self.kind == "book" and not self._exchange.has_ids:
+            self.push("snapshot", market.ticker, tuple(book))
+        elif self.kind == "quote":
+            self.push("quote", market.ticker, (book.sequence, book.time_ns, book.best))
+
+    def _receive(self, data):
+        self._call_owner("socket_messages", [data], _wall_ns())
+
+    def _on_pong(self, number):
+        self._call_owner("socket_pong", number, _wall_ns())
+
+    def _call_owner(self, method, *arguments):
+        if not self._is_closed:
+            getattr(self._owner, method)(self._number, *arguments)
+
+
+class WireProtocol:
+    """The adapter's side of the wire."""
+
+    limits = LIMITS
+
+    def __init__(self, *, has_ids):
+        self._has_ids = has_ids
+
+    def endpoint(self, listings):
+        return ""
+
+    def subscribe(self, listings):
+        return [marshal.dumps((True, [str(one.ticker) for one in listings]))]
+
+    def unsubscribe(self, listings):
+        return [marshal.dumps((False, [str(one.ticker) for one in listings]))]
+
+    def on_timer(self, now_ns):
+        return []
+
+    def on_message(self, data, received_ns):
+        what, ticker, content = marshal.loads(data)
+        if what == "subscribed":
+            return [Subscribed(ticker)]
+        if what == "refused":
+            return [Refused(ticker, ErrorCode.UNKNOWN_SYMBOL, "not listed")]
+        if what == "trade":
+            return [Trades(ticker, [_live_trade(Trade(*content), received_ns, has_ids=self._has_ids)])]
+        if what == "quote":
+            sequence, time_ns, best = content
+            prices = dict(zip(("bid_price", "bid_amount", "ask_price", "ask_amount"), best, strict=True))
+            quote = Quote(ticker=ticker, timestamp=time_ns, received_at=received_ns, sequence=sequence, **prices)
+            return [Messages(ticker, [quote])]
+        return [_book_change(ticker, Book(*content), received_ns, is_snapshot=what == "snapshot")]
+
+
+def _wall_ns():
+    return asyncio.get_running_loop().host.time_ns()
+
+
+def _live_trade(trade, received_ns, *, has_ids):
+    if has_ids:
+        return LiveTrade(trade.trade_id, trade.time_ns, 100, trade.serial, 0, 0, True, received_ns)
+    number = trade.time_ns // 1_000
+    return LiveTrade(number, trade.time_ns, 100, trade.serial, 0, 0, True, received_ns, native_id=str(trade.serial))
+
+
+def _book_change(ticker, book, received_ns, *, is_snapshot):
+    bids = json.dumps([list(map(str, level)) for level in book.bids]).encode()
+    asks = json.dumps([list(map(str, level)) for level in book.asks]).encode()
+    previous = None if is_snapshot else book.sequence - 1
+    return BookChange(ticker, bids, asks, book.time_ns, received_ns, is_snapshot, book.sequence, previous)

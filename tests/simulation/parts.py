@@ -1,0 +1,409 @@
+"""The real manager and ingestors, with the models in place of sockets, threads and disks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from contextlib import ExitStack, contextmanager, nullcontext
+from functools import partial
+from types import SimpleNamespace
+from unittest.mock import patch
+
+from ingestors.engine.connections.commands import PlanRules
+from ingestors.engine.feeds.commands import GapFillRules
+from ingestors.engine.feeds.ordering import Rising
+from ingestors.engine.slots.job_state import ExchangeSlots, JobResult
+from ingestors.engine.slots.leases import SlotEngine
+from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumbers
+from ingestors.live.connections import LiveConnections
+from ingestors.live.feed import FeedDependencies
+from ingestors.live.forwarder import LogForwarder
+from ingestors.live.service import LiveMarket, LiveService
+from ingestors.worker import Worker
+from relay.errors import RelayError
+from relay.manager.engine.quotas import Quotas
+from relay.manager.loop import turn
+from relay.manager.service import ManagerService
+from relay.manager.settings import ManagerSettings
+from relay.manager.workers import Lane
+from relay.observability import Counters
+from relay.protocol.envelope import encode
+from relay.protocol.kinds.registry import KINDS
+from relay.protocol.stamps import Stamper
+from relay.protocol.topics import feed_name
+from relay.protocol.v1.market_pb2 import Market
+from relay.protocol.v1.work_pb2 import DataRequest
+from relay.transport import SendOutcome
+from tests.simulation.exchange import Socket, WireProtocol
+from tests.simulation.scheduler import MS, SECOND, Host, Pipe, Process
+from tests.simulation.storage import LogClient
+from tests.support.store_memory import MemoryJobStore
+
+RECORDED_KINDS = ("tick", "book", "quote")
+_SLOTS = 24
+
+
+@contextmanager
+def replaced_borders(world):
+    """Put the models where the product opens sockets, reads the clock or draws ids."""
+
+    async def open_socket(socket, url, **_):
+        name, kind = url.removeprefix("ws://").split("/")
+        return await world.exchanges[name].open(socket, kind)
+
+    replacements = {
+        "ingestors.live.connections.LiveSocket": Socket,
+        "ingestors.live.connections.open_socket": open_socket,
+        "ingestors.worker.open_async_socket": lambda link, *_, **__: link,
+        "ingestors.worker.reconnect": lambda link, _: link.connect(),
+        "ingestors.worker.key_of": lambda _: None,
+        "ingestors.worker.refusal_of": lambda *_, **__: None,
+        "relay.manager.executor.send": _Port.send,
+        "relay.manager.publisher.send": _Port.send,
+        "relay.manager.publisher.receive": _Port.receive,
+        "relay.manager.loop.time": world.manager.host,
+        "relay.manager.service._new_job_id": lambda: f"{world.random.getrandbits(64):x}",
+        "relay.manager.service._new_epoch": lambda: world.random.getrandbits(62) | 1,
+    }
+    with ExitStack() as stack:
+        for target, replacement in replacements.items():
+            stack.enter_context(patch(target, replacement))
+        yield
+
+
+class _Port:
+    """A socket of the manager."""
+
+    def __init__(self, deliver=lambda _: SendOutcome.SENT):
+        self.waiting = deque()
+        self.deliver = deliver
+
+    def send(self, frames):
+        return self.deliver(frames)
+
+    def receive(self):
+        return self.waiting.popleft() if self.waiting else None
+
+    def receive_all(self):
+        messages = list(self.waiting)
+        self.waiting.clear()
+        return messages
+
+
+class _Pool:
+    """The manager's worker threads: a task has ended by the next turn."""
+
+    has_log = False
+
+    def __init__(self):
+        self._started = []
+
+    def lane(self, crash_event, *, is_reserved=False):
+        return Lane(crash_event, lambda lane: self._started.append(lane), is_reserved=is_reserved)  # noqa: PLW0108
+
+    def collect(self, *, now_ns):
+        commands = []
+        lanes = self._started
+        self._started = []
+        for lane in lanes:
+            work, done = lane.tasks.popleft()
+            if lane.tasks:
+                self._started.append(lane)
+            try:
+                result = work()
+            except RelayError as error:
+                result = error
+            commands += done(result, now_ns) or ()
+        return commands
+
+
+class Manager:
+    """The manager's machine. Its job table outlives a process."""
+
+    def __init__(self, world):
+        self.host = Host(world.scheduler)
+        self.process = None
+        self.service = None
+        self.links = {}
+        self.subscribed = set()
+        self.started_ns = 0
+        self._world = world
+        self._store = MemoryJobStore()
+        self._settings = ManagerSettings(
+            catalog_uri="sqlite:///none", warehouse="file:///none", exchanges=tuple(world.exchanges), repair_jobs_max=0
+        )
+
+    def start(self):
+        self.process = Process(self._world.scheduler, self.host)
+        self.started_ns = self._world.scheduler.now
+        self.counters = Counters()
+        self.sockets = SimpleNamespace(
+            requests=_Port(),
+            work=_Port(self._to_ingestor),
+            notifications=_Port(),
+            publish=_Port(),
+            quotas=Quotas(),
+            receive=_Port.receive_all,
+        )
+        self.sockets.publish.waiting.extend([b"\x01" + topic] for topic in sorted(self.subscribed))
+        self.service = ManagerService(
+            self._settings,
+            store=self._store,
+            pool=_Pool(),
+            open_tables=lambda: self._world.tables,
+            sockets=self.sockets,
+            counters=self.counters,
+            now_ns=self.host.time_ns(),
+        )
+        self._is_woken = False
+        self.process.call_soon(self._loop, self.process)
+
+    def kill(self):
+        self.process.kill()
+        self.links.clear()
+
+    def request(self, message):
+        self.sockets.requests.waiting.append([b"gateway", b"client", *encode(message)])
+
+    def subscribe(self, topic, *, is_on):
+        (self.subscribed.add if is_on else self.subscribed.discard)(topic)
+        self.sockets.publish.waiting.append([bytes([is_on]) + topic])
+
+    def from_ingestor(self, link, route, frames):
+        if self.process.is_dead:
+            return
+        if route == link.route:
+            self.links[route] = link
+        self.sockets.work.waiting.append([route, *frames])
+        if not self._is_woken:
+            self._is_woken = True
+            self.process.call_soon(self._turn, self.process)
+
+    def _to_ingestor(self, frames):
+        link = self.links.get(frames[0])
+        if link is None:
+            return SendOutcome.UNREACHABLE
+        link.to_ingestor(frames[1:])
+        return SendOutcome.SENT
+
+    def _loop(self, process):
+        if not process.is_dead:
+            self._turn(process)
+            process.call_later(0.1, self._loop, process)
+
+    def _turn(self, process):
+        self._is_woken = False
+        if not process.is_dead:
+            turn(self.service, self.sockets)
+
+
+class _Link:
+    """An ingestor's socket to the manager.
+
+    Attributes:
+        loss: the share of messages that are lost, as ZeroMQ loses them when a connection breaks.
+    """
+
+    def __init__(self, world, process):
+        self.route = b""
+        self.loss = 0
+        self.up = Pipe(world.scheduler, MS)
+        self.down = Pipe(world.scheduler, MS)
+        self._world = world
+        self._process = process
+        self._received = asyncio.Queue()
+        self.connect()
+
+    def connect(self):
+        self.close()
+        self.route = b"%x" % self._world.random.getrandbits(64)
+
+    def close(self, _linger=0):
+        self._world.manager.links.pop(self.route, None)
+        self.route = b""
+
+    async def send_multipart(self, frames):
+        if not self._process.is_dead and not self._is_lost():
+            self.up.send(self._world.manager.from_ingestor, self, self.route, frames)
+
+    async def recv_multipart(self):
+        return await self._received.get()
+
+    def to_ingestor(self, frames):
+        if not self._is_lost():
+            self.down.send(self._process.call_soon, self._received.put_nowait, frames)
+
+    def _is_lost(self):
+        return self.loss and self._world.random.random() < self.loss
+
+
+class _Spill:
+    """A process's view of the spill, which outlives it."""
+
+    is_half_full = False
+    damaged = 0
+
+    def __init__(self, entries, process):
+        self._entries = entries
+        self._process = process
+
+    def __bool__(self):
+        return bool(self._entries) and not self._process.is_dead
+
+    @property
+    def waiting_bytes(self):
+        return len(self._entries)
+
+    def append(self, entry, *, is_kept=False):
+        if not self._process.is_dead:
+            self._entries.append(entry)
+        return True
+
+    def peek(self):
+        return self._entries[0] if self else None
+
+    def take(self):
+        self._entries.popleft()
+
+    def close(self):
+        pass
+
+
+class _Sink:
+    """The fast path. Its subscribers see everything at once."""
+
+    def __init__(self, world, process):
+        self._world = world
+        self._process = process
+
+    def publish(self, topic, body):
+        if not self._process.is_dead:
+            self._world.on_published(topic, body)
+
+    def batched(self):
+        return nullcontext()
+
+    def turn(self, now_ns):
+        pass
+
+    def take_subscriptions(self):
+        return []
+
+    def close(self):
+        pass
+
+
+class Ingestor:
+    """An ingestor's machine."""
+
+    def __init__(self, world, name):
+        self.name = name
+        self.host = Host(world.scheduler)
+        self.process = None
+        self.spill = deque()
+        self._world = world
+        self._epoch = 0
+
+    def start(self):
+        world = self._world
+        ended_epoch = self._epoch
+        self._epoch = world.random.getrandbits(62) | 1
+        self.process = Process(world.scheduler, self.host)
+        self.counters = Counters()
+        self.link = _Link(world, self.process)
+        log = LogClient(world.log, self.process)
+        forwarder = LogForwarder(
+            log,
+            _Spill(self.spill, self.process),
+            acknowledged=lambda entry: live.acknowledged(entry),  # noqa: PLW0108
+            counters=self.counters,
+        )
+        shared = FeedDependencies(
+            sink=_Sink(world, self.process),
+            stamper=Stamper(self._epoch),
+            forwarder=forwarder,
+            topic_prefix="",
+            wall_ns=self.host.time_ns,
+            monotonic_ns=self.host.monotonic_ns,
+            counters=self.counters,
+            is_batched=True,
+        )
+        markets = {
+            feed_name(name, kind): self._live_market(exchange, kind)
+            for name, exchange in world.exchanges.items()
+            for kind in RECORDED_KINDS
+        }
+        self.live = live = LiveService(
+            shared=shared,
+            log=log,
+            markets=markets,
+            source_id=self.name,
+            rules=GapFillRules(),
+            clock=self.process.clock,
+            ended_epoch=ended_epoch,
+        )
+        slots = [ExchangeSlots(name, 1, _SLOTS) for name in world.exchanges]
+        self.worker = Worker(
+            SlotEngine(ingestor_id=self.name, ingestor_epoch=self._epoch, slots=slots),
+            SimpleNamespace(run=self._fetch),
+            live=live,
+            exchanges={},
+            clock=self.process.clock,
+            counters=self.counters,
+        )
+        self.process.create_task(self._serve(self.process, live, self.worker, self.link))
+
+    def stop(self):
+        """As for SIGTERM."""
+        self.process.call_soon(partial(self.worker.stop, within_ns=5 * SECOND))
+
+    def kill(self):
+        self.process.kill()
+        self.link.close()
+        for exchange in self._world.exchanges.values():
+            exchange.sockets[:] = [one for one in exchange.sockets if one.process is not self.process]
+
+    async def _serve(self, process, live, worker, link):
+        live.start()
+        try:
+            await worker.run(link, "tcp://manager:5567", message_bytes_max=2**20)
+        except Exception as error:  # noqa: BLE001 - the run's verdict names it
+            self._world.scheduler.errors.append(f"{self.name} has crashed: {error!r}")
+        await live.close()
+        if not process.is_dead:
+            self.kill()
+
+    def _live_market(self, exchange, kind):
+        if kind == "tick":
+            ordering = ConsecutiveIds(exchange) if exchange.has_ids else LocalNumbers(exchange.recent)
+            newest = exchange.newest if exchange.has_ids else ordering.newest
+        else:
+            ordering = Rising if kind == "quote" else BookSync(exchange.snapshot if exchange.has_ids else None)
+            newest = None
+        connections = LiveConnections(
+            exchange.name,
+            partial(WireProtocol, has_ids=exchange.has_ids),
+            base_url=f"ws://{exchange.name}/{kind}",
+            clock=self.process.clock,
+            counters=self.counters,
+            jitter=self._world.random.randrange,
+            fetch_latest=newest,
+            rules=PlanRules(needs_proof=KINDS[kind].has_state),
+        )
+        return LiveMarket(connections, ordering, exchange.find)
+
+    async def _fetch(self, request, _progress, _notice):
+        """Of the jobs that are no feeds, only the list of markets matters here."""
+        exchange = self._world.exchanges[request.ticker]
+        await asyncio.sleep(exchange.rest_latency / SECOND)
+        if exchange.is_rest_down:
+            return JobResult(False, 0, "EXCHANGE_ERROR", "HTTP 502")
+        if request.type == DataRequest.SYMBOLS:
+            store_markets(self._world.tables, exchange)
+        return JobResult(True, len(exchange.markets))
+
+
+def store_markets(tables, exchange):
+    for ticker, market in exchange.markets.items():
+        status = Market.ACTIVE if market.is_listed else Market.DELISTED
+        tables.listed[ticker] = Market(market_id=ticker, exchange_id=exchange.name, status=status)

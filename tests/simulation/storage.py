@@ -1,0 +1,148 @@
+"""The event log, the archive and the tables. Records are decoded, and evidence is judged, by the product's code."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections import defaultdict, deque
+
+import pyarrow as pa
+
+from relay.errors import AccessError, RetryableError
+from relay.protocol.evidence import SpanSource, joined, proved, runs_of, spans_of
+from relay.protocol.kinds.registry import KINDS
+from relay.protocol.topics import feed_name
+from relay.protocol.v1 import market_pb2
+from spark_jobs.runtime.records import RawRecord
+from spark_jobs.ticks.checks import messages_of
+from tests.simulation.scheduler import MS, SECOND, Pipe
+from tests.support.tables import MemoryTables
+
+_KIND_OF = {kind.message: kind.name for kind in KINDS.values()}
+
+
+class Log:
+    """Keeps the records that the archive has not read.
+
+    Attributes:
+        refused: topics whose records it refuses, as for a missing right.
+    """
+
+    def __init__(self, scheduler):
+        self.records = deque()
+        self.is_away = False
+        self.refused = set()
+        self.scheduler = scheduler
+
+
+class LogClient:
+    """One process's connection to the log. A record on its way is written even if the process dies."""
+
+    def __init__(self, log, process):
+        self._log = log
+        self._process = process
+        self._pipe = Pipe(log.scheduler, 5 * MS)
+
+    def prepare(self, topic):
+        if self._log.is_away:
+            raise RetryableError("the log is away")
+
+    def append_then(self, topic, *, key, value, done):
+        self.prepare(topic)
+        if not self._process.is_dead:
+            self._pipe.send(self._write, topic, key, value, done)
+
+    def _write(self, topic, key, value, done):
+        if topic in self._log.refused:
+            done(AccessError("not authorized for this topic"))
+            return
+        self._log.records.append((key, value))
+        done(None)
+
+
+class Tables(MemoryTables):
+    """What the archive has committed, by feed.
+
+    Attributes:
+        rows: messages by their number.
+        conflicts: numbers that two different trades were given.
+    """
+
+    def __init__(self, scheduler, log):
+        super().__init__()
+        self.listed = {}
+        self.rows = defaultdict(dict)
+        self.conflicts = []
+        self.is_lagging = False
+        self._times = defaultdict(list)
+        self._spans = defaultdict(dict)
+        self._gaps = defaultdict(list)
+        self._log = log
+        scheduler.every(5 * SECOND, self._archive)
+
+    def markets(self, *, ticker="", exchange="", text="", limit=100):
+        self._check()
+        found = [one for one in self.listed.values() if exchange in ("", one.exchange_id)]
+        return found, 1
+
+    def having_rows(self, wanted):
+        self._check()
+        return [
+            one
+            for one in wanted
+            if self.has_row(feed_name(one.ticker, one.kind), one.within.start_ns, one.within.end_ns)
+        ]
+
+    def has_row(self, feed, start_ns, end_ns):
+        times = self._times[feed]
+        return bisect_left(times, start_ns) < bisect_left(times, end_ns)
+
+    def runs(self, feed):
+        rows = self.rows[feed]
+        columns = {"number": list(rows), "time_ns": [row.timestamp for row in rows.values()]}
+        return joined(runs_of(pa.table(columns), "number")) if rows else []
+
+    def complete_time(self, feed):
+        """Return the ranges that a read would call complete."""
+        spans = [
+            {"start_ns": start, "end_ns": end, "first_number": None, "last_number": last, "source": SpanSource.FEED}
+            for last, (start, end) in self._spans[feed].items()
+        ]
+        gaps = {
+            "first_number": [first for first, _ in self._gaps[feed]],
+            "cause": [cause for _, cause in self._gaps[feed]],
+        }
+        return proved(self.runs(feed), spans_of(pa.Table.from_pylist(spans), pa.table(gaps)))
+
+    def _archive(self):
+        if self.is_lagging or self.is_away or self._log.is_away:
+            return
+        while self._log.records:
+            key, value = self._log.records.popleft()
+            for message in messages_of(RawRecord._make(_record_fields(key, value))):
+                self._store(message)
+
+    def _store(self, message):
+        if isinstance(message, market_pb2.Heartbeat):
+            if message.quiet_until and message.last_trade_id:
+                feed = feed_name(message.ticker, message.feed or "tick")
+                self._spans[feed][int(message.last_trade_id)] = message.last_trade_time, message.quiet_until
+        elif isinstance(message, market_pb2.Gap):
+            first = int(message.from_trade_id) if message.from_trade_id else None
+            self._gaps[message.ticker].append((first, market_pb2.Gap.Cause.Name(message.cause)))
+        else:
+            self._store_row(message)
+
+    def _store_row(self, message):
+        is_trade = isinstance(message, market_pb2.Tick)
+        feed = feed_name(message.ticker, _KIND_OF[type(message)])
+        number = int(message.trade_id) if is_trade else message.number
+        stored = self.rows[feed].setdefault(number, message)
+        if stored is message:
+            insort(self._times[feed], message.timestamp)
+        elif is_trade and stored.amount != message.amount:
+            self.conflicts.append(f"{feed}: the number {number} is given to two trades")
+
+
+def _record_fields(key, value):
+    given = {"key": key, "value": value}
+    return (given.get(name, 0) for name in RawRecord._fields)

@@ -1,0 +1,56 @@
+"""Seeded storms of faults: nothing false is called complete, and every wanted feed works again afterwards."""
+
+import os
+import secrets
+
+import pytest
+
+from tests.simulation.scheduler import DAY, MINUTE, SECOND
+from tests.simulation.world import RECOVERY, World
+
+SEEDS = range(1, 9)
+
+
+def _storm_and_calm(seed, minutes=5):
+    with World(seed).running() as world:
+        world.storm(minutes * MINUTE)
+        world.calm()
+    return world
+
+
+def _new_seed():
+    """The seed is printed, so that a failure can be run again with ``MARKET_RELAY_SEED``."""
+    seed = int(os.environ.get("MARKET_RELAY_SEED") or secrets.randbits(32))
+    print(f"MARKET_RELAY_SEED={seed}")  # noqa: T201
+    return seed
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_storm_of_faults_leaves_a_true_archive_and_working_feeds(seed):
+    world = _storm_and_calm(seed)
+    assert len(world.faults.history) > 5
+    assert world.tables.complete_time("BUSY/USDT.BINANCE")
+
+
+def test_a_seed_repeats_its_run():
+    def digest():
+        with World(7).running() as world:
+            world.storm(MINUTE)
+        return world.digest
+
+    assert digest() == digest()
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("_", range(200))
+def test_new_seeds(_):
+    _storm_and_calm(_new_seed(), minutes=10)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(4 * 3_600)
+def test_a_month_with_a_storm_every_day():
+    with World(_new_seed(), slack=SECOND, pace=20).running() as world:
+        for _ in range(30):
+            world.storm(10 * MINUTE)
+            world.calm(DAY - RECOVERY - 10 * MINUTE)

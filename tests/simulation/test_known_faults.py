@@ -1,0 +1,161 @@
+"""Faults that the product once had are put back, and the simulator must notice each of them."""
+
+import pytest
+
+from ingestors.engine.connections.reconnect import ConnectGate
+from ingestors.engine.feeds.trades import FeedEngine
+from ingestors.engine.outcomes import CallOutcome, OutcomeKind
+from ingestors.engine.slots.leases import SlotEngine
+from ingestors.live.service import LiveService
+from relay.manager.engine.archive_watch import ArchiveWatch
+from relay.manager.engine.feed_watchdog import FeedWatchdog
+from relay.manager.engine.realtime import RealtimeTable
+from relay.manager.service import ManagerService
+from tests.simulation.scheduler import HOUR, MINUTE, SECOND
+from tests.simulation.world import World
+
+BUSY = "BUSY/USDT.BINANCE"
+
+
+def _leases_end_during_a_refused_handshake(world):
+    exchange = world.exchanges["BINANCE"]
+    maintenance = CallOutcome(OutcomeKind.MAINTENANCE, "HTTP 503")
+    world.faults.begin("slow_handshakes", 70 * SECOND, exchange=exchange)
+    world.faults.begin("refused_handshakes", 70 * SECOND, exchange=exchange, refusal=maintenance)
+    world.scheduler.run(20 * SECOND)
+    world.manager.process.pause()
+    world.scheduler.run(50 * SECOND)
+    world.manager.process.resume()
+
+
+def _gate_keeps_its_own_flag(monkeypatch):
+    admits = ConnectGate.admits
+
+    def flagged_admits(self, now_ns, *, is_trying):
+        is_admitted = admits(self, now_ns, is_trying=getattr(self, "is_trying", False))
+        self.is_trying = getattr(self, "is_trying", False) or is_admitted
+        return is_admitted
+
+    def clearing(method):
+        def cleared(self, *arguments):
+            self.is_trying = False
+            return method(self, *arguments)
+
+        return cleared
+
+    monkeypatch.setattr(ConnectGate, "admits", flagged_admits)
+    monkeypatch.setattr(ConnectGate, "refused", clearing(ConnectGate.refused))
+    monkeypatch.setattr(ConnectGate, "succeeded", clearing(ConnectGate.succeeded))
+
+
+def _ids_start_again(world):
+    world.faults.begin("relisting", SECOND, market=world.markets[BUSY])
+    world.scheduler.run(MINUTE)
+
+
+def _ids_start_again_during_a_downtime(world):
+    for ingestor in world.ingestors:
+        ingestor.kill()
+    world.faults.begin("relisting", SECOND, market=world.markets[BUSY])
+    world.scheduler.run(2 * MINUTE)
+    for ingestor in world.ingestors:
+        ingestor.start()
+
+
+def _every_lower_id_is_a_repeat(monkeypatch):
+    monkeypatch.setattr(FeedEngine, "_is_restart", lambda *_: False)
+
+
+def _the_archive_lags(world):
+    world.faults.begin("lagging_archive", 4 * MINUTE)
+    world.scheduler.run(4 * MINUTE)
+
+
+def _health_ignores_the_tables(monkeypatch):
+    monkeypatch.setattr(ArchiveWatch, "unstored", lambda *_: None)
+
+
+def _an_ingestor_dies_after_the_clock_is_set_back(world):
+    world.manager.host.offset = -5 * HOUR
+    max(world.ingestors, key=lambda ingestor: len(ingestor.live.tickers())).kill()
+
+
+def _the_manager_ignores_clock_steps(monkeypatch):
+    monkeypatch.setattr(ManagerService, "on_clock", lambda *_, **__: None)
+
+
+def _attempts_hang_for_an_unknown_reason(world):
+    async def hanging(*_):
+        await world.ingestors[0].process.create_future()
+
+    with pytest.MonkeyPatch.context() as fault:
+        fault.setattr(LiveService, "run", hanging)
+        world.record("NEW/USDT.BYBIT", ["tick"])
+        world.exchanges["BYBIT"].list_market("NEW", SECOND)
+        world.scheduler.run(MINUTE)
+
+
+def _no_watchdog(monkeypatch):
+    monkeypatch.setattr(FeedWatchdog, "overdue", lambda *_: [])
+
+
+CASES = [
+    (_leases_end_during_a_refused_handshake, _gate_keeps_its_own_flag, "progress: BUSY/USDT.BINANCE"),
+    (_ids_start_again, _every_lower_id_is_a_repeat, "BUSY/USDT.BINANCE"),
+    (_ids_start_again_during_a_downtime, _every_lower_id_is_a_repeat, "progress: BUSY/USDT.BINANCE"),
+    (_the_archive_lags, _health_ignores_the_tables, "health: "),
+    (_an_ingestor_dies_after_the_clock_is_set_back, _the_manager_ignores_clock_steps, "progress: "),
+    (_attempts_hang_for_an_unknown_reason, _no_watchdog, "progress: NEW/USDT.BYBIT"),
+]
+_IDS = [scenario.__name__.strip("_") for scenario, _, _ in CASES]
+
+
+def _run(scenario):
+    with World(1, slack=500_000_000).running() as world:
+        scenario(world)
+        world.calm()
+    return world
+
+
+@pytest.mark.parametrize("scenario", [case[0] for case in CASES], ids=_IDS)
+def test_the_product_recovers(scenario):
+    _run(scenario)
+
+
+@pytest.mark.parametrize(("scenario", "put_back", "violation"), CASES, ids=_IDS)
+def test_the_fault_is_caught(scenario, put_back, violation, monkeypatch):
+    put_back(monkeypatch)
+    with pytest.raises(AssertionError, match=violation):
+        _run(scenario)
+
+
+def test_the_old_and_the_new_trades_of_a_relisted_market_are_all_stored():
+    world = _run(_ids_start_again)
+    stored = sorted(row.amount for row in world.tables.rows[BUSY].values())
+    assert stored == list(range(stored[0], stored[-1] + 1))
+    assert len(world.tables.complete_time(BUSY)) == 2
+
+
+def _attempts_after_a_sleep():
+    with World(1).running() as world:
+        world.faults.begin("sleep", 90 * SECOND)
+        world.scheduler.run(2 * MINUTE)
+        return max(job.attempt for job in world.manager.service._realtime.jobs.values())
+
+
+def test_a_sleep_costs_each_feed_few_attempts():
+    assert _attempts_after_a_sleep() <= 3
+
+
+def test_leases_that_are_lost_in_a_loop_after_a_sleep_are_caught(monkeypatch):
+    on_request = SlotEngine._on_request
+    lost = RealtimeTable.lost
+
+    def forgetting_offers(self, request, now_ns):
+        if (slot := self._slots.takeable(request.slot_id, request.offer_sequence)) is not None:
+            slot.first_offered_ns = None
+        return on_request(self, request, now_ns)
+
+    monkeypatch.setattr(SlotEngine, "_on_request", forgetting_offers)
+    monkeypatch.setattr(RealtimeTable, "lost", lambda self, job_id, _="", *, now_ns: lost(self, job_id, now_ns=now_ns))
+    assert _attempts_after_a_sleep() > 3

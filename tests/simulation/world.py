@@ -1,0 +1,143 @@
+"""One run: two exchanges, a manager, two ingestors, and users. Rounds of faults alternate with calm."""
+
+from __future__ import annotations
+
+import logging
+import zlib
+from contextlib import contextmanager
+from random import Random
+
+import structlog
+
+from relay.protocol.topics import feed_name, market_topic
+from relay.protocol.v1.recording_pb2 import Recording, RecordingRequest
+from tests.simulation import checks
+from tests.simulation.exchange import Exchange
+from tests.simulation.faults import Faults
+from tests.simulation.parts import RECORDED_KINDS, Ingestor, Manager, replaced_borders, store_markets
+from tests.simulation.scheduler import MINUTE, MS, SECOND, Scheduler
+from tests.simulation.storage import Log, Tables
+
+RECOVERY = 3 * MINUTE
+"""Once the faults stop, every wanted feed works again within this time. The manual states it."""
+PATTERN = "*/USDT.BINANCE"
+
+
+class World:
+    """Everything, made from a seed.
+
+    Args:
+        pace: stretches the pauses between market events, so that a long run stays small.
+
+    Attributes:
+        recorded: the kinds of each recording, by its name.
+        digest: of all that was published. Equal seeds give equal digests.
+    """
+
+    def __init__(self, seed, *, slack=200 * MS, pace=1):
+        self.random = Random(seed)
+        self.scheduler = Scheduler(slack)
+        self.log = Log(self.scheduler)
+        self.tables = Tables(self.scheduler, self.log)
+        self.exchanges = {
+            "BINANCE": Exchange("BINANCE", self.scheduler, self.random, has_ids=True),
+            "BYBIT": Exchange("BYBIT", self.scheduler, self.random, has_ids=False),
+        }
+        self.pace = pace
+        for exchange in self.exchanges.values():
+            exchange.list_market("BUSY", SECOND * pace)
+            exchange.list_market("QUIET", 20 * SECOND * pace)
+            store_markets(self.tables, exchange)
+        self.manager = Manager(self)
+        self.ingestors = [Ingestor(self, "one"), Ingestor(self, "two")]
+        self.recorded = {}
+        self.faults = Faults(self)
+        self.health = checks.HealthAudit(self)
+        self.live_books = checks.LiveBookAudit(self)
+        self.digest = 0
+
+    @property
+    def markets(self):
+        return {ticker: one for exchange in self.exchanges.values() for ticker, one in exchange.markets.items()}
+
+    def recorded_feeds(self):
+        """Return the feeds of listed markets that the users have asked to record."""
+        feeds = set()
+        for name, kinds in self.recorded.items():
+            known = [t for t, one in self.tables.listed.items() if t.endswith(".BINANCE") and one.status == one.ACTIVE]
+            for ticker in known if name == PATTERN else [name]:
+                if self.markets[ticker].is_listed:
+                    feeds.update(feed_name(ticker, kind) for kind in kinds)
+        return sorted(feeds)
+
+    def record(self, name, kinds):
+        self.recorded[name] = sorted({*self.recorded.get(name, ()), *kinds})
+        self.manager.request(RecordingRequest(action="ADD", recording=Recording(name=name, kinds=kinds)))
+
+    def stop_recording(self, name):
+        del self.recorded[name]
+        self.manager.request(RecordingRequest(action="REMOVE", recording=Recording(name=name)))
+
+    def subscribe(self, ticker, kind, *, is_on):
+        self.manager.subscribe(market_topic(ticker, kind).encode(), is_on=is_on)
+
+    def on_published(self, topic, body):
+        self.digest = zlib.crc32(body, self.digest)
+        self.live_books.on_published(topic, body)
+
+    @contextmanager
+    def running(self):
+        """Start all parts with the usual recordings, and unwind them afterwards."""
+        with replaced_borders(self), _errors_logged_to(self.scheduler.errors):
+            for part in (self.manager, *self.ingestors):
+                part.start()
+            for name in (PATTERN, "BUSY/USDT.BYBIT", "QUIET/USDT.BYBIT"):
+                self.record(name, RECORDED_KINDS)
+            try:
+                self.scheduler.run(20 * SECOND)
+                yield self
+            finally:
+                for part in (self.manager, *self.ingestors):
+                    part.kill()
+                self.scheduler.run(10 * SECOND)
+
+    def storm(self, duration):
+        """Begin a fault every few seconds. All of them have ended when this returns."""
+        end = self.scheduler.now + duration
+        self.faults.choose_some()
+        while self.scheduler.now < end:
+            self.faults.begin_one(end)
+            self.scheduler.run(min(end - self.scheduler.now, self.random.randint(1, 25) * SECOND))
+
+    def calm(self, duration=MINUTE):
+        """Allow the time for recovery, watch for a while, and check everything."""
+        self.scheduler.run(RECOVERY)
+        watched_from = self.scheduler.now
+        self.scheduler.run(duration)
+        watched_until = self.scheduler.now
+        self.scheduler.run(15 * SECOND)
+        violations = [
+            *self.scheduler.errors,
+            *checks.safety(self),
+            *checks.progress(self, watched_from, watched_until),
+            *checks.growth(self),
+            *self.health.violations,
+            *self.live_books.violations,
+        ]
+        assert not violations, "\n".join([*violations[:10], "after these faults:", *self.faults.history[-40:]])
+
+
+@contextmanager
+def _errors_logged_to(errors):
+    """The drivers catch and log what an engine raises."""
+
+    def keep(_logger, _level, event):
+        errors.append(f"logged: {structlog.processors.format_exc_info(None, '', event)}")
+        raise structlog.DropEvent
+
+    before = structlog.get_config()
+    structlog.configure(processors=[keep], wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
+    try:
+        yield
+    finally:
+        structlog.configure(**before)
