@@ -170,6 +170,7 @@ class LiveSide(NamedTuple):
             :class:`BookSync` for books, and for other kinds the class of a sequencer, such as ``Latest``.
         feed: names the exchange's channel on the status page.
         advice: what else helps if the host blocks this location.
+        sends_changes_only: a new subscription gets no present state, so a quiet market sends nothing at all.
     """
 
     url_setting: str
@@ -178,6 +179,7 @@ class LiveSide(NamedTuple):
     feed: str = "json trade"
     headers: Mapping[str, str] | None = None
     advice: str = ""
+    sends_changes_only: bool = False
 
 
 @dataclass(frozen=True)

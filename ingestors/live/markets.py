@@ -118,4 +118,5 @@ def open_live(
         batched=shared.sink.batched if is_book and shared is not None else None,
     )
     find = partial(exchange.markets.find, kind=kind)
-    return LiveMarket(connections, parts.ordering, find, parts.feed, exchange.settling.trades_seconds * NANOSECONDS)
+    settling_ns = exchange.settling.trades_seconds * NANOSECONDS
+    return LiveMarket(connections, parts.ordering, find, parts.feed, settling_ns, parts.sends_changes_only)

@@ -117,7 +117,7 @@ class MessageFeed(Feed):
         self.heartbeat()
 
     def status(self) -> dict[str, Any]:
-        return self._status_of(self._engine.state)
+        return self._status_of(self._engine.health)
 
     def _reason(self, state: FeedPhase) -> str:
         return super()._reason(state) or (self._engine.reason if state is FeedPhase.MUTE else "")

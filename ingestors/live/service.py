@@ -78,6 +78,7 @@ class LiveMarket:
     find: Callable[[str], Awaitable[Listing]]
     feed: str = "json trade"
     settling_ns: int = 0
+    sends_changes_only: bool = False
 
 
 class LiveService:
@@ -264,7 +265,7 @@ class LiveService:
                 return BookFeed(listing, market.ordering, records, self._shared, resubscribe)
             return BookQuoteFeed(listing, market.ordering, records, self._shared, resubscribe, quiet_ns=quiet_ns)
         if not isinstance(market.ordering, ConsecutiveIds | LocalNumbers):
-            engine = MessageEngine(market.ordering, quiet_ns=quiet_ns)
+            engine = MessageEngine(market.ordering, quiet_ns=quiet_ns, sends_changes_only=market.sends_changes_only)
             if isinstance(market.ordering, SteadyState):
                 return StateFeed(listing, engine, records, self._shared, resubscribe, state=market.ordering)
             return MessageFeed(listing, engine, records, self._shared, resubscribe, is_leased)

@@ -26,13 +26,19 @@ _WAITING = "waiting for the exchange's first message since the subscription"
 class MessageEngine:
     """State of one feed.
 
+    Args:
+        sends_changes_only: the exchange answers a subscription with no present state.
+
     Attributes:
         last_number, newest_ns: of the newest message.
         gap_count: runs that have ended.
         doubt: why the last published message may not be the present state.
     """
 
-    def __init__(self, make_sequencer: Callable[[], Sequencer], *, quiet_ns: int) -> None:
+    def __init__(
+        self, make_sequencer: Callable[[], Sequencer], *, quiet_ns: int, sends_changes_only: bool = False
+    ) -> None:
+        self._sends_changes_only = sends_changes_only
         self._make_sequencer = make_sequencer
         self._sequencer = make_sequencer()
         self._margin_ns = quiet_ns
@@ -54,6 +60,11 @@ class MessageEngine:
     def state(self) -> FeedPhase:
         """What heartbeats say."""
         return FeedPhase.MUTE if self.is_subscribed and self.reason else self._phase
+
+    @property
+    def health(self) -> FeedPhase:
+        """What the status page says. A feed that lacks only its market's next change has no state, but it works."""
+        return self._phase if self._sends_changes_only and not self.doubt else self.state
 
     @property
     def is_subscribed(self) -> bool:

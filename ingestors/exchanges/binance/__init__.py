@@ -88,7 +88,10 @@ def _open_books(context: AdapterContext[BinanceSettings], host: HostClient) -> L
 
 
 def _open_quotes(context: AdapterContext[BinanceSettings], _host: HostClient) -> LiveSide:
-    return LiveSide("socket_url", BinanceQuoteProtocol, Rising, "json bookTicker", advice=_socket_advice(context))
+    advice = _socket_advice(context)
+    return LiveSide(
+        "socket_url", BinanceQuoteProtocol, Rising, "json bookTicker", advice=advice, sends_changes_only=True
+    )
 
 
 DEFINITION = ExchangeDefinition(

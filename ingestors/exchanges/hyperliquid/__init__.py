@@ -51,7 +51,9 @@ _SPOT = ExchangeDefinition(
         "book": lambda context, _host: LiveSide(
             "socket_url", _BOOKS[context.config.own.book_channel], BookSync(), "json l2Book"
         ),
-        "quote": lambda _context, _host: LiveSide("socket_url", HyperliquidQuotes, Latest, "json bbo"),
+        "quote": lambda _context, _host: LiveSide(
+            "socket_url", HyperliquidQuotes, Latest, "json bbo", sends_changes_only=True
+        ),
     },
 )
 _CONTRACTS = replace(

@@ -66,7 +66,7 @@ USDM = ExchangeDefinition(
     live={
         "tick": _open_ticks,
         "book": _open_books,
-        "quote": lambda _context, _host: LiveSide(_URL, UsdmQuotes, Rising, "json bookTicker"),
+        "quote": lambda _context, _host: LiveSide(_URL, UsdmQuotes, Rising, "json bookTicker", sends_changes_only=True),
         "derivative": _open_derivatives,
         "liquidation": lambda _context, _host: LiveSide(_URL, UsdmLiquidations, Distinct, "json forceOrder"),
     },

@@ -424,6 +424,24 @@ async def test_a_snapshot_is_logged_as_backfill_and_a_halted_market_is_not_up(tm
         await service.stop()
 
 
+@in_loop
+async def test_quotes_that_wait_for_a_quiet_markets_first_change_are_mute_but_no_problem(tmp_path: Path) -> None:
+    quiet = "MATIC/USDT.BINANCE"
+    request = work_pb2.DataRequest(type=work_pb2.DataRequest.REALTIME_RECORDS, job_id=quiet, attempt=1, ticker=quiet)
+    request.realtime.kind = "quote"
+    async with running(tmp_path) as used:
+
+        def is_waiting():
+            beats = [one for _, one in used.published() if isinstance(one, market_pb2.Heartbeat)]
+            return any("first message" in beat.reason for beat in beats)
+
+        used.jobs[quiet] = asyncio.create_task(used.live.run(request, lambda *_: None))
+        await eventually(is_waiting, what="a heartbeat without a quote")
+        await eventually(lambda: not used.live.problem(request), what="no problem")
+        assert is_working({"health": "ready", "tickers": used.live.tickers()})
+        assert all(isinstance(one, market_pb2.Heartbeat) for _, one in used.published())
+
+
 @pytest.mark.parametrize(("status", "state", "words"), [(502, "CONNECTING", "HTTP 502"), (451, "DOWN", "blocked")])
 @in_loop
 async def test_a_socket_that_cannot_connect_is_reported_with_its_reason_until_it_can(tmp_path, status, state, words):
