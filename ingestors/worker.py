@@ -179,7 +179,10 @@ class Worker:
 
         if request.type in LIVE_TYPES and self._live is not None:
             return await self._live.run(
-                request, live_progress, lambda: self._engine.holds(key, self._clock.monotonic_ns())
+                request,
+                live_progress,
+                lambda: self._engine.holds(key, self._clock.monotonic_ns()),
+                partial(self._engine.is_confirmed, key),
             )
         return await self._runner.run(request, progress, lambda text: self._engine.on_notice(key, text))
 

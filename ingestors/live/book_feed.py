@@ -108,6 +108,9 @@ class BookFeed(Feed):
             counters.add("live.book.dropped", self._batch.dropped)
             self._batch.dropped = 0
             journal.checkpoint()
+        elif self._shared.forwarder.take_recovery(self._log_topic, self._key):
+            # Without a whole book after the hole, no later row could be read.
+            journal.checkpoint()
         counters.add("live.book.messages", self.emitted - self._counted)
         self._counted, self.newest_ns = self.emitted, journal.time_ns
         self._heartbeat_of(

@@ -34,6 +34,7 @@ class LogForwarder:
         self._done: deque[tuple[LogEntry, BaseException | None]] = deque()
         self._refused: deque[LogEntry] = deque()
         self._refusals: dict[tuple[str, bytes], str] = {}
+        self._with_holes: set[tuple[str, bytes]] = set()
         self.outstanding = 0
         self.is_prepared = False
         """Set once the log knows the topic: an append never waits then."""
@@ -52,6 +53,13 @@ class LogForwarder:
     def refusal_of(self, topic: str, key: bytes) -> str:
         """Return why the log refused the last record of a key; empty if it took it."""
         return self._refusals.get((topic, key), "") if self.is_prepared else self.prepare_error
+
+    def take_recovery(self, topic: str, key: bytes) -> bool:
+        """Return, once, whether the log takes a key's records again after it has refused some for good."""
+        if (topic, key) not in self._with_holes or (topic, key) in self._refusals:
+            return False
+        self._with_holes.remove((topic, key))
+        return True
 
     def append(self, entry: LogEntry, *, is_kept: bool = False) -> bool:
         """Append an entry; return False when it could be kept nowhere."""
@@ -110,4 +118,7 @@ class LogForwarder:
         """Count a refusal. A topic that refuses books must not hold up trades; their numbers show the hole."""
         self._counters.add("live.log.refused")
         self._refusals[refused.topic, refused.key] = str(error)[:_REFUSAL_CHARACTERS_MAX]
-        return not refused.topic.endswith(TICK.log_topic)
+        if refused.topic.endswith(TICK.log_topic):
+            return False
+        self._with_holes.add((refused.topic, refused.key))
+        return True

@@ -161,9 +161,16 @@ class LiveService:
         return self._shared.forwarder.refusal_of(self._shared.topic_prefix + kind.log_topic, request.ticker.encode())
 
     async def run(
-        self, request: work_pb2.DataRequest, progress: LiveProgress, is_leased: Callable[[], bool] = lambda: True
+        self,
+        request: work_pb2.DataRequest,
+        progress: LiveProgress,
+        is_leased: Callable[[], bool] = lambda: True,
+        is_confirmed: Callable[[], bool] = lambda: True,
     ) -> JobResult:
         """Run one live attempt until it is cancelled or the exchange refuses the ticker.
+
+        Args:
+            is_leased, is_confirmed: of the attempt's lease. Messages without ids of their own wait for both.
 
         Raises:
             RelayError: the ticker is unknown, or the exchange cannot be asked.
@@ -187,6 +194,8 @@ class LiveService:
             self._failures.pop(name, None)
             if isinstance(market.ordering, LocalNumbers) or request.realtime.kind == LIQUIDATION.name:
                 await self._clock.sleep_ns(takeover_wait_ns(request.realtime, ended_epoch=self._ended_epoch))
+                while not is_confirmed():
+                    await self._clock.sleep_ns(_BUSY_TURN_NS)
             feed = self._feeds[name] = self._new_feed(listing, market, request, is_leased)
             result = await self._serve(name, feed, listing, market, progress)
         except RelayError as error:

@@ -11,6 +11,7 @@ from relay.manager.engine.archive_watch import ArchiveWatch
 from relay.manager.engine.feed_watchdog import FeedWatchdog
 from relay.manager.engine.realtime import RealtimeTable
 from relay.manager.service import ManagerService
+from tests.simulation.checks import progress
 from tests.simulation.scheduler import HOUR, MINUTE, SECOND
 from tests.simulation.world import World
 
@@ -159,3 +160,16 @@ def test_leases_that_are_lost_in_a_loop_after_a_sleep_are_caught(monkeypatch):
     monkeypatch.setattr(SlotEngine, "_on_request", forgetting_offers)
     monkeypatch.setattr(RealtimeTable, "lost", lambda self, job_id, _="", *, now_ns: lost(self, job_id, now_ns=now_ns))
     assert _attempts_after_a_sleep() > 3
+
+
+def test_a_book_whose_snapshot_the_log_has_refused_is_stored_whole_again():
+    def scenario(world):
+        world.log.refused.add("market-book")
+        world.faults.begin("refused_handshakes", SECOND, exchange=world.exchanges["BYBIT"])
+        world.scheduler.run(40 * SECOND)
+        world.log.refused.clear()
+        since_ns = world.scheduler.now + 15 * SECOND
+        world.scheduler.run(MINUTE)
+        assert not [one for one in progress(world, since_ns, since_ns + 30 * SECOND) if "does not work" in one]
+
+    _run(scenario)

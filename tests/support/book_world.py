@@ -82,7 +82,6 @@ class BookWorld:
         markets = {symbol: DrivenMarket(one, seed=1) for symbol, one in modelled_markets(api, seed=1).items()}
         symbols = [f"{base}/{_QUOTES.get(api, 'USDT')}" for base in bases]
         if recordings:
-            # The subscriptions are made before the recording begins.
             self.now_ns = min(one.live_ns for one in recordings) - 20 * TURN_NS
             markets = {one.ticker.symbol: one.listed_by(self.now_ns) for one in recordings}
             symbols = list(markets)
@@ -94,22 +93,21 @@ class BookWorld:
             jitter=random.Random(seed).randrange,
         )
         self.connections, self.books, self.markets = {}, {}, {}
+        self._later = []
         for symbol in symbols:
             ticker, own = f"{symbol}.{exchange}", markets[symbol].listing
             name = next(feed.name for feed in self.hub.feeds.values() if feed.source is markets[symbol])
             native = name.partition("/")[2] if api == "bybit" else name
             decimals = own.price_decimals, own.size_decimals
             steps = [Decimal(1).scaleb(-one) for one in decimals]
-            self.plan.add(
-                Listing(
-                    parse_ticker(ticker),
-                    native,
-                    price_increment=steps[0],
-                    amount_increment=steps[1],
-                    socket_symbol=native,
-                ),
-                0,
+            listing = Listing(
+                parse_ticker(ticker), native, price_increment=steps[0], amount_increment=steps[1], socket_symbol=native
             )
+            if recordings:
+                # Served earlier, a recorded snapshot would come from the future, and not be stored.
+                self._later.append((markets[symbol].book.times_ns[0] - 3 * TURN_NS, listing))
+            else:
+                self.plan.add(listing, 0)
             count = lambda name: self.counts.update([name])  # noqa: E731
             self.books[ticker] = Kept(ticker, decimals, is_fetched=api == "binance", count=count)
             self.markets[ticker] = markets[symbol]
@@ -120,6 +118,9 @@ class BookWorld:
     def run(self, turns):
         for _ in range(turns):
             self.now_ns += TURN_NS
+            for due in [one for one in self._later if one[0] <= self.now_ns]:
+                self._later.remove(due)
+                self.plan.add(due[1], self.now_ns)
             self.hub.turn(self._moment)
             self._execute(self.plan.on_timer(self.now_ns))
             self._receive()

@@ -91,6 +91,7 @@ class RunningJob:
         notice: why a job is slow, or why a feed receives nothing.
         log_error: why the event log refuses a feed's records.
         has_news: the next heartbeat is due at once.
+        is_confirmed: the broker has answered a heartbeat of it. The request alone may have been late.
     """
 
     slot_id: int
@@ -107,6 +108,7 @@ class RunningJob:
     notice: str = ""
     log_error: str = ""
     has_news: bool = False
+    is_confirmed: bool = True
 
 
 @dataclass(frozen=True, slots=True)

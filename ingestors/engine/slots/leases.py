@@ -82,6 +82,7 @@ class SlotEngine:
         self._unanswered: dict[JobKey, RunningJob] = {}
         self._ended: dict[JobKey, Message] = {}
         self._broker_epoch: int | None = None
+        self._names_leases = False
         self._drain: _Drain | None = None
         self._awake_ns: int | None = None
         self._pause: Range | None = None
@@ -110,6 +111,10 @@ class SlotEngine:
     def holds(self, key: JobKey, now_ns: int) -> bool:
         """Return whether an attempt's lease holds. Once it has ended, it never does again."""
         return (job := self._jobs.get(key)) is not None and now_ns < job.lease_until_ns
+
+    def is_confirmed(self, key: JobKey) -> bool:
+        """Return whether the broker is known to count an attempt's lease at least as long as this process does."""
+        return (job := self._jobs.get(key)) is not None and job.is_confirmed
 
     def on_timer(self, now_ns: int) -> list[SlotCommand]:
         """Do what is due: lost leases, heartbeats, offers, the end of a drain."""
@@ -211,6 +216,8 @@ class SlotEngine:
         job.is_realtime = slot.is_realtime
         if slot.is_realtime:
             job.notice = FEED_STARTING
+            job.has_news = self._names_leases
+            job.is_confirmed = not self._names_leases
         asked = request.realtime
         job.logged = Logged(asked.resume_after_trade_id, asked.resume_after_time, asked.resume_until_time)
         self._jobs[key] = job
@@ -240,11 +247,15 @@ class SlotEngine:
     def _on_ping(self, ping: work_pb2.BrokerPing, now_ns: int) -> list[SlotCommand]:
         is_restart = self._broker_epoch is not None and ping.broker_epoch != self._broker_epoch
         self._broker_epoch = ping.broker_epoch
+        self._names_leases = ping.names_leases
+        if ping.names_leases:
+            self._unanswered.clear()
+            if (job := self._jobs.get(JobKey(ping.renewed.job_id, ping.renewed.attempt))) is not None:
+                _renew(job, min(ping.renewed.sent_at, now_ns), now_ns)
         while self._unanswered:
             _, job = self._unanswered.popitem()
-            # The ping may answer an offer sent before the newest heartbeat, so only the one before it is proven.
-            if now_ns < job.lease_until_ns:
-                job.lease_until_ns = max(job.lease_until_ns, job.previous_heartbeat_ns + job.lease_ns)
+            # A manager before 0.4.0 does not say what it answers. It may be an offer before the newest heartbeat.
+            _renew(job, job.previous_heartbeat_ns, now_ns)
         if not is_restart:
             return []
         self.counts.broker_restarts += 1
@@ -309,6 +320,7 @@ class SlotEngine:
                 last_logged_time=job.logged.time_ns,
                 last_logged_until=job.logged.until_ns,
                 log_error=job.log_error,
+                sent_at=now_ns,
             )
             commands.append(SendToBroker(heartbeat))
         return commands
@@ -350,6 +362,12 @@ class SlotEngine:
                 commands += [CancelJob(key, ErrorCode.UNAVAILABLE), SendToBroker(reject)]
             self._jobs.clear()
         return commands if self._jobs else [*commands, Exit()]
+
+
+def _renew(job: RunningJob, sent_ns: int, now_ns: int) -> None:
+    if now_ns < job.lease_until_ns:
+        job.lease_until_ns = max(job.lease_until_ns, sent_ns + job.lease_ns)
+        job.is_confirmed = True
 
 
 def _exchange_of(ticker: str) -> str:

@@ -289,7 +289,9 @@ class RealtimeTable:
         job = self._jobs.get(job_id)
         if job is None:
             return []
-        if not why or self._report_of(job) is not None or now_ns - job.changed_ns >= _BRIEF_NS:
+        report = self._report_of(job)
+        has_worked = report is not None and not report.notice
+        if not why or has_worked or now_ns - job.changed_ns >= _BRIEF_NS:
             return self._ended(job, now_ns=now_ns)
         return self._failed(job, code=ErrorCode.LEASE_LOST, text=why, now_ns=now_ns, is_first_at_once=True)
 

@@ -69,7 +69,9 @@ class WorkEngine:
         if isinstance(message, work_pb2.WorkerReady):
             return [*self._offered(message, route, now_ns=now_ns), self.ping(route, now_ns=now_ns)]
         if isinstance(message, work_pb2.WorkHeartbeat):
-            return [*self._on_heartbeat(message, route, now_ns=now_ns), self.ping(route, now_ns=now_ns)]
+            commands = self._on_heartbeat(message, route, now_ns=now_ns)
+            is_renewed = self._broker.lease_of(message.job_id, message.attempt) is not None
+            return [*commands, self.ping(route, message if is_renewed else None, now_ns=now_ns)]
         if isinstance(message, work_pb2.WorkComplete):
             return self._completed(message, now_ns=now_ns)
         if isinstance(message, work_pb2.WorkReject):
@@ -229,9 +231,13 @@ class WorkEngine:
             _describe(job, message)
         return SendWork(lease.route, message, job.job_id, lease.attempt)
 
-    def ping(self, route: Route, *, now_ns: int) -> SendWork:
+    def ping(self, route: Route, renewed: work_pb2.WorkHeartbeat | None = None, *, now_ns: int) -> SendWork:
         """Tell an ingestor the epoch; a new one makes it repeat its offers and heartbeats."""
-        return SendWork(route, work_pb2.BrokerPing(broker_epoch=self._epoch, sent_at=now_ns, term=self._term))
+        ping = work_pb2.BrokerPing(broker_epoch=self._epoch, sent_at=now_ns, term=self._term, names_leases=True)
+        if renewed is not None:
+            lease = work_pb2.RenewedLease(job_id=renewed.job_id, attempt=renewed.attempt, sent_at=renewed.sent_at)
+            ping.renewed.CopyFrom(lease)
+        return SendWork(route, ping)
 
 
 def is_sound(message: Message) -> bool:

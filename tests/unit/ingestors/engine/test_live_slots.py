@@ -71,3 +71,18 @@ def test_a_request_for_an_offer_made_after_a_pause_has_its_whole_lease():
     [offer] = _offers(engine.on_timer(90 * S))
     engine.on_message(_request(offer, attempt=2, type=LIVE), 90 * S + 1)
     assert engine.holds(JobKey("a", 2), 104 * S)
+
+
+def test_only_the_answer_to_its_own_heartbeat_renews_a_lease():
+    engine = live_engine(1)
+    [offer] = _offers(engine.on_timer(0))
+    of_an_offer = work_pb2.BrokerPing(broker_epoch=1, names_leases=True)
+    engine.on_message(of_an_offer, 0)
+    engine.on_message(_request(offer, type=LIVE), 0)
+    for seconds in range(12):
+        engine.on_timer(seconds * S)
+        engine.on_message(of_an_offer, seconds * S)
+    assert (engine.is_confirmed(KEY), engine.holds(KEY, 15 * S)) == (False, False)
+    renewed = work_pb2.RenewedLease(job_id=KEY.job_id, attempt=KEY.attempt, sent_at=5 * S)
+    engine.on_message(work_pb2.BrokerPing(broker_epoch=1, names_leases=True, renewed=renewed), 12 * S)
+    assert (engine.is_confirmed(KEY), engine.holds(KEY, 20 * S - 1), engine.holds(KEY, 20 * S)) == (True, True, False)
