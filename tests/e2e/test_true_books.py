@@ -86,6 +86,10 @@ def judge_stored(platform, client, server, judge, start_ns, end_ns):
             deadline_s=240,
         )
         updates = client.book_updates(ticker, **span)
+        report = client.completeness(ticker, **span, kind="book")
+        # The instant at each end of a run is known to a read, but proved by no pair of numbers.
+        unknown_ns = sum(one.end_ns - one.start_ns for one in updates.missing)
+        assert abs(end_ns - start_ns - report.covered_ns - unknown_ns) <= 2 * len(report.missing_ranges)
         texts = {"start": format_ns(start_ns), "end": format_ns(end_ns)}
         with client.replay(f"{ticker}|book", **texts) as replay:
             items = list(replay.items())

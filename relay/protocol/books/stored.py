@@ -18,7 +18,7 @@ import pyarrow.compute as pc
 
 from relay.protocol.books.journal import CHECKPOINT_NS, QUIET_NS
 from relay.protocol.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, guessed_depth, is_within, narrowed
-from relay.protocol.books.validity import CROSSED_NS, is_crossed
+from relay.protocol.books.validity import CROSSED_NS, is_crossed, shows_loss
 from relay.protocol.books.withdrawals import ReadPage, Withdrawals, by_number, is_update
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.periods import NANOSECONDS
@@ -35,9 +35,11 @@ __all__ = [
     "pages_of",
     "sampled",
     "stretches_of",
+    "withdrawn_of",
 ]
 
 HEAD_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("number", "time_ns", "kind", "part")))
+_END_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("number", "time_ns", "reason")))
 _WHOLE = pa.array(["SNAPSHOT", "CHECKPOINT"])
 
 
@@ -239,6 +241,34 @@ def missing_of(read: ReadPage, span: Range) -> list[Range]:
         start_ns = proved.pop().start_ns if stretch.is_continued else stretch.first_ns
         proved.append(Range(start_ns, stretch.until_ns + 1))
     return list(subtract(span, union(proved)))
+
+
+def withdrawn_of(read: ReadPage, covered: Iterable[Range], *, until_ns: int = 0) -> list[Range]:
+    """Return the time that a loss withdraws from ranges with consecutive numbers, without reading all their rows.
+
+    Args:
+        covered: each ends at the last row of its run, or at ``until_ns``, from where its run may go on.
+    """
+    found: list[Range] = []
+    for part in covered:
+        if part.end_ns != until_ns and not _ends_in_loss(read, part.end_ns):
+            continue
+        end_ns = part.end_ns
+        window_ns = QUIET_NS
+        while end_ns > part.start_ns:
+            window = Range(max(part.start_ns, end_ns - window_ns), end_ns)
+            missing = missing_of(read, window)
+            found += missing
+            if missing != [window]:
+                break
+            end_ns = window.start_ns
+            window_ns *= 8
+    return list(union(found))
+
+
+def _ends_in_loss(read: ReadPage, time_ns: int) -> bool:
+    rows, _ = read(Range(time_ns, time_ns + 1), _END_COLUMNS)
+    return any(map(shows_loss, rows["reason"].drop_null().to_pylist()))
 
 
 def last_update_ns(read: ReadPage, cursor: BookCursor) -> int:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from relay.errors import SettingsError
@@ -40,6 +40,7 @@ __all__ = [
     "read_book_samples",
     "read_book_updates",
     "read_update_pages",
+    "read_withdrawn",
 ]
 
 SAMPLE_DEPTH_MAX = 1_000
@@ -100,6 +101,16 @@ def read_book_missing(
 
     ticker, read = yield from _opened(context, ticker, timeout_s)
     return (yield from call(lambda: missing_of(read, span)))
+
+
+def read_withdrawn(
+    context: ClientContext, ticker: str, covered: Sequence[Range], *, until_ns: int = 0, timeout_s: float | None
+) -> Flow[list[Range]]:
+    """Read the parts of covered ranges that a lost update has withdrawn."""
+    from relay.protocol.books.stored import withdrawn_of
+
+    ticker, read = yield from _opened(context, ticker, timeout_s)
+    return (yield from call(lambda: withdrawn_of(read, covered, until_ns=until_ns)))
 
 
 def read_book_updates(

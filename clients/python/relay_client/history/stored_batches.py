@@ -24,7 +24,7 @@ from relay_client.history.derived import Derivable, find_derivable, with_derived
 from relay_client.history.record_pages import PAGE_ROWS, RecordPages
 from relay_client.history.result import BAR_COLUMNS
 from relay_client.history.table_reads import read_history
-from relay_client.history.tick_flows import check_reported, read_reports
+from relay_client.history.tick_flows import check_reported, read_reports, upheld
 from relay_client.market_flows import check_readable
 from relay_client.values.completeness import Completeness
 
@@ -96,6 +96,7 @@ def read_batches(
         kind = checked_kind(wanted.kind)
         report = (yield from read_reports(context, kind, [ticker], span, timeout_s=timeout_s))[ticker]
         yield from check_reported(context, report, timeout_s=timeout_s)
+        report = yield from upheld(context, kind, report, timeout_s=timeout_s)
         read = partial(RecordPages(context, reply, kind).read, ticker, rows=PAGE_ROWS, columns=None)
         missing = report.missing_ranges
         if kind is BOOK:

@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Any, cast
 from relay.protocol.codes import ErrorCode
 from relay.protocol.evidence import joined, runs_of, spans_of
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import GAP, QUOTE, TICK
-from relay.protocol.ranges import Range
+from relay.protocol.kinds.registry import BOOK, GAP, QUOTE, TICK
+from relay.protocol.ranges import Range, subtract
 from relay.protocol.times import TimeUnit
 from relay_client.common.arguments import checked_kind, checked_ticker, whole
 from relay_client.common.flow import Flow
 from relay_client.common.times import SpanLike, TimeLike, parse_range
-from relay_client.engine.stored.completeness import Completeness, KnownGap, fold_gaps, measure
+from relay_client.engine.stored.completeness import Completeness, KnownGap, fold_gaps, measure, without
+from relay_client.history.book_flows import read_withdrawn
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.history.units import read_unit_text
@@ -38,6 +39,7 @@ __all__ = [
     "read_records",
     "read_reports",
     "read_ticks",
+    "upheld",
 ]
 
 _LIMIT_MAX = 2**40
@@ -85,6 +87,7 @@ def read_records(
     read = partial(_read_rows, kind=found, ticker=ticker, span=span, limit=limit, now_ns=now_ns)
     report, rows = yield from context.read(read, timeout_s=timeout_s)
     yield from check_reported(context, report, timeout_s=timeout_s)
+    report = yield from upheld(context, found, report, timeout_s=timeout_s)
     is_imported = len(rows) and "imported_from" in rows.column_names and not rows["imported_from"].null_count
     relay = RelayInfo.of((yield from context.located(timeout_s=timeout_s)))
     is_simulated = not is_imported and relay.simulates(report.ticker)
@@ -110,7 +113,7 @@ def read_completeness(
     found, ticker = checked_kind(kind), checked_ticker(ticker)
     report = (yield from read_reports(context, found, [ticker], span, timeout_s=timeout_s))[ticker]
     yield from check_reported(context, report, timeout_s=timeout_s)
-    return report
+    return (yield from upheld(context, found, report, timeout_s=timeout_s))
 
 
 @takes_lists
@@ -137,6 +140,16 @@ def check_reported(context: ClientContext, report: Completeness, *, timeout_s: f
     """Raise if a report is empty because its ticker is neither stored nor listed."""
     if not (report.stored or report.gaps or report.covered_ns):
         yield from check_readable(context, report.ticker, timeout_s=timeout_s)
+
+
+def upheld(context: ClientContext, kind: Kind, report: Completeness, *, timeout_s: float | None) -> Flow[Completeness]:
+    """Take the withdrawn time of a book out of a report, which row numbers alone do not show."""
+    if kind is not BOOK or not report.covered_ns:
+        return report
+    covered = subtract(report.span, report.missing_ranges)
+    end_ns = report.span.end_ns
+    withdrawn = yield from read_withdrawn(context, report.ticker, covered, until_ns=end_ns, timeout_s=timeout_s)
+    return without(report, withdrawn)
 
 
 def read_measured(

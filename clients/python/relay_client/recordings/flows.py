@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.registry import BOOK, TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, format_period
-from relay.protocol.ranges import Range, intersect
+from relay.protocol.ranges import Range, intersect, subtract
 from relay.protocol.recordings import BARS, checked_recording
 from relay.protocol.v1 import recording_pb2
 from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
@@ -20,6 +21,7 @@ from relay_client.common.flow import Flow
 from relay_client.common.times import TimeLike, parse_time_ns
 from relay_client.connection.context import ClientContext, answer_of, unexpected
 from relay_client.events.link import user_of
+from relay_client.history.book_flows import read_withdrawn
 from relay_client.market_flows import check_tickers, find_symbols
 from relay_client.values.recording import Recording
 
@@ -86,23 +88,39 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
         raise SettingsError(f"expected a Recording of recordings.list(), got {type(entry).__name__}")
     now_ns, added_ns = time.time_ns(), parse_time_ns(entry.added_at)
 
-    def read(tables: Tables) -> dict[str, float | None]:
-        shares = {}
+    def read(tables: Tables) -> dict[str, tuple[list[StoredSeries], int, int]]:
+        found = {}
         for kind in entry.kinds:
             start_ns = max(added_ns + _STARTING_NS, now_ns - _RECENT_NS)
             if kind == TICK.name and entry.since is not None:
                 start_ns = parse_time_ns(entry.since)
-            stored = tables.inventory(entry.name, kind=kind, since_ns=start_ns)
-            shares[kind] = _share(entry.tickers, stored, start_ns, now_ns - _STORING_NS)
+            found[kind] = (
+                list(tables.inventory(entry.name, kind=kind, since_ns=start_ns)),
+                start_ns,
+                now_ns - _STORING_NS,
+            )
         since_ns = added_ns if entry.since is None else parse_time_ns(entry.since)
         bars = tables.inventory(entry.name, kind=BARS, since_ns=since_ns) if entry.periods else []
         for period in entry.periods:
             stored = [one for one in bars if one.period_seconds == period]
             bounds = align_up_ns(since_ns, period), align_down_ns(now_ns - _FETCHING_NS, period)
-            shares[f"{BARS}:{format_period(period)}"] = _share(entry.tickers, stored, *bounds)
-        return shares
+            found[f"{BARS}:{format_period(period)}"] = stored, *bounds
+        return found
 
-    return (yield from context.read(read, timeout_s=timeout_s))
+    shares = {}
+    for name, (stored, start_ns, end_ns) in (yield from context.read(read, timeout_s=timeout_s)).items():
+        if name == BOOK.name:
+            for index, one in enumerate(stored):
+                stored[index] = yield from _upheld(context, one, start_ns, timeout_s)
+        shares[name] = _share(entry.tickers, stored, start_ns, end_ns)
+    return shares
+
+
+def _upheld(context: ClientContext, book: StoredSeries, start_ns: int, timeout_s: float | None) -> Flow[StoredSeries]:
+    """Take the withdrawn time out of what covers a book since a time."""
+    recent = [part for part in book.covered if part.end_ns > start_ns]
+    withdrawn = yield from read_withdrawn(context, book.ticker, recent, timeout_s=timeout_s)
+    return replace(book, covered=tuple(left for part in recent for left in subtract(part, withdrawn)))
 
 
 def _share(tickers: Sequence[str], stored: Iterable[StoredSeries], start_ns: int, end_ns: int) -> float | None:

@@ -12,10 +12,10 @@ from itertools import pairwise
 from relay.protocol.evidence import LOCAL_NUMBERS, Run, Span, joined, proved
 from relay.protocol.id_series import series_base
 from relay.protocol.intervals import IntervalSet
-from relay.protocol.ranges import Range, subtract
+from relay.protocol.ranges import Range, subtract, union
 from relay_client.values.completeness import Completeness, KnownGap, MissingIds
 
-__all__ = ["Completeness", "KnownGap", "MissingIds", "fold_gaps", "measure", "past_of"]
+__all__ = ["Completeness", "KnownGap", "MissingIds", "fold_gaps", "measure", "past_of", "without"]
 
 _PENDING_NS = 30 * 10**9
 """How far a healthy archive may be behind the present: a quiet feed's margin, its heartbeat and a commit."""
@@ -96,6 +96,16 @@ def measure(
         missing_ranges=tuple(unproved),
         lost_ranges=tuple(lost),
         evidence="connection" if is_local else "ids",
+    )
+
+
+def without(report: Completeness, withdrawn: Sequence[Range]) -> Completeness:
+    """Return a report in which parts of the covered time are lost."""
+    return replace(
+        report,
+        covered_ns=report.covered_ns - sum(part.end_ns - part.start_ns for part in withdrawn),
+        missing_ranges=tuple(union([*report.missing_ranges, *withdrawn])),
+        lost_ranges=tuple(union([*report.lost_ranges, *withdrawn])),
     )
 
 
