@@ -18,7 +18,7 @@ from pyarrow import csv
 
 from relay.errors import SettingsError
 from relay.protocol.books.journal import BookJournal
-from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, narrowed
+from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, narrowed, widened
 from relay.protocol.books.validity import CROSSED
 from relay.protocol.kinds.derivative.value import DERIVATIVE_NUMBERS
 from relay.protocol.kinds.kind import Kind
@@ -48,6 +48,8 @@ _WHOLE_BOOKS = ("deribit", "coinbase", "bitmex")
 """Their snapshots have every level."""
 _CUT_LEVELS_MIN = 20
 """A file does not say whether its snapshot was cut short. No feed is cut to fewer levels than this."""
+_WIDEN_NS = 10**9
+"""A wider range is stored with a whole book, so at most this often."""
 
 
 def _own_header(content: FileContent) -> list[str]:
@@ -137,6 +139,9 @@ class TardisBooks:
         self._journal = BookJournal(str(ticker), store=lambda body: store(BOOK.name, body))
         self._number, self._quoted_ns, self._follows_delta = 0, 0, False
         self._venue = ""
+        self._swept = UNBOUNDED
+        self._swept_from = UNBOUNDED
+        self._widened_ns = 0
         self.counts: Counter[str] = Counter()
 
     def read(self, path: Path) -> None:
@@ -226,6 +231,7 @@ class TardisBooks:
                 journal.advance(time_ns, received_ns)
                 levels.apply_json(changes, None, 0)
                 journal.delta(levels, time_ns, received_ns, None)
+                self._widen()
                 self._count_faults(was_valid=True)
             self._follows_delta = not is_snapshot
             yield received_ns
@@ -288,6 +294,7 @@ class TardisBooks:
         was_valid = self._journal.levels is not None
         bounds, depth = (UNBOUNDED, depth) if depth else self._limits(levels)
         self._journal.snapshot(levels, time_ns, received_ns, None, bounds, depth=depth)
+        self._swept = bounds
         self.counts["book snapshots"] += 1
         self._count_faults(was_valid=was_valid)
 
@@ -299,7 +306,28 @@ class TardisBooks:
         if self._venue.startswith("binance"):
             # Its deltas cover all prices, but a level outside the snapshot is unknown until it changes.
             return (narrowed(levels, UNBOUNDED, bids)[0], narrowed(levels, UNBOUNDED, asks)[1]), 0
-        return UNBOUNDED, min(bids, asks)
+        # A feed cuts both sides at the same depth, so a shorter side is whole.
+        return UNBOUNDED, max(bids, asks)
+
+    def _widen(self) -> None:
+        """Add the prices that the market has passed through to the known range, once it has turned back from them.
+
+        A file has about one snapshot a day, and the price often leaves its range within minutes.
+        """
+        journal = self._journal
+        levels = journal.levels
+        if levels is None or journal.bounds == UNBOUNDED:
+            return
+        if journal.bounds != self._swept_from:
+            # Also after a change of the prices' decimals.
+            self._swept = journal.bounds
+            self._swept_from = journal.bounds
+        best = levels.best()
+        self._swept = widened(best, self._swept)
+        is_due = self._swept != journal.bounds and journal.time_ns - self._widened_ns >= _WIDEN_NS
+        if is_due and is_within(best, self._swept):
+            self._widened_ns = journal.time_ns
+            journal.snapshot(levels, journal.time_ns, journal.received_ns, None, self._swept)
 
     def _count_faults(self, *, was_valid: bool) -> None:
         levels = self._journal.levels
@@ -307,7 +335,7 @@ class TardisBooks:
             if was_valid:
                 self.counts["books that stayed crossed for 5 s, unavailable until the next snapshot"] += 1
         elif self._journal.bounds != UNBOUNDED and not is_within(levels.best(), self._journal.bounds):
-            self.counts["updates with a best price outside the snapshot's range, where the book is incomplete"] += 1
+            self.counts["updates with a best price outside the known range, where the book is incomplete"] += 1
 
     def _is_gap(self, silence_ns: int) -> bool:
         if silence_ns > _SILENCE_MAX_NS:

@@ -7,6 +7,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from relay.protocol.books.twin import LEVELS_MAX
+from relay.protocol.books.validity import is_crossed
 from relay.protocol.v1.book_pb2 import BookUpdate
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ __all__ = [
     "is_within",
     "known_counts",
     "narrowed",
+    "widened",
 ]
 
 Bounds = tuple[int | None, int | None]
@@ -51,6 +53,22 @@ def narrowed(levels: PriceLevels, bounds: Bounds, depth: int) -> Bounds:
         low = price if low is None else max(low, price)
     for price, _ in levels.side(True, depth - 1, depth):
         high = price if high is None else min(high, price)
+    return low, high
+
+
+def widened(best: tuple[int, int, int, int], bounds: Bounds) -> Bounds:
+    """Return the bounds of a book whose deltas cover all prices, after it has had these best levels.
+
+    No unseen bid can rest at or above an ask, so the bids are known from that price up, and the asks likewise.
+    """
+    bid, bid_amount, ask, ask_amount = best
+    low, high = bounds
+    if is_crossed(best):
+        return bounds
+    if low is not None and ask_amount > 0:
+        low = min(low, ask)
+    if high is not None and bid_amount > 0:
+        high = max(high, bid)
     return low, high
 
 

@@ -341,7 +341,16 @@ def test_levels_outside_the_snapshot_of_a_binance_file_are_not_known(lake):
     rows = [(0, 0, f"true,bid,{price},1") for price in range(100, 70, -1)]
     report = lake.increments([*rows, (1, 1, "false,bid,50,1"), *((2, 2, f"false,bid,{n},0") for n in range(71, 101))])
     assert lake.bids(1, 2) == [list(range(100, 70, -1)), []]
-    assert "outside the snapshot's range" in json.dumps(report)
+    assert "outside the known range" in json.dumps(report)
+
+
+def test_the_prices_that_the_market_has_passed_through_become_known(lake):
+    rows = [(0, 0, f"true,bid,{price},1") for price in range(100, 70, -1)]
+    rows += [(1, 1, f"false,bid,{price},0") for price in range(71, 101)]
+    rows += [(1, 1, "false,ask,60,1"), (1, 1, "false,bid,50,1")]
+    rows += [(2, 2, rest) for rest in ("false,ask,60,0", "false,ask,66,1", "false,bid,65,1", "false,bid,60,1")]
+    lake.increments([*rows, (3, 3, "false,bid,64,1")])
+    assert lake.bids(1, 2, 3) == [[], [65, 60], [65, 64, 60]]
 
 
 def test_one_timestamp_ahead_of_time_in_a_file_moves_no_other_row(lake):
