@@ -19,6 +19,7 @@ from ingestors.engine.feeds.values import (
     LostCause,
     SocketEvent,
     Stalled,
+    TradeMark,
     Trades,
 )
 from ingestors.engine.outcomes import ExchangeError
@@ -58,6 +59,12 @@ class NumberedFeed(FeedRuntime):
         self._ordering, self._numbering, self._is_leased = ordering, numbering, is_leased
         self._fetch: asyncio.Task[None] | None = None
         self._due_ns = self._held_ns = self._failures = 0
+
+    @property
+    def published(self) -> TradeMark | None:
+        """The number and the time of the newest trade that this attempt has published."""
+        number = self._engine.last_number
+        return (number, self.newest_ns) if self.emitted and number is not None else None
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         # Without a lease trades are discarded, so the frames that carried them prove nothing.

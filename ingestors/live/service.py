@@ -17,6 +17,7 @@ from ingestors.engine.feeds.local_numbers import LocalNumbering
 from ingestors.engine.feeds.messages import MessageEngine
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.trades import FeedEngine
+from ingestors.engine.feeds.values import TradeMark
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing, ListingStatus
@@ -104,6 +105,7 @@ class LiveService:
         self._source_id, self._rules, self._clock = source_id, rules, clock
         self._feeds: dict[str, Feed] = {}
         self._failures: dict[str, tuple[str, int]] = {}
+        self._numbered: dict[str, TradeMark] = {}
         self._attempts: dict[str, asyncio.Task[Any]] = {}
         self._heartbeats: dict[str, Callable[[], None]] = {}
         self._subscribed: dict[str, set[bytes]] = {}
@@ -249,6 +251,8 @@ class LiveService:
             self._heartbeats.pop(name, None)
             connections.remove(ticker)
             feed.stop()
+            if isinstance(feed, NumberedFeed) and (published := feed.published):
+                self._numbered[ticker] = published
             await self._settle(feed, progress)
 
     async def close(self) -> None:
@@ -282,6 +286,11 @@ class LiveService:
         resume_after = int(text) if text.isascii() and text.isdigit() else None
         resumed_ns = request.realtime.resume_after_time
         known_until_ns = request.realtime.resume_until_time
+        # An attempt that loses its lease cannot tell the manager how far it came, and its trades are no gap.
+        published = self._numbered.get(request.ticker)
+        if published is not None and published[0] > (resume_after or 0):
+            resume_after, resumed_ns = published
+            known_until_ns = resumed_ns
         until_ns = known_until_ns or self._clock.wall_ns() + _CLOCK_BEHIND_MAX_NS
         watermark = LogWatermark(resume_after, resumed_ns, known_until_ns)
         new_engine = partial(

@@ -67,6 +67,10 @@ async def flow(log, ticker, count=10):
     await eventually(lambda: sum(one.timestamp > since_ns for one in logged(log, ticker)) >= count, what="trades")
 
 
+def unfillable(log):
+    return [one for one in logged(log, BYBIT, market_pb2.Gap) if one.state == one.UNFILLABLE]
+
+
 def jumps(source, ticks):
     """Check that no trade is doubled or missing within a run of numbers, and return how often a new run starts."""
     trades = source.trades(source.position_at(min(one.timestamp for one in ticks)), source.position_at(time.time_ns()))
@@ -117,6 +121,29 @@ async def test_nor_do_they_publish_a_liquidation_twice(tmp_path):
             async with attempt(server, log, tmp_path / "b", BYBIT, epoch=2, **before, **kind):
                 await eventually(lambda: len(liquidations(resumed_ns)) >= 3, what="the successor's liquidations")
     assert len(liquidations()) == len(set(liquidations()))
+
+
+@in_loop
+async def test_gaps_after_leases_lost_in_a_row_cover_no_delivered_trade(tmp_path):
+    """The manager hears from none of the attempts, so it starts each from the same trade."""
+    log = new_log()
+    before_ns = time.time_ns() - 600 * 10**9
+    stale = {"resume_after_trade_id": str(before_ns // 1_000), "resume_after_time": before_ns}
+    async with SimulatedExchange() as server:
+        server.drive("bybit", "BTC/USDT:USDT", 100)
+        async with attempt(server, log, tmp_path / "a", BYBIT, epoch=1, **stale) as live:
+            await flow(log, BYBIT)
+            for number in (2, 3):
+                request = work_pb2.DataRequest(ticker=BYBIT, attempt=number, realtime=stale)
+                job = asyncio.create_task(live.run(request, lambda *_: None))
+                await eventually(lambda n=number: len(unfillable(log)) == n, what="the attempt's gap")
+                await flow(log, BYBIT)
+            job.cancel()
+            await asyncio.wait([job])
+    gaps = unfillable(log)
+    assert all(early.to_time <= late.from_time for early, late in pairwise(gaps))
+    numbers = [int(one.trade_id) for one in logged(log, BYBIT)]
+    assert not any(int(gap.from_trade_id) <= one <= int(gap.to_trade_id) for gap in gaps for one in numbers)
 
 
 @in_loop
