@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import TradeMark
+from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.history.past_trades import TradeWalk, columns_of
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.values import Listing
@@ -19,7 +19,7 @@ from ingestors.log_writer import AttemptLog
 from ingestors.statistics_fetch import Retrying
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.id_series import SERIES_STEP, exchange_id
+from relay.protocol.id_series import SERIES_STEP, exchange_id, is_restart
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, from_wire, subtract
 from relay.protocol.scaled import plain_text
@@ -69,6 +69,7 @@ class TradesFetch:
         self._rows = self._records = self._skipped = 0
         self._listed_ns = 0
         self._unserved = ""
+        self._restarted = ""
 
     async def run(self) -> JobResult:
         """Return the result; the last record of a fetch says the same.
@@ -95,6 +96,8 @@ class TradesFetch:
         return result
 
     def _result(self) -> JobResult:
+        if self._restarted:
+            return JobResult(True, self._rows, ErrorCode.NO_DATA, self._restarted)
         if self._skipped:
             lack = f"{self._exchange.name} did not send {self._skipped:,} of the trades"
             return JobResult(True, self._rows, ErrorCode.NO_DATA, lack)
@@ -110,29 +113,64 @@ class TradesFetch:
         return self._exchange.past
 
     async def _locate(self) -> list[_Piece]:
-        params, source = self._request.historical, self._past.trades
+        params = self._request.historical
         self._listing: Listing = await self._ask(partial(self._exchange.markets.find, self._request.ticker))
         if params.HasField("trade"):
             await self._check_ids(params.trade)
         pieces = []
         for within in subtract(Range(params.start_time, params.end_time), from_wire(self._request.covered)):
-            now_ns = await self._ask(partial(self._exchange.server_time_ns, enough_ns=within.end_ns + self._lag_ns))
-            first = await self._ask(partial(source.first_at, self._listing, align_down_ns(within.start_ns, 1)))
-            after = first
-            if first is not None and first[1] < within.end_ns:
-                after = await self._ask(partial(source.first_at, self._listing, align_up_ns(within.end_ns, 1)))
-            is_proved = first is not None and await self._is_start_proved(within, first)
-            if first is not None and after is not None:
-                self._check_one_series(first, after[0])
-                pieces.append(self._piece(within, first, after[0] - 1, now_ns, within.end_ns, is_proved=is_proved))
-                continue
-            # Nothing follows yet. The newest trade is the evidence, for as long ago as the API may lag.
-            newest = await self._ask(partial(source.newest, self._listing))
-            if newest is not None:
-                first = first or (newest, 0)
-                self._check_one_series(first, newest)
-                pieces.append(self._piece(within, first, newest, now_ns, now_ns - self._lag_ns, is_proved=is_proved))
+            piece = await self._find_piece(within)
+            if self._restarted:
+                # The job that stores an attempt gives all its trades one series.
+                return [] if piece is None else [piece]
+            if piece is not None:
+                pieces.append(piece)
         return pieces
+
+    async def _find_piece(self, within: Range) -> _Piece | None:
+        """Return the ids of a range, or of one side of it if they start again there."""
+        now_ns = await self._ask(partial(self._exchange.server_time_ns, enough_ns=within.end_ns + self._lag_ns))
+        first = await self._first_at(align_down_ns(within.start_ns, 1))
+        after = first
+        if first is not None and first[1] < within.end_ns:
+            after = await self._first_at(align_up_ns(within.end_ns, 1))
+        if after is not None:
+            later = after[0]
+            last = later - 1
+            quiet_ns = within.end_ns
+        else:
+            # Nothing follows yet. The newest trade is the evidence, for as long ago as the API may lag.
+            newest = await self._ask(partial(self._past.trades.newest, self._listing))
+            if newest is None:
+                return None
+            later = last = newest
+            quiet_ns = now_ns - self._lag_ns
+        if first is not None and later < first[0]:
+            side = await self._side_of_restart(within, first)
+            return None if side is None else await self._find_piece(side)
+        is_proved = first is not None and await self._is_start_proved(within, first)
+        return self._piece(within, first or (last, 0), last, now_ns, quiet_ns, is_proved=is_proved)
+
+    async def _first_at(self, time_ns: int) -> TradeMark | None:
+        found: TradeMark | None = await self._ask(partial(self._past.trades.first_at, self._listing, time_ns))
+        return found
+
+    async def _side_of_restart(self, within: Range, first: TradeMark) -> Range | None:
+        """Return the part before the old ids' last second, or else the part after it. Series are numbered in order."""
+        old_ns = align_down_ns(first[1], 1)
+        new_ns = align_up_ns(within.end_ns, 1)
+        while new_ns - old_ns > NANOSECONDS:
+            middle_ns = align_down_ns((old_ns + new_ns) // 2, 1)
+            found = await self._first_at(middle_ns)
+            if found is not None and found[0] >= first[0]:
+                old_ns = middle_ns
+            else:
+                new_ns = middle_ns
+        self._restarted = f"{self._exchange.name}'s trade ids start again after {format_ns(old_ns)}"
+        if first[1] < old_ns:
+            self._restarted += "; fetch again for the trades after that"
+            return Range(within.start_ns, old_ns)
+        return Range(new_ns, within.end_ns) if new_ns < within.end_ns else None
 
     async def _is_start_proved(self, within: Range, first: TradeMark) -> bool:
         """Return whether no trade lies before the first that the exchange sends; it may have dropped the old ones."""
@@ -155,7 +193,7 @@ class TradesFetch:
         for seconds in _STEPS_BACK_SECONDS:
             since_ns = max(0, time_ns - seconds * NANOSECONDS)
             try:
-                found: TradeMark | None = await self._ask(partial(self._past.trades.first_at, self._listing, since_ns))
+                found = await self._first_at(since_ns)
             except PeerError as error:
                 if error.code != ErrorCode.UNSUPPORTED_PERIOD:
                     raise
@@ -168,11 +206,15 @@ class TradesFetch:
         pages = self._past.trades.fill(self._listing, first=number, last=number, after_time_ns=after_ns)
         return any([trade.time_ns < before_ns async for page in pages for trade in page])
 
-    def _check_one_series(self, first: TradeMark, later: int) -> None:
-        if later < first[0]:
+    def _check_same_series(self, piece: _Piece, page: Sequence[LiveTrade]) -> None:
+        """An exchange may find old ids by their time, and yet send a later listing's trades for them."""
+        if not (page and piece.first_ns) or page[0].number != piece.first:
+            return
+        if is_restart((piece.first, piece.first_ns), (piece.first, page[0].time_ns)):
             raise PeerError(
-                f"{self._exchange.name}'s trade ids start again after {format_ns(first[1])}: {later} follows "
-                f"{first[0]}; fetch the time before the restart and the time after it separately",
+                f"expected {self._exchange.name}'s trade {piece.first} of {format_ns(piece.first_ns)}, got one of "
+                f"{format_ns(page[0].time_ns)}: its ids have started again, and it no longer serves the old trades. "
+                "Fetch only the time after the restart, or load the old trades with `relay import`",
                 code=ErrorCode.REQUEST_CONFLICT,
             )
 
@@ -220,12 +262,12 @@ class TradesFetch:
         )
         walk.next_ns = piece.first_ns
         for file in piece.files:
-            await self._read(walk, file)
-        await self._page(walk, walk.last)
+            await self._read(piece, walk, file)
+        await self._page(piece, walk, walk.last)
         await self._emit(walk.finish())
         self._skipped += walk.skipped
 
-    async def _read(self, walk: TradeWalk, file: ArchiveFile) -> None:
+    async def _read(self, piece: _Piece, walk: TradeWalk, file: ArchiveFile) -> None:
         if walk.is_done or self._past.archive is None:
             return
         with suppress(ArchiveError):
@@ -233,7 +275,7 @@ class TradesFetch:
                 async for run in runs:
                     if not file.span.start_ns <= run.times.min() <= run.times.max() < file.span.end_ns:
                         continue
-                    await self._page(walk, run.first - 1)
+                    await self._page(piece, walk, run.first - 1)
                     for record in walk.take(run):
                         await self._emit(record)
                     if walk.next > walk.last:
@@ -241,9 +283,9 @@ class TradesFetch:
             return
         for part in file.parts:
             if part.span.end_ns > walk.next_ns:
-                await self._read(walk, part)
+                await self._read(piece, walk, part)
 
-    async def _page(self, walk: TradeWalk, last: int) -> None:
+    async def _page(self, piece: _Piece, walk: TradeWalk, last: int) -> None:
         """Ask the API for the wanted ids up to one."""
 
         async def fill(until: int) -> None:
@@ -251,6 +293,7 @@ class TradesFetch:
                 return
             pages = self._past.trades.fill(self._listing, first=walk.next, last=until, after_time_ns=walk.next_ns)
             async for page in pages:
+                self._check_same_series(piece, page)
                 for record in (record for run in columns_of(page) for record in walk.take(run)):
                     await self._emit(record)
 

@@ -39,8 +39,9 @@ _BEING_DELETED = (
 )
 _EARLIER_IDS = (
     ErrorCode.REQUEST_CONFLICT,
-    "these trades have higher ids than stored ones that came after them, so the ids are of another kind or of an "
-    "earlier listing; remove the stored trades with `relay data delete` and fetch the oldest first",
+    "the ids of these trades do not fit between those of the stored ones, so they are of another kind or of another "
+    "listing; ask for another range. To replace the stored trades, export them first, since the exchange may no longer "
+    "serve them; then remove them with `relay data delete` and fetch the oldest first",
 )
 
 

@@ -48,6 +48,8 @@ class BinanceWithFiles:
         self.change = lambda _, lines: lines
         self.fails = lambda _: False
         self._times = [trade.time_ns for trade in trades]
+        # An id that a relisted market has used again names the later trade.
+        self._index_of = {trade.number: index for index, trade in enumerate(trades)}
 
     def transport(self) -> httpx.MockTransport:
         return httpx.MockTransport(self._answer)
@@ -78,8 +80,10 @@ class BinanceWithFiles:
         if "startTime" in query:
             at = bisect_left(self._times, int(query["startTime"]) * 10**6)
         elif "fromId" in query:
-            at = int(query["fromId"]) - self.trades[0].number
+            at = self._index_of.get(int(query["fromId"]), int(query["fromId"]) - self.trades[0].number)
         rows = [t for t in self.trades[max(at, 0) : max(at, 0) + 2 * limit] if t.number not in self.lost][:limit]
+        if "fromId" in query:
+            rows = [trade for trade in rows if trade.number >= int(query["fromId"])]
         return httpx.Response(200, json=[_row(trade, is_single="historical" in path) for trade in rows])
 
     def _file(self, kind: str, date: str, checksum: str | None) -> httpx.Response:

@@ -270,6 +270,28 @@ def test_a_relisted_market_keeps_both_series_and_the_time_between_is_missing(lak
     assert _is_complete(lake, Range(NEW_YEAR + 600 * S, NEW_YEAR + 690 * S))
 
 
+def test_a_fetch_across_a_restart_stores_the_old_series_and_the_next_one_the_new(lake):
+    old = _listed_at(NEW_YEAR, 1_000_000)
+    new = _listed_at(NEW_YEAR + 600 * S, 1)
+    exchange = BinanceWithFiles([*old, *new])
+    end_ns = NEW_YEAR + 690 * S
+    result = lake.fetch(exchange, Range(NEW_YEAR, end_ns), archive=False)
+    assert (result.success, lake.trades()) == (True, old[:99])
+    assert result.message.endswith("start again after 2025-01-01T00:01:39Z; fetch again for the trades after that")
+    assert lake.fetch(exchange, Range(old[99].time_ns, end_ns), archive=False).success
+    assert lake.trades() == [*old[:99], *(one._replace(number=SERIES_STEP + one.number) for one in new[:90])]
+    assert not _is_complete(lake, Range(old[99].time_ns, old[99].time_ns + 1))
+    assert _is_complete(lake, Range(NEW_YEAR + 600 * S, end_ns))
+
+
+def test_old_time_is_not_called_empty_because_its_ids_now_name_later_trades(lake):
+    exchange = BinanceWithFiles([*_listed_at(NEW_YEAR, 1), *_listed_at(NEW_YEAR + 600 * S, 1)])
+    span = Range(NEW_YEAR + 10 * S, NEW_YEAR + 50 * S)
+    result = lake.fetch(exchange, span, archive=False)
+    assert not _is_complete(lake, span)
+    assert (result.code, lake.trades()) == ("REQUEST_CONFLICT", [])
+
+
 def test_an_interrupted_fetch_resumes_and_overlapping_ones_store_each_trade_once(lake):
     exchange = BinanceWithFiles(TRADES)
     exchange.fails = lambda _: exchange.count("historicalTrades") > 3
