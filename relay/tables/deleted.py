@@ -96,6 +96,12 @@ class Deletion:
             return [self.range_of(period_seconds)]
         return [Range(*bounds) for bounds in self.stored.get(series_name(kind, period_seconds), ())]
 
+    def has_taken(self, ticker: str, kind: str, time_ns: int) -> bool:
+        """Return whether it explains why a feed's row of this time is not stored."""
+        if self.imported_from or not self.concerns(ticker, kind):
+            return False
+        return self.start_ns <= time_ns < min(self.end_ns, self.at_ns)
+
     def known_rows(self, name: str) -> pc.Expression:
         """Return which of :meth:`rows` were stored or on their way at the order. A feed may still fill a hole."""
         if self.stored is None or "received_ns" not in TABLE_COLUMNS[name].names:

@@ -12,6 +12,7 @@ from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.ranges import Range
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.catalog_file import FollowedCatalog
+from relay.tables.deleted import deletions
 from relay.tables.filters import spans_of_filter, tickers_filter
 from relay.tables.imported import ImportMark, import_marks
 from relay.tables.inventory import inventory
@@ -60,11 +61,14 @@ class FeedReads:
         return inventory(self._catalog.current(), pattern, kind=kind, since_ns=since_ns, allowed=allowed)
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> list[FeedRange]:
-        """Return the ranges that hold a row."""
+        """Return the ranges that hold a row, or whose first one was deleted on purpose."""
         found = []
         for kind in sorted({one.kind for one in wanted}):
             asked = [(one.ticker, one.within) for one in wanted if one.kind == kind]
-            held = self.snapshot(KINDS[kind]).having_rows(asked)
+            snapshot = self.snapshot(KINDS[kind])
+            held = snapshot.having_rows(asked)
+            for deletion in deletions(snapshot.properties).values():
+                held.update(one for one in asked if deletion.has_taken(one[0], kind, one[1].start_ns))
             found += [FeedRange(ticker, kind, within) for ticker, within in held]
         return found
 

@@ -146,7 +146,7 @@ class TableReader(Protocol):
         return [() for _ in wanted]
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:  # noqa: ARG002
-        """Return the ranges that hold a row. A reader that cannot tell vouches for none."""
+        """Return the ranges that hold a row, or held a deleted one. A reader that cannot tell vouches for none."""
         return []
 
     def imported_markets(self) -> frozenset[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import islice
 from typing import TypeVar
@@ -40,6 +40,11 @@ class SeriesSnapshot:
         self._table, self._storage = table, storage
         self._what = f"reading market.{storage.table}"
         self._ids = tuple((field.name, field.field_id) for field in table.schema().fields) if table else ()
+
+    @property
+    def properties(self) -> Mapping[str, str]:
+        """The table's properties."""
+        return self._table.properties if self._table else {}
 
     def read(self, ticker: str, within: Range, columns: pa.Schema | None = None) -> pa.Table:
         """Return a ticker's rows by time and number. ``columns`` must include these two."""

@@ -406,3 +406,14 @@ def test_the_manager_finds_which_ranges_hold_a_row(lake):
     wanted = [FeedRange(TICKER, "tick", within) for within in (*held, *empty)]
     others = [FeedRange("A/B.BINANCE", "tick", ALWAYS), FeedRange(TICKER, "book", ALWAYS)]
     assert set(open_tables(lake.settings.tables()).having_rows([*wanted, *others])) == set(wanted[:3])
+
+
+def test_a_quiet_feed_whose_newest_trade_was_deleted_does_not_count_as_unstored(lake):
+    lake.fetch(BinanceWithFiles(_listed_at(NEW_YEAR, 1)), Range(NEW_YEAR, NEW_YEAR + 50 * S), archive=False)
+    with closing(TableDeleter(lake.settings.tables())) as tables:
+        tables.order("one", Deletion(TICKER, "", 0, 0, ALWAYS.end_ns, NEW_YEAR + 60 * S))
+    assert lake.trades() == []
+    deleted = FeedRange(TICKER, "tick", Range(NEW_YEAR + 49 * S, NEW_YEAR + DAY))
+    later = deleted._replace(within=Range(NEW_YEAR + 61 * S, NEW_YEAR + DAY))
+    other = deleted._replace(ticker="A/B.BINANCE")
+    assert open_tables(lake.settings.tables()).having_rows([deleted, later, other]) == [deleted]
