@@ -114,7 +114,6 @@ class JobRunner:
             StorageError: the event log refuses its records for good.
         """
         whole = self._exchanges[request.ticker.rpartition(".")[2]]
-        whole.learn_from(request)
         exchange = whole.of(request.ticker)
         attempt = AttemptLog(
             self._log,

@@ -177,6 +177,8 @@ class Worker:
             if self._live is not None:
                 self._engine.on_notice(key, self._live.problem(request), log_error=self._live.log_error(request))
 
+        if (exchange := self._exchanges.get(request.ticker.rpartition(".")[2])) is not None:
+            exchange.learn_from(request)
         if request.type in LIVE_TYPES and self._live is not None:
             return await self._live.run(
                 request,

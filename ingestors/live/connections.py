@@ -103,14 +103,14 @@ class LiveConnections:
         self._exchange, self._base_url, self._clock = exchange, base_url.rstrip("/"), clock
         self._counters, self._deliver, self._fetch_latest = counters, deliver, fetch_latest
         self._bounds, self._headers = bounds or SocketBounds(), headers
-        self._plan = ConnectionPlan(make_protocol, rules=rules or PlanRules(), jitter=jitter)
+        self._address = address or AddressBudget(make_protocol().limits)
+        self._plan = ConnectionPlan(make_protocol, rules=rules or PlanRules(), jitter=jitter, address=self._address)
         self._prefix = f"live.{exchange.lower()}"
         self._messages_name = f"{self._prefix}.messages"
         self._sockets: dict[int, LiveSocket] = {}
         self._opening: dict[int, asyncio.Task[None]] = {}
         self._proxy_url, self._setting = proxy_url, setting
         self._advice = advice
-        self._address = address or AddressBudget(make_protocol().limits)
         self._host = urlsplit(base_url).hostname or ""
         self._unexplained = 0
         self._consumers: dict[str, EventConsumer | None] = {}

@@ -14,13 +14,13 @@ from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
 from ingestors.exchanges.definition import AdapterContext, LocalNumbers, TradeStream
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
+from ingestors.live.aliases import AliasedConnections
 from ingestors.live.connections import LiveConnections
 from ingestors.live.feed import FeedDependencies
 from ingestors.live.forwarder import LogForwarder
 from ingestors.live.markets import open_live
 from ingestors.live.service import LiveMarket, LiveService
 from ingestors.live.spill import LogEntry, Spill
-from ingestors.live.stored_names import AliasedConnections, NamedLiveService
 from ingestors.settings import IngestorSettings
 from relay.eventlog import EventLog
 from relay.observability import Counters
@@ -107,8 +107,7 @@ def open_live_service(
     except BaseException:
         spill.close()
         raise
-    live = NamedLiveService(
-        exchanges,
+    live = LiveService(
         shared=shared,
         log=log,
         markets=markets,

@@ -10,15 +10,37 @@ from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 
 __all__ = ["AddressBudget"]
 
+_SECOND_NS = 1_000_000_000
+
 
 class AddressBudget:
-    """Connections, new connections and subscriptions to one host. Each has a key that is unique in the process."""
+    """Connections, messages and subscriptions to one host. A key is unique in the process."""
 
     def __init__(self, limits: LiveLimits) -> None:
         self._limits = limits
         self._connections: set[Hashable] = set()
         self._subscriptions: set[Hashable] = set()
         self._connects: deque[int] = deque()
+        self._texts: deque[int] = deque()
+        self._pings: deque[int] = deque()
+
+    def send(self, now_ns: int, *, is_ping: bool) -> bool:
+        """Return whether a message may be sent now, and count it if so.
+
+        Pings and other messages each leave a quarter of the rate to the other. Otherwise many subscriptions of one
+        kind would hold back the pings that prove another kind's books current, or the reverse.
+        """
+        if not self._limits.is_rate_shared:
+            return True
+        for sent in (self._texts, self._pings):
+            while sent and sent[0] <= now_ns - _SECOND_NS:
+                sent.popleft()
+        most = self._limits.messages_per_second_max
+        own = self._pings if is_ping else self._texts
+        if len(self._texts) + len(self._pings) >= most or len(own) >= most - most // 4:
+            return False
+        own.append(now_ns)
+        return True
 
     def connect_wait_ns(self, now_ns: int) -> int:
         """Return how long a new connection must wait for the exchange's window."""

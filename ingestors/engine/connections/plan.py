@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from ingestors.engine.budget import Jitter
+from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.connections.commands import (
     CloseSocket,
     LiveProtocol,
@@ -59,16 +60,25 @@ class ConnectionPlan:
     Args:
         make_protocol: makes one connection's protocol.
         jitter: returns a whole number of [0, n).
+        address: shared with the other kinds and segments on this host.
     """
 
-    def __init__(self, make_protocol: Callable[[], LiveProtocol], *, rules: PlanRules, jitter: Jitter) -> None:
+    def __init__(
+        self,
+        make_protocol: Callable[[], LiveProtocol],
+        *,
+        rules: PlanRules,
+        jitter: Jitter,
+        address: AddressBudget | None = None,
+    ) -> None:
         self._make_protocol, self._rules, self._jitter = make_protocol, rules, jitter
         self._limits = make_protocol().limits
         self._gate = ConnectGate(self._limits, rules, jitter=jitter)
         self._tickers_max = min(self._limits.tickers_max, rules.tickers_max)
         self._connections: dict[int, ConnectionState] = {}
         self._watches: dict[str, TickerWatch] = {}
-        self._shared_window = SendWindow(self._limits.messages_per_second_max)
+        self._address = address or AddressBudget(self._limits)
+        self._shared_window = self._new_window()
         self._made = 0
         self._swept_ns = 0
 
@@ -401,10 +411,11 @@ class ConnectionPlan:
 
     def _new_connection(self, listings: dict[str, Listing], *, due_ns: int) -> ConnectionState:
         self._made += 1
-        window = (
-            self._shared_window if self._limits.is_rate_shared else SendWindow(self._limits.messages_per_second_max)
-        )
+        window = self._shared_window if self._limits.is_rate_shared else self._new_window()
         connection = self._connections[self._made] = ConnectionState(
             self._made, self._make_protocol(), listings, window, due_ns=due_ns
         )
         return connection
+
+    def _new_window(self) -> SendWindow:
+        return SendWindow(self._limits.messages_per_second_max, self._address)

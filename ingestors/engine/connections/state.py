@@ -6,6 +6,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from enum import Enum
 
+from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.connections.commands import LiveProtocol, PlanCommand, SendPing, SendText
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BookChange, Messages
@@ -24,20 +25,27 @@ _REPLAY_NS = 6 * 3_600 * _SECOND_NS
 
 
 class SendWindow:
-    """Limits the messages a second of one connection, or of all that share it."""
+    """Limits the messages a second of one connection, or of all that share it.
 
-    def __init__(self, per_second: int) -> None:
+    Args:
+        address: also counts those of other kinds. A rejection does not pause them, because it may have another cause.
+    """
+
+    def __init__(self, per_second: int, address: AddressBudget) -> None:
         self._per_second = per_second
+        self._address = address
         self._sent: deque[int] = deque()
         self._paused_until_ns = 0
         self.rejections = 0
         """Since subscriptions were last all confirmed; each halves the rate and doubles the pause."""
 
-    def take(self, now_ns: int) -> bool:
+    def take(self, now_ns: int, *, is_ping: bool = False) -> bool:
         """Return whether a message may be sent now, and count it if so."""
         while self._sent and self._sent[0] <= now_ns - _SECOND_NS:
             self._sent.popleft()
         if self.is_paused(now_ns) or len(self._sent) >= max(1, self._per_second >> self.rejections):
+            return False
+        if not self._address.send(now_ns, is_ping=is_ping):
             return False
         self._sent.append(now_ns)
         return True
@@ -207,7 +215,7 @@ class ConnectionState:
             self._outbox.extend(self.protocol.subscribe(fresh))
         self._outbox.extend(self.protocol.on_timer(now_ns))
         commands: list[PlanCommand] = []
-        if self.proof is not None and self.proof.is_ping_due(now_ns) and self.window.take(now_ns):
+        if self.proof is not None and self.proof.is_ping_due(now_ns) and self.window.take(now_ns, is_ping=True):
             commands.append(SendPing(self.number, self.proof.on_ping(now_ns)))
         while self._outbox and self.window.take(now_ns):
             commands.append(SendText(self.number, self._outbox.popleft()))
@@ -219,7 +227,7 @@ class ConnectionState:
     def ping_due(self, now_ns: int) -> list[PlanCommand]:
         """Return a ping after half of the silence that is taken for death."""
         is_due = now_ns - self.active_ns >= self.protocol.limits.silence_ns // 2
-        if self._is_pinged or not is_due or not self.window.take(now_ns):
+        if self._is_pinged or not is_due or not self.window.take(now_ns, is_ping=True):
             return []
         self._is_pinged = True
         return [SendPing(self.number)]

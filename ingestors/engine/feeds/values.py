@@ -228,7 +228,7 @@ class LiveLimits:
         lifetime_ns: after it the exchange closes; replaced with overlap before. None for no bound.
         silence_ns: no frame of any kind for so long means that the connection is dead.
         subscribe_within_ns: of the connection's start. None for no bound.
-        is_rate_shared: ``messages_per_second_max`` holds for all connections together.
+        is_rate_shared: ``messages_per_second_max`` holds for an address, of all kinds and segments together.
         polls_per_minute: REST requests that checking on silent markets may take.
         connections_max, subscriptions_max: for an address, of all kinds and segments together. None for no bound.
         books_max: on one connection. Coinbase refuses many more than 16, and a snapshot delays every book behind it.

@@ -84,7 +84,7 @@ class HyperliquidProtocol(ChannelProtocol):
         connections_max=10,
         subscriptions_max=1_000,
         # Of 2,000 a minute for all connections of all kinds.
-        messages_per_second_max=8,
+        messages_per_second_max=30,
         is_rate_shared=True,
         connects_max=28,
         connects_window_ns=60 * NANOSECONDS,

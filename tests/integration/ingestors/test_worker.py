@@ -448,3 +448,14 @@ def test_all_managers_hear_the_offers_and_only_the_highest_term_is_obeyed() -> N
                 assert (complete.job_id, on.worker.status()["broker_epoch"]) == ("current", 2)
 
     asyncio.run(scene())
+
+
+def test_a_job_tells_the_market_list_what_its_ticker_means() -> None:
+    async def scene() -> None:
+        async with stage() as on:
+            names = [{"ticker": "OLD/USDT.BINANCE", "native_symbol": "BTCUSDT"}]
+            await on.broker.say(request(await on.offer(), ticker="OLD/USDT.BINANCE", names=names))
+            (complete,) = await until(lambda: on.broker.of(work_pb2.WorkComplete))
+            assert (complete.success, complete.rows) == (True, 360)
+
+    asyncio.run(scene())

@@ -13,8 +13,8 @@ from ingestors.engine.history.values import BarsWanted
 from ingestors.exchanges.exchange import open_exchange
 from ingestors.exchanges.hyperliquid.socket import HyperliquidBooks
 from ingestors.exchanges.registry import segment_of
+from ingestors.live.aliases import AliasedConnections
 from ingestors.live.markets import open_live
-from ingestors.live.stored_names import AliasedConnections
 from ingestors.settings import IngestorSettings
 from ingestors.simulation.server import SimulatedExchange
 from relay.observability import Counters

@@ -53,8 +53,8 @@ def test_all_coinbase_connections_together_stay_under_eight_messages_a_second(pr
     for n in range(12):
         plan.add(listing(f"A{n}/USD.X"), 0)
     plan.on_timer(0)
-    assert sum(len(plan.on_opened(n, 0, 0)) for n in range(1, 13)) == 6
-    assert (len(sent(plan, 0.9)), len(sent(plan, 1))) == (0, 6)
+    assert sum(len(plan.on_opened(n, 0, 0)) for n in range(1, 13)) == 5, "one of the six is left to pings"
+    assert (len(sent(plan, 0.9)), len(sent(plan, 1))) == (0, 5)
 
 
 @pytest.mark.parametrize(

@@ -1,32 +1,11 @@
-"""Live feeds under stored names: a job says which market its ticker means, and a market may have two tickers."""
+"""Live feeds of a market that has two tickers."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
-from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.values import Listing
-from ingestors.exchanges.exchange import Exchange
 from ingestors.live.connections import EventConsumer, LiveConnections
-from ingestors.live.service import LiveService
-from relay.protocol.v1.work_pb2 import DataRequest
 
-__all__ = ["AliasedConnections", "NamedLiveService"]
-
-
-class NamedLiveService(LiveService):
-    """Tells the exchange's market list the job's stored name before the ticker is looked up."""
-
-    def __init__(self, exchanges: Mapping[str, Exchange], **service: Any) -> None:
-        super().__init__(**service)
-        self._exchanges = exchanges
-
-    async def run(self, request: DataRequest, *arguments: Any, **options: Any) -> JobResult:
-        """See :meth:`LiveService.run`."""
-        if (exchange := self._exchanges.get(request.ticker.rpartition(".")[2])) is not None:
-            exchange.learn_from(request)
-        return await super().run(request, *arguments, **options)
+__all__ = ["AliasedConnections"]
 
 
 class AliasedConnections:
