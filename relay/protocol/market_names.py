@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from difflib import get_close_matches
+from itertools import combinations, permutations, product
 
 from relay.protocol.tickers import ASSET_ALIASES, TICKER_BYTES_MAX, Ticker
 
@@ -26,15 +27,17 @@ def is_telling(native_symbol: str, ticker: str) -> bool:
 
 
 def is_respelling(old: str, new: str, ticker: str) -> bool:
-    """Return whether two native symbols are two spellings of a ticker's assets, as after a change of API."""
-    base, _, rest = ticker.rpartition(".")[0].partition("/")
-    quote = rest.partition(":")[0]
+    """Return whether two native symbols are two spellings of a spot market's assets, as after a change of API.
 
-    def spells(native: str) -> bool:
-        plain = _plain(native)
-        return all(_plain(asset) in plain or _OWN_NAMES.get(asset, asset) in plain for asset in (base, quote))
-
-    return spells(old) and spells(new)
+    ``TON2USD`` is no spelling of ``TON/USD``. Nor is any id of a contract, because several have the same assets.
+    """
+    symbol, _, exchange = ticker.rpartition(".")
+    if ":" in symbol:
+        return False
+    base, _, quote = symbol.partition("/")
+    assets = product(_spellings(base, exchange), _spellings(quote, exchange))
+    pairs = {first + second for both in assets for first, second in permutations(both)}
+    return all(not pairs.isdisjoint(_runs_of_words(native)) for native in (old, new))
 
 
 def matches_search(text: str, ticker: str, native_symbol: str) -> bool:
@@ -67,3 +70,14 @@ def _plain(name: str) -> str:
 def _pairs(base: str, quote: str) -> tuple[str, ...]:
     own_base, own_quote = (_plain(_OWN_NAMES.get(asset, asset)) for asset in (base, quote))
     return _plain(base + quote), own_base + own_quote, f"X{own_base}Z{own_quote}", f"X{own_base}X{own_quote}"
+
+
+def _spellings(asset: str, exchange: str) -> set[str]:
+    prefixes = ("", "X", "Z") if exchange == "KRAKEN" else ("",)
+    return {prefix + _plain(name) for name in (asset, _OWN_NAMES.get(asset, asset)) for prefix in prefixes}
+
+
+def _runs_of_words(native_symbol: str) -> set[str]:
+    """``a_b`` gives A, B and AB. The ``t`` of Bitfinex's ``tBTCUSD`` is left out."""
+    words = re.split(r"[\W_]+", re.sub(r"^t(?=[A-Z])", "", native_symbol[:TICKER_BYTES_MAX]).upper())
+    return {"".join(words[start:end]) for start, end in combinations(range(len(words) + 1), 2)}

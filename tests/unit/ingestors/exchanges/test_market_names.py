@@ -76,11 +76,28 @@ def test_a_market_that_ccxt_renames_keeps_its_ticker():
     assert renamed == {"GAS/USD": "gas_usd", "GAS-NEOGASUSD/USD": "neogas_usd"}
 
 
-@pytest.mark.parametrize("stored", ["BTCUSDT_SPBL", "BTC/USDT", ""])
+@pytest.mark.parametrize("stored", ["BTCUSDT_SPBL", "usdt-btc", "tBTCUSDT", "XBT_USDT", "BTC/USDT", ""])
 def test_a_new_spelling_of_an_id_is_the_same_market(stored):
     names = MarketNames()
     names.learn([StoredName("BTC/USDT.X", stored)])
     assert named(names, ("BTC/USDT", "BTCUSDT")) == {"BTC/USDT": "BTCUSDT"}
+
+
+@pytest.mark.parametrize(
+    ("symbol", "old", "new"),
+    [
+        ("TON/USDT", "TONUSDT", "TONCOINUSDT"),
+        ("LUNA/USDT", "luna_usdt", "luna2_usdt"),
+        ("GAS/USD", "gas_usd", "neogas_usd"),
+        ("SATS/USDT", "SATSUSDT", "1000SATSUSDT"),
+        ("BTC/USD:USD-270326", "BTC-USD_UM-270326", "BTC-USD_UM_XPERP-270326"),
+    ],
+)
+def test_a_market_with_a_similar_id_does_not_take_the_name_of_a_delisted_one(symbol, old, new):
+    names = MarketNames()
+    names.learn([StoredName(f"{symbol}.X", old)])
+    [(name, market_id)] = named(names, (symbol, new)).items()
+    assert (name != symbol, market_id) == (True, new)
 
 
 @in_loop
