@@ -105,3 +105,32 @@ async def test_a_long_fetch_of_candles_is_told_what_the_archive_would_save():
     await used.runner.run(history_request("A/B.BINANCE", minutes(0, 200_000)), lambda *_: None, notices.append)
     assert notices[0].startswith("about 200 requests: Binance's public archive would replace")
     assert notices[0].endswith("set RELAY_INGESTOR_PUBLIC_DATA=binance-archive")
+
+
+@pytest.mark.parametrize(("trades_a_minute", "is_told"), [(10_000, True), (10, False)])
+@in_loop
+async def test_the_estimate_of_a_long_fetch_of_trades_names_the_archive(trades_a_minute, is_told):
+    span = minutes(0, 60)
+
+    def answer(request):
+        market = {"symbol": "AB", "status": "TRADING", "baseAsset": "A", "quoteAsset": "B"}
+        asked = request.url.params
+        if "startTime" in asked:
+            number = int(asked["startTime"]) * trades_a_minute // 60_000
+        else:
+            number = int(asked.get("fromId", span.end_ns // 10**6 * trades_a_minute // 60_000))
+        time_ms = number * 60_000 // trades_a_minute
+        trade = {"id": number, "price": "1", "qty": "1", "quoteQty": "1", "time": time_ms, "isBuyerMaker": True}
+        aggregate = {"a": number, "f": number, "l": number, "p": "1", "q": "1", "T": time_ms, "m": True}
+        bodies = {
+            "exchangeInfo": {"symbols": [market]},
+            "time": {"serverTime": 1_790_000_000_000},
+            "aggTrades": [aggregate],
+        }
+        return httpx.Response(200, json=bodies.get(request.url.path.rpartition("/")[2], [trade]))
+
+    request = history_request("A/B.BINANCE", span)
+    request.type = work_pb2.DataRequest.TRADES_COST
+    result = await bench("BINANCE", transport=httpx.MockTransport(answer)).run(request)
+    assert (result.code, result.rows) == ("", 60 * trades_a_minute), result.message
+    assert result.message.endswith("set RELAY_INGESTOR_PUBLIC_DATA=binance-archive") == is_told

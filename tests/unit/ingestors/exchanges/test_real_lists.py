@@ -87,6 +87,61 @@ async def test_every_contract_of_binance_is_offered(folder):
     assert (len(listings), listings.notice) == (845, "")
 
 
+def filler_of(name, server):
+    exchange = bench(name, simulation_url=server.url).exchange
+    context = AdapterContext(IngestorSettings().config_of(name), SteppedClock().clock(), lambda _: 0, Counters())
+    return exchange, definition_of(name).live["tick"](context, exchange.host).ordering.filler
+
+
+@pytest.mark.parametrize(
+    ("name", "keys"),
+    [
+        ("OKX", ("instId", "tradeId", "ts", "px", "sz", "side")),
+        ("DERIBIT", ("instrument_name", "trade_seq", "timestamp", "price", "amount", "direction")),
+    ],
+)
+@in_loop
+async def test_real_trades_fill_a_gap_exactly_and_in_order(folder, name, keys):
+    path = folder / f"{name.lower()}-trades-2026-06.json"
+    sent = json.loads(path.read_text(), parse_float=Decimal)
+    rows = [[row[key] for key in keys] for row in sent.get("data") or sent["result"]["trades"]]
+    expected = sorted(
+        (int(number), int(time_ms) * 10**6, Decimal(price), Decimal(amount), side == "buy")
+        for _, number, time_ms, price, amount, side in rows
+    )
+    listing = Listing(parse_ticker(f"A/B.{name}"), rows[0][0], socket_symbol=rows[0][0])
+    async with stand_in(lambda _: read(path)) as server:
+        exchange, filler = filler_of(name, server)
+        pages = filler.fill(listing, first=expected[0][0], last=expected[-1][0], after_time_ns=0)
+        trades = [trade async for page in pages for trade in page]
+        await exchange.close()
+    assert len(expected) == 5
+    assert [values_of(trade) for trade in trades] == expected
+
+
+def values_of(trade):
+    price = Decimal(trade.price).scaleb(-trade.price_decimals)
+    return trade.number, trade.time_ns, price, Decimal(trade.amount).scaleb(-trade.amount_decimals), trade.taker_buy
+
+
+@pytest.mark.parametrize(
+    ("name", "rows_key", "time_key", "rate_key", "count"),
+    [("OKX", "data", "fundingTime", "realizedRate", 3), ("DERIBIT", "result", "timestamp", "interest_1h", 12)],
+)
+@in_loop
+async def test_real_funding_keeps_every_digit(folder, name, rows_key, time_key, rate_key, count):
+    path = folder / f"{name.lower()}-funding-2026-08.json"
+    rows = json.loads(path.read_text(), parse_float=Decimal)[rows_key]
+    expected = sorted((int(row[time_key]) * 10**6, Decimal(row[rate_key])) for row in rows)
+    swap = {"instId": "BTC-USDT-SWAP", "instType": "SWAP", "uly": "BTC-USDT", "settleCcy": "USDT", "ctVal": "0.01"}
+    markets = {"data": [swap]} if name == "OKX" else read(folder / "deribit-markets-2026-07.json.gz")
+    async with answering(name, lambda asked, _: read(path) if "funding" in asked else markets) as exchange:
+        listing = await exchange.markets.find("BTC/USDT:USDT.OKX" if name == "OKX" else "BTC/USD:BTC.DERIBIT")
+        found = await exchange.adapter.fetch_funding_page(listing, Range(expected[0][0], expected[-1][0] + 1))
+    assert len(found) == count
+    assert [(one[0], one[1]) for one in found] == expected
+
+
 def events_of(row):
     name, _, segment = row["exchange"].partition(" ")
     definition = definition_of(name)
