@@ -14,7 +14,7 @@ from relay.manager.engine.backfill import Backfill, wanted_ranges
 from relay.manager.engine.commands import Command, SendReply
 from relay.manager.engine.model import Job, JobKind, Route
 from relay.manager.engine.recording_health import FeedStates, RecordingHealth, restart_event
-from relay.manager.engine.recordings import Entry, RecordingList
+from relay.manager.engine.recordings import ActiveMarkets, Entry, RecordingList
 from relay.manager.workers import Lane
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
@@ -43,10 +43,11 @@ class RecorderReads:
         self.lane, self._open_tables = lane, open_tables
         self._tables: TableReader | None = None
 
-    def markets(self) -> list[str]:
+    def markets(self) -> ActiveMarkets:
         markets, _ = self._opened().markets(limit=_MARKETS_MAX)
         # An alias would record the same trades a second time.
-        return [one.market_id for one in markets if one.status == Market.ACTIVE and not one.alias_of]
+        active = (one for one in markets if one.status == Market.ACTIVE and not one.alias_of)
+        return {market.market_id: {one.kind: one.reason for one in market.unserved} for market in active}
 
     def coverage(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
         """What was deleted counts as stored, so that it is not fetched again."""
@@ -87,7 +88,7 @@ class Recorder:
         self._is_comparing = False
         self.health = RecordingHealth(feeds, self._archive, backfill.failures)
         self._fetch_symbols = fetch_symbols
-        self._markets: list[str] | None = None
+        self._markets: ActiveMarkets | None = None
         self._served: frozenset[str] = frozenset()
         self._version = self._read_due_ns = self._check_due_ns = 0
         self._listings_due_ns = now_ns + _LISTINGS_EVERY_NS
@@ -189,7 +190,7 @@ class Recorder:
         else:
             self._archive.found(result)
 
-    def _on_markets(self, result: list[str] | RelayError, now_ns: int) -> None:
+    def _on_markets(self, result: ActiveMarkets | RelayError, now_ns: int) -> None:
         if isinstance(result, RelayError):
             _log.warning("tables_not_read", error_code=result.code, error=str(result))
             self.health.read_error = str(result)

@@ -51,13 +51,15 @@ def wanted_ranges(entries: Iterable[Entry], *, now_ns: int) -> dict[SeriesRange,
         if TICK.name in entry.recording.kinds and entry.recording.since:
             past = Range(entry.recording.since, min(entry.recording.added_at + _HANDOVER_NS, now_ns))
             for ticker in entry.tickers:
-                wanted.setdefault((ticker, 0), (SeriesRange(ticker, 0, past), entry.owner))
+                if TICK.name in entry.kinds_of(ticker):
+                    wanted.setdefault((ticker, 0), (SeriesRange(ticker, 0, past), entry.owner))
         for period in entry.recording.periods:
             start_ns = align_up_ns(entry.recording.since, period) if entry.recording.since else 0
             start_ns = start_ns or align_down_ns(entry.recording.added_at, period)
             within = Range(start_ns, max(start_ns, align_down_ns(now_ns, period)))
             for ticker in entry.tickers if within else ():
-                wanted.setdefault((ticker, period), (SeriesRange(ticker, period, within), entry.owner))
+                if period in entry.periods_of(ticker):
+                    wanted.setdefault((ticker, period), (SeriesRange(ticker, period, within), entry.owner))
     return dict(wanted.values())
 
 

@@ -141,12 +141,12 @@ class RecordingHealth:
             yield Problem(_Place(), Cause.UNFETCHED, f"the tables cannot be read: {self.read_error}", now_ns)
         for ticker in entry.tickers:
             past = self._fetch_failures.get((ticker, 0), "") if recording.since else ""
-            for kind in recording.kinds:
+            for kind in entry.kinds_of(ticker):
                 if (problem := self._of_feed(_Place(ticker, kind), now_ns)) is not None:
                     yield problem
                 elif past and kind == TICK.name:
                     yield Problem(_Place(ticker, kind), Cause.UNFETCHED, past, now_ns)
-            for period in recording.periods:
+            for period in entry.periods_of(ticker):
                 if reason := self._fetch_failures.get((ticker, period)):
                     yield Problem(_Place(ticker, BARS, period), Cause.UNFETCHED, reason, now_ns)
 

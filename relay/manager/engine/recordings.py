@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
@@ -14,11 +14,15 @@ from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.requests import ADD_EXCHANGE
 from relay.protocol.codes import ErrorCode
 from relay.protocol.contracts import matches_market
-from relay.protocol.recordings import FROM_SETTINGS, checked_recording
+from relay.protocol.kinds.feeds import unserved_text
+from relay.protocol.recordings import BARS, FROM_SETTINGS, checked_recording
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.recording_pb2 import Recording
 
-__all__ = ["Entry", "RecordingList"]
+__all__ = ["ActiveMarkets", "Entry", "RecordingList"]
+
+ActiveMarkets = Mapping[str, Mapping[str, str]]
+"""By ticker, the kinds that the exchange does not serve for a market, each with the reason."""
 
 ENTRIES_MAX = 10_000
 _PATTERNS_MAX = 200
@@ -34,12 +38,14 @@ class Entry:
     Attributes:
         owner: None without keys, and for an entry of the settings.
         problem: why it has no tickers, or not all that match.
+        unserved: the tickers and kinds that a pattern skips.
     """
 
     recording: Recording
     owner: Caller | None = None
     tickers: list[str] = field(default_factory=list)
     problem: str = ""
+    unserved: frozenset[tuple[str, str]] = frozenset()
 
     @property
     def key(self) -> str:
@@ -47,7 +53,15 @@ class Entry:
 
     @property
     def feeds(self) -> list[str]:
-        return [feed_name(ticker, kind) for ticker in self.tickers for kind in self.recording.kinds]
+        return [feed_name(ticker, kind) for ticker in self.tickers for kind in self.kinds_of(ticker)]
+
+    def kinds_of(self, ticker: str) -> list[str]:
+        """Return the live kinds that are recorded of one of its tickers."""
+        return [kind for kind in self.recording.kinds if (ticker, kind) not in self.unserved]
+
+    def periods_of(self, ticker: str) -> list[int]:
+        """Return the periods of the bars that are fetched for one of its tickers."""
+        return [] if (ticker, BARS) in self.unserved else list(self.recording.periods)
 
 
 class RecordingList:
@@ -126,7 +140,7 @@ class RecordingList:
             "*" in one.name and kind in one.kinds and matches_market(ticker, one.name) for one in recordings
         )
 
-    def resolve(self, markets: Sequence[str] | None) -> None:
+    def resolve(self, markets: ActiveMarkets | None) -> None:
         """Find each entry's tickers among the active markets; None while those are unknown."""
         live: defaultdict[str, set[str]] = defaultdict(set)
         former = self._quotas.former_marks
@@ -138,8 +152,14 @@ class RecordingList:
             name, mark = entry.recording.name, entry.recording.owner_mark
             entry.owner = owners[mark]
             matching = [one for one in markets or () if matches_market(one, name)] if "*" in name else [name]
+            refusal = ""
+            if "*" in name:
+                matching, refusal = _skip_unserved(entry, matching, markets or {})
             if mark in former:
                 entry.tickers, entry.problem = [], "its owner was removed; add it again with another key"
+            elif refusal:
+                entry.tickers = []
+                entry.problem = f"no matching market is served; {refusal}"
             elif not matching:
                 entry.tickers = []
                 entry.problem = "waiting for the list of markets" if markets is None else "no active market matches"
@@ -164,6 +184,17 @@ class RecordingList:
                 f"expected at most {ENTRIES_MAX} recordings, {_PATTERNS_MAX} of them patterns; remove or combine some",
                 code=ErrorCode.QUOTA,
             )
+
+
+def _skip_unserved(entry: Entry, matching: list[str], markets: ActiveMarkets) -> tuple[list[str], str]:
+    """Note what a pattern skips. Return the markets of which anything is left, and if there are none, a reason."""
+    wanted = [*entry.recording.kinds, *([BARS] if entry.recording.periods else [])]
+    entry.unserved = frozenset((ticker, kind) for ticker in matching for kind in markets[ticker] if kind in wanted)
+    served = [ticker for ticker in matching if any(kind not in markets[ticker] for kind in wanted)]
+    if served or not entry.unserved:
+        return served, ""
+    ticker, kind = min(entry.unserved)
+    return [], unserved_text(ticker, kind, markets[ticker][kind])
 
 
 def _admitted(entry: Entry, matching: list[str], live: Collection[str]) -> tuple[list[str], str]:

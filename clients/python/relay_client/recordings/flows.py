@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
+from functools import partial
 from typing import TYPE_CHECKING
 
 from relay.errors import PeerError, SettingsError
@@ -33,6 +34,7 @@ __all__ = ["Names", "Periods", "add", "completeness", "find", "remove"]
 
 Names = str | Iterable[str]
 Periods = str | int | Iterable[str | int]
+_MARKETS_MAX = 10_000
 _RECENT_NS = 86_400 * NANOSECONDS
 _STARTING_NS = 30 * NANOSECONDS
 """A new feed proves nothing before its first record."""
@@ -107,13 +109,25 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
             found[f"{BARS}:{format_period(period)}"] = stored, *bounds
         return found
 
+    skipped: set[tuple[str, str]] = set()
+    if "*" in entry.name:
+        skipped = yield from context.read(partial(_unserved, entry.tickers), timeout_s=timeout_s)
     shares = {}
     for name, (stored, start_ns, end_ns) in (yield from context.read(read, timeout_s=timeout_s)).items():
         if name == BOOK.name:
             for index, one in enumerate(stored):
                 stored[index] = yield from _upheld(context, one, start_ns, timeout_s)
-        shares[name] = _share(entry.tickers, stored, start_ns, end_ns)
+        kind = name.partition(":")[0]
+        tickers = [ticker for ticker in entry.tickers if (ticker, kind) not in skipped]
+        shares[name] = _share(tickers, stored, start_ns, end_ns)
     return shares
+
+
+def _unserved(tickers: Sequence[str], tables: Tables) -> set[tuple[str, str]]:
+    """Return the tickers and kinds that a pattern skips, because the exchange does not serve them."""
+    exchanges = {ticker.rpartition(".")[2] for ticker in tickers}
+    markets = (market for name in exchanges for market in tables.markets(exchange=name, limit=_MARKETS_MAX)[0])
+    return {(market.market_id, one.kind) for market in markets for one in market.unserved}
 
 
 def _upheld(context: ClientContext, book: StoredSeries, start_ns: int, timeout_s: float | None) -> Flow[StoredSeries]:

@@ -218,8 +218,11 @@ def register(
     request.trigger_id = owned_id(ACTING_MARK.get() or context.session.mark, request.trigger_id)
     trigger = Trigger.of(request)
     deadline_s = _deadline_s(context, timeout_s)
+    kinds: dict[str, list[str]] = {}
+    for ticker, kind in map(split_feed, check_registration(request).feeds):
+        kinds.setdefault(ticker, []).append(kind)
     # Unlike a list, a pattern means something else without one of its tickers.
-    if unknown := (yield from check_tickers(context, trigger.tickers, timeout_s=_left_s(deadline_s))):
+    if unknown := (yield from check_tickers(context, trigger.tickers, kinds=kinds, timeout_s=_left_s(deadline_s))):
         raise next(iter(unknown.values()))
     before = context.trigger_streams.get(trigger.trigger_id)
     stream = TriggerStream(context, [trigger.trigger_id]) if listen and before is None else None

@@ -19,6 +19,7 @@ from relay.manager.recorder import Recorder
 from relay.manager.reports import engine_gauges, recording_failures
 from relay.protocol.id_series import SERIES_STEP
 from relay.protocol.ranges import Range, union
+from relay.protocol.topics import feed_name
 from relay.protocol.v1.recording_pb2 import Recording, RecordingRequest
 from relay.protocol.v1.work_pb2 import WorkHeartbeat
 from tests.unit.relay.manager.test_realtime import BTC, ETH, LiveWorld
@@ -34,6 +35,7 @@ class Desk(LiveWorld):
         self.listed, self.tasks, self.lane, self.configured = [BTC, "ETH/BTC.BINANCE", ETH], deque(), self, configured
         self.access, self.refreshed, self.events = AccessTable(users=users or {}), [], []
         self.stored_ns = 0
+        self.unserved = {}
         super().__init__()
 
     def restart(self):
@@ -56,7 +58,7 @@ class Desk(LiveWorld):
         self.tasks.append((work, done))
 
     def markets(self):
-        return self.listed
+        return {ticker: self.unserved.get(ticker, {}) for ticker in self.listed}
 
     def coverage(self, wanted):
         return self.tables.coverage_of(wanted)
@@ -124,6 +126,34 @@ def test_a_pattern_follows_listings_and_survives_a_restart():
     assert desk.list.feeds == {BTC, "NEW/USDT.BINANCE"}
     assert len(desk.ask("REMOVE", "*/USDT.BINANCE").states) == 1
     assert (desk.list.feeds, desk.store.load().recordings) == (set(), ())
+
+
+def test_a_pattern_skips_what_a_market_does_not_serve_and_records_the_rest():
+    desk = Desk()
+    desk.unserved = {ETH: {"tick": "routed", "ohlc": "routed"}}
+    desk.ask("ADD", "*/USDT.BINANCE", kinds=["tick"], periods=[3_600], since=NOW - DAY)
+    desk.turn()
+    assert list(desk.ask("LIST").states[0].tickers) == [BTC]
+    desk.ask("ADD", "*/USDT.BINANCE", kinds=["book"])
+    desk.turn()
+    assert desk.list.feeds == {BTC, feed_name(BTC, "book"), feed_name(ETH, "book")}
+    assert {job.ticker for job in desk.table.jobs.values()} == {BTC}
+    assert [one.kind for one in desk.ask("LIST").states[0].problems if one.ticker == ETH] == ["book"]
+    desk.unserved = {}
+    desk.turn(60)
+    assert ETH in desk.list.feeds
+
+
+def test_a_pattern_of_which_nothing_is_served_says_why_and_a_named_ticker_is_not_skipped():
+    desk = Desk()
+    desk.unserved = {ETH: {"tick": "routed"}}
+    desk.ask("ADD", "ETH/USD*.BINANCE")
+    desk.turn()
+    [problem] = desk.ask("LIST").states[0].problems
+    assert problem.reason.startswith("no matching market is served")
+    assert problem.reason.endswith("routed")
+    desk.ask("ADD", ETH)
+    assert desk.list.feeds == {ETH}, "the ingestor refuses it, and the reason becomes the recording's problem"
 
 
 def test_adding_again_extends_and_keeps_the_start():
