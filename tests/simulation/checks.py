@@ -35,12 +35,14 @@ def safety(world):
                 yield f"safety: the stored book of {ticker} is wrong at {_at(time_ns)}"
 
 
-def progress(world, start_ns, end_ns):
+def progress(world, from_ns, end_ns):
     """In a time without faults, every wanted feed stores everything, and nothing else runs."""
     wanted = world.recorded_feeds()
     for feed in wanted:
         ticker, kind = split_feed(feed)
         market = world.markets[ticker]
+        # A pattern follows the stored list of markets, which the manager reads once a minute.
+        start_ns = max(from_ns, world.tables.changed_ns.get(ticker, 0) + 2 * MINUTE)
         if kind == "book":
             times = [book.time_ns for book in _between(market.books, start_ns, end_ns)]
             is_stored = len(list(_stored_books(world, ticker, times))) == len(times)
@@ -50,7 +52,7 @@ def progress(world, start_ns, end_ns):
         else:
             stored = {row.amount for row in world.tables.rows[feed].values()}
             is_stored = all(trade.serial in stored for trade in _between(market.trades, start_ns, end_ns))
-        if not is_stored and not _may_be_mute(world, feed, end_ns):
+        if not is_stored and not _may_be_mute(world, feed, start_ns):
             yield f"progress: {feed} does not work from {_at(start_ns)} on"
     running = Counter(feed for one in world.ingestors for feed in one.live._feeds)
     for feed in running - Counter(wanted):
@@ -61,8 +63,8 @@ def progress(world, start_ns, end_ns):
         for problem in problems:
             yield f"progress: {problem.place} is still reported: {problem.reason}"
     for ticker, market in world.markets.items():
-        if ticker not in world.tables.listed and ticker.endswith(".BINANCE") and start_ns > market.listed_ns + HOUR:
-            yield f"progress: the listing of {ticker} has not been noticed for an hour"
+        if ticker not in world.tables.listed and ticker.endswith(".BINANCE") and end_ns > market.listed_ns + 2 * HOUR:
+            yield f"progress: the listing of {ticker} has not been noticed in two hourly fetches"
 
 
 def growth(world):

@@ -406,4 +406,6 @@ class Ingestor:
 def store_markets(tables, exchange):
     for ticker, market in exchange.markets.items():
         status = Market.ACTIVE if market.is_listed else Market.DELISTED
+        if ticker not in tables.listed or tables.listed[ticker].status != status:
+            tables.changed_ns[ticker] = exchange.scheduler.now
         tables.listed[ticker] = Market(market_id=ticker, exchange_id=exchange.name, status=status)

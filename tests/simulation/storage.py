@@ -63,6 +63,7 @@ class Tables(MemoryTables):
     """What the archive has committed, by feed.
 
     Attributes:
+        listed, changed_ns: the markets by ticker, and when the status of each was last changed.
         rows: messages by their number.
         conflicts: numbers that two different trades were given.
     """
@@ -70,6 +71,7 @@ class Tables(MemoryTables):
     def __init__(self, scheduler, log):
         super().__init__()
         self.listed = {}
+        self.changed_ns = {}
         self.rows = defaultdict(dict)
         self.conflicts = []
         self.is_lagging = False
@@ -95,6 +97,12 @@ class Tables(MemoryTables):
     def has_row(self, feed, start_ns, end_ns):
         times = self._times[feed]
         return bisect_left(times, start_ns) < bisect_left(times, end_ns)
+
+    def forget_books(self, before_ns):
+        """Books have a row every few seconds, so a long run keeps only those that are still to be checked."""
+        for feed in [one for one in self.rows if one.endswith("|book")]:
+            self.rows[feed] = {number: row for number, row in self.rows[feed].items() if row.timestamp >= before_ns}
+            del self._times[feed][: bisect_left(self._times[feed], before_ns)]
 
     def runs(self, feed):
         rows = self.rows[feed]

@@ -15,7 +15,7 @@ from tests.simulation import checks
 from tests.simulation.exchange import Exchange
 from tests.simulation.faults import Faults
 from tests.simulation.parts import RECORDED_KINDS, Ingestor, Manager, replaced_borders, store_markets
-from tests.simulation.scheduler import MINUTE, MS, SECOND, Scheduler
+from tests.simulation.scheduler import HOUR, MINUTE, MS, SECOND, Scheduler
 from tests.simulation.storage import Log, Tables
 
 RECOVERY = 3 * MINUTE
@@ -125,6 +125,7 @@ class World:
             *self.live_books.violations,
         ]
         assert not violations, "\n".join([*violations[:10], "after these faults:", *self.faults.history[-40:]])
+        self.tables.forget_books(self.scheduler.now - HOUR)
 
 
 @contextmanager
