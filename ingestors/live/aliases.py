@@ -1,6 +1,8 @@
-"""Live feeds of a market that has two tickers."""
+"""Live feeds of a market that has several tickers."""
 
 from __future__ import annotations
+
+from collections.abc import Callable
 
 from ingestors.engine.values import Listing
 from ingestors.live.connections import EventConsumer, LiveConnections
@@ -9,24 +11,29 @@ __all__ = ["AliasedConnections"]
 
 
 class AliasedConnections:
-    """A connection knows one ticker for each market, so a market's second ticker goes to other connections."""
+    """A connection knows one ticker for each market, so each further ticker of a market goes to other connections."""
 
     lanes = None
 
-    def __init__(self, first: LiveConnections, second: LiveConnections) -> None:
-        self._first = first
-        self._second = second
-        self._markets: dict[str, str] = {}
-        """By ticker, the native symbols on the first connections."""
+    def __init__(self, first: LiveConnections, open_more: Callable[[], LiveConnections]) -> None:
+        self._groups = [first]
+        self._open_more = open_more
+        self._places: dict[str, tuple[str, int]] = {}
+        """By ticker, its native symbol and the index of its group."""
 
     def add(self, listing: Listing, consumer: EventConsumer) -> None:
-        if listing.native_symbol not in self._markets.values():
-            self._markets[str(listing.ticker)] = listing.native_symbol
-        self._of(str(listing.ticker)).add(listing, consumer)
+        ticker = str(listing.ticker)
+        if ticker not in self._places:
+            taken = {index for native, index in self._places.values() if native == listing.native_symbol}
+            free = min(set(range(len(taken) + 1)) - taken)
+            if free == len(self._groups):
+                self._groups.append(self._open_more())
+            self._places[ticker] = listing.native_symbol, free
+        self._of(ticker).add(listing, consumer)
 
     def remove(self, ticker: str) -> None:
         self._of(ticker).remove(ticker)
-        self._markets.pop(ticker, None)
+        self._places.pop(ticker, None)
 
     def resubscribe(self, ticker: str) -> None:
         self._of(ticker).resubscribe(ticker)
@@ -41,8 +48,9 @@ class AliasedConnections:
         return self._of(ticker).fault(ticker)
 
     async def close(self) -> None:
-        await self._first.close()
-        await self._second.close()
+        for group in self._groups:
+            await group.close()
 
     def _of(self, ticker: str) -> LiveConnections:
-        return self._first if ticker in self._markets else self._second
+        _, index = self._places.get(ticker, ("", 0))
+        return self._groups[index]

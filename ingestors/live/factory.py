@@ -123,5 +123,6 @@ def _with_aliases(open_market: Callable[[], LiveMarket], exchange: Exchange) -> 
     market = open_market()
     if not isinstance(exchange.adapter, OwnMarketsAdapter):
         return market
-    both = (cast("LiveConnections", one.connections) for one in (market, open_market()))
-    return replace(market, connections=cast("TradeStream", AliasedConnections(*both)))
+    first = cast("LiveConnections", market.connections)
+    aliased = AliasedConnections(first, lambda: cast("LiveConnections", open_market().connections))
+    return replace(market, connections=cast("TradeStream", aliased))

@@ -87,14 +87,16 @@ async def test_all_books_of_hyperliquid_share_one_connection():
 
 
 @in_loop
-async def test_both_names_of_a_market_get_its_books():
+async def test_all_names_of_a_market_get_its_books():
     async with opened("HYPERLIQUID") as (exchange, connections):
-        both = AliasedConnections(connections(SPOT, "book"), connections(SPOT, "book"))
-        listing, main, alias = await exchange.markets.find(SPOT), [], []
-        both.add(listing, main.append)
-        both.add(replace(listing, ticker=replace(listing.ticker, base="OLD")), alias.append)
-        await until(lambda: has(main, BookChange) and has(alias, BookChange))
-        assert {event.ticker for event in alias} == {"OLD/USDC.HYPERLIQUID"}
+        aliased = AliasedConnections(connections(SPOT, "book"), partial(connections, SPOT, "book"))
+        listing = await exchange.markets.find(SPOT)
+        events = {"BTC": [], "OLD": [], "OLDER": []}
+        for base, own in events.items():
+            aliased.add(replace(listing, ticker=replace(listing.ticker, base=base)), own.append)
+        await until(lambda: all(has(own, BookChange) for own in events.values()))
+        for base, own in events.items():
+            assert {event.ticker for event in own} == {f"{base}/USDC.HYPERLIQUID"}
 
 
 @pytest.mark.parametrize(
