@@ -2,13 +2,22 @@
 
 from functools import partial
 
+import pyarrow as pa
 import pytest
 
 from relay.errors import PeerError
+from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2, request_pb2
-from relay_client import when
+from relay.protocol.v1.recording_pb2 import RecordingState
+from relay.tables.markets import row_of_market
+from relay.tables.offsets import SourceOffsets
+from relay.tables.schema import SYMBOL_COLUMNS
+from relay.tables.writer import open_writable_tables
+from relay_client import Recording, when
+from tests.support.client_world import BTC
 
 ROUTED, SERVED = "BTC/USDC.DERIBIT", "STETH/ETH.DERIBIT"
+T0 = 1_700_000_040 * 10**9
 
 
 def symbols(query):
@@ -38,3 +47,23 @@ def test_a_list_goes_on_without_the_market(world):
     with world.client() as client, client.subscribe([ROUTED, SERVED]) as live:
         assert live.topics == [f"{SERVED}|tick"]
         assert "it is routed" in next(live.items()).text
+
+
+def test_what_a_pattern_skips_does_not_count_as_missing(world):
+    world.manager.store(Range(T0, T0 + 600 * 10**9))
+    routed = market_pb2.Market(market_id="A/B.BINANCE", exchange_id="BINANCE", native_symbol="AB")
+    routed.unserved.add(kind="ohlc", reason="it is routed")
+    row = row_of_market(routed) | {"log_partition": 0, "log_offset": 0}
+    reached = SourceOffsets("history", "cluster", "topic", {0: 1})
+    rows = pa.Table.from_pylist([row], schema=SYMBOL_COLUMNS)
+    open_writable_tables(world.tables).merge_markets(rows, reached=reached, batch_id=1)
+
+    def share(*tickers):
+        state = RecordingState(recording={"name": "*.BINANCE", "periods": [60], "added_at": T0}, tickers=tickers)
+        return client.recordings.completeness(Recording.of(state))["ohlc:1m"]
+
+    with world.client() as client:
+        alone = share(BTC)
+        assert alone > 0
+        assert share(BTC, routed.market_id) / alone == pytest.approx(1, abs=0.01)
+        assert share(BTC, "C/D.BINANCE") / alone == pytest.approx(0.5, abs=0.01)

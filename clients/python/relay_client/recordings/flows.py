@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from functools import partial
 from typing import TYPE_CHECKING
 
-from relay.errors import PeerError, SettingsError
+from relay.errors import AccessError, PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import BOOK, TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, format_period
@@ -111,7 +112,9 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
 
     skipped: set[tuple[str, str]] = set()
     if "*" in entry.name:
-        skipped = yield from context.read(partial(_unserved, entry.tickers), timeout_s=timeout_s)
+        # A key with a ticker list may not read an exchange's markets. What is skipped then counts as missing.
+        with suppress(AccessError):
+            skipped = yield from context.read(partial(_unserved, entry.tickers), timeout_s=timeout_s)
     shares = {}
     for name, (stored, start_ns, end_ns) in (yield from context.read(read, timeout_s=timeout_s)).items():
         if name == BOOK.name:
