@@ -105,6 +105,7 @@ class BookEngine:
         self._ended = ended
         if self._proof is not None:
             self.journal.withhold(self._proof.check(monotonic_ns))
+            self.journal.on_lead(self._proof.lead_ns(monotonic_ns, now_ns))
 
     def prove_quiet(self, now_ns: int) -> None:
         """Store how far the connection proves that the book has not changed. That needs the exchange's clock."""

@@ -141,6 +141,8 @@ class MessageEngine:
         """
         self._ended = ended
         self.doubt = ended or ("" if self._proof is None else self._proof.check(monotonic_ns))
+        if self._proof is not None and self._timestamps is not None:
+            self._timestamps.shown_lead_ns = self._proof.lead_ns(monotonic_ns, wall_ns)
         if self.doubt or self._withheld is None:
             return []
         message = self._withheld

@@ -127,6 +127,11 @@ class ConnectionProof:
         """How far :attr:`exchange_ns` may be behind the exchange's time of the last frame."""
         return self._delay_ns + self._transits.spread_ns
 
+    def lead_ns(self, now_ns: int, wall_ns: int) -> int | None:
+        """Return how far its timestamps are ahead of the wall clock on arrival; None before the first one."""
+        transit_ns = self._transits.recent_ns
+        return None if transit_ns is None else now_ns - transit_ns - wall_ns
+
     def on_frame(self, now_ns: int) -> None:
         """A frame of any kind is being processed."""
         if now_ns - self._frame_ns > _UNWATCHED_NS and not self._unanswered:

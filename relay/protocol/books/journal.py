@@ -171,6 +171,10 @@ class BookJournal:
         [body] = self._numbered(self._head(BookUpdate.DELTA, time_ns), PriceLevels(*self._decimals).encode(0))
         self._store(body)
 
+    def on_lead(self, lead_ns: int | None) -> None:
+        """Take how far the timestamps on the book's connection are ahead of the local clock; None if unknown."""
+        self._timestamps.shown_lead_ns = lead_ns
+
     def has_stayed_crossed(self, now_ns: int) -> bool:
         """Return whether the book must end although no further message has come."""
         return self.levels is not None and self._stays_crossed(self.levels, now_ns)

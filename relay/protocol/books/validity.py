@@ -50,6 +50,8 @@ class TimestampCheck:
 
     Attributes:
         is_suspect: the last timestamp waits for that decision.
+        shown_lead_ns: the present lead of the whole connection, if it shows one. Up to it no timestamp is suspect,
+            which matters in a quiet market, whose next message may be far away.
     """
 
     def __init__(self) -> None:
@@ -57,10 +59,11 @@ class TimestampCheck:
         self._previous_ns = 0
         self._count = 0
         self.is_suspect = False
+        self.shown_lead_ns: int | None = None
 
     def latest_ns(self, received_ns: int) -> int:
         """Return the latest exchange time at which a message that was received then can have been sent."""
-        return received_ns + max(self._lead_ns, self._previous_ns)
+        return received_ns + self._with_shown(max(self._lead_ns, self._previous_ns))
 
     def take(self, time_ns: int, received_ns: int) -> bool:
         """Take the next message's times; return False if they show that the timestamp before was wrong."""
@@ -74,7 +77,10 @@ class TimestampCheck:
         if self._count < _FIRST_MESSAGES:
             # A subscription begins with states that have the time of their last change, which may be long ago.
             known_ns = max(known_ns, 0)
-        self.is_suspect = lead_ns > known_ns + STEP_NS
+        self.is_suspect = lead_ns > self._with_shown(known_ns) + STEP_NS
         self._previous_ns = lead_ns
         self._count += 1
         return not is_refuted
+
+    def _with_shown(self, lead_ns: int) -> int:
+        return lead_ns if self.shown_lead_ns is None else max(lead_ns, self.shown_lead_ns)

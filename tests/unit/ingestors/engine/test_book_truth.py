@@ -157,7 +157,18 @@ async def test_a_step_of_the_hosts_clock_changes_nothing(seconds):
     await world.run(40)
     await finish(world)
     assert [world.judge.share_right(way) for way in LIVE] == [1] * 3
-    assert world.judge.share_right("sampled") > 0.85
+    assert world.judge.share_right("sampled") == 1
+
+
+@BOTH_MARKET_TYPES
+@in_loop
+async def test_a_quiet_book_loses_no_time_when_its_host_is_behind_and_its_updates_are_now_and_then_late(is_contract):
+    world = await started(is_contract=is_contract, offset_ns=-20 * S)
+    for latency_s in (0, 1.1, 0, 1.1, 0):
+        world.exchange.slow_down(latency_s)
+        await world.run(20)
+    await finish(world)
+    assert world.judge.share_right("sampled") == 1
 
 
 @pytest.mark.parametrize("steps", [30, 130, -130])
