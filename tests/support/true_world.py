@@ -191,6 +191,10 @@ class TrueWorld:
             self._rows[kind.name, message.ticker].append(message)
         return True
 
+    def take_recovery(self, *_):
+        """The event log refuses nothing."""
+        return False
+
     def _judge_quotes(self, ticker, times):
         """Spot quotes have the host's time of receipt."""
         rows = self.table(QUOTE, ticker).sort_by([("time_ns", "ascending"), ("number", "ascending")])
