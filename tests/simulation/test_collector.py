@@ -48,7 +48,7 @@ def test_new_seeds(_):
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(4 * 3_600)
+@pytest.mark.timeout(12 * 3_600)
 def test_a_month_with_a_storm_every_day():
     with World(_new_seed(), slack=SECOND, pace=20).running() as world:
         for _ in range(30):

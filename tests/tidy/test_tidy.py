@@ -64,6 +64,8 @@ def test_no_test_sleeps():
         for p in tracked(".py")
         if name_of(p).startswith("tests/")
         and name_of(p) not in ("tests/support/processes.py", "tests/tidy/test_tidy.py")
+        # The simulator's time is virtual.
+        and not name_of(p).startswith("tests/simulation/")
         and re.search(r"\bsleep\((?!0\))", p.read_text())
     ]
     assert not sleeping
