@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from difflib import get_close_matches
-from itertools import combinations, permutations, product
+from itertools import combinations
 
 from relay.protocol.tickers import ASSET_ALIASES, TICKER_BYTES_MAX, Ticker
 
@@ -31,12 +31,11 @@ def is_respelling(old: str, new: str, ticker: str) -> bool:
 
     ``TON2USD`` is no spelling of ``TON/USD``. Nor is any id of a contract, because several have the same assets.
     """
-    symbol, _, exchange = ticker.rpartition(".")
+    symbol = ticker.rpartition(".")[0]
     if ":" in symbol:
         return False
     base, _, quote = symbol.partition("/")
-    assets = product(_spellings(base, exchange), _spellings(quote, exchange))
-    pairs = {first + second for both in assets for first, second in permutations(both)}
+    pairs = {*_pairs(base, quote), *_pairs(quote, base)}
     return all(not pairs.isdisjoint(_runs_of_words(native)) for native in (old, new))
 
 
@@ -70,11 +69,6 @@ def _plain(name: str) -> str:
 def _pairs(base: str, quote: str) -> tuple[str, ...]:
     own_base, own_quote = (_plain(_OWN_NAMES.get(asset, asset)) for asset in (base, quote))
     return _plain(base + quote), own_base + own_quote, f"X{own_base}Z{own_quote}", f"X{own_base}X{own_quote}"
-
-
-def _spellings(asset: str, exchange: str) -> set[str]:
-    prefixes = ("", "X", "Z") if exchange == "KRAKEN" else ("",)
-    return {prefix + _plain(name) for name in (asset, _OWN_NAMES.get(asset, asset)) for prefix in prefixes}
 
 
 def _runs_of_words(native_symbol: str) -> set[str]:
