@@ -21,11 +21,13 @@ BUSY = "BUSY/USDT.BINANCE"
 def _leases_end_during_a_refused_handshake(world):
     exchange = world.exchanges["BINANCE"]
     maintenance = CallOutcome(OutcomeKind.MAINTENANCE, "HTTP 503")
-    world.faults.begin("slow_handshakes", 70 * SECOND, exchange=exchange)
-    world.faults.begin("refused_handshakes", 70 * SECOND, exchange=exchange, refusal=maintenance)
-    world.scheduler.run(20 * SECOND)
+    world.faults.begin("refused_handshakes", 2 * SECOND, exchange=exchange, refusal=maintenance)
+    world.scheduler.run(2 * SECOND)
+    usual = exchange.handshake
+    exchange.handshake = MINUTE
     world.manager.process.pause()
-    world.scheduler.run(50 * SECOND)
+    world.scheduler.run(30 * SECOND)
+    exchange.handshake = usual
     world.manager.process.resume()
 
 

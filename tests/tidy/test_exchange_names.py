@@ -12,7 +12,6 @@ EXEMPT = {
         f"relay/recordings/{name}.py" for name in ("layouts", "columns", "documents", "contracts", "tardis_books")
     ),
     "Tardis's names": ("relay/protocol/venues.py",),
-    "native spellings of assets": ("relay/protocol/market_names.py",),
     "defaults": (
         "relay/protocol/tickers.py",
         "relay/protocol/settling.py",
