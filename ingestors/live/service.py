@@ -56,6 +56,7 @@ _HEARTBEAT_PHASE_NS = 100_000_000
 _HEARTBEATS_AT_ONCE = 32
 _EARLY_NS = 5_000_000
 _FLUSH_NS = 2_000_000_000
+_CHECK_NS = 2_000_000_000
 _CLOCK_BEHIND_MAX_NS = 600_000_000_000
 """The archive refuses trades that are further ahead of the host's clock."""
 _FAILURE_SHOWN_NS = 90_000_000_000
@@ -316,6 +317,7 @@ class LiveService:
             self._rules,
             fill_deadline_ns=self._rules.fill_deadline_ns + market.settling_ns,
             fill_trades_max=max(self._rules.fill_trades_max, request.realtime.fill_trades_min),
+            check_ns=_CHECK_NS,
         )
         return FeedRuntime(
             listing=listing,

@@ -11,6 +11,7 @@ from relay.manager.engine.archive_watch import ArchiveWatch
 from relay.manager.engine.feed_watchdog import FeedWatchdog
 from relay.manager.engine.realtime import RealtimeTable
 from relay.manager.service import ManagerService
+from relay.protocol.id_series import SERIES_STEP
 from tests.simulation.checks import progress
 from tests.simulation.scheduler import HOUR, MINUTE, SECOND
 from tests.simulation.world import World
@@ -137,6 +138,23 @@ def test_the_old_and_the_new_trades_of_a_relisted_market_are_all_stored():
     stored = sorted(row.amount for row in world.tables.rows[BUSY].values())
     assert stored == list(range(stored[0], stored[-1] + 1))
     assert len(world.tables.complete_time(BUSY)) == 2
+
+
+def test_new_ids_that_pass_the_old_ones_during_a_downtime_are_all_stored():
+    def scenario(world):
+        world.faults.begin("relisting", SECOND, market=world.markets[BUSY])
+        world.scheduler.run(20 * SECOND)
+        for ingestor in world.ingestors:
+            ingestor.stop()
+        world.scheduler.run(10 * SECOND)
+        world.exchanges["BINANCE"].relist(world.markets[BUSY])
+        world.scheduler.run(2 * MINUTE)
+        for ingestor in world.ingestors:
+            ingestor.start()
+
+    world = _run(scenario)
+    newest = [number - 2 * SERIES_STEP for number in sorted(world.tables.rows[BUSY]) if number > 2 * SERIES_STEP]
+    assert newest == list(range(1, len(newest) + 1)) != []
 
 
 def _attempts_after_a_sleep():

@@ -42,6 +42,8 @@ class GapFillRules:
         fill_deadline_ns: a gap is UNFILLABLE when its fetches have failed for this long without bringing a trade.
         retry_ns, retry_max_ns: wait after a failed fetch, doubled each time.
         poll_ns: so long after a reconnect without a trade the exchange is asked for what was missed.
+        check_ns: how long trades may wait after a long interruption, while the exchange is asked whether its ids have
+            started again and passed the old ones; 0 for never asking.
         quiet_ns: how far behind the newest frame of its connection a silent ticker's time is reported as.
     """
 
@@ -53,6 +55,7 @@ class GapFillRules:
     retry_max_ns: int = 30_000 * _MS
     poll_ns: int = 2_000 * _MS
     quiet_ns: int = 5_000 * _MS
+    check_ns: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +93,7 @@ class Fill:
         after_ns: exchange time of the trade before, for exchanges that page by time.
         gap: what is to be filled; None for a poll at what was traded since.
         is_overlapping: fetch the trade before ``first`` too. Its time shows whether the ids have started again.
+        is_check: only that time is wanted, of the one trade ``first``.
     """
 
     first: int
@@ -97,6 +101,7 @@ class Fill:
     after_ns: int
     gap: TradeGap | None = field(default=None, compare=False)
     is_overlapping: bool = field(default=False, compare=False)
+    is_check: bool = False
 
 
 FeedCommand = Emit | EmitGap | Fill

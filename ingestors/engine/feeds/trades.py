@@ -29,6 +29,9 @@ __all__ = ["FeedEngine"]
 
 _DAY_NS = 86_400_000_000_000
 _CLOCK_STEP_NS = 1_000_000_000
+_RELISTING_MIN_NS = 10_000_000_000
+_PASSABLE_ID_MAX = 10_000_000
+"""New ids do not pass a higher one during a downtime, so the busiest markets need no check and never wait for one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +77,8 @@ class FeedEngine:
         self._until_ns = until_ns
         self._base = series_base(resume_after or 0)
         self._doubted: int | None = None
+        self._checked: int | None = None
+        self._check_until_ns = 0
         self._reached_ns = 0
         self._trusted: tuple[int, int] | None = None
         self._quiet = QuietTime()
@@ -212,6 +217,8 @@ class FeedEngine:
 
     def on_filled(self, trades: Sequence[LiveTrade], fill: Fill | None = None) -> list[FeedCommand]:
         """Take trades of a REST page, ascending."""
+        if fill is not None and fill.is_check:
+            return self._on_checked(trades)
         gap = None if fill is None else fill.gap
         if not trades or (gap is not None and series_base(gap.first) != self._base):
             return []
@@ -246,6 +253,9 @@ class FeedEngine:
 
     def on_fill_done(self, fill: Fill) -> list[FeedCommand]:
         """The exchange has sent all it has of a range; what did not come does not exist any more."""
+        if fill.is_check:
+            self._check_until_ns = 0
+            return []
         if fill.gap is None:
             self._is_polling = False
             is_behind = self._latest is not None and self._latest[0].last_number >= self._next
@@ -257,6 +267,8 @@ class FeedEngine:
 
     def on_fill_failed(self, fill: Fill, now_ns: int, *, is_final: bool) -> list[FeedCommand]:
         """A fetch failed; it is tried again until fetches have brought nothing for the deadline's length."""
+        if fill.is_check:
+            return self.on_fill_done(fill)
         if fill.gap is None:
             self._is_polling = False
             self._poll_due_ns = now_ns + (self._rules.retry_max_ns if is_final else self._rules.retry_ns)
@@ -345,6 +357,10 @@ class FeedEngine:
     def _restart(self, first: LiveTrade, now_ns: int) -> list[FeedCommand]:
         """Begin a new series. Nothing shows where the old one ended, so the time between them is missing for good."""
         self._count("feed.restarts", 1)
+        later = [one for one in self._buffered.values() if one[0].time_ns >= first.time_ns]
+        for trade, _ in later:
+            del self._buffered[trade.number]
+        self._latest = None
         declared = self._declare(now_ns, everything=True)
         commands: list[FeedCommand] = [command for command in declared if not isinstance(command, Fill)]
         for gap in tuple(self._gaps):
@@ -363,8 +379,28 @@ class FeedEngine:
             commands += self._open(head)
         self._newest_ns = first.time_ns
         self._until_ns = 0
+        self._check_until_ns = 0
         self._quiet.on_past()
+        for trade, arrived_ns in later:
+            if (number := trade.number + SERIES_STEP) > self._next:
+                self._buffered[number] = msgspec.structs.replace(trade, number=number), arrived_ns
         return commands
+
+    def _needs_check(self, trade: LiveTrade) -> bool:
+        """Return whether the trade after a gap may be of a new series whose ids have passed the old ones."""
+        if not self._rules.check_ns or self._interrupted is None or self._checked == self._next:
+            return False
+        is_long = trade.time_ns - self._newest_ns >= _RELISTING_MIN_NS
+        return is_long and 1 < self._next - self._base <= _PASSABLE_ID_MAX
+
+    def _on_checked(self, trades: Sequence[LiveTrade]) -> list[FeedCommand]:
+        """Take what the exchange has under the last emitted id. Once the gap is declared, its own fetch decides."""
+        if not trades or self._checked != self._next or not self._is_restart(self._numbered(trades[0]), ()):
+            return []
+        commands = self._restart(trades[0], 0)
+        ready: list[LiveTrade] = []
+        self._take(self._numbered(trades[0]), ready, 0)
+        return [*commands, *self._emit(ready[:1], is_backfill=True), *self._emit(ready[1:])]
 
     def _doubt(self, latest: LatestTrade, now_ns: int) -> list[FeedCommand]:
         """The exchange's newest id is below ours. That proves no quiet, and if it is no stale news, REST is asked."""
@@ -425,8 +461,12 @@ class FeedEngine:
         while self._buffered:
             lowest = min(self._buffered)
             since_ns = min(arrived_ns for _, arrived_ns in self._buffered.values())
-            if not everything and now_ns - since_ns < self._rules.hold_ns:
+            if not everything and (now_ns - since_ns < self._rules.hold_ns or now_ns < self._check_until_ns):
                 return commands
+            if not everything and self._needs_check(self._buffered[lowest][0]):
+                self._checked = self._next
+                self._check_until_ns = now_ns + self._rules.check_ns
+                return [*commands, Fill(self._next - 1, self._next - 1, self._newest_ns, is_check=True)]
             commands += self._declare_until(lowest, self._buffered[lowest][0].time_ns)
             ready: list[LiveTrade] = []
             self._release(ready)

@@ -23,9 +23,9 @@ def running(last=5_000):
     return feed
 
 
-def resumed(last, *, resumed_s=0, until_s=0):
+def resumed(last, *, resumed_s=0, until_s=0, check_s=0):
     times = {"resumed_ns": T0 + resumed_s * SECOND, "until_ns": T0 + until_s * SECOND}
-    feed = FeedEngine(resume_after=last, **times, rules=GapFillRules(), count=Counts().add)
+    feed = FeedEngine(resume_after=last, **times, rules=GapFillRules(check_ns=check_s * SECOND), count=Counts().add)
     feed.start()
     feed.on_connected(0)
     return feed
@@ -93,10 +93,32 @@ def test_a_resumed_id_whose_time_is_only_bounded_takes_no_repeat_for_a_restart()
     assert resumed(5_000, resumed_s=-3_600).on_trades([at(4_990, -10)], 0, is_snapshot=True)[0].state is GapPhase.FILLED
 
 
-def test_new_ids_that_have_passed_the_old_ones_are_not_joined_to_them():
-    feed = resumed(10)
+def _checking():
+    feed = resumed(10, check_s=1)
     feed.on_trades([at(14, 900)], 0)
-    [fill] = fills(feed.on_timer(60 * MS))
+    [check] = feed.on_timer(60 * MS)
+    assert (check.first, check.last, check.is_check) == (10, 10, True)
+    assert feed.on_timer(500 * MS) == []
+    return feed, check
+
+
+def test_new_ids_that_have_passed_the_old_ones_get_their_series_before_they_are_published():
+    feed, check = _checking()
+    commands = [*feed.on_filled([at(10, 800)], check), *feed.on_fill_done(check), *feed.on_timer(600 * MS)]
+    assert emitted(commands) == [NEW + 10, NEW + 14]
+    assert [(fill.first - NEW, fill.last - NEW) for fill in fills(commands)] == [(1, 9), (11, 13)]
+
+
+def test_a_gap_is_declared_as_soon_as_the_old_id_is_confirmed():
+    feed, check = _checking()
+    assert [*feed.on_filled([at(10, 0)], check), *feed.on_fill_done(check)] == []
+    assert emitted(feed.on_timer(600 * MS)) == [14]
+
+
+def test_new_ids_that_were_published_before_an_answer_came_are_not_joined_to_the_old_ones():
+    feed, check = _checking()
+    [fill] = fills(feed.on_timer(1_100 * MS))
+    assert feed.on_filled([at(10, 800)], check) == []
     assert fill.is_overlapping
     assert emitted(feed.on_filled([at(number, 800) for number in range(10, 14)], fill)) == [12, 13]
     assert (GapPhase.UNFILLABLE, 11, 11) in gaps(feed.on_fill_done(fill))
