@@ -89,7 +89,9 @@ def command(
 
 
 @click.command("deletions")
-@click.option("--drop", metavar="ID", help="Drop this record, so that recordings fetch its time again.")
+@click.option(
+    "--drop", metavar="ID", help="Drop this record, so that a recording with --since may fetch its time again."
+)
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @_data_option
 @_config_option

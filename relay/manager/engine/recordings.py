@@ -157,7 +157,7 @@ class RecordingList:
                 matching, refusal = _skip_unserved(entry, matching, markets or {})
             if mark in former:
                 entry.tickers, entry.problem = [], "its owner was removed; add it again with another key"
-            elif refusal:
+            elif refusal and not matching:
                 entry.tickers = []
                 entry.problem = f"no matching market is served; {refusal}"
             elif not matching:
@@ -165,6 +165,7 @@ class RecordingList:
                 entry.problem = "waiting for the list of markets" if markets is None else "no active market matches"
             else:
                 entry.tickers, entry.problem = _admitted(entry, matching, live[mark])
+                entry.problem = entry.problem or refusal
                 live[mark].update(entry.tickers if entry.recording.kinds else ())
         self.feeds = frozenset(feed for entry in self.entries.values() for feed in entry.feeds)
 
@@ -187,14 +188,15 @@ class RecordingList:
 
 
 def _skip_unserved(entry: Entry, matching: list[str], markets: ActiveMarkets) -> tuple[list[str], str]:
-    """Note what a pattern skips. Return the markets of which anything is left, and if there are none, a reason."""
+    """Note what a pattern skips. Return the markets of which anything is left, and why a kind is left of none."""
     wanted = [*entry.recording.kinds, *([BARS] if entry.recording.periods else [])]
     entry.unserved = frozenset((ticker, kind) for ticker in matching for kind in markets[ticker] if kind in wanted)
     served = [ticker for ticker in matching if any(kind not in markets[ticker] for kind in wanted)]
-    if served or not entry.unserved:
-        return served, ""
-    ticker, kind = min(entry.unserved)
-    return [], unserved_text(ticker, kind, markets[ticker][kind])
+    for kind in wanted:
+        if matching and all(kind in markets[ticker] for ticker in matching):
+            first = min(matching)
+            return served, unserved_text(first, kind, markets[first][kind])
+    return served, ""
 
 
 def _admitted(entry: Entry, matching: list[str], live: Collection[str]) -> tuple[list[str], str]:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from relay.protocol.books.levels import LEVELS_MAX
+from relay.protocol.contracts import is_contract
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
@@ -88,8 +89,12 @@ def _shown(book: Book | BookUnavailable) -> RenderableType:
     table = Table(
         *columns, title=f"{book.ticker} at {format_ns(book.time_ns)}{spread}", box=box.SIMPLE_HEAD, min_width=72
     )
+    notes = []
+    if is_contract(book.ticker) and book.amount_unit is not None:
+        notes.append(f"amounts in units of {book.amount_unit}")
     if not book.is_complete:
-        table.caption = "incomplete: the best prices have left the range of the exchange's snapshot"
+        notes.append("incomplete: the best prices have left the range of the exchange's snapshot")
+    table.caption = "; ".join(notes) or None
     for bid, ask in zip_longest(book.bids, book.asks):
         numbers = (*(reversed(bid) if bid else (None, None)), *(ask or (None, None)))
         table.add_row(*("" if number is None else format(number, "f") for number in numbers))

@@ -359,3 +359,13 @@ def test_the_owner_is_told_when_trade_ids_start_again():
     desk.heartbeat(data, str(SERIES_STEP + 3))
     [event] = desk.recorder.restarts(desk.realtime.new_series, desk.now_ns)
     assert (event.user_id, json.loads(event.payload)["ticker"]) == ("ann", BTC)
+
+
+def test_a_kind_that_no_market_of_a_pattern_serves_is_a_problem_while_the_others_are_recorded():
+    desk = Desk()
+    desk.unserved = {BTC: {"tick": "routed"}, ETH: {"tick": "routed"}}
+    desk.ask("ADD", "*/USDT.BINANCE", kinds=["tick", "quote"])
+    desk.turn()
+    [whole] = [one for one in desk.ask("LIST").states[0].problems if not one.ticker]
+    assert whole.reason.endswith("routed")
+    assert desk.list.feeds == {f"{BTC}|quote", f"{ETH}|quote"}
