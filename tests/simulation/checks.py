@@ -13,7 +13,7 @@ from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.book_pb2 import BookUpdate
-from tests.simulation.scheduler import HOUR, MINUTE, SECOND, START
+from tests.simulation.scheduler import HOUR, MINUTE, MS, SECOND, START
 
 _TIME = attrgetter("time_ns")
 _REPORTED_WITHIN = 150 * SECOND
@@ -114,23 +114,49 @@ class HealthAudit:
 
 
 class LiveBookAudit:
-    """A book that is published as current is at most three seconds behind the exchange's."""
+    """Each second, the last published book is at most three seconds behind the exchange's, or unavailable.
+
+    A paused or dead ingestor publishes nothing, and the SDK's own timer ends its books. A lost delta counts only once
+    the next one has been sent.
+
+    Attributes:
+        right: how often a current book was found.
+    """
 
     def __init__(self, world):
         self.violations = []
+        self.right = 0
         self._world = world
+        self._shown = {}
+        world.scheduler.every(SECOND, self._sample)
 
-    def on_published(self, topic, body):
+    def on_published(self, topic, body, process):
         if not topic.endswith(b"|book"):
             return
         update = BookUpdate.FromString(body[1:])
         if update.kind == BookUpdate.INVALID:
-            return
-        later = self._world.markets[update.ticker].books[update.sequence :]
+            self._shown.pop(update.ticker, None)
+        else:
+            self._shown[update.ticker] = update.sequence, process
+            self._judge(update.ticker, update.sequence)
+
+    def _sample(self):
+        for ticker, (sequence, process) in list(self._shown.items()):
+            if process.is_dead or process.is_paused:
+                del self._shown[ticker]
+            else:
+                self._judge(ticker, sequence)
+
+    def _judge(self, ticker, sequence):
+        market = self._world.markets[ticker]
+        while sequence + 1 in market.lost_sequences:
+            sequence += 1
         now = self._world.scheduler.now
-        if later and now - later[0].time_ns > _STALE_MAX + self._world.scheduler.slack:
-            age = (now - later[0].time_ns) / SECOND
-            self.violations.append(f"safety: at {_at(now)}, a book of {update.ticker} is {age:.1f} s old and current")
+        age = now - market.books[sequence].time_ns if sequence < len(market.books) else 0
+        if age > _STALE_MAX + self._world.scheduler.slack:
+            self.violations.append(f"safety: at {_at(now)}, the current book of {ticker} is {age // MS} ms old")
+        else:
+            self.right += 1
 
 
 def _trades(world, market):

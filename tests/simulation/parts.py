@@ -278,7 +278,7 @@ class _Sink:
 
     def publish(self, topic, body):
         if not self._process.is_dead:
-            self._world.on_published(topic, body)
+            self._world.on_published(topic, body, self._process)
 
     def batched(self):
         return nullcontext()

@@ -29,6 +29,7 @@ def _new_seed():
 def test_a_storm_of_faults_leaves_a_true_archive_and_working_feeds(seed):
     world = _storm_and_calm(seed)
     assert len(world.faults.history) > 5
+    assert world.live_books.right > 500
     assert world.tables.complete_time("BUSY/USDT.BINANCE")
 
 

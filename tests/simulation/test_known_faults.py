@@ -3,6 +3,7 @@
 import pytest
 
 from ingestors.engine.connections.reconnect import ConnectGate
+from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from ingestors.engine.slots.leases import SlotEngine
@@ -103,7 +104,17 @@ def _no_watchdog(monkeypatch):
     monkeypatch.setattr(FeedWatchdog, "overdue", lambda *_: [])
 
 
+def _sockets_are_half_open(world):
+    for socket in world.exchanges["BINANCE"].sockets:
+        socket.down.is_cut = True
+
+
+def _a_silent_connection_keeps_its_books(monkeypatch):
+    monkeypatch.setattr(ConnectionProof, "check", lambda *_: "")
+
+
 CASES = [
+    (_sockets_are_half_open, _a_silent_connection_keeps_its_books, "the current book of BUSY/USDT.BINANCE"),
     (_leases_end_during_a_refused_handshake, _gate_keeps_its_own_flag, "progress: BUSY/USDT.BINANCE"),
     (_ids_start_again, _every_lower_id_is_a_repeat, "BUSY/USDT.BINANCE"),
     (_ids_start_again_during_a_downtime, _every_lower_id_is_a_repeat, "progress: BUSY/USDT.BINANCE"),

@@ -81,9 +81,9 @@ class World:
     def subscribe(self, ticker, kind, *, is_on):
         self.manager.subscribe(market_topic(ticker, kind).encode(), is_on=is_on)
 
-    def on_published(self, topic, body):
+    def on_published(self, topic, body, process):
         self.digest = zlib.crc32(body, self.digest)
-        self.live_books.on_published(topic, body)
+        self.live_books.on_published(topic, body, process)
 
     @contextmanager
     def running(self):
