@@ -47,7 +47,10 @@ def test_every_dashboard_query_and_every_metric_of_an_alert_has_data(platform, e
     (tmp_path / "config.yml").write_text(config)
     panels = json.loads((FOLDER / "dashboard.json").read_text())["panels"]
     queries = {target["expr"].replace("$__rate_interval", "1m") for panel in panels for target in panel["targets"]}
-    queries |= set(re.findall(r"market_[a-z_]+", (FOLDER / "alerts.yml").read_text()))
+    rules = (FOLDER / "alerts.yml").read_text()
+    # A name that ends with "_" begins a pattern, which is checked through its recording rule.
+    queries |= {name for name in re.findall(r"market_[a-z_]+", rules) if not name.endswith("_")}
+    queries |= set(re.findall(r"record: (\S+)", rules))
     address = f"127.0.0.1:{free_port()}"
     flags = [
         f"--config.file={tmp_path}/config.yml",
