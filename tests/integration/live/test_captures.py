@@ -15,6 +15,7 @@ from typing import Any
 import pyarrow.parquet as pq
 import pytest
 
+from ingestors.exchanges.binance.stand_in.payloads import AGGREGATE_OFFSET
 from ingestors.simulation.captures import load_captures
 from ingestors.simulation.replay import Recording, load_recording
 from ingestors.simulation.replay_clock import LiveReplay, ReplayPace
@@ -158,6 +159,7 @@ def test_recorded_trades_over_a_bad_socket_come_in_sequence_when_strict_and_as_t
     recorded_data: Path, trades: dict[int, Row], path: LivePath
 ) -> None:
     """Case 59: 5 % doubled, 5 % reordered, connections that end; whatever comes late is flagged."""
+    trades = {number + AGGREGATE_OFFSET: row for number, row in trades.items()}
     faults = [
         {"kind": "double", "percent": 5},
         {"kind": "reorder", "percent": 5, "window": 3, "delay_ms": 20},
