@@ -17,8 +17,8 @@ import pyarrow.compute as pc
 import pyarrow.csv as arrow_csv
 
 from benchmarks.report import Report
+from relay.files.reader import MarketFile
 from relay.protocol.tickers import parse_ticker
-from relay.recordings.reader import RecordedFile
 from relay.supervisor.plan import RELAY
 
 __all__ = ["run"]
@@ -64,7 +64,7 @@ def _write(path: Path, count: int) -> Path:
 def _compare_reads(report: Report, path: Path, count: int) -> None:
     readers = {
         "pyarrow.csv": lambda: len(arrow_csv.read_csv(path, arrow_csv.ReadOptions(autogenerate_column_names=True))),
-        "our reader": lambda: sum(map(len, RecordedFile(path, parse_ticker(_TICKER)).batches())),
+        "our reader": lambda: sum(map(len, MarketFile(path, parse_ticker(_TICKER)).batches())),
     }
     taken: dict[str, list[float]] = {name: [] for name in readers}
     for _ in range(3):

@@ -21,11 +21,11 @@ from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE
 from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
+from relay.files.captures import CapturedTick, CaptureOptions, CaptureSink, exchange_of
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.contracts import AmountUnit
 from relay.protocol.kinds.registry import BOOK, KINDS, QUOTE
 from relay.protocol.scaled import from_scaled
-from relay.recordings.captures import CapturedTick, CaptureOptions, CaptureSink, exchange_of
 
 __all__ = ["read_captures"]
 

@@ -1,5 +1,9 @@
 """Market Relay: a self-hosted relay gateway for market data."""
 
+from relay.released import MOVED, alias_modules
+
 __all__ = ["__version__"]
 
 __version__ = "0.4.0"
+
+alias_modules(__name__, MOVED)

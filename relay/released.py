@@ -8,7 +8,14 @@ from collections.abc import Mapping
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 
-__all__ = ["alias_modules"]
+__all__ = ["MOVED", "alias_modules"]
+
+_FILE_MODULES = (
+    "bad_rows captures clock_changes columns containers content contracts conversion day_numbers delimited documents "
+    "layouts numbers options parquet reader rows sides source tardis_books times units workbooks"
+)
+MOVED = {"recordings": "files"} | {f"recordings.{name}": f"files.{name}" for name in _FILE_MODULES.split()}
+"""The released paths below ``relay``."""
 
 
 class _MovedModules:

@@ -11,9 +11,9 @@ from ingestors.engine.connections.commands import LiveProtocol
 from ingestors.engine.feeds.ordering import Sequencer
 from ingestors.engine.feeds.values import FeedEvent
 from ingestors.engine.values import Listing
+from relay.files.captures import CaptureOptions
 from relay.protocol.contracts import AmountUnit
 from relay.protocol.tickers import parse_ticker
-from relay.recordings.captures import CaptureOptions
 
 __all__ = ["CapturedConnection"]
 

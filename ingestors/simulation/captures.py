@@ -1,7 +1,7 @@
 """Raw exchange traffic as it was captured, made into recordings: one line a message with the time it was received.
 
 A connection's URL, or its fragment, names the exchange. Its adapter reads the books, and the trades unless its
-stand-ins do. Trades without ids count from 1. The lines are described in ``relay.recordings.captures``.
+stand-ins do. Trades without ids count from 1. The lines are described in ``relay.files.captures``.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from ingestors.simulation.replay import Recording, TradeRow, recording_of_trades
 from ingestors.simulation.stand_in import StandIn, stand_ins
 from relay.config.exchanges import registered_exchanges
 from relay.errors import PeerError, SettingsError
+from relay.files.captures import CapturedTick, CaptureOptions, exchange_of, is_capture, read_captures
 from relay.protocol.contracts import is_contract
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.scaled import parse_number
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1.book_pb2 import BookUpdate
-from relay.recordings.captures import CapturedTick, CaptureOptions, exchange_of, is_capture, read_captures
 
 __all__ = ["captured_row", "is_capture", "load_captures"]
 

@@ -17,11 +17,11 @@ from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.records import BookSource, Candle, SimulatedListing, SimulatedTrade, Visible
 from relay.errors import SettingsError
+from relay.files.options import ReadOptions
+from relay.files.reader import MarketFile
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import decimals_needed
 from relay.protocol.tickers import Ticker, parse_ticker
-from relay.recordings.options import ReadOptions
-from relay.recordings.reader import RecordedFile
 
 __all__ = ["Recording", "TradeRow", "load_recording", "recording_of_trades"]
 
@@ -150,7 +150,7 @@ def load_recording(path: Path, ticker: str, options: ReadOptions | None = None) 
         PeerError: INVALID_TICKER.
     """
     parsed = parse_ticker(ticker)
-    file = RecordedFile(path, parsed, options)
+    file = MarketFile(path, parsed, options)
     rows = file.read().to_pylist()
     if file.plan.kind == "bars":
         return _of_candles(parsed, rows, file.period_seconds or 60)

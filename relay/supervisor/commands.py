@@ -24,13 +24,13 @@ from rich.markup import escape
 from relay.access.folder import KeysFolder
 from relay.config import load_settings
 from relay.errors import RetryableError, SettingsError
+from relay.files.captures import captured_tickers, is_capture
+from relay.files.options import ReadOptions, read_options
 from relay.observability.console import table_console
 from relay.observability.disk import disk_state, folder_sizes
 from relay.protocol.periods import align_down_ns
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import format_ns, parse_iso_ns
-from relay.recordings.captures import captured_tickers, is_capture
-from relay.recordings.options import ReadOptions, read_options
 from relay.supervisor.children import get_json
 from relay.supervisor.data_folder import killed_parts, read_state
 from relay.supervisor.keys import status_token
@@ -199,9 +199,9 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
 
 def _read_recording(path: Path, settings: UpSettings) -> None:
     """Refuse an unreadable file before any process starts, and show what was assumed about a readable one."""
-    from relay.recordings.reader import RecordedFile
+    from relay.files.reader import MarketFile
 
-    file = RecordedFile(path, parse_ticker(settings.replay_ticker), settings.replay_options)
+    file = MarketFile(path, parse_ticker(settings.replay_ticker), settings.replay_options)
     rows = file.read()
     notes = [f"{len(rows)} {file.plan.kind}", *file.notes, *(f"skipped {n} {what}" for what, n in file.skipped.items())]
     if file.plan.kind == "bars":

@@ -14,8 +14,8 @@ from relay.config.exchanges import registered_exchanges
 from relay.config.known import nearest
 from relay.config.recordings import RecordingSetting
 from relay.config.retention import RetentionDays
+from relay.files.options import ReadOptions
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
-from relay.recordings.options import ReadOptions
 from relay.tables.settings import TableSettings
 
 __all__ = ["Ports", "UpSettings"]

@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import Any
 
 from relay.errors import SettingsError
+from relay.files.captures import CapturedTick, CaptureOptions, read_captures
+from relay.files.options import ReadOptions
+from relay.files.tardis_books import TardisBooks
 from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.scaled import plain_text
 from relay.protocol.tickers import Ticker, parse_ticker
 from relay.protocol.times import format_ns
-from relay.recordings.captures import CapturedTick, CaptureOptions, read_captures
-from relay.recordings.options import ReadOptions
-from relay.recordings.tardis_books import TardisBooks
 from relay.tables import TableSettings
 from relay.tables.bulk import BulkWriter
 from relay.tables.folder_source import FolderSource

@@ -12,9 +12,9 @@ from typing import Any
 import click
 
 from relay.errors import PeerError, SettingsError
+from relay.files.captures import CaptureOptions, is_capture
+from relay.files.options import ReadOptions, read_options
 from relay.protocol.tickers import parse_ticker
-from relay.recordings.captures import CaptureOptions, is_capture
-from relay.recordings.options import ReadOptions, read_options
 
 __all__ = ["command"]
 
@@ -113,7 +113,7 @@ def command(
 
 def _is_of_books(files: tuple[Path, ...], ticker: str | None, capture: CaptureOptions) -> bool:
     """Return whether the files are captures, or Tardis's books or quotes."""
-    from relay.recordings.tardis_books import tardis_layout
+    from relay.files.tardis_books import tardis_layout
 
     kinds = {
         "captures" if is_capture(one) and (one.exists() or not ticker) else tardis_layout(one) and "books"

@@ -18,15 +18,15 @@ from typing import Any
 import pyarrow as pa
 
 from relay.errors import RelayError, RetryableError, SettingsError
+from relay.files.bad_rows import LISTED_MAX, BadRowsError
+from relay.files.options import ReadOptions
+from relay.files.reader import PARTIAL_BARS, PARTIAL_TRADES, MarketFile
 from relay.observability.progress import progress_bar
 from relay.protocol.intervals import IntervalSet
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, check_period
 from relay.protocol.ranges import Range, union
 from relay.protocol.settling import default_settling
 from relay.protocol.tickers import Ticker
-from relay.recordings.bad_rows import LISTED_MAX, BadRowsError
-from relay.recordings.options import ReadOptions
-from relay.recordings.reader import PARTIAL_BARS, PARTIAL_TRADES, RecordedFile
 from relay.tables import TableSettings
 from relay.tables.bulk import BulkWriter
 from relay.tables.files import file_system
@@ -153,7 +153,7 @@ def _stage_all(request: ImportRequest, staging: Staging) -> list[FileReport]:
 
 
 def _stage(path: Path, request: ImportRequest, staging: Staging) -> FileReport:
-    file = RecordedFile(path, request.ticker, request.options, skip_bad_rows=request.skip_bad_rows)
+    file = MarketFile(path, request.ticker, request.options, skip_bad_rows=request.skip_bad_rows)
     report = FileReport(str(path), file.plan.kind, file.source.container, file.plan.layout, file.columns)
 
     def watched(show: Callable[[float], None]) -> Iterator[pa.Table]:

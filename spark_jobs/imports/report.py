@@ -10,11 +10,11 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from relay.files.bad_rows import BadRows
 from relay.protocol.periods import format_period
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import TIME_NS_MAX, format_ns
-from relay.recordings.bad_rows import BadRows
 from spark_jobs.imports.resolve import ADDED, KEPT
 
 __all__ = ["FileReport", "ImportReport", "SimulatedCounts"]

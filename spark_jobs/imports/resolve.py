@@ -11,10 +11,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
+from relay.files.rows import any_of
 from relay.protocol.periods import NANOSECONDS, format_period, origin_seconds
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
-from relay.recordings.rows import any_of
 from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask
 from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICKS_COLUMNS, fitted
 

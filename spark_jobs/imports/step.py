@@ -9,12 +9,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import RelayError, SettingsError
+from relay.files.bad_rows import BAD_ROWS
+from relay.files.reader import DUPLICATES
+from relay.files.rows import clash_error, clash_lines, made_up_ids, unique_bars, unique_trades
 from relay.protocol.periods import NANOSECONDS, origin_seconds
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
-from relay.recordings.bad_rows import BAD_ROWS
-from relay.recordings.reader import DUPLICATES
-from relay.recordings.rows import clash_error, clash_lines, made_up_ids, unique_bars, unique_trades
 from relay.tables.bulk import DataFile, SeriesView
 from relay.tables.schema import OHLC_COLUMNS, TICKS_COLUMNS
 from spark_jobs.imports.resolve import Resolution, as_bars, as_ticks, bar_spans, resolve_bars, resolve_ticks

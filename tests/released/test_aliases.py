@@ -50,3 +50,11 @@ def test_moved_engine_modules_import_by_their_released_paths():
     assert BatchLimits.__module__ == "ingestors.engine.history.batches"
     assert Loss is relay_client.Loss
     assert TickFeed.on_tick is TickFeed.on_timer
+
+
+def test_the_file_reader_imports_by_its_released_path():
+    from relay.recordings.reader import RecordedFile
+
+    from relay.files.reader import MarketFile
+
+    assert RecordedFile is MarketFile

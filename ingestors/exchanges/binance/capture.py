@@ -17,7 +17,7 @@ from ingestors.exchanges.binance.usdm.socket import UsdmBooks, UsdmLiquidations,
 from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.trade_parsing import head_text
 from relay.errors import SettingsError
-from relay.recordings.captures import CaptureOptions
+from relay.files.captures import CaptureOptions
 
 __all__ = ["CONNECTION", "is_usdm", "unified"]
 

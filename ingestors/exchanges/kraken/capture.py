@@ -16,10 +16,10 @@ from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.kraken.books import DEPTHS, KrakenBookProtocol, KrakenQuoteProtocol
 from ingestors.exchanges.kraken.socket import KrakenProtocol
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, excerpt, head_text
+from relay.files.captures import CaptureOptions
 from relay.protocol.scaled import parse_number
 from relay.protocol.tickers import ASSET_ALIASES
 from relay.protocol.times import format_ns
-from relay.recordings.captures import CaptureOptions
 
 __all__ = ["CONNECTION"]
 

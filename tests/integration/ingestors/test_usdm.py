@@ -22,6 +22,7 @@ from ingestors.settings import IngestorSettings
 from ingestors.simulation.captures import load_captures
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.server import SimulatedExchange
+from relay.files.captures import CaptureOptions
 from relay.observability import Counters
 from relay.protocol.kinds.registry import FUNDING
 from relay.protocol.ranges import Range
@@ -29,7 +30,6 @@ from relay.protocol.stamps import Stamper
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.contract_pb2 import DerivativeTicker
 from relay.protocol.v1.work_pb2 import DataRequest
-from relay.recordings.captures import CaptureOptions
 from relay.tables.reader import open_tables
 from relay_client.history.tick_flows import read_measured
 from tests.integration.spark_jobs.test_past_trades import Lake

@@ -11,9 +11,9 @@ import pyarrow.parquet as pq
 import pytest
 
 from relay.errors import PeerError, SettingsError
+from relay.files.reader import MarketFile
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import market_pb2, request_pb2
-from relay.recordings.reader import RecordedFile
 from relay_client import AsyncClient
 from relay_client.sql import query as sql_query
 from spark_jobs.imports.job import ImportRequest, run_import
@@ -98,8 +98,7 @@ def test_an_export_is_imported_as_the_same_rows(world, tmp_path, options):
     assert (done.returncode, done.stderr.count(": 3 rows\n")) == (0, 2), done.stderr
     (tmp_path / "original").write_text(BARS if "--period" in options else TRADES)
     found, expected = (
-        RecordedFile(tmp_path / name, parse_ticker(ETH)).read().drop_columns("order")
-        for name in (options[0], "original")
+        MarketFile(tmp_path / name, parse_ticker(ETH)).read().drop_columns("order") for name in (options[0], "original")
     )
     assert found == expected
 

@@ -12,10 +12,10 @@ import pytest
 from click.testing import CliRunner
 
 from relay.errors import SettingsError
+from relay.files.options import ReadOptions
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
-from relay.recordings.options import ReadOptions
 from relay.tables.reader import open_tables
 from relay.tables.writer import open_writable_tables
 from relay_client import StoredTicks

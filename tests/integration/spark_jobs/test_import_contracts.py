@@ -6,10 +6,10 @@ import pyarrow as pa
 import pytest
 
 from relay.errors import SettingsError
+from relay.files.options import ReadOptions
+from relay.files.reader import MarketFile
 from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION, TICK
 from relay.protocol.tickers import parse_ticker
-from relay.recordings.options import ReadOptions
-from relay.recordings.reader import RecordedFile
 from relay.tables.bulk import BulkWriter
 from relay.tables.schema import TICKS_TABLE
 from relay_client.export.files import write_batches
@@ -104,7 +104,7 @@ def test_an_import_over_locally_numbered_trades_is_refused_or_replaces_them(lake
     path = written(lake, "a.csv", TRADES, market, *(f"{one},buy,{100 + at},1" for at, one in enumerate(ids)))
     options = ["--ticker", ticker, "--symbol", market.partition(",")[2]]
     # The feed has recorded the second and the third trade.
-    rows = RecordedFile(path, parse_ticker(ticker), ReadOptions(symbol=options[-1])).read().slice(1, 2)
+    rows = MarketFile(path, parse_ticker(ticker), ReadOptions(symbol=options[-1])).read().slice(1, 2)
     rows = rows.set_column(rows.schema.get_field_index("id"), "id", pa.array([T0_US + 1, T0_US + 2]))
     writer = BulkWriter(lake.settings)
     view = writer.view(TICKS_TABLE, ticker)

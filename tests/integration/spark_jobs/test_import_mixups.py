@@ -8,13 +8,13 @@ import pandas as pd
 import pytest
 
 from relay.errors import SettingsError
+from relay.files.contracts import check_tardis_market
+from relay.files.options import ReadOptions
+from relay.files.reader import MarketFile
+from relay.files.tardis_books import tardis_layout
 from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION, TICK
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.venues import venue_of
-from relay.recordings.contracts import check_tardis_market
-from relay.recordings.options import ReadOptions
-from relay.recordings.reader import RecordedFile
-from relay.recordings.tardis_books import tardis_layout
 from tests.integration.spark_jobs.test_import_books import BTC, PERPETUAL, T0_US, Lake
 from tests.integration.spark_jobs.test_import_contracts import STATES, TRADES, values
 
@@ -51,7 +51,7 @@ def test_a_file_that_was_saved_again_keeps_its_kind_and_market(tmp_path, how):
     trades = saved(tmp_path / "b", tardis(FUTURES, "1,sell,100,2"), how)
     for ticker, advice in ((BTC, "found one of contracts"), (PERPETUAL, "id=none")):
         with pytest.raises(SettingsError, match=advice):
-            RecordedFile(trades, parse_ticker(ticker))
+            MarketFile(trades, parse_ticker(ticker))
 
 
 def test_a_day_without_liquidations_is_passed_over(tmp_path):
@@ -102,7 +102,7 @@ def test_a_file_of_another_market_or_unit_is_refused(tmp_path, text, ticker, adv
 
 def test_a_stated_layout_admits_a_spot_archive_without_its_last_column(tmp_path):
     path = saved(tmp_path / "a.csv", f"1,100,2,200,{T0_MS},true\n")
-    assert len(RecordedFile(path, parse_ticker(BTC), ReadOptions(layout="binance-trades")).read()) == 1
+    assert len(MarketFile(path, parse_ticker(BTC), ReadOptions(layout="binance-trades")).read()) == 1
 
 
 def test_deribits_trade_id_is_not_taken_for_its_sequence(tmp_path):

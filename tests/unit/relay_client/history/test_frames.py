@@ -12,10 +12,10 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from relay.files.reader import MarketFile
 from relay.protocol.market_names import matches_search, suggestion
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1.market_pb2 import Market
-from relay.recordings.reader import RecordedFile
 from relay_client import Histories, History, RequestStatus, StoredTicks, Symbol, SymbolList
 from relay_client.cli.output import write_file
 from relay_client.cli.tick_file import TickFile
@@ -106,7 +106,7 @@ def test_the_notebook_view_escapes_text_and_the_chart_shows_what_is_missing(monk
 @pytest.mark.parametrize("form", ["csv", "parquet", "arrow", "json"])
 def test_exported_bars_are_read_back(tmp_path, form):
     write_file(BARS, tmp_path / f"bars.{form}")
-    rows = RecordedFile(tmp_path / f"bars.{form}", parse_ticker(BTC)).read()
+    rows = MarketFile(tmp_path / f"bars.{form}", parse_ticker(BTC)).read()
     names = ["open", "high", "low", "close", "volume", "quote_volume", "trades"]
     assert rows.select(names).to_pylist() == BARS.to_arrow().select(names).to_pylist()
 
@@ -117,7 +117,7 @@ def test_exported_ticks_are_read_back_with_their_sides(tmp_path):
             file.append(tick)
     TICKS.to_pandas().to_csv(tmp_path / "stored.csv")
     for path in tmp_path.iterdir():
-        rows = RecordedFile(path, parse_ticker(BTC)).read().to_pylist()
+        rows = MarketFile(path, parse_ticker(BTC)).read().to_pylist()
         assert [(r["time"], r["price"], r["taker_buy"]) for r in rows] == [
             (t.time_ns, t.price, t.taker_buy) for t in TICKS
         ]

@@ -8,8 +8,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from relay.recordings.content import RATIO_MAX
-from relay.recordings.source import BATCH_ROWS
+from relay.files.content import RATIO_MAX
+from relay.files.source import BATCH_ROWS
 
 __all__ = ["parquet_batches", "shortened"]
 

@@ -12,11 +12,11 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 
 from relay.errors import SettingsError
+from relay.files.columns import ColumnPlan
+from relay.files.contracts import counts_contracts, has_own_size
+from relay.files.layouts import normal_name
+from relay.files.numbers import NUMBER, cleaned
 from relay.protocol.tickers import Ticker
-from relay.recordings.columns import ColumnPlan
-from relay.recordings.contracts import counts_contracts, has_own_size
-from relay.recordings.layouts import normal_name
-from relay.recordings.numbers import NUMBER, cleaned
 
 __all__ = ["VolumeUnit", "is_all_zero"]
 

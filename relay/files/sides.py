@@ -9,8 +9,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.recordings.layouts import SIDES
-from relay.recordings.numbers import NUMBER, cleaned
+from relay.files.layouts import SIDES
+from relay.files.numbers import NUMBER, cleaned
 
 __all__ = ["POSITIVE", "side_words", "without_signs"]
 

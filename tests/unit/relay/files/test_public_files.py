@@ -17,11 +17,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from relay.errors import SettingsError
+from relay.files import delimited
+from relay.files.options import ReadOptions
+from relay.files.reader import MarketFile
 from relay.protocol.tickers import parse_ticker
-from relay.recordings import delimited
-from relay.recordings.options import ReadOptions
-from relay.recordings.reader import RecordedFile
-from tests.unit.relay.recordings.test_reader import BARS, CLEAN, HEAD, ONE, TWO, T, timed, values
+from tests.unit.relay.files.test_reader import BARS, CLEAN, HEAD, ONE, TWO, T, timed, values
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +30,7 @@ def opened(tmp_path_factory):
 
     def open_file(content, ticker="BTC/USD.OTHER", *, skip_bad_rows=False, **options):
         path.write_bytes(content.encode() if isinstance(content, str) else content)
-        return RecordedFile(path, parse_ticker(ticker), ReadOptions(**options), skip_bad_rows=skip_bad_rows)
+        return MarketFile(path, parse_ticker(ticker), ReadOptions(**options), skip_bad_rows=skip_bad_rows)
 
     return open_file
 
@@ -264,9 +264,9 @@ def test_a_cut_off_json_line_is_a_bad_row_and_a_question_is_never_skipped(opened
 READ_AND_MEASURE = """
 import sys, pathlib, pyarrow
 from relay.protocol.tickers import parse_ticker
-from relay.recordings.reader import RecordedFile
+from relay.files.reader import MarketFile
 for path in pathlib.Path(sys.argv[1]).iterdir():
-    assert sum(map(len, RecordedFile(path, parse_ticker("BTC/EUR.KRAKEN")).batches())) == 16_384
+    assert sum(map(len, MarketFile(path, parse_ticker("BTC/EUR.KRAKEN")).batches())) == 16_384
 print(pyarrow.default_memory_pool().max_memory())
 """
 

@@ -8,7 +8,7 @@ from decimal import Decimal
 
 import pyarrow as pa
 
-from relay.recordings.numbers import cleaned
+from relay.files.numbers import cleaned
 
 __all__ = ["clock_of_fractions", "dates_of_day_numbers", "is_day_number"]
 

@@ -11,8 +11,8 @@ from typing import Any, Final
 import pyarrow as pa
 
 from relay.errors import SettingsError
-from relay.recordings.content import FileContent
-from relay.recordings.source import BATCH_ROWS, LINE_BYTES_MAX, RawTable, check_width
+from relay.files.content import FileContent
+from relay.files.source import BATCH_ROWS, LINE_BYTES_MAX, RawTable, check_width
 
 __all__ = ["json_table"]
 

@@ -14,11 +14,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
+from relay.files.clock_changes import Turns, both_readings
+from relay.files.day_numbers import clock_of_fractions, dates_of_day_numbers
+from relay.files.numbers import cleaned, refuse
+from relay.files.source import BadCellError
 from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
-from relay.recordings.clock_changes import Turns, both_readings
-from relay.recordings.day_numbers import clock_of_fractions, dates_of_day_numbers
-from relay.recordings.numbers import cleaned, refuse
-from relay.recordings.source import BadCellError
 
 __all__ = ["TimeParser", "check_zone", "find_clock_digits", "find_date_order"]
 

@@ -13,12 +13,12 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from relay.recordings.content import FileContent
-from relay.recordings.delimited import delimited_table
-from relay.recordings.documents import json_table
-from relay.recordings.parquet import parquet_batches, shortened
-from relay.recordings.source import BATCH_ROWS, RawTable, check_width
-from relay.recordings.workbooks import is_workbook, workbook_table
+from relay.files.content import FileContent
+from relay.files.delimited import delimited_table
+from relay.files.documents import json_table
+from relay.files.parquet import parquet_batches, shortened
+from relay.files.source import BATCH_ROWS, RawTable, check_width
+from relay.files.workbooks import is_workbook, workbook_table
 
 __all__ = ["open_raw_table"]
 

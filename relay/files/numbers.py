@@ -10,7 +10,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.recordings.source import BadCellError
+from relay.files.source import BadCellError
 
 __all__ = ["NUMBER", "cleaned", "decimal_mark", "expanded", "refuse", "to_flags", "to_integers", "to_numbers"]
 

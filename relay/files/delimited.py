@@ -12,9 +12,9 @@ import pyarrow as pa
 import pyarrow.csv as arrow_csv
 
 from relay.errors import SettingsError
-from relay.recordings.content import FileContent
-from relay.recordings.layouts import count_known
-from relay.recordings.source import LINE_BYTES_MAX, RawTable, check_width
+from relay.files.content import FileContent
+from relay.files.layouts import count_known
+from relay.files.source import LINE_BYTES_MAX, RawTable, check_width
 
 __all__ = ["check_lines", "delimited_table"]
 

@@ -12,13 +12,13 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.recordings.bad_rows import LISTED_MAX, BadRows
-from relay.recordings.layouts import REQUIRED, SIDES
-from relay.recordings.numbers import cleaned, expanded, refuse, to_flags, to_integers, to_numbers
-from relay.recordings.rows import any_of, check_rows
-from relay.recordings.sides import without_signs
-from relay.recordings.source import BadCellError
-from relay.recordings.times import TimeParser
+from relay.files.bad_rows import LISTED_MAX, BadRows
+from relay.files.layouts import REQUIRED, SIDES
+from relay.files.numbers import cleaned, expanded, refuse, to_flags, to_integers, to_numbers
+from relay.files.rows import any_of, check_rows
+from relay.files.sides import without_signs
+from relay.files.source import BadCellError
+from relay.files.times import TimeParser
 
 __all__ = ["FAULT", "PARTIAL_BARS", "PARTIAL_TRADES", "Batch", "Converter", "is_text"]
 

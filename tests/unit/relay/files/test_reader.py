@@ -13,12 +13,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from relay.errors import SettingsError
+from relay.files import delimited
+from relay.files.numbers import to_numbers
+from relay.files.options import ReadOptions
+from relay.files.reader import MarketFile
+from relay.files.source import BadCellError
 from relay.protocol.tickers import parse_ticker
-from relay.recordings import delimited
-from relay.recordings.numbers import to_numbers
-from relay.recordings.options import ReadOptions
-from relay.recordings.reader import RecordedFile
-from relay.recordings.source import BadCellError
 
 T = 1_705_323_600  # 2024-01-15T13:00Z
 HEAD = "time,open,high,low,close,volume\n"
@@ -35,7 +35,7 @@ def opened(tmp_path_factory):
 
     def open_file(content, ticker="BTC/USD.KRAKEN", **options):
         path.write_bytes(content.encode() if isinstance(content, str) else content)
-        return RecordedFile(path, parse_ticker(ticker), ReadOptions(**options))
+        return MarketFile(path, parse_ticker(ticker), ReadOptions(**options))
 
     return open_file
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from relay.errors import SettingsError
+from relay.files.columns import ColumnPlan
+from relay.files.layouts import normal_name
 from relay.protocol.tickers import Ticker
 from relay.protocol.venues import AGGREGATE_MARK, EXCHANGES_WITH_VENUES, market_of_venue
-from relay.recordings.columns import ColumnPlan
-from relay.recordings.layouts import normal_name
 
 __all__ = [
     "TARDIS_HEAD",

@@ -17,6 +17,10 @@ import pyarrow.compute as pc
 from pyarrow import csv
 
 from relay.errors import SettingsError
+from relay.files.containers import open_raw_table
+from relay.files.content import FileContent
+from relay.files.contracts import TARDIS_HEAD, check_tardis_market
+from relay.files.source import DAMAGE
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, narrowed, widened
 from relay.protocol.books.validity import CROSSED
@@ -27,10 +31,6 @@ from relay.protocol.scaled import plain_text, stored_number
 from relay.protocol.tickers import ASSET_ALIASES, Ticker
 from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
 from relay.protocol.v1.book_pb2 import Quote
-from relay.recordings.containers import open_raw_table
-from relay.recordings.content import FileContent
-from relay.recordings.contracts import TARDIS_HEAD, check_tardis_market
-from relay.recordings.source import DAMAGE
 
 __all__ = ["TardisBooks", "tardis_layout"]
 

@@ -14,11 +14,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
+from relay.files.bad_rows import LISTED_MAX, BadRowsError, listing
+from relay.files.numbers import NUMBER
+from relay.files.source import BadCellError
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import format_ns
-from relay.recordings.bad_rows import LISTED_MAX, BadRowsError, listing
-from relay.recordings.numbers import NUMBER
-from relay.recordings.source import BadCellError
 
 __all__ = [
     "ROW_COLUMNS",

@@ -7,10 +7,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from relay.errors import SettingsError
+from relay.files.day_numbers import is_day_number
+from relay.files.layouts import ALIASES, LAYOUTS, REQUIRED, ROLES, SIDES, Layout, normal_name
+from relay.files.options import ReadOptions
 from relay.protocol.tickers import Ticker
-from relay.recordings.day_numbers import is_day_number
-from relay.recordings.layouts import ALIASES, LAYOUTS, REQUIRED, ROLES, SIDES, Layout, normal_name
-from relay.recordings.options import ReadOptions
 
 __all__ = ["ColumnPlan", "candidate_plans"]
 

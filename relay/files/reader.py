@@ -16,19 +16,16 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import PeerError, SettingsError
-from relay.protocol.market_names import is_name_of
-from relay.protocol.periods import NANOSECONDS, parse_period
-from relay.protocol.tickers import Ticker
-from relay.recordings.bad_rows import BAD_ROWS, BadRows, BadRowsError
-from relay.recordings.clock_changes import Turns, find_turns
-from relay.recordings.columns import ColumnPlan, candidate_plans
-from relay.recordings.containers import open_raw_table
-from relay.recordings.contracts import check_market, has_other_ids
-from relay.recordings.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
-from relay.recordings.layouts import REQUIRED, SIDES
-from relay.recordings.numbers import cleaned, decimal_mark
-from relay.recordings.options import ReadOptions
-from relay.recordings.rows import (
+from relay.files.bad_rows import BAD_ROWS, BadRows, BadRowsError
+from relay.files.clock_changes import Turns, find_turns
+from relay.files.columns import ColumnPlan, candidate_plans
+from relay.files.containers import open_raw_table
+from relay.files.contracts import check_market, has_other_ids
+from relay.files.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
+from relay.files.layouts import REQUIRED, SIDES
+from relay.files.numbers import cleaned, decimal_mark
+from relay.files.options import ReadOptions
+from relay.files.rows import (
     ROW_COLUMNS,
     any_of,
     bar_starts,
@@ -39,12 +36,15 @@ from relay.recordings.rows import (
     unique_trades,
     usual_period,
 )
-from relay.recordings.sides import POSITIVE, side_words
-from relay.recordings.source import DAMAGE
-from relay.recordings.times import TimeParser, check_zone, find_clock_digits, find_date_order
-from relay.recordings.units import VolumeUnit, is_all_zero
+from relay.files.sides import POSITIVE, side_words
+from relay.files.source import DAMAGE
+from relay.files.times import TimeParser, check_zone, find_clock_digits, find_date_order
+from relay.files.units import VolumeUnit, is_all_zero
+from relay.protocol.market_names import is_name_of
+from relay.protocol.periods import NANOSECONDS, parse_period
+from relay.protocol.tickers import Ticker
 
-__all__ = ["DUPLICATES", "PARTIAL_BARS", "PARTIAL_TRADES", "RecordedFile"]
+__all__ = ["DUPLICATES", "PARTIAL_BARS", "PARTIAL_TRADES", "MarketFile"]
 
 DUPLICATES = "duplicate rows"
 _SAMPLE_ROWS = 500
@@ -53,7 +53,7 @@ _GATE_COLUMNS = {"time": 0, "id": 1, "price": 2, "amount": 3, "side": 4}
 _MARKS = {"": "", "point": ".", ".": ".", "comma": ",", ",": ","}
 
 
-class RecordedFile:
+class MarketFile:
     """Detects the layout when it is opened; every method raises ``SettingsError`` with file, row and remedy.
 
     Attributes:
@@ -90,7 +90,7 @@ class RecordedFile:
         return next(iter(stated), None) or usual_period(self._distances)
 
     def batches(self) -> Iterator[pa.Table]:
-        """Yield the rows in the file's order, in :data:`~relay.recordings.rows.ROW_COLUMNS`; memory stays bounded."""
+        """Yield the rows in the file's order, in :data:`~relay.files.rows.ROW_COLUMNS`; memory stays bounded."""
         count, last = 0, pa.array([], pa.int64())
         with self._errors():
             for rows, batch in self._converted():
@@ -366,6 +366,10 @@ class RecordedFile:
             raise SettingsError(
                 f"{self.path}: expected a readable file of trades or candles: {error!s:.300}"
             ) from error
+
+
+RecordedFile = MarketFile
+"""The released name."""
 
 
 def _texts(cells: pa.Array, header: str = "") -> list[str]:

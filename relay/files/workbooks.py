@@ -16,10 +16,10 @@ from typing import Any
 import pyarrow as pa
 
 from relay.errors import SettingsError
+from relay.files.content import RATIO_MAX, FileContent
+from relay.files.delimited import delimited_table
+from relay.files.source import RawTable, check_width
 from relay.protocol.codes import ErrorCode
-from relay.recordings.content import RATIO_MAX, FileContent
-from relay.recordings.delimited import delimited_table
-from relay.recordings.source import RawTable, check_width
 
 __all__ = ["is_workbook", "workbook_table"]
 
