@@ -74,3 +74,19 @@ def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[object, ob
     session, settings = start_session(tmp_path_factory.mktemp("lake"))
     yield session, settings
     session.stop()
+
+
+@pytest.fixture(scope="session")
+def team_storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[object]:
+    """One PostgreSQL server and one S3 server for the whole test run."""
+    from tests.support.team_storage import running_team_storage
+
+    with running_team_storage(tmp_path_factory.mktemp("team")) as storage:
+        yield storage
+
+
+@pytest.fixture
+def team_tables(team_storage) -> Iterator[object]:
+    """A catalog and a warehouse of the test's own on those servers, as ``TeamTables``."""
+    with team_storage.new_tables() as tables:
+        yield tables

@@ -39,9 +39,18 @@ def test_the_reader_account_reads_but_neither_writes_nor_deletes(tmp_path: Path,
         assert len(table.refresh().scan().to_arrow()) == 10
 
 
-def test_snapshots_are_stored_under_either_scheme_with_the_catalogs_credentials(tmp_path: Path, monkeypatch):
-    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+def test_snapshots_are_stored_under_either_scheme_with_the_catalogs_credentials(team_tables):
     snapshot = JobSnapshot("cluster", "topic", {}, [b"shard"])
-    with running_object_store(tmp_path) as writer:
-        StateStore("s3a://lake/checkpoints", job="bars", properties=writer).save(snapshot)
-        assert StateStore("s3://lake/checkpoints", job="bars", properties=writer).load() == snapshot
+    writer = team_tables.settings.properties
+    StateStore("s3a://lake/checkpoints", job="bars", properties=writer).save(snapshot)
+    assert StateStore("s3://lake/checkpoints", job="bars", properties=writer).load() == snapshot
+
+
+def test_rows_are_stored_with_postgresql_and_s3_and_read_by_an_account_that_cannot_write(team_tables):
+    with team_tables.proxy.counting() as requests:
+        add_ticks(open_writable_tables(team_tables.settings), range(10))
+    assert any(request.method == "PUT" and ".parquet" in request.target for request in requests)
+    table = open_table(open_catalog(replace(team_tables.settings, properties=team_tables.reader_properties)), "ticks")
+    assert len(table.scan().to_arrow()) == 10
+    with pytest.raises(OSError, match="ACCESS_DENIED"):
+        table.io.delete(table.metadata_location)
