@@ -11,13 +11,14 @@ import structlog
 from ingestors.exchanges.exchange import Exchange
 from ingestors.statistics_fetch import Retrying
 from relay.errors import RelayError
+from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
 
 __all__ = ["SegmentFailure", "ask_segments"]
 
 _LOG = structlog.get_logger(__name__)
-_SEGMENT_SECONDS = 5
-_DOUBLINGS_MAX = 3
+_SEGMENT_NS = 5 * 10**9
+_SEGMENT_MAX_NS = 40 * 10**9
 T = TypeVar("T")
 
 
@@ -42,7 +43,7 @@ async def ask_segments(
         if not segment.is_listed:
             continue
         # A slow link would never finish within the same short time.
-        seconds = _SEGMENT_SECONDS << min(segment.timeouts, _DOUBLINGS_MAX)
+        seconds = backoff_ns(_SEGMENT_NS, segment.timeouts, max_ns=_SEGMENT_MAX_NS) // 10**9
         try:
             found.append((segment, await asyncio.wait_for(fetch(segment, _once), seconds)))
         except TimeoutError:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from relay.protocol.backoff import backoff_ns
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["BACKOFF_FIRST_NS", "BACKOFF_MAX_NS", "MINUTE_NS", "BudgetLimits", "HostBudget", "Jitter"]
@@ -119,9 +120,9 @@ class HostBudget:
         if now_ns < self._paused_until_ns and retry_after_ns is None:
             # Requests that were in progress when the pause began are one refusal, not many.
             return self._paused_until_ns
-        backoff_ns = min(BACKOFF_FIRST_NS << min(self._refusals, 10), BACKOFF_MAX_NS)
+        own_pause_ns = backoff_ns(BACKOFF_FIRST_NS, self._refusals, max_ns=BACKOFF_MAX_NS)
         self._refusals += 1
-        pause_ns = backoff_ns if retry_after_ns is None else retry_after_ns
+        pause_ns = own_pause_ns if retry_after_ns is None else retry_after_ns
         until_ns = now_ns + pause_ns + self._jitter(NANOSECONDS)
         self._paused_until_ns = max(self._paused_until_ns, until_ns)
         self._refill(self._paused_until_ns)

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
+from relay.protocol.backoff import backoff_ns
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["GiveUp", "Park", "RetryPolicy", "TryAgain"]
@@ -60,5 +61,5 @@ class RetryPolicy:
             return GiveUp(outcome.code, outcome.message)
         if outcome.wait_ns is not None:
             return TryAgain(outcome.wait_ns)
-        step_ns = min(_FIRST_WAIT_NS.get(outcome.kind, _WAIT_NS) << (self._failures - 1), _WAIT_NS_MAX)
+        step_ns = backoff_ns(_FIRST_WAIT_NS.get(outcome.kind, _WAIT_NS), self._failures - 1, max_ns=_WAIT_NS_MAX)
         return TryAgain(step_ns + self._jitter(step_ns))

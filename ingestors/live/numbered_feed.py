@@ -25,6 +25,7 @@ from ingestors.engine.feeds.values import (
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.exchanges.definition import LocalNumbers
 from ingestors.live.feed_runtime import FeedRuntime
+from relay.protocol.backoff import backoff_ns
 from relay.protocol.v1 import work_pb2
 
 __all__ = ["NumberedFeed", "takeover_wait_ns"]
@@ -32,6 +33,7 @@ __all__ = ["NumberedFeed", "takeover_wait_ns"]
 _LOG = structlog.get_logger(__name__)
 _SECOND_NS = 10**9
 _RETRY_NS = _SECOND_NS // 2
+_RETRY_MAX_NS = 32 * _SECOND_NS
 _HOLD_MAX_NS = 5 * _SECOND_NS
 _IN_FLIGHT_NS = _SECOND_NS
 """A new subscription may begin with trades that happened a moment before it."""
@@ -114,7 +116,7 @@ class NumberedFeed(FeedRuntime):
         self._fetch = None
         if bridge is Bridge.TOO_SHORT:
             self._restart()
-        self._due_ns = self._shared.monotonic_ns() + (_RETRY_NS << min(self._failures, 6))
+        self._due_ns = self._shared.monotonic_ns() + backoff_ns(_RETRY_NS, self._failures, max_ns=_RETRY_MAX_NS)
         self._failures += 1
 
     def _bridged(self, recent: Sequence[LiveTrade]) -> Bridge:

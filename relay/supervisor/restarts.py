@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from relay.protocol.backoff import backoff_ns
+
 __all__ = ["RestartPolicy"]
 
 
@@ -31,6 +33,6 @@ class RestartPolicy:
         """Note a death; return when to start again."""
         if now_s - self._started_at_s >= self.forgiven_after_s:
             self.deaths = 0
-        pause_s = min(self.longest_pause_s, self.first_pause_s * float(2**self.deaths))
+        pause_ns = backoff_ns(round(self.first_pause_s * 1e9), self.deaths, max_ns=round(self.longest_pause_s * 1e9))
         self.deaths += 1
-        return now_s + pause_s
+        return now_s + pause_ns / 1e9

@@ -7,6 +7,7 @@ from collections import deque
 from ingestors.engine.budget import Jitter
 from ingestors.engine.connections.commands import PlanRules
 from ingestors.engine.feeds.values import LiveLimits
+from relay.protocol.backoff import backoff_ns
 
 __all__ = ["ConnectGate", "retry_wait_ns"]
 
@@ -15,7 +16,7 @@ def retry_wait_ns(failures: int, rules: PlanRules, jitter: Jitter) -> int:
     """Return the wait before the next attempt: almost none after the first failure, then doubling, half of it drawn."""
     if failures <= 1:
         return jitter(rules.retry_first_ns + 1)
-    return _drawn(rules.retry_ns << min(failures - 2, 16), rules.retry_max_ns, jitter)
+    return _drawn(backoff_ns(rules.retry_ns, failures - 2, max_ns=rules.retry_max_ns), jitter)
 
 
 class ConnectGate:
@@ -56,7 +57,8 @@ class ConnectGate:
             now_ns: monotonic.
         """
         if wait_ns is None:
-            wait_ns = _drawn(self._rules.refused_ns << min(self._refusals, 16), self._rules.retry_max_ns, self._jitter)
+            longest_ns = backoff_ns(self._rules.refused_ns, self._refusals, max_ns=self._rules.retry_max_ns)
+            wait_ns = _drawn(longest_ns, self._jitter)
         self._refusals += 1
         self._paused_until_ns = max(self._paused_until_ns, now_ns + wait_ns)
         return self._paused_until_ns
@@ -66,6 +68,6 @@ class ConnectGate:
         self._refusals = 0
 
 
-def _drawn(wait_ns: int, wait_max_ns: int, jitter: Jitter) -> int:
-    half = min(wait_ns, wait_max_ns) // 2
+def _drawn(wait_ns: int, jitter: Jitter) -> int:
+    half = wait_ns // 2
     return half + jitter(half + 1)

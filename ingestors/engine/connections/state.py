@@ -11,6 +11,7 @@ from ingestors.engine.connections.commands import LiveProtocol, PlanCommand, Sen
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BookChange, Messages
 from ingestors.engine.values import Listing
+from relay.protocol.backoff import backoff_ns
 
 __all__ = ["ConnectionPhase", "ConnectionState", "SendWindow"]
 
@@ -57,7 +58,7 @@ class SendWindow:
     def reject(self, now_ns: int) -> None:
         """Slow down; the rejections of one burst count once."""
         if not self.is_paused(now_ns):
-            self._paused_until_ns = now_ns + min(_SECOND_NS << min(self.rejections, 16), _PAUSE_MAX_NS)
+            self._paused_until_ns = now_ns + backoff_ns(_SECOND_NS, self.rejections, max_ns=_PAUSE_MAX_NS)
             self.rejections += 1
 
 

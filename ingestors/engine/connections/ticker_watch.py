@@ -6,11 +6,12 @@ from dataclasses import dataclass, field
 
 from ingestors.engine.connections.commands import PlanRules
 from ingestors.engine.values import Listing
+from relay.protocol.backoff import backoff_ns
 from relay.protocol.evidence import LOCAL_NUMBERS
 
 __all__ = ["TickerWatch"]
 
-_DOUBLINGS_MAX = 5
+_PATIENCE_FACTOR_MAX = 32
 _FAULT_CHARACTERS_MAX = 500
 
 
@@ -83,7 +84,7 @@ class TickerWatch:
 
     def is_poll_due(self, now_ns: int, rules: PlanRules) -> bool:
         """Return whether it has been silent for long enough to poll the exchange."""
-        wait_ns = min(rules.poll_ns << min(self.polls, 16), rules.poll_max_ns)
+        wait_ns = backoff_ns(rules.poll_ns, self.polls, max_ns=rules.poll_max_ns)
         return now_ns - max(self.active_ns, self.polled_ns) >= wait_ns
 
     def polled(self, now_ns: int) -> None:
@@ -105,4 +106,4 @@ class TickerWatch:
 
     def patience_ns(self, wait_ns: int) -> int:
         """Return a wait that grows with each stall since the last trade."""
-        return wait_ns << min(self.stalls, _DOUBLINGS_MAX)
+        return backoff_ns(wait_ns, self.stalls, max_ns=wait_ns * _PATIENCE_FACTOR_MAX)

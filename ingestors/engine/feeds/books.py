@@ -16,6 +16,7 @@ from enum import Enum
 
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BookChange
+from relay.protocol.backoff import backoff_ns
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import UNBOUNDED, PriceLevels, narrowed
 from relay.protocol.books.validity import CROSSED
@@ -204,7 +205,7 @@ class BookEngine:
         self._failures += was_valid
 
     def _pause_ns(self) -> int:
-        return min((_SECOND_NS // 8) << min(self._failures, 16), _RETRY_MAX_NS) if self._failures else 0
+        return backoff_ns(_SECOND_NS // 8, self._failures, max_ns=_RETRY_MAX_NS) if self._failures else 0
 
     def _buffer(self, change: BookChange) -> None:
         self._buffered.append(change)

@@ -23,6 +23,7 @@ from ingestors.engine.feeds.commands import Emit, EmitGap, FeedCommand, FeedPhas
 from ingestors.engine.feeds.gaps import TradeGap
 from ingestors.engine.feeds.quiet import QuietTime
 from ingestors.engine.feeds.values import LatestTrade, LiveTrade, LostCause, TradeMark
+from relay.protocol.backoff import backoff_ns
 from relay.protocol.id_series import SERIES_STEP, is_restart, series_base
 
 __all__ = ["FeedEngine"]
@@ -280,7 +281,7 @@ class FeedEngine:
         if not gap.failures:
             gap.failing_ns = now_ns
         gap.failures += 1
-        wait_ns = min(self._rules.retry_ns << min(gap.failures - 1, 16), self._rules.retry_max_ns)
+        wait_ns = backoff_ns(self._rules.retry_ns, gap.failures - 1, max_ns=self._rules.retry_max_ns)
         gap.retry_ns = now_ns + wait_ns
         if is_final or gap.retry_ns - gap.failing_ns > self._rules.fill_deadline_ns:
             return self._give_up(gap)

@@ -36,6 +36,7 @@ from ingestors.exchanges.numbers import decode_json, whole
 from ingestors.exchanges.proxy import proxy_for
 from ingestors.exchanges.trade_parsing import BAD, Scale, make_unnumbered, ticks_ns
 from relay.errors import RelayError
+from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
 
 __all__ = ["CcxtStream"]
@@ -129,7 +130,7 @@ class CcxtStream:
             else:
                 failures = 0
                 continue
-            await self._clock.sleep_ns(min(_RETRY_NS << min(failures, 10), _RETRY_MAX_NS))
+            await self._clock.sleep_ns(backoff_ns(_RETRY_NS, failures, max_ns=_RETRY_MAX_NS))
             failures += 1
 
     def _deliver(self, watch: _Watch, rows: Sequence[Mapping[str, Any]]) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from relay.protocol.backoff import backoff_ns
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["RESTART_MAX_NS", "RESTART_NS", "STOP_NS", "FeedWatchdog"]
@@ -31,7 +32,7 @@ class FeedWatchdog:
     def started(self, job_id: str, now_ns: int) -> None:
         """An attempt begins, and works only once it says so."""
         trouble = self._troubled.setdefault(job_id, _Trouble(0))
-        trouble.due_ns = now_ns + min(RESTART_NS << min(trouble.restarts, 16), RESTART_MAX_NS)
+        trouble.due_ns = now_ns + backoff_ns(RESTART_NS, trouble.restarts, max_ns=RESTART_MAX_NS)
 
     def not_working(self, job_id: str, now_ns: int) -> None:
         """An attempt reports that it receives nothing."""

@@ -15,6 +15,7 @@ from relay.manager.engine.outcomes import outcome_of
 from relay.manager.engine.refetch import next_refetch
 from relay.manager.engine.requests import RequestRules, new_history_job
 from relay.manager.engine.unknown_ranges import UnknownRanges
+from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, union
@@ -233,7 +234,7 @@ class JobTable:
             end = self.failed_for_good if is_reported else self._close
             text = f"{counted} attempts failed, the last one by {code}: {text}"
             return end(job, code=ErrorCode.ATTEMPTS_EXHAUSTED, text=text, now_ns=now_ns)
-        delay_ns = min(self._rules.backoff_ns << max(counted - 1, 0), self._rules.backoff_max_ns)
+        delay_ns = backoff_ns(self._rules.backoff_ns, counted - 1, max_ns=self._rules.backoff_max_ns)
         waiting = replace(
             job,
             state=JobState.QUEUED,

@@ -9,6 +9,7 @@ from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, DropRealtime, SaveRealtime, SendWork
 from relay.manager.engine.feed_watchdog import FeedWatchdog
 from relay.manager.engine.model import Assignment, RealtimeJob, RealtimeState, Route
+from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.id_series import series_base
 from relay.protocol.kinds.registry import TICK
@@ -364,7 +365,7 @@ class RealtimeTable:
         self, job: RealtimeJob, *, code: str, text: str, now_ns: int, is_first_at_once: bool = False
     ) -> list[Command]:
         failures = job.failures + 1
-        wait_ns = min(self._rules.backoff_ns << min(failures - 1, 16), self._rules.backoff_max_ns)
+        wait_ns = backoff_ns(self._rules.backoff_ns, failures - 1, max_ns=self._rules.backoff_max_ns)
         if is_first_at_once and failures == 1:
             wait_ns = 0
         failed = replace(

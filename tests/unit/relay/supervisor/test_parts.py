@@ -156,3 +156,8 @@ def test_the_packaged_java_runs_and_drops_the_module_that_it_lacks(tmp_path, mon
         [found.executable, "--add-modules=jdk.incubator.vector", "-version"], capture_output=True, text=True, check=True
     )
     assert 'version "21' in answer.stderr
+
+
+def test_a_part_that_dies_all_day_is_still_started_again():
+    policy = RestartPolicy(deaths=3_000)
+    assert policy.died(10.0) == 40.0

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from google.protobuf.message import Message
 
 from relay.errors import RelayError
+from relay.protocol.backoff import backoff_ns
 
 __all__ = [
     "CloseBroadcast",
@@ -160,4 +161,4 @@ class SessionTimes:
 
     def backoff(self, failures: int) -> int:
         """Return the wait after this many failures in a row (1 for the first)."""
-        return min(self.backoff_max_ns, self.backoff_ns << min(failures - 1, 16))
+        return backoff_ns(self.backoff_ns, failures - 1, max_ns=self.backoff_max_ns)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import Enum
 
+from relay.protocol.backoff import backoff_ns
 from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 from relay_client.values.tick import Origin, Tick
 
@@ -145,7 +146,7 @@ class Join:
         """Take note that a page did not come."""
         self._is_asked = False
         self._failures += 1
-        wait_ns = min(self._rules.backoff_max_ns, self._rules.backoff_ns << min(self._failures - 1, 16))
+        wait_ns = backoff_ns(self._rules.backoff_ns, self._failures - 1, max_ns=self._rules.backoff_max_ns)
         self._due_ns = now_ns + wait_ns
         if is_final or now_ns - self._failing_ns >= self._rules.repair_ns:
             self.text = text

@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from relay.protocol.backoff import backoff_ns
 from relay.protocol.intervals import Span
 from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 from relay_client.engine.feeds.sequences import SequenceLedger
@@ -295,7 +296,7 @@ class LossTracker:
         gap.failures += 1
         if gap.is_probe and gap.failures >= _PROBES_MAX and gap in self._gaps:
             self._gaps.remove(gap)
-        gap.due_ns = now_ns + min(self._rules.backoff_max_ns, self._rules.backoff_ns << min(gap.failures - 1, 16))
+        gap.due_ns = now_ns + backoff_ns(self._rules.backoff_ns, gap.failures - 1, max_ns=self._rules.backoff_max_ns)
 
     def _drop(self, gap: _Gap) -> None:
         """Give up: report what is left of a gap."""

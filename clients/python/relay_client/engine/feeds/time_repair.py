@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from relay.protocol.backoff import backoff_ns
 from relay_client.engine.feeds.rules import RepairQuestion
 
 __all__ = ["TimeReplay"]
@@ -70,7 +71,7 @@ class TimeReplay:
         self._question = None
         self._failures += 1
         self._failing_ns = self._failing_ns or now_ns
-        self._due_ns = now_ns + min(_BACKOFF_MAX_NS, _BACKOFF_NS << min(self._failures, 16))
+        self._due_ns = now_ns + backoff_ns(_BACKOFF_NS, self._failures, max_ns=_BACKOFF_MAX_NS)
         if is_final:
             self._asked_ns, self._cursor = None, 0
         if (is_final or now_ns - self._failing_ns > _REPORT_AFTER_NS) and not self._is_reported:
