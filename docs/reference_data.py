@@ -35,7 +35,7 @@ No adapter was run against its live exchange; [`relay doctor --live`](exchanges.
 your network. "Recorded" means that tests read real traffic of that kind, and "stand-in" that they use only our own
 model of the exchange's documents. Every exchange has the history of candles. Only trades can be repaired. A single
 market may [lack a kind](exchanges.md#kinds-that-are-not-served); `fast` is a value of the exchange's `book_channel`."""
-_SHOWN_KINDS = [name for name, kind in KINDS.items() if not kind.published_by]
+_SHOWN_KINDS = [name for name, kind in KINDS.items() if not (kind.published_by or kind.no_feed)]
 
 
 def data_page() -> Iterator[str]:

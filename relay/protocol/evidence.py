@@ -6,10 +6,11 @@ absence of a gap message proves nothing.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
+from relay.protocol import sources
 from relay.protocol.intervals import IntervalSet
 from relay.protocol.ranges import Range
 
@@ -25,6 +26,7 @@ __all__ = [
     "joined",
     "proved",
     "runs_of",
+    "source_of",
     "spans_of",
     "unnumbered_in",
 ]
@@ -65,6 +67,15 @@ class Span(NamedTuple):
     end_ns: int
     first: int | None = None
     last: int | None = None
+
+
+def source_of(span: Mapping[str, Any]) -> str:
+    """Return the source of a row of ``market.spans``, as :mod:`relay.protocol.sources` names it."""
+    if span["source"] == SpanSource.FEED:
+        return sources.FEED
+    if span["source"] == SpanSource.IMPORT:
+        return sources.file_source(span["origin"])
+    return span.get("fetched_from") or sources.UNKNOWN
 
 
 def runs_of(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> list[Run]:

@@ -179,10 +179,11 @@ SPANS_COLUMNS = pa.schema(
         required("end", STORED_TIME),
         pa.field("first_number", pa.int64()),
         pa.field("last_number", pa.int64()),
+        pa.field("fetched_from", pa.string()),
     ]
 )
-"""What feeds and imports vouch for; see :class:`relay.protocol.evidence.Span`. ``origin`` is the imported file, or a
-stretch of a feed without a gap."""
+"""What feeds, fetches and imports vouch for; see :class:`relay.protocol.evidence.Span`. ``origin`` is the imported
+file, a part of a fetch, or a stretch of a feed without a gap. ``evidence.source_of`` names the source."""
 TICK_BARS_COLUMNS = pa.schema(
     [
         *(OHLC_COLUMNS.field(name) for name in OHLC_COLUMNS.names[: OHLC_COLUMNS.get_field_index("source") + 1]),

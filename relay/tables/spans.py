@@ -16,8 +16,15 @@ SPAN_KEY = ("ticker", "kind", "origin", "end_ns")
 _DAY_NS = 86_400 * 10**9
 
 
-def span_row(ticker: str, span: Span, *, source: SpanSource, origin: str, kind: str = "tick") -> dict[str, Any]:
-    """Return the row of a span."""
+def span_row(
+    ticker: str, span: Span, *, source: SpanSource, origin: str, kind: str = "tick", fetched_from: str | None = None
+) -> dict[str, Any]:
+    """Return the row of a span.
+
+    Args:
+        origin: of an import, the file's name.
+        fetched_from: of a fetch, ``api`` or ``archive:NAME``.
+    """
     return {
         "ticker": ticker,
         "kind": kind,
@@ -28,6 +35,7 @@ def span_row(ticker: str, span: Span, *, source: SpanSource, origin: str, kind: 
         "end": span.end_ns // 1000,
         "first_number": span.first,
         "last_number": span.last,
+        "fetched_from": fetched_from,
     }
 
 

@@ -21,9 +21,10 @@ from spark_jobs.runtime.table_sink import TableSink
 
 __all__ = ["ARCHIVES", "ArchiveJob"]
 
+_LIVE_KINDS = [kind for kind in KINDS.values() if not kind.no_feed]
 ARCHIVES = {
     kinds[0].storage.table: kinds
-    for kinds in (tuple(kind for kind in KINDS.values() if kind.log_topic == topic) for topic in LOG_TOPICS)
+    for kinds in (tuple(kind for kind in _LIVE_KINDS if kind.log_topic == topic) for topic in LOG_TOPICS)
 }
 """The kinds of each log topic, by the name of its query: the table of its first kind."""
 _REREAD_MAX = 500_000

@@ -108,8 +108,7 @@ def ticks_table(values: dict[str, Any]) -> pa.Table:
         "amount": stored_numbers_of_units(values["amount"], values["amount_decimals"]),
         "quote_amount": stored_numbers_of_units(values["quote_amount"], values["quote_decimals"]),
     }
-    made["imported_from"] = pa.nulls(len(values["taker_buy"]), pa.string())
-    return pa.table(
-        {f.name: made.get(f.name, values.get(f.name)) for f in TICKS_COLUMNS},
-        schema=TICKS_COLUMNS,
-    )
+    count = len(times)
+    absent = {field.name: pa.nulls(count, field.type) for field in TICKS_COLUMNS if field.nullable}
+    columns = absent | values | made
+    return pa.table({name: columns[name] for name in TICKS_COLUMNS.names}, schema=TICKS_COLUMNS)

@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 from relay.protocol.contracts import is_contract
-from relay.protocol.kinds.registry import DERIVATIVE, FUNDING, LIQUIDATION
+from relay.protocol.kinds.registry import KINDS
 
-__all__ = ["feed_fault", "unserved_text"]
+__all__ = ["feed_fault", "market_fault", "unserved_text"]
+
+
+def market_fault(ticker: str, kind: str) -> str:
+    """Return why a ticker or a pattern can never have a kind, or empty text."""
+    if kind in KINDS and KINDS[kind].of_contracts and not is_contract(ticker):
+        return f"expected a contract such as BTC/USDT:USDT.BINANCE for the kind {kind}, got the spot market {ticker}"
+    return ""
 
 
 def feed_fault(ticker: str, kind: str) -> str:
     """Return why a ticker or a pattern can never have a live feed of a kind, or empty text."""
-    if kind in (DERIVATIVE.name, LIQUIDATION.name) and not is_contract(ticker):
-        return f"expected a contract such as BTC/USDT:USDT.BINANCE for the kind {kind}, got the spot market {ticker}"
-    if kind == FUNDING.name:
-        return (
-            f"expected a kind with a live feed, got {kind}; funding() fetches past settlements, "
-            f"and the kind {DERIVATIVE.name} has the current rate"
-        )
-    return ""
+    if kind in KINDS and KINDS[kind].no_feed:
+        return f"expected a kind with a live feed, got {kind}; {KINDS[kind].no_feed}"
+    return market_fault(ticker, kind)
 
 
 def unserved_text(ticker: str, kind: str, reason: str) -> str:

@@ -12,7 +12,12 @@ from google.protobuf.message import Message
 if TYPE_CHECKING:
     from relay.protocol.kinds.storage import Storage
 
-__all__ = ["Kind", "Record"]
+__all__ = ["Kind", "Record", "time_number"]
+
+
+def time_number(time_ns: int) -> int:
+    """Return the number of a row that only its time identifies. It is negative, so it proves nothing about others."""
+    return time_ns // 10**6 - 2**62
 
 
 class Record:
@@ -68,6 +73,8 @@ class Kind:
         is_repaired: whether a client that missed messages asks for them from the log, or only reports the loss.
         has_state: whether a late joiner can ask for the current value, on ``TICKER|snapshot:name:UUID``.
         value: the class of what the SDK yields.
+        of_contracts: whether only perpetuals and futures have it.
+        no_feed: of a kind that is only fetched or imported, what to tell a user who asks for it live.
     """
 
     name: str
@@ -79,6 +86,8 @@ class Kind:
     is_repaired: bool = True
     has_state: bool = False
     value: type[Record] = field(default=Record, repr=False)
+    of_contracts: bool = False
+    no_feed: str = ""
 
     @property
     def feed(self) -> str:

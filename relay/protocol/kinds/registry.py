@@ -16,9 +16,12 @@ __all__ = [
     "DERIVATIVE",
     "FUNDING",
     "GAP",
+    "INDEX",
     "KINDS",
     "LIQUIDATION",
     "LOG_TOPICS",
+    "MARK",
+    "OPEN_INTEREST",
     "QUOTE",
     "TICK",
     "check_kinds",
@@ -33,6 +36,9 @@ _PACKAGES = {
     "derivative": "relay.protocol.kinds.derivative",
     "liquidation": "relay.protocol.kinds.liquidation",
     "funding": "relay.protocol.kinds.funding",
+    "openinterest": "relay.protocol.kinds.openinterest",
+    "mark": "relay.protocol.kinds.mark",
+    "index": "relay.protocol.kinds.index",
 }
 _RESERVED = ("ohlc", "market", "heartbeat", "state", "depth", "snapshot", "ticker24h", "trigger")
 _COMMON_FIELDS = {"ticker", "timestamp", "received_at", "number", "stamp"}
@@ -68,7 +74,8 @@ def check_kinds(kinds: Iterable[Kind]) -> Mapping[str, Kind]:
 KINDS = check_kinds(import_module(package).KIND for package in with_plugins("relay.kinds", _PACKAGES).values())
 TICK, GAP, BOOK, QUOTE = (KINDS[name] for name in ("tick", "gap", "book", "quote"))
 DERIVATIVE, LIQUIDATION, FUNDING = (KINDS[name] for name in ("derivative", "liquidation", "funding"))
-LOG_TOPICS = tuple(dict.fromkeys(kind.log_topic for kind in KINDS.values()))
+OPEN_INTEREST, MARK, INDEX = (KINDS[name] for name in ("openinterest", "mark", "index"))
+LOG_TOPICS = tuple(dict.fromkeys(kind.log_topic for kind in KINDS.values() if not kind.no_feed))
 
 
 def series_kind(name: object) -> Kind:

@@ -8,7 +8,17 @@ from typing import Any
 
 import pyarrow as pa
 
-__all__ = ["LOG_POSITION", "STORED_NUMBER", "STORED_TIME", "Storage", "required", "series", "stored_numbers"]
+__all__ = [
+    "LOG_POSITION",
+    "PROVENANCE",
+    "SOURCE_COLUMNS",
+    "STORED_NUMBER",
+    "STORED_TIME",
+    "Storage",
+    "required",
+    "series",
+    "stored_numbers",
+]
 
 STORED_NUMBER = pa.decimal128(38, 18)
 STORED_TIME = pa.timestamp("us", tz="UTC")
@@ -20,6 +30,10 @@ def required(name: str, kind: pa.DataType) -> pa.Field:
 
 
 LOG_POSITION = (required("log_partition", pa.int32()), required("log_offset", pa.int64()))
+SOURCE_COLUMNS = (pa.field("imported_from", pa.string()), pa.field("fetched_from", pa.string()))
+"""The name of an imported row's file; ``api`` or ``archive:NAME`` for a fetched row. A feed's rows have neither."""
+PROVENANCE = tuple(column.name for column in (*LOG_POSITION, *SOURCE_COLUMNS))
+"""The columns that say how a row came, which a live message does not have."""
 
 
 def stored_numbers(units: Any, decimals: Any, is_null: Any) -> pa.Array:
@@ -88,6 +102,7 @@ class Storage:
             "received_ns": [one.received_at for one in messages],
             "log_partition": partitions,
             "log_offset": offsets,
+            **{column.name: pa.nulls(len(messages), column.type) for column in SOURCE_COLUMNS},
         }
         try:
             if self.to_columns is not None:
@@ -121,4 +136,5 @@ def series(
         required("time_ns", pa.int64()),
         required("received_ns", pa.int64()),
     ]
-    return Storage(table, pa.schema([*common, *own, *LOG_POSITION]), "number", to_row, to_fields, to_columns)
+    columns = pa.schema([*common, *own, *LOG_POSITION, *SOURCE_COLUMNS])
+    return Storage(table, columns, "number", to_row, to_fields, to_columns)

@@ -15,6 +15,7 @@ import pyarrow.compute as pc
 from relay.errors import RelayError, SettingsError
 from relay.protocol.kinds.kind import Kind, Record
 from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.storage import PROVENANCE
 from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, from_scaled
 from relay.protocol.tick_batch import ROW, TAKER_BUY, TickRow
 from relay.protocol.v1 import market_pb2
@@ -146,7 +147,7 @@ def record_batch(ticks: list[Tick], *, is_scaled: bool) -> pa.RecordBatch:
 
 
 def _kind_batch(kind: Kind, records: list[Record]) -> pa.RecordBatch:
-    columns = pa.schema(column for column in kind.storage.columns if not column.name.startswith("log_"))
+    columns = pa.schema(column for column in kind.storage.columns if column.name not in PROVENANCE)
     return pa.RecordBatch.from_pylist([kind.storage.series_row(record.message) for record in records], schema=columns)
 
 

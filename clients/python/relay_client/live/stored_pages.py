@@ -10,6 +10,7 @@ import pyarrow as pa
 
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.storage import PROVENANCE
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
 from relay_client.history.replay_reads import StoredTrack
@@ -27,7 +28,7 @@ _PAGE_ROWS = 32_768
 def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
     """Return a reader of the track's pages."""
     kind, span, decimals = track.pages.kind, track.span, track.decimals
-    unused = ("time", "log_partition", "log_offset", "imported_from") if kind is TICK else ()
+    unused = ("time", "exchange_trade_id", "is_block", *PROVENANCE) if kind is TICK else ()
     columns = pa.schema(column for column in kind.storage.columns if column.name not in unused)
 
     def read(start_ns: int) -> Page:
@@ -68,7 +69,7 @@ def batch_of(window: Window, kind: Kind, *, is_scaled: bool) -> pa.RecordBatch |
     rows = pa.concat_batches([_rows(part) for part in parts])
     rows = rows.take(window.order) if len(parts) > 1 else rows
     if kind is not TICK:
-        return rows.drop_columns([name for name in rows.column_names if name.startswith("log_")])
+        return rows.drop_columns([name for name in rows.column_names if name in PROVENANCE])
     schema = SCALED_COLUMNS if is_scaled else DECIMAL_COLUMNS
     made = {
         "trade_id": rows["trade_number"].cast(pa.string()),

@@ -8,6 +8,7 @@ from fastapi import APIRouter, Query
 from fastapi.responses import JSONResponse, Response
 
 from relay.access.table import Role
+from relay.protocol.kinds.storage import PROVENANCE
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, union
 from relay_client.async_client import AsyncClient
@@ -59,7 +60,7 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
             query.check_size(report.stored, rows_max(query.format), "records")
             found = await client.records(**span, kind=kind.name)
         query.check_size(len(found), rows_max(query.format), "records")
-        rows = found.to_arrow().drop_columns(["time", "log_partition", "log_offset"])
+        rows = found.to_arrow().drop_columns(["time", *PROVENANCE])
         summary = {"status": found.status, "missing": found.missing, "is_simulated": found.is_simulated}
         summary |= unit_summary(await client.amount_unit(found.ticker))
         return table_response(rows, query.format, name=f"{query.ticker} {kind.storage.table}", summary=summary)

@@ -13,4 +13,5 @@ KIND = Kind(
     is_repaired=False,
     has_state=True,
     value=DerivativeTicker,
+    of_contracts=True,
 )

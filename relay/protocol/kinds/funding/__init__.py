@@ -4,4 +4,14 @@ from relay.protocol.kinds.funding.value import Funding
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.v1 import contract_pb2
 
-KIND = Kind("funding", 0x35, contract_pb2.Funding, "market-quote", __name__, is_repaired=False, value=Funding)
+KIND = Kind(
+    "funding",
+    0x35,
+    contract_pb2.Funding,
+    "market-quote",
+    __name__,
+    is_repaired=False,
+    value=Funding,
+    of_contracts=True,
+    no_feed="funding() fetches past settlements, and the kind derivative has the current rate",
+)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from decimal import Decimal
 from typing import Any
 
-from relay.protocol.kinds.kind import Record
+from relay.protocol.kinds.kind import Record, time_number
 from relay.protocol.scaled import parse_number
 
 __all__ = ["Funding", "settlement_number"]
@@ -13,7 +13,7 @@ __all__ = ["Funding", "settlement_number"]
 
 def settlement_number(time_ns: int) -> int:
     """Return the number of a settlement's row. It is negative, like that of a trade without an id."""
-    return time_ns // 10**6 - 2**62
+    return time_number(time_ns)
 
 
 class Funding(Record):

@@ -1,0 +1,17 @@
+"""Candles of a contract's index price. They are fetched or imported, and never mix with the market's own bars."""
+
+from relay.protocol.kinds.candles.value import PriceCandle
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.v1 import contract_pb2
+
+KIND = Kind(
+    "index",
+    0x38,
+    contract_pb2.IndexCandle,
+    "market-quote",
+    __name__,
+    is_repaired=False,
+    value=PriceCandle,
+    of_contracts=True,
+    no_feed="index_candles() fetches past candles, and the kind derivative has the current price",
+)
