@@ -1,4 +1,4 @@
-"""Removes the secrets that this process has loaded from text that it is about to show."""
+"""Removes control codes, and the secrets that this process has loaded, from text that it is about to show."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import json
 import re
 from urllib.parse import quote, quote_plus
 
-__all__ = ["redact", "remember_secret"]
+__all__ = ["printable", "redact", "remember_secret"]
 
 _MASK = "***"
 _LENGTH_MIN = 8
@@ -22,6 +22,11 @@ def remember_secret(secret: str) -> None:
         in_quotes = repr(f'"{secret}')[2:-1]
         for spelling in (secret, quote(secret, safe=""), quote_plus(secret), repr(secret)[1:-1], in_quotes):
             _secrets.update((spelling, json.dumps(spelling)[1:-1]))
+
+
+def printable(text: str) -> str:
+    """Spell out the control codes in lines for a terminal, which may quote a stranger's file."""
+    return "".join(one if one.isprintable() or one == "\n" else ascii(one)[1:-1] for one in text)
 
 
 def redact(text: str) -> str:

@@ -9,7 +9,7 @@ from importlib.metadata import EntryPoint, entry_points
 import click
 
 from relay import __version__
-from relay.access.redaction import redact
+from relay.access.redaction import printable, redact
 from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 
@@ -69,17 +69,18 @@ def main() -> None:
     except KeyboardInterrupt:
         sys.exit(130)
     except click.ClickException as error:
+        error.message = printable(error.message)
         error.show()
         sys.exit(EXIT_SETTINGS)
     except RelayError as error:
-        click.echo(redact(f"relay: {error} [{error.code}]"), err=True)
+        click.echo(printable(redact(f"relay: {error} [{error.code}]")), err=True)
         sys.exit(_exit_code(error))
     except BrokenPipeError:
         # Who read the output has seen enough; what is still buffered must not fail at the interpreter's end.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         sys.exit(EXIT_FAILED)
     except (OSError, UnicodeError) as error:
-        click.echo(f"relay: {_of_the_machine(error)} [{ErrorCode.STORAGE}]", err=True)
+        click.echo(f"relay: {printable(_of_the_machine(error))} [{ErrorCode.STORAGE}]", err=True)
         sys.exit(EXIT_FAILED)
 
 

@@ -80,13 +80,20 @@ class StoredSeries:
     from_ticks: tuple[Range, ...] = ()
 
     @property
+    def inner(self) -> Range:
+        """The part of ``span`` that can be missing, for the inventory and for an export of the whole series.
+
+        Nothing proves the instants of the first and the last row, because another row may share them.
+        """
+        edge_ns = 0 if self.period_seconds else 1
+        start_ns = self.span.start_ns + edge_ns
+        return Range(start_ns, max(start_ns, self.span.end_ns - edge_ns))
+
+    @property
     def missing(self) -> list[Range]:
         """The time between the first and the last row that is not in ``covered``, ``provisional`` or ``from_ticks``."""
-        # Nothing proves the instants of the first and the last trade: another trade may share them.
-        edge_ns = int(not self.period_seconds)
-        start_ns, end_ns = self.span.start_ns + edge_ns, self.span.end_ns - edge_ns
-        known = (*self.covered, *self.provisional, *self.from_ticks)
-        return subtract(Range(start_ns, end_ns), known) if start_ns < end_ns else []
+        inner = self.inner
+        return subtract(inner, (*self.covered, *self.provisional, *self.from_ticks)) if inner else []
 
     @property
     def completeness(self) -> float:

@@ -31,6 +31,7 @@ _MOVED: Final = {
     "history": "history.result",
     "triggers": "triggers.api",
 }
+_MOVED_FILES: Final = {"export.files": "common.files", "export.text": "common.csv_text"}
 _MOVED_ENGINES: Final = {
     "engine.answers": "engine.control.answers",
     "engine.bar_feed": "engine.feeds.bar_feed",
@@ -58,7 +59,7 @@ _MOVED_ENGINES: Final = {
 
 def install_aliases() -> None:
     """Register the released paths; called once, when the package is imported."""
-    alias_modules("relay_client", _MOVED_ENGINES)
+    alias_modules("relay_client", _MOVED_ENGINES | _MOVED_FILES)
     live_values = sys.modules["relay_client.engine.live_values"] = ModuleType("relay_client.engine.live_values")
     vars(live_values).update({name: getattr(part, name) for part in (feed_events, rules) for name in part.__all__})
     vars(live_values)["ReplayQuestion"] = rules.RepairQuestion

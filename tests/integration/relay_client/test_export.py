@@ -1,6 +1,7 @@
 """Several tickers at once, exports and SQL, over a real gateway and real tables."""
 
 import asyncio
+import csv
 import gzip
 import json
 import subprocess
@@ -211,3 +212,21 @@ def test_the_sql_command_prints_text_as_text_and_names_the_tables(world, tmp_pat
     assert (tmp_path / "a.csv").read_text() == "close\n"
     with world.client() as client, pytest.raises(SettingsError, match=r"(?s)the tables are .*ohlc.*ticks"):
         client.sql("FROM candles")
+
+
+def test_every_command_writes_a_row_as_the_same_text(world, tmp_path):
+    def written(*command):
+        relay(world, *command, BTC, *RANGE, "--output", str(tmp_path / "rows.csv"))
+        return list(csv.DictReader((tmp_path / "rows.csv").read_text().splitlines()))
+
+    ticks = written("ticks", "--no-fetch")
+    assert (ticks[0]["amount"], ticks[0]["imported_from"]) == ("0.00000001", "'=trades.csv")
+    assert ticks == written("export")
+    assert written("history", "--no-fetch", "--period", "1m") == written("export", "--period", "1m")
+
+
+def test_tickers_that_freqtrade_names_alike_are_refused(world, tmp_path):
+    tickers = "A.B/USDT.BINANCE", "A_B/USDT.BINANCE"
+    result = relay(world, "export", *tickers, "--format", "freqtrade", "--output", str(tmp_path))
+    assert result.returncode == 2
+    assert "different folders" in result.stderr

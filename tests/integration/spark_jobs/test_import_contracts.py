@@ -12,7 +12,7 @@ from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION, TICK
 from relay.protocol.tickers import parse_ticker
 from relay.tables.bulk import BulkWriter
 from relay.tables.schema import TICKS_TABLE
-from relay_client.export.files import write_batches
+from relay_client.common.files import write_batches
 from relay_client.export.tardis import tardis_batches
 from spark_jobs.imports.resolve import as_ticks
 from tests.integration.spark_jobs.test_import_books import HEAD, T0_US, Lake

@@ -4,8 +4,8 @@ from decimal import Decimal
 
 import pyarrow as pa
 
+from relay_client.common.csv_text import csv_lines
 from relay_client.export.tardis import tardis_batches
-from relay_client.export.text import csv_lines
 
 
 def lines(kind, rows):

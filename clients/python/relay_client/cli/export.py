@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -11,7 +12,7 @@ import click
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.ranges import Range, describe
+from relay.protocol.ranges import Range, describe, intersect
 from relay.protocol.topics import MarketTopic
 from relay_client.cli.options import connection_options, note_simulation, open_client
 from relay_client.client import Client
@@ -119,12 +120,14 @@ def _topics(client: Client, tickers: Sequence[str], default: str, timeout: int |
 
 
 def _check(topics: Sequence[MarketTopic], form: str) -> None:
-    from relay_client.export.layouts import check_kind
+    from relay_client.export.layouts import check_kind, check_names
 
     for topic in topics:
         check_kind(form, topic)
     if form == "freqtrade" and len({topic.ticker.exchange for topic in topics}) > 1:
         raise SettingsError("expected tickers of one exchange, as in a folder of freqtrade; export each by itself")
+    if form == "freqtrade":
+        check_names(topics)
     if form != "freqtrade" and len({topic.kind for topic in topics}) > 1:
         raise SettingsError("expected one data kind in a file, got several; export each by itself")
 
@@ -133,7 +136,8 @@ def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: i
     if span["start"] or span["last"]:
         return client.batches(str(topic), **span, timeout=timeout)
     series = client.inventory(str(topic.ticker), kind=topic.kind, timeout=timeout)
-    whole = next((one.span for one in series if one.period_seconds == (topic.period_seconds or 0)), None)
+    stored = next((one for one in series if one.period_seconds == (topic.period_seconds or 0)), None)
+    whole = None if stored is None else stored.span
     if whole is None and (period := topic.period_seconds):
         parts = [one for one in series if not period % one.period_seconds]
         if spans := [one.span for one in (*parts, *client.inventory(str(topic.ticker), kind="tick", timeout=timeout))]:
@@ -141,18 +145,22 @@ def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: i
     end_ns = parse_time_ns(span["end"], what="end") if span["end"] else whole.end_ns if whole else 0
     if not whole or end_ns <= whole.start_ns:
         return None
-    return client.batches(str(topic), start=whole.start_ns, end=end_ns, unit="ns", timeout=timeout)
+    found = client.batches(str(topic), start=whole.start_ns, end=end_ns, unit="ns", timeout=timeout)
+    if stored is None:
+        return found
+    judged = Range(stored.inner.start_ns, end_ns) if span["end"] else stored.inner
+    return replace(found, missing=tuple(intersect(judged, found.missing)))
 
 
 def _write(
     client: Client, sources: _Sources, form: str, output: Path, counts: dict[MarketTopic, int], timeout: int | None
 ) -> None:
     from relay.protocol.venues import venue_of
-    from relay_client.export.files import write_batches
+    from relay_client.common.files import write_batches
     from relay_client.export.layouts import freqtrade_path, freqtrade_rows, with_unit
     from relay_client.export.tardis import tardis_batches
 
-    names_units = any(topic.ticker.settle and topic.kind != "funding" for topic in sources)
+    names_units = any(topic.ticker.settle and _has_amounts(source.schema) for topic, source in sources.items())
 
     def batches() -> Iterator[pa.RecordBatch]:
         for topic, source in sources.items():
@@ -178,6 +186,10 @@ def _write(
             )
         rows = (freqtrade_rows(one, unit) for one in source)
         counts[topic] = write_batches(rows, freqtrade_path(output, topic), "feather")
+
+
+def _has_amounts(columns: pa.Schema) -> bool:
+    return any(word in name for name in columns.names for word in ("amount", "volume", "open_interest"))
 
 
 def _market(client: Client, topic: MarketTopic, timeout: int | None) -> Symbol | None:

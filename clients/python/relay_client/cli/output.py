@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import csv
+import io
 import json
-from collections.abc import Callable
 from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO
 
-from relay.errors import SettingsError, StorageError
+from relay.errors import SettingsError
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import format_ns
@@ -21,6 +20,8 @@ if TYPE_CHECKING:
 
 __all__ = ["check_format", "ranges_json", "write_file", "write_json"]
 
+_SUFFIXES = (".csv", ".parquet", ".arrow", ".json")
+
 
 def check_format(path: Path) -> None:
     """Raise unless the file name has a known extension.
@@ -28,8 +29,8 @@ def check_format(path: Path) -> None:
     Raises:
         SettingsError: names the known ones.
     """
-    if path.suffix not in _WRITERS:
-        raise SettingsError(f"expected a file name that ends in {', '.join(_WRITERS)}, got {path.name!r}")
+    if path.suffix not in _SUFFIXES:
+        raise SettingsError(f"expected a file name that ends in {', '.join(_SUFFIXES)}, got {path.name!r}")
 
 
 def write_file(bars: History | Histories, path: Path) -> None:
@@ -38,13 +39,15 @@ def write_file(bars: History | Histories, path: Path) -> None:
     Raises:
         StorageError: the file cannot be written.
     """
-    unfinished = path.with_name(f".{path.name}.unfinished")
-    try:
-        _WRITERS[path.suffix](bars, unfinished)
-        unfinished.replace(path)
-    except OSError as error:
-        unfinished.unlink(missing_ok=True)
-        raise StorageError(f"cannot write {path}: {error}") from error
+    from relay_client.common.files import whole_file, write_table
+
+    if path.suffix == ".json":
+        with whole_file(path) as file, io.TextIOWrapper(file, "utf-8") as text:
+            write_json(bars, text)
+    elif path.suffix == ".csv":
+        write_table(bars.to_arrow().select(BAR_COLUMNS), path)
+    else:
+        write_table(bars.to_arrow(), path)
 
 
 def write_json(bars: History | Histories, out: TextIO) -> None:
@@ -73,7 +76,7 @@ def write_json(bars: History | Histories, out: TextIO) -> None:
     }
     out.write(json.dumps(head)[:-1] + ', "bars": [')
     for index, bar in enumerate(bars):
-        row = {name: _text(getattr(bar, name), keep=(bool, int)) for name in BAR_COLUMNS}
+        row = {name: _text(getattr(bar, name)) for name in BAR_COLUMNS}
         out.write((",\n" if index else "\n") + json.dumps(row))
     out.write("]}\n")
 
@@ -83,47 +86,12 @@ def ranges_json(ranges: tuple[Range, ...]) -> list[dict[str, str]]:
     return [{"start": format_ns(r.start_ns), "end": format_ns(r.end_ns)} for r in ranges]
 
 
-def _write_json_file(bars: History | Histories, path: Path) -> None:
-    with path.open("w", encoding="utf-8") as file:
-        write_json(bars, file)
-
-
-def _write_csv(bars: History | Histories, path: Path) -> None:
-    with path.open("w", encoding="utf-8", newline="") as file:
-        writer = csv.writer(file, lineterminator="\n")
-        writer.writerow(BAR_COLUMNS)
-        for one in bars.values() if isinstance(bars, dict) else [bars]:
-            writer.writerows([_text(getattr(bar, name)) for name in BAR_COLUMNS] for bar in one)
-
-
-def _write_parquet(bars: History | Histories, path: Path) -> None:
-    import pyarrow.parquet as pq
-
-    pq.write_table(bars.to_arrow(), path, compression="zstd")
-
-
-def _write_arrow(bars: History | Histories, path: Path) -> None:
-    import pyarrow as pa
-
-    table = bars.to_arrow()
-    with pa.OSFile(str(path), "wb") as file, pa.ipc.new_file(file, table.schema) as writer:
-        writer.write_table(table)
-
-
-def _text(value: object, *, keep: tuple[type, ...] = ()) -> Any:
-    """Return text of a cell; null stays null."""
-    if value is None or isinstance(value, keep):
+def _text(value: object) -> Any:
+    """Return a cell as a JSON value."""
+    if value is None or isinstance(value, int):
         return value
     if isinstance(value, Decimal):
         return plain_text(value)
     if isinstance(value, datetime):
         return value.isoformat().replace("+00:00", "Z")
     return str(value)
-
-
-_WRITERS: dict[str, Callable[[History | Histories, Path], None]] = {
-    ".csv": _write_csv,
-    ".parquet": _write_parquet,
-    ".arrow": _write_arrow,
-    ".json": _write_json_file,
-}

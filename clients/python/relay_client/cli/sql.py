@@ -43,7 +43,7 @@ def command(
     """
     import pyarrow as pa
 
-    from relay_client.export.files import write_batches
+    from relay_client.common.files import write_batches
 
     if output is not None and str(output) != "-" and not output.name.endswith((".parquet", ".csv", ".csv.gz")):
         raise SettingsError(f"expected a file name that ends in .parquet, .csv or .csv.gz, got {output.name!r}")
@@ -63,7 +63,7 @@ def command(
 def _cells(rows: pa.Table) -> list[tuple[Any, ...]]:
     import pyarrow as pa
 
-    from relay_client.export.text import as_text
+    from relay_client.common.csv_text import as_text
 
     def values(column: pa.Array) -> Any:
         is_plain = pa.types.is_integer(column.type) or pa.types.is_boolean(column.type)

@@ -1,13 +1,12 @@
-"""Writes ticks to a Parquet file atomically."""
+"""Writes live ticks to a Parquet file."""
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from pathlib import Path
 from types import TracebackType
 
-import pyarrow.parquet as pq
-
-from relay.errors import StorageError
+from relay_client.common.files import batch_writer, whole_file
 from relay_client.live.batches import DECIMAL_COLUMNS, record_batch
 from relay_client.values.tick import Tick
 
@@ -20,12 +19,12 @@ class TickFile:
     """A context manager that writes a file. Ctrl-C completes the file; any other error removes it."""
 
     def __init__(self, path: Path) -> None:
-        self._path, self._unfinished = path, path.with_name(f".{path.name}.unfinished")
         self._ticks: list[Tick] = []
-        try:
-            self._writer = pq.ParquetWriter(self._unfinished, DECIMAL_COLUMNS, compression="zstd")
-        except OSError as error:
-            raise StorageError(f"cannot write {path}: {error}") from error
+        with ExitStack() as stack:
+            file = stack.enter_context(whole_file(path))
+            self._write = stack.enter_context(batch_writer(file, DECIMAL_COLUMNS, "parquet"))
+            stack.callback(self._flush)
+            self._stack = stack.pop_all()
 
     def append(self, tick: Tick) -> None:
         """Add a tick."""
@@ -39,17 +38,12 @@ class TickFile:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        try:
-            self._flush()
-            self._writer.close()
-            if kind is None or issubclass(kind, KeyboardInterrupt):
-                self._unfinished.replace(self._path)
-        except OSError as failed:
-            raise StorageError(f"cannot write {self._path}: {failed}") from failed
-        finally:
-            self._unfinished.unlink(missing_ok=True)
+        if isinstance(error, KeyboardInterrupt):
+            self._stack.close()
+        else:
+            self._stack.__exit__(kind, error, trace)
 
     def _flush(self) -> None:
         if self._ticks:
-            self._writer.write_batch(record_batch(self._ticks, is_scaled=False))
+            self._write(record_batch(self._ticks, is_scaled=False))
             self._ticks = []

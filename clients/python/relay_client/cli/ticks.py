@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from relay.errors import SettingsError, StorageError
+from relay.errors import SettingsError
 from relay.observability.progress import progress_bar
 from relay.protocol.ranges import describe
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
@@ -17,7 +17,6 @@ from relay_client.common.times import parse_range
 
 if TYPE_CHECKING:
     from relay_client.client import Client
-    from relay_client.common.frames import Tabular
     from relay_client.history.outcome import Progress
     from relay_client.values.completeness import Completeness
 
@@ -73,7 +72,9 @@ def command(
         warnings = [_fetch(client, name, span) if fetch else "" for name in names]
         reports = [client.completeness(name, **span) for name in names]
         if output is not None:
-            _write(client.ticks(names, **span), output)
+            from relay_client.common.files import write_table
+
+            write_table(client.ticks(names, **span).to_arrow(), output)
     for report, warning in zip(reports, warnings, strict=True):
         _print(report, warning, output, as_json=as_json)
     if strict and not all(report.is_complete for report in reports):
@@ -91,18 +92,6 @@ def _fetch(client: Client, ticker: str, span: dict[str, Any]) -> str:
             show(progress.covered_ns / max(progress.wanted_ns, 1))
 
         return client.fetch_ticks(ticker, on_progress=on_progress, **span).warning
-
-
-def _write(ticks: Tabular, path: Path) -> None:
-    import pyarrow.csv
-
-    try:
-        if path.suffix == ".csv":
-            pyarrow.csv.write_csv(ticks.to_arrow(), path)
-        else:
-            ticks.to_parquet(path)
-    except OSError as error:
-        raise StorageError(f"cannot write {path}: {error}") from error
 
 
 def _print(report: Completeness, warning: str, output: Path | None, *, as_json: bool) -> None:

@@ -54,9 +54,11 @@ class Tabular:
 
     def to_parquet(self, path: str | PathLike[str]) -> None:
         """Write the rows of :meth:`to_arrow` to a Parquet file."""
-        import pyarrow.parquet as pq
+        from relay_client.common.files import batch_writer
 
-        pq.write_table(self.to_arrow(), path, compression="zstd")
+        rows = self.to_arrow()
+        with batch_writer(path, rows.schema, "parquet") as write:
+            write(rows)
 
     def to_polars(self, *, numbers: Numbers = "exact") -> pl.DataFrame:
         """Return a polars DataFrame with decimals, or with floats for ``numbers="float"``."""

@@ -14,7 +14,7 @@ from relay.protocol.contracts import BASE_UNIT, AmountUnit
 from relay.protocol.topics import MarketTopic
 from relay_client.common.decimals import as_floats
 
-__all__ = ["check_kind", "freqtrade_path", "freqtrade_rows", "with_unit"]
+__all__ = ["check_kind", "check_names", "freqtrade_path", "freqtrade_rows", "with_unit"]
 
 _KINDS = {"freqtrade": ("ohlc", "tick"), "tardis": ("tick", "quote", "book")}
 _TIMEFRAMES = (("w", 604_800), ("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
@@ -26,6 +26,18 @@ def check_kind(form: str, topic: MarketTopic) -> None:
         raise SettingsError(
             f"expected {' or '.join(_KINDS[form])} for {form}, got {topic}; export it as parquet or csv"
         )
+
+
+def check_names(topics: Iterable[MarketTopic]) -> None:
+    """Refuse topics that freqtrade keeps in one file, where each would overwrite the one before."""
+    owners: dict[Path, MarketTopic] = {}
+    for topic in topics:
+        path = freqtrade_path(Path(), topic)
+        if owners.setdefault(path, topic) != topic:
+            raise SettingsError(
+                f"expected a file name for each ticker, but freqtrade calls both {owners[path].ticker} and "
+                f"{topic.ticker} {path.name}; export them into different folders"
+            )
 
 
 def with_unit(batches: Iterable[pa.RecordBatch], unit: AmountUnit | None) -> Iterator[pa.RecordBatch]:

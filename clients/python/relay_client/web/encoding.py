@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import csv
-import io
 import json
 import re
 from collections.abc import AsyncIterator, Iterator, Mapping
@@ -14,16 +12,18 @@ from typing import Any, Literal
 from urllib.parse import quote
 
 import pyarrow as pa
-import pyarrow.parquet as pq
+import pyarrow.compute as pc
 from fastapi.responses import StreamingResponse
 
 from relay.protocol.contracts import AmountUnit, parse_unit
 from relay.protocol.kinds.book.value import BookUpdate
 from relay.protocol.kinds.kind import Record
 from relay.protocol.kinds.quote.value import Quote
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, describe
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import format_ns
+from relay_client.common.csv_text import as_text
+from relay_client.common.files import encoded
 from relay_client.values.book import Book
 from relay_client.values.tick import Tick
 
@@ -39,7 +39,6 @@ MEDIA_TYPES = {
 _TICK_FIELDS = ("ticker", "trade_id", "time_ns", "price", "amount", "quote_amount", "taker_buy", "backfill")
 _TEXT_BATCH_ROWS = 500
 _ARROW_BATCH_ROWS = 8_192
-_FORMULA = re.compile(r"(?!-[0-9]+\Z)\s*[=+\-@\t\r]")
 
 
 def plain(value: Any) -> Any:
@@ -90,12 +89,14 @@ def table_response(rows: pa.Table, form: Format, *, name: str, summary: Mapping[
         "Relay-Status": str(summary["status"]),
         **simulated_header(is_simulated=bool(summary.get("is_simulated"))),
     }
+    if missing := summary.get("missing"):
+        headers["Relay-Missing"] = quote(describe(missing), safe=" ,:[]()")
     if unit := summary.get("amount_unit"):
         headers["Relay-Amount-Unit"] = quote(unit, safe=" ")
     if form == "json":
         return StreamingResponse(_json(rows, head), media_type=MEDIA_TYPES[form], headers=headers)
     headers["Content-Disposition"] = f'attachment; filename="{re.sub("[^A-Za-z0-9]+", "-", name).strip("-")}.{form}"'
-    body = _arrow(rows) if form == "arrow" else _csv(rows) if form == "csv" else _parquet(rows)
+    body = _arrow(rows) if form == "arrow" else _file(rows, form)
     return StreamingResponse(body, media_type=MEDIA_TYPES[form], headers=headers)
 
 
@@ -110,17 +111,22 @@ def _json(rows: pa.Table, head: str) -> Iterator[str]:
     yield "]}"
 
 
-def _csv(rows: pa.Table) -> Iterator[str]:
-    yield ",".join(name.removesuffix("_ns") for name in rows.column_names) + "\r\n"
-    for batch in _batches(rows):
-        text = io.StringIO()
-        csv.writer(text).writerows(plain({name: _inert(cell) for name, cell in row.items()}).values() for row in batch)
-        yield text.getvalue()
+def _file(rows: pa.Table, container: str) -> Iterator[bytes | str]:
+    """A generator, so that the server runs all of it on a thread."""
+    if container == "csv":
+        yield from (lines.decode() for lines in encoded(_with_iso_times(rows), container))
+    else:
+        yield from encoded(rows, container)
 
 
-def _inert(cell: object) -> object:
-    """Keep a spreadsheet from reading text as a formula."""
-    return f"'{cell}" if isinstance(cell, str) and _FORMULA.match(cell) else cell
+def _with_iso_times(rows: pa.Table) -> pa.Table:
+    """Return the columns that JSON has: ``x_ns`` as ``x`` in ISO 8601, where 0 is no time."""
+    for at, name in enumerate(rows.column_names):
+        if name.endswith("_ns"):
+            times = pc.if_else(pc.equal(rows[name], 0), None, rows[name]).cast(pa.timestamp("ns", "UTC"))
+            texts = pc.replace_substring_regex(as_text(times), r"(\.\d*[1-9])0+Z", r"\1Z")
+            rows = rows.set_column(at, name.removesuffix("_ns"), texts)
+    return rows
 
 
 async def _arrow(rows: pa.Table) -> AsyncIterator[memoryview]:
@@ -129,10 +135,3 @@ async def _arrow(rows: pa.Table) -> AsyncIterator[memoryview]:
     for batch in rows.to_batches(_ARROW_BATCH_ROWS):
         yield memoryview(batch.serialize())
     yield memoryview(b"\xff\xff\xff\xff\x00\x00\x00\x00")  # the format's end-of-stream marker
-
-
-def _parquet(rows: pa.Table) -> Iterator[memoryview]:
-    sink = pa.BufferOutputStream()
-    pq.write_table(rows, sink, compression="zstd")
-    file, step = memoryview(sink.getvalue()), 2**20
-    yield from (file[start : start + step] for start in range(0, len(file), step))

@@ -23,7 +23,11 @@ export async function send(method, path, body) {
 /** @template {keyof Answers} P @param {P} path @param {Record<string, string>} query @returns {Promise<Answers[P]>} */
 export const get = async (path, query = {}) => (await send("GET", `${path}?${new URLSearchParams(query)}`)).json();
 
-/** Saves what a link points to. Following the link would replace the page with an error's JSON. @param {string} href */
+/**
+ * Saves what a link points to, and returns what the file lacks, or empty text.
+ * Following the link would replace the page with an error's JSON.
+ * @param {string} href @returns {Promise<string>}
+ */
 export async function download(href) {
   const response = await send("GET", href.replace("/api/", ""));
   const anchor = document.createElement("a");
@@ -31,6 +35,8 @@ export async function download(href) {
   anchor.href = URL.createObjectURL(await response.blob());
   anchor.click();
   setTimeout(() => URL.revokeObjectURL(anchor.href), 60_000);
+  const missing = response.headers.get("Relay-Missing");
+  return missing ? `the download is incomplete: missing ${decodeURIComponent(missing)}` : "";
 }
 
 /**

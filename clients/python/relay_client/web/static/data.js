@@ -30,7 +30,7 @@ export function show({ roles }) {
   for (const anchor of [byId("range-csv"), byId("range-parquet")]) {
     anchor.onclick = (event) => {
       event.preventDefault();
-      attempt("range", () => download(anchor.getAttribute("href") ?? ""));
+      attempt("range", async () => notify("partial", await download(anchor.getAttribute("href") ?? "")));
     };
   }
   poll("inventory", 15, drawCalendar);

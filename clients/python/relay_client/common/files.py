@@ -1,0 +1,122 @@
+"""The one writer of CSV, Parquet and Arrow files, for commands, exports and HTTP."""
+
+from __future__ import annotations
+
+import gzip
+import io
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from itertools import chain
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from relay.errors import StorageError
+from relay_client.common.csv_text import csv_header, csv_lines
+
+__all__ = ["STANDARD_OUTPUT", "batch_writer", "encoded", "whole_file", "write_batches", "write_table"]
+
+STANDARD_OUTPUT = Path("-")
+_TEXT_ROWS = 8_192
+"""Rows that become text at once."""
+Rows = pa.Table | pa.RecordBatch
+
+
+@contextmanager
+def batch_writer(file: Any, schema: pa.Schema, container: str) -> Iterator[Callable[[Rows], None]]:
+    """Yield a function that appends rows to a file: ``parquet``, ``feather``, ``arrow`` (uncompressed) or ``csv``."""
+    if container == "parquet":
+        with pq.ParquetWriter(file, schema, compression="zstd") as parquet:
+            yield parquet.write
+    elif container == "csv":
+
+        def write(rows: Rows) -> None:
+            for batch in pa.table(rows).to_batches(_TEXT_ROWS):
+                file.write(csv_lines(batch.columns))
+
+        file.write(csv_header(schema.names))
+        yield write
+    else:
+        options = pa.ipc.IpcWriteOptions(compression="lz4" if container == "feather" else None)
+        with pa.ipc.new_file(file, schema, options=options) as arrow:
+            yield arrow.write
+
+
+def write_batches(batches: Iterable[Rows], path: Path, container: str) -> int:
+    """Write a file and the folders above it, and return the number of rows. Without a batch, no file is written."""
+    rest = iter(batches)
+    if (first := next(rest, None)) is None:
+        return 0
+    count = 0
+    with whole_file(path, makes_folders=True) as file, batch_writer(file, first.schema, container) as write:
+        for batch in chain([first], rest):
+            write(batch)
+            count += len(batch)
+    return count
+
+
+def write_table(rows: pa.Table, path: Path) -> None:
+    """Write a file in the container that its suffix names, also without rows."""
+    with whole_file(path) as file, batch_writer(file, rows.schema, path.suffix.removeprefix(".")) as write:
+        write(rows)
+
+
+def encoded(rows: pa.Table, container: str) -> Iterator[bytes]:
+    """Yield a file's bytes in parts, for a response."""
+    file = _Pipe()
+    step = _TEXT_ROWS if container == "csv" else 16 * _TEXT_ROWS
+    with batch_writer(file, rows.schema, container) as write:
+        for start in range(0, len(rows), step):
+            write(rows.slice(start, step))
+            yield file.take()
+    yield file.take()
+
+
+@contextmanager
+def whole_file(path: Path, *, makes_folders: bool = False) -> Iterator[Any]:
+    """Open a file that appears whole or not at all. A name in ``.gz`` is compressed.
+
+    Raises:
+        StorageError: it cannot be written.
+    """
+    if path == STANDARD_OUTPUT:
+        yield sys.stdout.buffer
+        sys.stdout.buffer.flush()
+        return
+    unfinished = path.with_name(f".{path.name}.unfinished")
+    try:
+        if makes_folders:
+            path.parent.mkdir(parents=True, exist_ok=True)
+        try:
+            with ExitStack() as stack:
+                file: Any = stack.enter_context(unfinished.open("wb"))
+                if path.suffix == ".gz":
+                    file = stack.enter_context(gzip.GzipFile("", "wb", 4, file, 0))
+                yield file
+            unfinished.replace(path)
+        finally:
+            unfinished.unlink(missing_ok=True)
+    except OSError as error:
+        raise StorageError(f"cannot write {path}: {error}") from error
+
+
+class _Pipe(io.RawIOBase):
+    """Holds what is written until it is taken."""
+
+    def __init__(self) -> None:
+        self._parts: list[bytes] = []
+
+    def writable(self) -> bool:
+        return True
+
+    def write(self, data: Any) -> int:
+        self._parts.append(bytes(data))
+        return len(self._parts[-1])
+
+    def take(self) -> bytes:
+        data = b"".join(self._parts)
+        self._parts.clear()
+        return data
