@@ -28,6 +28,7 @@ __all__ = [
     "runs_of",
     "source_of",
     "spans_of",
+    "spans_of_rows",
     "unnumbered_in",
 ]
 
@@ -121,11 +122,16 @@ def spans_of(spans: pa.Table, gaps: pa.Table) -> list[Span]:
 
     A feed that missed a trade without noticing has called that time quiet.
     """
-    causes = zip(gaps["first_number"].to_pylist(), gaps["cause"].to_pylist(), strict=True)
-    refuted = {first - 1 for first, cause in causes if first is not None and cause in _UNNOTICED}
+    return spans_of_rows(spans.to_pylist(), gaps.select(["first_number", "cause"]).to_pylist())
+
+
+def spans_of_rows(spans: Iterable[Mapping[str, Any]], gaps: Iterable[Mapping[str, Any]]) -> list[Span]:
+    """Return the same as :func:`spans_of`, for rows that are dictionaries."""
+    unnoticed = (gap["first_number"] for gap in gaps if gap["cause"] in _UNNOTICED)
+    refuted = {first - 1 for first in unnoticed if first is not None}
     return [
         Span(row["start_ns"], row["end_ns"], row["first_number"], row["last_number"])
-        for row in spans.to_pylist()
+        for row in spans
         if row["source"] != SpanSource.FEED or row["last_number"] not in refuted
     ]
 

@@ -10,7 +10,6 @@ from dataclasses import dataclass
 import pyarrow as pa
 import pyarrow.compute as pc
 from pyiceberg.catalog.noop import NoopCatalog
-from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.expressions import And, BooleanExpression
 from pyiceberg.expressions.parser import parse
 from pyiceberg.io import FileIO, load_file_io
@@ -18,10 +17,11 @@ from pyiceberg.manifest import DataFile
 from pyiceberg.table import DataScan, Table
 from pyiceberg.table.metadata import TableMetadata
 
-from relay.errors import RetryableError
 from relay.protocol.ranges import Range
 from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, storage_errors
 from relay.tables.data_files import write_files
+from relay.tables.file_changes import FileChange
+from relay.tables.file_rewrites import without
 from relay.tables.filters import (
     bars_filter,
     stated_spans_filter,
@@ -32,7 +32,7 @@ from relay.tables.filters import (
 )
 from relay.tables.schema import NAMESPACE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
 from relay.tables.series_snapshot import SeriesSnapshot
-from relay.tables.transaction import LeanTransaction
+from relay.tables.transaction import commit
 
 __all__ = ["BULK_WRITE_PROPERTY", "REPLACED_PREFIX", "BulkWriter", "DataFile", "SeriesView", "warehouse_properties"]
 
@@ -40,7 +40,6 @@ BULK_WRITE_PROPERTY = "market-relay.bulk-write"
 """A table property that changes with every bulk write, so that streaming writers drop what they have cached."""
 REPLACED_PREFIX = "market-relay.replaced."
 """With ``TICKER.FILE`` appended, a table property that says that this import has overwritten stored rows."""
-_COMMIT_TRIES = 20
 _CATALOG_SECRETS = ("uri", "token", "credential", "auth", "header.")
 
 
@@ -132,21 +131,17 @@ class BulkWriter:
         Returns:
             False, with nothing committed, if another writer has changed the rows in ``read`` since the view was taken.
         """
-        for _ in range(_COMMIT_TRIES):
-            with storage_errors(f"committing to market.{view.name}"), contextlib.suppress(CommitFailedException):
-                table = self._catalog.load_table((NAMESPACE, view.name))
-                if read and _has_changed(view, table, view.matching(read)):
-                    return False
-                with LeanTransaction(table) as change:
-                    if replaced:
-                        change.delete(view.matching(replaced))
-                    with change.update_snapshot().fast_append() as append:
-                        for file in files:
-                            append.append_data_file(file)
-                    names = {f"{REPLACED_PREFIX}{view.ticker}.{name}": "" for name in replacing}
-                    change.set_properties({**names, BULK_WRITE_PROPERTY: uuid.uuid4().hex})
-                return True
-        raise RetryableError(f"other writers kept changing market.{view.name}; try again, or stop the platform first")
+        names = {f"{REPLACED_PREFIX}{view.ticker}.{name}": "" for name in replacing}
+        properties = {**names, BULK_WRITE_PROPERTY: uuid.uuid4().hex}
+
+        def attempt(table: Table) -> bool:
+            if read and _has_changed(view, table, view.matching(read)):
+                return False
+            old, rest = without(table, view.matching(replaced)) if replaced else ([], [])
+            FileChange([*rest, *files], old).commit(table, {}, properties=properties)
+            return True
+
+        return commit(self._catalog, view.name, attempt)
 
 
 def _has_changed(view: SeriesView, table: Table, matching: BooleanExpression) -> bool:

@@ -17,7 +17,9 @@ from pyiceberg.exceptions import (
     RESTError,
     TableAlreadyExistsError,
 )
+from pyiceberg.partitioning import PartitionSpec
 from pyiceberg.table import Table, Transaction
+from pyiceberg.table.update import AddPartitionSpecUpdate
 from pyiceberg.transforms import BucketTransform, DayTransform, IdentityTransform
 from pyiceberg.types import StringType
 from sqlalchemy import select
@@ -26,7 +28,10 @@ from sqlalchemy.orm import Session
 
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
+from relay.tables.data_files import shared_spec
 from relay.tables.errors import DamagedTableError
+from relay.tables.files import is_local
+from relay.tables.internals import LeanTransaction
 from relay.tables.recovery import DAMAGE, local_tables, roll_back
 from relay.tables.schema import (
     COVERAGE_TABLE,
@@ -44,6 +49,7 @@ __all__ = [
     "DamagedTableError",
     "TableSettings",
     "ensure_tables",
+    "existing_table",
     "open_catalog",
     "open_table",
     "storage_errors",
@@ -82,11 +88,19 @@ def open_catalog(settings: TableSettings) -> Catalog:
         "warehouse": settings.warehouse,
         # Replaces connections that a database restart or a firewall has cut.
         "pool_pre_ping": "true",
-        **({"py-io-impl": "relay.tables.files.SyncedFileIO"} if settings.warehouse.startswith(("file:", "/")) else {}),
+        **_file_access(settings.warehouse),
         **{name: value for name, value in settings.properties.items() if name != "type"},
     }
     with storage_errors("opening the catalog"):
         return load_catalog(settings.catalog_name, **properties)
+
+
+def _file_access(warehouse: str) -> dict[str, str]:
+    if warehouse.startswith(("file:", "/")):
+        return {"py-io-impl": "relay.tables.files.SyncedFileIO"}
+    if warehouse.startswith(("s3:", "s3a:", "s3n:")):
+        return {"py-io-impl": "relay.tables.object_store.ObjectStoreIO"}
+    return {}
 
 
 def ensure_tables(catalog: Catalog) -> None:
@@ -112,6 +126,8 @@ def ensure_tables(catalog: Catalog) -> None:
                 _add_missing_columns(table, columns)
                 if table.properties.get(_VERSIONS_KEPT) == "20":  # of formats 1 to 3
                     table.transaction().set_properties({_VERSIONS_KEPT: "5"}).commit_transaction()
+            if name in SERIES_TABLES:
+                _add_shared_spec(table or existing_table(catalog, name))
 
 
 def _check_name(catalog: Catalog) -> None:
@@ -143,6 +159,16 @@ def _add_missing_columns(table: Table, columns: pa.Schema) -> None:
                 change.union_by_name(pa.schema(missing))
         except CommitFailedException:
             table.refresh()  # another process has the same start; what it has added is not missing any more
+
+
+def _add_shared_spec(table: Table) -> None:
+    if is_local(table.location()) or shared_spec(table.metadata) is not None:
+        return
+    days = [field for field in table.spec().fields if isinstance(field.transform, DayTransform)]
+    spec = PartitionSpec(*days, spec_id=max(table.specs()) + 1)
+    # The error says that another process has just added it.
+    with suppress(ValueError), LeanTransaction(table) as change:
+        change.stage((AddPartitionSpecUpdate(spec=spec),))
 
 
 def _create(catalog: Catalog, name: str, columns: pa.Schema) -> None:
@@ -191,6 +217,19 @@ def open_table(catalog: Catalog | None, name: str) -> Table | None:
             f"table {NAMESPACE}.{name} cannot be opened, its metadata file is missing or damaged "
             f"({' '.join(str(error).split())[:300]}); restore the table's folder from a backup"
         ) from error
+
+
+def existing_table(catalog: Catalog, name: str) -> Table:
+    """Load a table at its head.
+
+    Raises:
+        RetryableError: it does not exist, or is unavailable.
+    """
+    with storage_errors(f"opening market.{name}"):
+        table = open_table(catalog, name)
+    if table is None:
+        raise RetryableError(f"market.{name} does not exist; was it dropped?", code=ErrorCode.STORAGE)
+    return table
 
 
 @contextmanager

@@ -18,25 +18,26 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
+from typing import NamedTuple
 
 import pyarrow as pa
 from pyiceberg.catalog import Catalog
 from pyiceberg.conversions import from_bytes
-from pyiceberg.exceptions import CommitFailedException, ValidationException
-from pyiceberg.expressions import AlwaysTrue
+from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.io import FileIO, InputFile, OutputFile
-from pyiceberg.io.pyarrow import ArrowScan
-from pyiceberg.manifest import DataFile
+from pyiceberg.manifest import DataFile, ManifestFile
 from pyiceberg.table import FileScanTask, Table
-from pyiceberg.table.snapshots import Operation, Summary
-from pyiceberg.table.update.snapshot import _OverwriteFiles
-from pyiceberg.typedef import EMPTY_DICT
 from pyiceberg.types import PrimitiveType
 
 from relay.protocol.periods import NANOSECONDS
-from relay.tables.catalog import open_table, storage_errors
-from relay.tables.data_files import write_files
+from relay.tables.catalog import existing_table, open_table, storage_errors
+from relay.tables.data_files import shared_spec, write_files
+from relay.tables.file_changes import FileChange, FilesGoneError
+from relay.tables.file_rewrites import scanned
+from relay.tables.manifests import Calendar
 from relay.tables.offsets import carried_offsets
+from relay.tables.scan_cache import files_in, head_manifests
 from relay.tables.schema import (
     COVERAGE_TABLE,
     GAPS_TABLE,
@@ -46,7 +47,7 @@ from relay.tables.schema import (
     SYMBOL_CHANGES_TABLE,
     TICK_BARS_TABLE,
 )
-from relay.tables.transaction import LeanTransaction
+from relay.tables.transaction import TableBusyError, commit
 
 __all__ = [
     "COMPACTED_TABLES",
@@ -54,6 +55,7 @@ __all__ = [
     "Compacted",
     "CompactionRules",
     "SmallFile",
+    "Window",
     "compact",
     "groups_of",
     "small_files",
@@ -61,9 +63,7 @@ __all__ = [
 
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
-_TRIES_MAX = 10
 ZSTD_LEVEL = 9
-_PAUSE_S = 0.2
 _DAY_NS = 86_400 * NANOSECONDS
 _HOUR_US = 3_600 * 10**6
 
@@ -125,6 +125,8 @@ class SmallFile:
     place: int
     rows: int
     size_bytes: int
+    files_min: int | None = None
+    """So many files of its partition are worth merging, whatever the rules say. With 1, it is always rewritten."""
 
 
 @dataclass(slots=True)
@@ -147,13 +149,13 @@ def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[S
     """
     partitions: defaultdict[str, list[SmallFile]] = defaultdict(list)
     for file in files:
-        if file.size_bytes < rules.small_file_bytes and 2 * file.rows < rules.rows_max:
+        if file.files_min == 1 or (file.size_bytes < rules.small_file_bytes and 2 * file.rows < rules.rows_max):
             partitions[file.partition].append(file)
     groups: list[list[SmallFile]] = []
     for name in sorted(partitions):
         group: list[SmallFile] = []
         rows = size_bytes = 0
-        if len(partitions[name]) < rules.small_files_min:
+        if len(partitions[name]) < (partitions[name][0].files_min or rules.small_files_min):
             continue
         for file in sorted(partitions[name], key=lambda file: (file.place, file.path)):
             if group and (rows + file.rows > rules.rows_max or size_bytes + file.size_bytes > rules.target_file_bytes):
@@ -162,39 +164,48 @@ def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[S
             group.append(file)
             rows, size_bytes = rows + file.rows, size_bytes + file.size_bytes
         groups.append(group)
-    return [group for group in groups if len(group) > 1]
+    return [group for group in groups if len(group) > 1 or group[0].files_min == 1]
 
 
 def small_files(
-    table: Table, name: str, *, closed_before_ns: int, now_ns: int = 0
+    table: Table, name: str, *, closed_before_ns: int, now_ns: int = 0, manifests: Sequence[ManifestFile] | None = None
 ) -> tuple[list[SmallFile], dict[str, FileScanTask]]:
     """Return the files of a table's head that may be compacted, and how each is read.
 
-    Left out are files of an older partitioning, those with delete files, and those of the running hour.
+    Left out are files of an older partitioning, those with delete files, and on a local disk those of the running
+    hour. In an object store each file costs a reader a request, so there that hour is merged too, and all others fully.
 
     Args:
         table: at its head.
         closed_before_ns: days that end before this time, nanoseconds since the epoch, do not grow any more.
-        now_ns: of the other days, each hour that has ended by this time counts as a partition of its own.
+        now_ns: of the other days, each hour counts as a partition of its own.
+        manifests: look only at these.
     """
     layout = _LAYOUTS[name]
     found: list[SmallFile] = []
     tasks: dict[str, FileScanTask] = {}
     column = table.schema().find_field(layout.grouped_by)
     kind = column.field_type
-    for task in table.scan().plan_files():
+    shared = shared_spec(table.metadata) if layout.is_by_day else None
+    for task in files_in(table, manifests):
         file = task.file
-        if task.delete_files or file.spec_id != table.metadata.default_spec_id:
+        is_shared = shared is not None and file.spec_id == shared.spec_id
+        if task.delete_files or not (is_shared or file.spec_id == table.metadata.default_spec_id):
             continue
         lowest = (file.lower_bounds or {}).get(column.field_id)
         place = int(from_bytes(kind, lowest)) if lowest is not None and isinstance(kind, PrimitiveType) else 0
         partition = repr([file.partition[position] for position in range(len(file.partition))])
+        is_running = False
         if layout.is_by_day and (file.partition[0] + 1) * _DAY_NS > closed_before_ns:
-            if (place // _HOUR_US + 1) * _HOUR_US * 1_000 > now_ns:
-                continue
+            is_running = (place // _HOUR_US + 1) * _HOUR_US * 1_000 > now_ns
             partition += f" {place // _HOUR_US}"
+        if is_running and shared is None:
+            continue
+        files_min = None
+        if shared is not None and not is_running:
+            files_min = 1 if is_shared else 2
         tasks[file.file_path] = task
-        found.append(SmallFile(file.file_path, partition, place, file.record_count, file.file_size_in_bytes))
+        found.append(SmallFile(file.file_path, partition, place, file.record_count, file.file_size_in_bytes, files_min))
     return found, tasks
 
 
@@ -206,42 +217,98 @@ def compact(
     closed_before_ns: int,
     stopping: threading.Event,
     now_ns: int = 0,
+    settled: set[Window] | None = None,
 ) -> Compacted:
     """Compact a table as it is now; files that come meanwhile wait for the next time.
 
     Args:
         closed_before_ns, now_ns: see :func:`small_files`.
         stopping: when it is set, what is not committed is given up.
+        settled: the caller keeps this from run to run, so that past time without work is not looked at again.
 
     Raises:
         RetryableError: the table is unavailable; what has been committed stays.
     """
     done = Compacted()
     with storage_errors(f"compacting market.{name}"):
-        table = open_table(catalog, name)
-        if table is None or table.current_snapshot() is None:
-            return done
-        files, tasks = small_files(table, name, closed_before_ns=closed_before_ns, now_ns=now_ns)
-        swaps: list[_Swap] = []
-        for group in groups_of(files, rules):
-            if stopping.is_set():
+        # What shared files are divided into is merged with its partitions in a second pass.
+        for _ in range(2):
+            table = open_table(catalog, name)
+            if table is None or table.current_snapshot() is None:
                 break
-            try:
-                swaps.append(_rewritten(table, _LAYOUTS[name], [tasks[file.path] for file in group]))
-            except (pa.ArrowInvalid, FileNotFoundError, _RowsDifferError) as error:
-                # One damaged file must not keep all others from being maintained.
-                done.files_given_up += len(group)
-                _LOG.error("compaction_group_unreadable table=%s error=%s", name, str(error)[:500])
-                continue
-            except OSError:
-                # Perhaps the store is full: then nothing may be left behind.
-                _give_up(catalog, name, swaps, done)
-                raise
-            if sum(len(swap.old) for swap in swaps) >= rules.files_per_commit_max:
-                _commit(catalog, name, swaps, done, stopping)
-                swaps = []
-        _commit(catalog, name, swaps, done, stopping)
+            windows = _windows(table, closed_before_ns)
+            known = set() if settled is None else settled
+            known.intersection_update(windows)
+            manifests = [one for window in windows if window not in known for one in window.manifests]
+            files, tasks = small_files(
+                table, name, closed_before_ns=closed_before_ns, now_ns=now_ns, manifests=manifests
+            )
+            groups = [[tasks[file.path] for file in group] for group in groups_of(files, rules)]
+            known.update(_idle(table, windows, groups))
+            _merge(catalog, table, groups, rules, done, stopping)
+            if all(group[0].file.spec_id == table.metadata.default_spec_id for group in groups):
+                break
     return done
+
+
+class Window(NamedTuple):
+    """The manifests of some days, and whether those have ended."""
+
+    number: int | None
+    manifests: frozenset[ManifestFile]
+    is_closed: bool
+
+
+def _windows(table: Table, closed_before_ns: int) -> list[Window]:
+    """A manifest of several windows, as other engines write them, makes the whole table one."""
+    calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+    found = defaultdict[int | None, list[ManifestFile]](list)
+    for manifest in head_manifests(table):
+        found[calendars[manifest.partition_spec_id].window_of(manifest)].append(manifest)
+    calendar = calendars[table.metadata.default_spec_id]
+    if None in found or calendar.place is None:
+        return [Window(None, frozenset(head_manifests(table)), is_closed=False)]
+    return [
+        Window(number, frozenset(manifests), calendar.end_ns(number or 0) <= closed_before_ns)
+        for number, manifests in found.items()
+    ]
+
+
+def _idle(table: Table, windows: Iterable[Window], groups: Sequence[Sequence[FileScanTask]]) -> list[Window]:
+    """Return the windows in which there is no work until their manifests change."""
+    calendar = Calendar.of(table.spec())
+    busy = {calendar.unit_of(group[0].file) // calendar.width for group in groups}
+    return [window for window in windows if window.is_closed and window.number not in busy]
+
+
+def _merge(
+    catalog: Catalog,
+    table: Table,
+    groups: Iterable[Sequence[FileScanTask]],
+    rules: CompactionRules,
+    done: Compacted,
+    stopping: threading.Event,
+) -> None:
+    name = table.name()[-1]
+    swaps: list[_Swap] = []
+    for group in groups:
+        if stopping.is_set():
+            break
+        try:
+            swaps.append(_rewritten(table, _LAYOUTS[name], group))
+        except (pa.ArrowInvalid, FileNotFoundError, _RowsDifferError) as error:
+            # One damaged file must not keep all others from being maintained.
+            done.files_given_up += len(group)
+            _LOG.error("compaction_group_unreadable table=%s error=%s", name, str(error)[:500])
+            continue
+        except OSError:
+            # Perhaps the store is full: then nothing may be left behind.
+            _give_up(catalog, name, swaps, done)
+            raise
+        if sum(len(swap.old) for swap in swaps) >= rules.files_per_commit_max:
+            _commit(catalog, name, swaps, done, stopping)
+            swaps = []
+    _commit(catalog, name, swaps, done, stopping)
 
 
 @dataclass(slots=True)
@@ -285,16 +352,8 @@ class _NotingIO(FileIO):
                 self._io.delete(location)
 
 
-class _RewriteFiles(_OverwriteFiles):
-    """Commits as REPLACE: other files, the same rows. Files to be replaced that the head lacks fail the commit."""
-
-    def _summary(self, snapshot_properties: dict[str, str] = EMPTY_DICT) -> Summary:
-        counted = super()._summary(snapshot_properties)
-        return Summary(operation=Operation.REPLACE, **counted.additional_properties)
-
-
 def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> _Swap:
-    rows = ArrowScan(table.metadata, table.io, table.schema(), AlwaysTrue()).to_table(tasks)
+    rows = scanned(table, tasks, table.schema())
     expected = sum(task.file.record_count for task in tasks)
     if len(rows) != expected:
         first = tasks[0].file.file_path
@@ -314,42 +373,36 @@ def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> 
 
 def _commit(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted, stopping: threading.Event) -> None:
     """Swap what can be swapped; what cannot is given up, and its new files are removed again."""
-    for tries in range(_TRIES_MAX):
-        if not swaps or stopping.is_set():
-            break
-        table = open_table(catalog, name)
-        if table is None:
-            break
+    while swaps and not stopping.is_set():
+        change = FileChange(
+            (file for swap in swaps for file in swap.new),
+            (file for swap in swaps for file in swap.old),
+            keeps_rows=True,
+        )
         try:
-            with (
-                LeanTransaction(table) as change,
-                _RewriteFiles(
-                    operation=Operation.OVERWRITE,
-                    transaction=change,
-                    io=table.io,
-                    snapshot_properties=carried_offsets(table),
-                ) as rewrite,
-            ):
-                for swap in swaps:
-                    for old in swap.old:
-                        rewrite.delete_data_file(old)
-                    for new in swap.new:
-                        rewrite.append_data_file(new)
-        except CommitFailedException:
-            done.conflicts += 1
-            stopping.wait(_PAUSE_S * tries)
-            continue
-        except ValidationException as error:
+            commit(catalog, name, partial(_swap, change, done))
+        except FilesGoneError as error:
             done.conflicts += 1
             _LOG.info("compaction_group_given_up table=%s error=%s", name, str(error)[:500])
             swaps = _still_there(catalog, name, swaps, done)
             continue
+        except TableBusyError:
+            change.discard(existing_table(catalog, name))
+            break
         done.commits += 1
         done.files_before += sum(len(swap.old) for swap in swaps)
         done.files_after += sum(len(swap.new) for swap in swaps)
         done.rows += sum(swap.rows for swap in swaps)
         return
     _give_up(catalog, name, swaps, done)
+
+
+def _swap(change: FileChange, done: Compacted, table: Table) -> None:
+    try:
+        change.commit(table, carried_offsets(table))
+    except CommitFailedException:
+        done.conflicts += 1
+        raise
 
 
 def _still_there(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted) -> list[_Swap]:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -17,16 +18,21 @@ from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.settling import default_settling
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
 from relay.tables.port import CoverageRow, PrematureRange
+from relay.tables.range_columns import flat_ranges, joined_ranges, lies_in
 
 __all__ = [
     "COVERED_FIELDS",
+    "MERGED_JOB",
     "PREMATURE_FIELDS",
     "SERIES_FIELDS",
     "UNPROVEN_FIELDS",
     "ProvisionalFetch",
     "SeriesCoverage",
+    "coverage_by_series",
     "coverage_row",
+    "covered_by_series",
     "covered_ranges",
+    "has_open_provisional",
     "premature_ranges",
     "series_coverage",
     "unproven_ranges",
@@ -35,7 +41,11 @@ __all__ = [
 COVERED_FIELDS = ("covered", "unknown", "is_bracketed", "rows", "source")
 SERIES_FIELDS = (*COVERED_FIELDS, "provisional", "fetched_at_ns", "settling_seconds")
 UNPROVEN_FIELDS = (*COVERED_FIELDS, "ticker", "period_seconds", "job_id", "attempt")
-PREMATURE_FIELDS = ("ticker", "period_seconds", "covered", "covered_to", "fetched_at_ns", "settling_seconds")
+PREMATURE_FIELDS = ("ticker", "period_seconds", "covered", "covered_to", "fetched_at_ns", "settling_seconds", "job_id")
+MERGED_JOB = "merged"
+"""The ``job_id`` of a row that stands for many. It has their earliest ``fetched_at_ns``, and as ``settling_seconds``
+the shortest time between the end of a range and its fetch."""
+_SERIES = ["ticker", "period_seconds"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,11 +113,8 @@ def unproven_ranges(rows: pa.Table, starts_ns: Callable[[str, int, Range], Seque
         rows: the :data:`UNPROVEN_FIELDS` of all rows.
         starts_ns: returns the ascending starts of the stored bars of a ticker and period in a range.
     """
-    series: defaultdict[tuple[str, int], list[dict[str, Any]]] = defaultdict(list)
-    for row in rows.to_pylist():
-        series[row["ticker"], row["period_seconds"]].append(row)
     found = []
-    for (ticker, period_seconds), own in series.items():
+    for (ticker, period_seconds), own in _by_series(rows).items():
         if not (pieces := _pieces_with_gaps(own, period_seconds)):
             continue
         hull = Range(min(piece.start_ns for piece in pieces), max(piece.end_ns for piece in pieces))
@@ -158,9 +165,60 @@ def _buckets(spans: Sequence[Range], period_seconds: int) -> int:
 def series_coverage(rows: pa.Table, period_seconds: int, within: Range) -> SeriesCoverage:
     """Return the coverage of a range from the :data:`SERIES_FIELDS` of its rows."""
     covered = intersect(within, covered_ranges(rows.select(COVERED_FIELDS).to_pylist(), period_seconds))
+    waiting = rows.filter(pc.greater(pc.list_value_length(rows["provisional"]), 0))
+    return _with_provisional(covered, waiting.to_pylist(), period_seconds, within)
+
+
+def covered_by_series(rows: pa.Table) -> dict[tuple[str, int], list[Range]]:
+    """Return :func:`covered_ranges` of each ticker and period. Rows of format 4 and later never become objects.
+
+    Args:
+        rows: ``ticker``, ``period_seconds`` and the :data:`COVERED_FIELDS`.
+    """
+    found = defaultdict[tuple[str, int], list[Range]](list)
+    for row in joined_ranges(flat_ranges(rows, "covered", _SERIES), _SERIES).to_pylist():
+        found[row["ticker"], row["period_seconds"]].append(Range(row["start_ns"], row["end_ns"]))
+    old = rows.filter(~pc.coalesce(pc.field("is_bracketed"), pc.scalar(False)) & (pc.field("source") != "IMPORT"))
+    doubted = rows.filter(pc.greater(pc.list_value_length(rows["unknown"]), 0))
+    tickers = pc.unique(doubted["ticker"].filter(pc.is_in(doubted["ticker"], pc.unique(old["ticker"]))))
+    for series, own in _by_series(rows.filter(pc.is_in(rows["ticker"], tickers))).items():
+        found[series] = covered_ranges(own, series[1])
+    return found
+
+
+def coverage_by_series(rows: pa.Table, within: Range) -> dict[tuple[str, int], SeriesCoverage]:
+    """Return :func:`series_coverage` of each ticker and period; ``rows`` have these two columns too."""
+    covered = covered_by_series(rows)
+    waiting = _by_series(rows.filter(has_open_provisional(rows, rows)))
+    return {
+        series: _with_provisional(intersect(within, covered[series]), waiting[series], series[1], within)
+        for series in {*covered, *waiting}
+    }
+
+
+def has_open_provisional(rows: pa.Table, covering: pa.Table) -> np.ndarray:
+    """Return of each row whether it has a provisional range that bracketed rows of ``covering`` do not cover."""
+    numbered = rows.select([*_SERIES, "provisional"]).append_column("row", pa.arange(0, len(rows)))
+    waiting = flat_ranges(numbered, "provisional", (*_SERIES, "row"))
+    settled = joined_ranges(flat_ranges(covering.filter(covering["is_bracketed"]), "covered", _SERIES), _SERIES)
+    is_open = np.zeros(len(rows), bool)
+    is_open[waiting["row"].to_numpy()[~lies_in(waiting, settled, _SERIES)]] = True
+    return is_open
+
+
+def _by_series(rows: pa.Table) -> defaultdict[tuple[str, int], list[dict[str, Any]]]:
+    found = defaultdict[tuple[str, int], list[dict[str, Any]]](list)
+    for row in rows.to_pylist():
+        found[row["ticker"], row["period_seconds"]].append(row)
+    return found
+
+
+def _with_provisional(
+    covered: Sequence[Range], rows: Sequence[dict[str, Any]], period_seconds: int, within: Range
+) -> SeriesCoverage:
     known = IntervalSet((span.start_ns, span.end_ns - 1) for span in covered)
     fetches = []
-    for row in rows.filter(pc.greater(pc.list_value_length(rows["provisional"]), 0)).to_pylist():
+    for row in rows:
         spans = _ranges(row["provisional"])
         is_full = row["rows"] * period_seconds * NANOSECONDS >= sum(span.end_ns - span.start_ns for span in spans)
         settling_ns = (row["settling_seconds"] or 0) * NANOSECONDS
@@ -192,7 +250,10 @@ def premature_ranges(rows: pa.Table, *, settling_seconds: int | None) -> list[Pr
         for row in batch.to_pylist():
             series = row["ticker"], row["period_seconds"]
             edge_ns = 2**63
-            if row["period_seconds"] and (settling_seconds is not None or row["settling_seconds"] is None):
+            is_judged = settling_seconds is not None or row["settling_seconds"] is None
+            if row["job_id"] == MERGED_JOB and (settling_seconds or 0) <= row["settling_seconds"]:
+                is_judged = False
+            if row["period_seconds"] and is_judged:
                 edge_ns = align_down_ns(row["fetched_at_ns"] - settling_ns(row["ticker"]), row["period_seconds"])
             for span in _ranges(row["covered"]):
                 settled[series].add_span(span.start_ns, min(span.end_ns, edge_ns) - 1)

@@ -13,15 +13,19 @@ import pyarrow.parquet as pq
 from pyiceberg.io import FileIO
 from pyiceberg.io import pyarrow as iceberg
 from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
-from pyiceberg.partitioning import PartitionKey
+from pyiceberg.partitioning import PartitionKey, PartitionSpec
 from pyiceberg.table.locations import load_location_provider
 from pyiceberg.table.metadata import TableMetadata
+from pyiceberg.transforms import DayTransform
 from pyiceberg.typedef import Record
 from pyiceberg.types import LongType, StringType, TimestamptzType
 
+from relay.tables.internals import parquet_options, partitions_of
+from relay.tables.parallel import in_parallel
 from relay.tables.schema import SERIES_TABLES, fitted
+from relay.tables.summaries import SummarizedFile, source_columns, summarize
 
-__all__ = ["ORDERED_KEY", "write_file", "write_files"]
+__all__ = ["ORDERED_KEY", "shared_spec", "write_file", "write_files"]
 
 ORDERED_KEY = b"market-relay.ordered"
 """A footer key. It says that each ticker's rows ascend by number, and that their times never go back."""
@@ -30,26 +34,54 @@ _GROUP_ROWS, _GROUP_BYTES = 32_768, 8 << 20
 """A replay holds one row group of each ticker in memory."""
 _OWN_GROUP_ROWS = 2_048
 """Tickers with fewer rows share row groups, each of which costs more than a kilobyte in the footer."""
+_SHARED_BYTES_MAX = 32 << 20
+"""In memory, which is a few megabytes in a file."""
 _NUMBERS = {storage.number for storage in SERIES_TABLES.values()}
 
 
-def write_files(metadata: TableMetadata, rows: pa.Table, io: FileIO, *, level: int | None = None) -> list[DataFile]:
-    """Write a file for each partition. The rows keep their order."""
+def shared_spec(metadata: TableMetadata) -> PartitionSpec | None:
+    """Return a series' second partitioning, by day alone. It has one in an object store, where files cost money."""
+    for spec in metadata.partition_specs:
+        is_by_day = [type(field.transform) for field in spec.fields] == [DayTransform]
+        if is_by_day and spec.spec_id != metadata.default_spec_id:
+            return spec
+    return None
+
+
+def write_files(
+    metadata: TableMetadata,
+    rows: pa.Table,
+    io: FileIO,
+    *,
+    level: int | None = None,
+    order: pa.ChunkedArray | None = None,
+    may_share: bool = False,
+) -> list[DataFile]:
+    """Write a file for each partition.
+
+    Args:
+        order: the indices of the rows to write; by default all, in their order.
+        may_share: whether few rows of many ticker buckets may go into one file, which compaction divides later.
+    """
     spec, schema = metadata.spec(), metadata.schema()
-    if not len(rows) or spec.is_unpartitioned():
-        return [write_file(metadata, rows, io, None, level=level)] if len(rows) else []
+    indices = pa.arange(0, len(rows)) if order is None else order
+    if not len(indices):
+        return []
+    if spec.is_unpartitioned():
+        return [write_file(metadata, rows if order is None else rows.take(order), io, None, level=level)]
     keys = rows.select(list({schema.find_column_name(field.source_id) for field in spec.fields}))
-    parts = list(iceberg._determine_partitions(spec, schema, keys.append_column("row", pa.arange(0, len(rows)))))
-    return [
-        write_file(
-            metadata,
-            rows.take(part.arrow_table_partition["row"]) if len(parts) > 1 else rows,
-            io,
-            part.partition_key,
-            level=level,
-        )
-        for part in parts
-    ]
+    keys = (keys if order is None else keys.take(order)).append_column("row", indices)
+    parts = list(partitions_of(spec, schema, keys))
+    shared = shared_spec(metadata) if may_share and rows.nbytes <= _SHARED_BYTES_MAX else None
+    if shared is not None:
+        parts = min(parts, list(partitions_of(shared, schema, keys)), key=len)
+
+    def write(part: tuple[PartitionKey, pa.Table]) -> DataFile:
+        partition, own = part
+        is_whole = order is None and len(parts) == 1
+        return write_file(metadata, rows if is_whole else rows.take(own["row"]), io, partition, level=level)
+
+    return in_parallel(write, parts, location=metadata.location)
 
 
 def write_file(
@@ -62,7 +94,7 @@ def write_file(
     fields, paths = iceberg.schema_to_pyarrow(schema), iceberg.parquet_path_to_id_mapping(schema)
     rows = fitted(rows, pa.schema(f.with_type(pa.string()) if f.type == pa.large_string() else f for f in fields))
     types = {path: schema.find_type(field_id) for path, field_id in paths.items()}
-    options, footers = iceberg._get_parquet_writer_kwargs(properties), list[pq.FileMetaData]()
+    options, footers = parquet_options(properties), list[pq.FileMetaData]()
     if options["compression"] == "zstd" and options["compression_level"] is None:
         options["compression_level"] = level
     deltas = [path for path, kind in types.items() if isinstance(kind, LongType | TimestamptzType)]
@@ -85,15 +117,18 @@ def write_file(
         if is_ordered:
             writer.add_key_value_metadata({ORDERED_KEY: b"1"})
     plan = iceberg.compute_statistics_plan(schema, properties)
-    return DataFile.from_args(
+    file = SummarizedFile.from_args(
         content=DataFileContent.DATA,
         file_path=output.location,
         file_format=FileFormat.PARQUET,
         partition=partition.partition if partition else Record(),
         file_size_in_bytes=len(output),
-        spec_id=metadata.default_spec_id,
         **iceberg.data_file_statistics_from_parquet_metadata(footers[0], plan, paths).to_serialized_dict(),
     )
+    file.spec_id = partition.partition_spec.spec_id if partition else metadata.default_spec_id
+    if isinstance(file, SummarizedFile) and source_columns(rows.column_names):
+        file.summary = summarize(rows, file.file_size_in_bytes)
+    return file
 
 
 def _layout(rows: pa.Table) -> tuple[list[int], bool]:

@@ -16,7 +16,6 @@ import pyarrow.compute as pc
 from pyiceberg.conversions import from_bytes
 from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.expressions.parser import parse
-from pyiceberg.expressions.visitors import _StrictMetricsEvaluator
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import Table
 from pyiceberg.types import LongType
@@ -31,6 +30,7 @@ from relay.tables.catalog import storage_errors
 from relay.tables.deleted import DELETED_PREFIX, KIND_OF_TABLE, Deletion, deletions, series_name, uncovered
 from relay.tables.filters import before_filter, equal_filter, since_filter, tickers_filter
 from relay.tables.imported import MARKED_TABLES
+from relay.tables.internals import all_rows_match
 from relay.tables.rewrites import TableRewriter
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
 from relay.tables.series_snapshot import SeriesSnapshot
@@ -220,7 +220,7 @@ class TableDeleter(TableRewriter):
             matching = And(matching, parse(f"fetched_at_ns <= {deletion.at_ns}"))
         elif name in SERIES_TABLES and deletion.stored is not None:
             matching = And(matching, parse(f"received_ns <= {deletion.at_ns}"))
-        return _StrictMetricsEvaluator(self._table(name).schema(), matching).eval
+        return all_rows_match(self._table(name).schema(), matching)
 
 
 def _time_column(name: str) -> tuple[str, int]:

@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from datetime import datetime
 
 from pyiceberg.catalog import Catalog
-from pyiceberg.exceptions import CommitFailedException, ValidationException
 from pyiceberg.table import Table
 from pyiceberg.table.snapshots import Snapshot
 from pyiceberg.table.update.snapshot import ExpireSnapshots
 
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.offsets import snapshots_with_offsets
-from relay.tables.transaction import LeanTransaction
+from relay.tables.transaction import LeanTransaction, commit
 
 __all__ = ["expirable_snapshots", "expire_snapshots"]
-
-_LOG = logging.getLogger(__name__)
-_LOG.addHandler(logging.NullHandler())
 
 
 def expirable_snapshots(table: Table, *, older_than: datetime, count_max: int) -> list[int]:
@@ -68,13 +63,14 @@ def expire_snapshots(
         if table is None or not old or len(old) < at_least:
             return 0
         before = list(table.metadata.snapshots)
-        try:
-            with LeanTransaction(table) as change:
-                ExpireSnapshots(change).by_ids(old).commit()
-        except (CommitFailedException, ValidationException):
-            # A writer was quicker; the next time comes soon.
-            _LOG.info("snapshot_expiry_lost_a_race table=%s", name)
-            return 0
+
+        def attempt(head: Table) -> Table:
+            still_old = set(old).intersection(expirable_snapshots(head, older_than=older_than, count_max=count_max))
+            with LeanTransaction(head) as change:
+                ExpireSnapshots(change).by_ids(sorted(still_old)).commit()
+            return head
+
+        table = commit(catalog, name, attempt)
         if on_expired is not None:
             left = {snapshot.snapshot_id for snapshot in table.metadata.snapshots}
             on_expired(table, [snapshot for snapshot in before if snapshot.snapshot_id not in left])

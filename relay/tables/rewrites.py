@@ -5,21 +5,19 @@ from __future__ import annotations
 import contextlib
 import uuid
 from collections.abc import Callable, Collection, Mapping, Sequence
-from functools import partial
 
 import pyarrow as pa
-from pyiceberg.exceptions import CommitFailedException
-from pyiceberg.expressions import AlwaysTrue, BooleanExpression
-from pyiceberg.io.pyarrow import ArrowScan
+from pyiceberg.expressions import BooleanExpression
 from pyiceberg.manifest import DataFile
-from pyiceberg.table import FileScanTask, Table
+from pyiceberg.table import Table
 
 from relay.errors import RetryableError
 from relay.tables.bulk import BULK_WRITE_PROPERTY
-from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, storage_errors
-from relay.tables.data_files import write_files
-from relay.tables.schema import NAMESPACE, TABLE_COLUMNS, fitted
-from relay.tables.transaction import LeanTransaction
+from relay.tables.catalog import TableSettings, ensure_tables, existing_table, open_catalog, storage_errors
+from relay.tables.file_changes import FileChange, FilesGoneError
+from relay.tables.file_rewrites import rewritten
+from relay.tables.scan_cache import plan_files
+from relay.tables.transaction import commit
 
 __all__ = ["TableRewriter"]
 
@@ -58,13 +56,12 @@ class TableRewriter:
                 table = self._table(name)
                 if not is_due(table):
                     return
-                tasks = list(table.scan(matching).plan_files())
+                tasks = plan_files(table.scan(matching))
                 parts = (tasks[at : at + _FILES_PER_COMMIT] for at in range(0, len(tasks), _FILES_PER_COMMIT))
-                changes = (_rewritten(table, name, part, keep, is_gone) for part in parts)
-                commit = partial(self._commit, name, matching=matching, is_due=is_due)
-                if all(not old or commit(old=old, new=new) for old, new in changes):
+                changes = (rewritten(table, part, keep, is_gone) for part in parts)
+                if all(not old or self._commit(name, old=old, new=new, is_due=is_due) for old, new in changes):
                     return
-        raise _busy(name)
+        raise RetryableError(f"other writers kept changing market.{name}; try again, or stop the platform first")
 
     def _commit(
         self,
@@ -74,59 +71,23 @@ class TableRewriter:
         unset: Collection[str] = (),
         old: Sequence[DataFile] = (),
         new: Sequence[DataFile] = (),
-        matching: BooleanExpression | None = None,
         is_due: Callable[[Table], bool] = lambda _: True,
     ) -> bool:
         """Return False, with nothing committed, if it is not due or another writer has replaced an old file."""
-        for _ in range(_TRIES):
-            with storage_errors(f"committing to market.{name}"), contextlib.suppress(CommitFailedException):
-                table = self._table(name)
-                if not is_due(table):
-                    return False
-                live = {task.file.file_path for task in table.scan(matching).plan_files()} if matching else set()
-                if any(file.file_path not in live for file in old):
-                    return False
-                with LeanTransaction(table) as change:
-                    # Even without files: only a new snapshot makes a concurrent commit fail.
-                    update = change.update_snapshot()
-                    with update.overwrite() if old else update.fast_append() as snapshot:
-                        for file in old:
-                            snapshot.delete_data_file(file)
-                        for file in new:
-                            snapshot.append_data_file(file)
-                    # Properties decide which rows a writer admits. Fewer rows in the table change nothing for it.
-                    if properties or unset:
-                        change.set_properties({**(properties or {}), BULK_WRITE_PROPERTY: uuid.uuid4().hex})
-                    if found := table.properties.keys() & set(unset):
-                        change.remove_properties(*found)
-                return True
-        raise _busy(name)
+        # Even without files there is a snapshot: only a new one makes a concurrent commit fail.
+        change = FileChange(new, old)
+        # Properties decide which rows a writer admits. Fewer rows in the table change nothing for it.
+        marked = {**(properties or {}), BULK_WRITE_PROPERTY: uuid.uuid4().hex} if properties or unset else None
+
+        def attempt(table: Table) -> bool:
+            with contextlib.suppress(FilesGoneError):
+                if is_due(table):
+                    change.commit(table, {}, properties=marked, unset=unset)
+                    return True
+            change.discard(table)
+            return False
+
+        return commit(self._catalog, name, attempt)
 
     def _table(self, name: str) -> Table:
-        with storage_errors(f"opening market.{name}"):
-            return self._catalog.load_table((NAMESPACE, name))
-
-
-def _busy(name: str) -> RetryableError:
-    return RetryableError(f"other writers kept changing market.{name}; try again, or stop the platform first")
-
-
-def _rewritten(
-    table: Table,
-    name: str,
-    tasks: Sequence[FileScanTask],
-    keep: Callable[[pa.Table], pa.Table],
-    is_gone: Callable[[DataFile], bool],
-) -> tuple[list[DataFile], list[DataFile]]:
-    """Return the files that change, and those that replace them."""
-    old, new = [], list[DataFile]()
-    for task in tasks:
-        if is_gone(task.file):
-            old.append(task.file)
-            continue
-        scan = ArrowScan(table.metadata, table.io, table.schema(), AlwaysTrue())
-        rows = fitted(scan.to_table([task]), TABLE_COLUMNS[name])
-        if not (kept := keep(rows)).equals(rows):
-            old.append(task.file)
-            new += write_files(table.metadata, kept, table.io)
-    return old, new
+        return existing_table(self._catalog, name)

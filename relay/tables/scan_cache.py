@@ -6,22 +6,36 @@ Every history request scans the same files several times.
 from __future__ import annotations
 
 import threading
+from collections.abc import Sequence
 
 import pyarrow as pa
 from cachetools import LRUCache, cached
 from pyiceberg.expressions import AlwaysTrue, BooleanExpression
-from pyiceberg.expressions.visitors import bind
+from pyiceberg.expressions.visitors import bind, inclusive_projection, manifest_evaluator
 from pyiceberg.io import FileIO
 from pyiceberg.io.pyarrow import ArrowScan, expression_to_pyarrow
 from pyiceberg.manifest import ManifestContent, ManifestEntry, ManifestFile
 from pyiceberg.table import DataScan, FileScanTask, ManifestGroupPlanner, Table
+from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
 
 from relay.tables.catalog import DamagedTableError
+from relay.tables.files import is_local
+from relay.tables.parallel import in_parallel, prefetch
 from relay.tables.recovery import is_whole_avro
 from relay.tables.schema import fitted
 
-__all__ = ["checked_entries", "checked_manifests", "manifests_of", "plan_files", "read_cached"]
+__all__ = [
+    "checked_entries",
+    "checked_manifests",
+    "files_in",
+    "head_manifests",
+    "manifests_of",
+    "matching_manifests",
+    "plan_files",
+    "read_cached",
+    "whole_avro",
+]
 
 _SNAPSHOTS_MAX, _ENTRIES_MAX = 16, 2_000
 _ROWS_BYTES_MAX = 32 << 20
@@ -45,46 +59,83 @@ def _live_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
 
 def checked_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
     """Return the live entries of a manifest that is not truncated."""
-    _check_whole(io, manifest.manifest_path, size_min=manifest.manifest_length)
+    whole_avro(io, manifest.manifest_path, size_min=manifest.manifest_length)
     return ManifestFile.fetch_manifest_entry(manifest, io)
 
 
 @cached(LRUCache(_SNAPSHOTS_MAX), key=lambda snapshot, _: snapshot.manifest_list, lock=threading.Lock())
 def manifests_of(snapshot: Snapshot, io: FileIO) -> list[_CachedManifest]:
     """Return the manifests of a snapshot."""
-    return [_CachedManifest(*manifest._data) for manifest in checked_manifests(snapshot, io)]
+    return [_CachedManifest(*manifest) for manifest in checked_manifests(snapshot, io)]
 
 
 def checked_manifests(snapshot: Snapshot, io: FileIO) -> list[ManifestFile]:
     """Return the same without caching, from a manifest list that is not truncated."""
-    _check_whole(io, snapshot.manifest_list)
+    whole_avro(io, snapshot.manifest_list)
     manifests = snapshot.manifests(io)
     if not manifests and snapshot.summary and int(snapshot.summary["added-data-files"] or 0):
         raise _truncated(snapshot.manifest_list)
     return manifests
 
 
-def _check_whole(io: FileIO, path: str, *, size_min: int = 0) -> None:
-    """PyIceberg can read a truncated file as one with fewer entries, which would stay cached after a restore."""
+def head_manifests(table: Table) -> Sequence[ManifestFile]:
+    """Return the manifests of a table's current snapshot."""
+    snapshot = table.current_snapshot()
+    return [] if snapshot is None else manifests_of(snapshot, table.io)
+
+
+def whole_avro(io: FileIO, path: str, *, size_min: int = 0) -> bytes:
+    """Return a file's content. PyIceberg can read a truncated one as having fewer entries, which would stay cached."""
     with io.new_input(path).open() as source:
         data = source.read()
     if len(data) < size_min or not is_whole_avro(data):
         raise _truncated(path)
+    return data
 
 
 def _truncated(path: str) -> DamagedTableError:
     return DamagedTableError(f"a table is damaged: {path} is truncated; restore the table's folder from a backup")
 
 
-def plan_files(scan: DataScan) -> list[FileScanTask]:
-    """Return the files that may hold rows of a scan."""
+def matching_manifests(
+    metadata: TableMetadata, manifests: Sequence[ManifestFile], matching: BooleanExpression
+) -> list[ManifestFile]:
+    """Return the manifests whose partitions may hold matching rows."""
+    schema = metadata.schema()
+    tests = {
+        spec_id: manifest_evaluator(spec, schema, inclusive_projection(schema, spec)(matching))
+        for spec_id, spec in metadata.specs().items()
+    }
+    return [one for one in manifests if tests[one.partition_spec_id](one)]
+
+
+def plan_files(scan: DataScan, among: Sequence[ManifestFile] | None = None) -> list[FileScanTask]:
+    """Return the files that may hold rows of a scan, from all its manifests or from some."""
     snapshot = scan.snapshot()
-    manifests = manifests_of(snapshot, scan.io) if snapshot else []
+    manifests: Sequence[ManifestFile] = manifests_of(snapshot, scan.io) if snapshot else []
     if any(manifest.content != ManifestContent.DATA for manifest in manifests):
         return list(scan.plan_files())
+    manifests = manifests if among is None else among
     planner = ManifestGroupPlanner(scan.table_metadata, scan.io, scan.row_filter)
+    if not is_local(scan.table_metadata.location):
+        # PyIceberg's own threads are too few to hide the latency of a store.
+        manifests = matching_manifests(scan.table_metadata, manifests, scan.row_filter)
+        in_parallel(lambda one: one.fetch_manifest_entry(scan.io), manifests, location=scan.table_metadata.location)
     groups = planner.plan_manifest_entries(manifests)
     return [FileScanTask(entry.data_file) for entries in groups for entry in entries]
+
+
+def files_in(table: Table, manifests: Sequence[ManifestFile] | None = None) -> list[FileScanTask]:
+    """Return the files of some manifests of a table's head, or of all. They are not cached."""
+    head = head_manifests(table)
+    chosen = head if manifests is None else manifests
+    data = [one for one in chosen if one.content == ManifestContent.DATA]
+    groups = in_parallel(lambda one: checked_entries(one, table.io), data, location=table.location())
+    tasks = [FileScanTask(entry.data_file) for entries in groups for entry in entries]
+    if all(one.content == ManifestContent.DATA for one in head):
+        return tasks
+    paths = {task.file.file_path for task in tasks}
+    return [task for task in table.scan().plan_files() if task.file.file_path in paths]
 
 
 def read_cached(table: Table, matching: BooleanExpression, columns: pa.Schema) -> pa.Table:
@@ -94,6 +145,8 @@ def read_cached(table: Table, matching: BooleanExpression, columns: pa.Schema) -
         (others if task.delete_files or task.file.record_count > _SMALL_FILE_ROWS else small).append(task)
     parts, schema = [], table.schema()
     if small:
+        unread = (task for task in small if _file_rows.cache_key(table, task) not in _file_rows.cache)
+        prefetch(table.io, [task.file.file_path for task in unread])
         rows = pa.concat_tables([_file_rows(table, task) for task in small]).combine_chunks()
         parts.append(rows.filter(expression_to_pyarrow(bind(schema, matching, case_sensitive=True), schema)))
     if others:

@@ -10,8 +10,8 @@ from pyiceberg.expressions.visitors import bind
 from pyiceberg.io.pyarrow import expression_to_pyarrow
 from pyiceberg.manifest import FileFormat
 from pyiceberg.table import DataScan, FileScanTask
-from pyiceberg.utils.concurrent import ExecutorFactory
 
+from relay.tables.parallel import read_each
 from relay.tables.scan_cache import plan_files
 from relay.tables.schema import fitted
 
@@ -37,7 +37,7 @@ def read_scan(scan: DataScan, columns: pa.Schema, *, order_by: str) -> pa.Table:
         with scan.io.new_input(task.file.file_path).open() as source:
             return _read_file(source, matching, ids, columns)
 
-    parts = [part for part in ExecutorFactory.get_or_create().map(read, tasks) if part is not None]
+    parts = [part for part in read_each(read, tasks, location=scan.table_metadata.location) if part is not None]
     if len(parts) < len(tasks):
         return fitted(scan.to_arrow(), columns)
     parts = sorted(filter(len, parts), key=lambda part: part[order_by][0].as_py())

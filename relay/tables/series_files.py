@@ -14,7 +14,6 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 from pyiceberg.catalog.noop import NoopCatalog
 from pyiceberg.io import FileIO, load_file_io
-from pyiceberg.io import pyarrow as iceberg
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import DataScan, Table
 from pyiceberg.table.metadata import TableMetadata
@@ -24,7 +23,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.times import TIME_NS_MAX
 from relay.tables.catalog import storage_errors
-from relay.tables.data_files import write_file
+from relay.tables.data_files import write_files
 from relay.tables.deleted import admitted
 from relay.tables.filters import ticks_filter
 from relay.tables.schema import TABLE_COLUMNS, TICKS_TABLE, fitted
@@ -88,13 +87,7 @@ class SeriesFileWriter:
                     stored.cast(keys.select(self._key).schema), keys=list(self._key), join_type="left anti"
                 )
                 keys = keys.sort_by([(name, "ascending") for name in self._key])
-            spec, schema = self.metadata.spec(), self.metadata.schema()
-            for name in {schema.find_column_name(field.source_id) for field in spec.fields} - {*self._key}:
-                keys = keys.append_column(name, rows[name].take(keys["row"]))
-            files = [
-                write_file(self.metadata, rows.take(part.arrow_table_partition["row"]), io, part.partition_key)
-                for part in (iceberg._determine_partitions(spec, schema, keys) if len(keys) else ())
-            ]
+            files = write_files(self.metadata, rows, io, order=keys["row"], may_share=True)
         keys = keys.select(self._key)
         highest = (
             pa.concat_tables([keys, stored.cast(keys.schema)]).group_by("ticker").aggregate([(self._key[1], "max")])

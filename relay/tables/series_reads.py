@@ -5,7 +5,6 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any
 
 import pyarrow as pa
 from pyiceberg.expressions import BooleanExpression
@@ -14,7 +13,7 @@ from pyiceberg.table import Table
 from relay.protocol import ranges
 from relay.protocol.intervals import IntervalSet
 from relay.protocol.ranges import Range
-from relay.tables.coverage import COVERED_FIELDS, covered_ranges
+from relay.tables.coverage import COVERED_FIELDS, covered_by_series
 from relay.tables.filters import bars_of_filter, coverage_of_filter, union
 from relay.tables.port import SeriesRange
 from relay.tables.scan_cache import read_cached
@@ -34,11 +33,9 @@ def coverage_of(table: Table | None, wanted: Sequence[SeriesRange]) -> list[list
     """Return the covered parts of each range."""
     covered: defaultdict[tuple[str, int], IntervalSet] = defaultdict(IntervalSet)
     if table is not None:
-        series: defaultdict[tuple[str, int], list[dict[str, Any]]] = defaultdict(list)
-        for row in read_cached(table, _matching(wanted, coverage_of_filter), _COVERED_COLUMNS).to_pylist():
-            series[row["ticker"], row["period_seconds"]].append(row)
-        for key, rows in series.items():
-            covered[key] = IntervalSet((span.start_ns, span.end_ns - 1) for span in covered_ranges(rows, key[1]))
+        rows = read_cached(table, _matching(wanted, coverage_of_filter), _COVERED_COLUMNS)
+        for key, spans in covered_by_series(rows).items():
+            covered[key] = IntervalSet((span.start_ns, span.end_ns - 1) for span in spans)
     found = (covered[one[:2]].present(one.within.start_ns, one.within.end_ns - 1) for one in wanted)
     return [[Range(first, last + 1) for first, last in spans if first <= last] for spans in found]
 

@@ -1,40 +1,50 @@
-"""A PyIceberg transaction whose cost does not grow with the number of snapshots, and that never commits blindly."""
+"""The one commit loop: decide on the table's head, commit, and after a lost race decide again."""
 
 from __future__ import annotations
 
-from pyiceberg.exceptions import CommitFailedException
-from pyiceberg.table import Table, Transaction
-from pyiceberg.table.metadata import TableMetadata
-from pyiceberg.table.update import TableUpdate, update_table_metadata
+import logging
+from collections.abc import Callable
+from contextlib import ExitStack
+from typing import TypeVar
 
-__all__ = ["LeanTransaction"]
+from pyiceberg.catalog import Catalog
+from pyiceberg.exceptions import CommitFailedException, ValidationException
+from pyiceberg.table import Table
+
+from relay.errors import RetryableError
+from relay.protocol.codes import ErrorCode
+from relay.tables.catalog import existing_table, storage_errors
+from relay.tables.internals import LeanTransaction
+from relay.tables.turns import give_way, take_turn
+
+__all__ = ["LeanTransaction", "TableBusyError", "commit"]
+
+T = TypeVar("T")
+_LOG = logging.getLogger(__name__)
+_LOG.addHandler(logging.NullHandler())
+_TRIES_MAX = 10
 
 
-class LeanTransaction(Transaction):
-    """Builds the table's metadata once for each staged change.
+class TableBusyError(RetryableError):
+    """Every try of a commit is known to have failed."""
 
-    The plain one deep-copies all snapshots about twenty times a commit, which after a few hundred small commits is
-    most of a commit's time. Nobody changes the copy, so one is enough.
 
-    The plain one also moves a change that lost a race onto the new head without reading it: an append that was
-    decided on an empty range would then double its keys. Here the conflict is raised, and the writer starts over.
+def commit(catalog: Catalog, name: str, attempt: Callable[[Table], T]) -> T:
+    """Call ``attempt`` with the table at its head until it does not lose a race; return its result.
 
-    Args:
-        table: to be changed; the change is committed at the end of the ``with`` block.
+    Raises:
+        RetryableError: the table is unavailable, or a committer that takes no turns kept winning.
     """
-
-    def __init__(self, table: Table) -> None:
-        super().__init__(table)
-        self._built: tuple[TableMetadata, tuple[TableUpdate, ...], TableMetadata] | None = None
-
-    @property
-    def table_metadata(self) -> TableMetadata:
-        """Metadata with the staged updates, rebuilt only when the table or the updates have changed."""
-        base, updates = self._table.metadata, self._updates
-        if self._built is None or self._built[0] is not base or self._built[1] is not updates:
-            self._built = (base, updates, update_table_metadata(base, updates) if updates else base)
-        return self._built[2]
-
-    def _rebuild_snapshot_updates(self) -> None:
-        """Called before a lost commit is tried again on another head, which is not this transaction's to decide."""
-        raise CommitFailedException("the table has another head by now; decide again on it")
+    with storage_errors(f"committing to market.{name}"), ExitStack() as turn:
+        give_way(catalog, name)
+        for tries in range(_TRIES_MAX):
+            try:
+                return attempt(existing_table(catalog, name))
+            except (CommitFailedException, ValidationException) as error:
+                _LOG.info("commit_lost_a_race table=%s error=%s", name, error)
+            if not tries:
+                turn.enter_context(take_turn(catalog, name))
+    raise TableBusyError(
+        f"market.{name}: {_TRIES_MAX} commits in a row lost against another committer; is a second writer running?",
+        code=ErrorCode.STORAGE,
+    )

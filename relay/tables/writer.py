@@ -7,24 +7,24 @@ writer is at work: nothing is committed then, because the same records would be 
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import pyarrow as pa
 from pyiceberg.catalog import Catalog
-from pyiceberg.exceptions import CommitFailedException, ValidationException
 from pyiceberg.expressions import BooleanExpression
-from pyiceberg.table import Table, Transaction
+from pyiceberg.table import Table
 
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.evidence import SpanSource
-from relay.tables.appends import append_files
+from relay.tables import transaction
 from relay.tables.bulk import BULK_WRITE_PROPERTY, warehouse_properties
-from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, open_table, storage_errors
+from relay.tables.catalog import TableSettings, ensure_tables, existing_table, open_catalog, storage_errors
 from relay.tables.data_files import write_files
 from relay.tables.deleted import DELETED_PREFIX, admitted
+from relay.tables.file_changes import FileChange
+from relay.tables.file_rewrites import without
 from relay.tables.filters import bars_of_filter, exchanges_filter, spans_of_days_filter, union
 from relay.tables.imported import MARK_PREFIX, without_simulated
 from relay.tables.listings import merge_listings
@@ -45,13 +45,8 @@ from relay.tables.schema import (
 )
 from relay.tables.series_files import SeriesFiles, SeriesFileWriter
 from relay.tables.spans import SPAN_KEY, days_of, latest_spans
-from relay.tables.transaction import LeanTransaction
 
 __all__ = ["IcebergTables", "open_writable_tables"]
-
-_LOG = logging.getLogger(__name__)
-_LOG.addHandler(logging.NullHandler())
-_COMMIT_TRIES_MAX = 10
 
 
 def open_writable_tables(settings: TableSettings) -> IcebergTables:
@@ -176,8 +171,8 @@ class IcebergTables:
         def commit(table: Table) -> None:
             if fence.is_passed(table):
                 return
-            with LeanTransaction(table) as change:
-                _append(change, table, admitted(name, rows.cast(columns), table.properties), kept)
+            files = write_files(table.metadata, admitted(name, rows.cast(columns), table.properties), table.io)
+            FileChange(files).commit(table, kept)
 
         return self._commit(name, commit)
 
@@ -234,8 +229,7 @@ class IcebergTables:
             if table.properties.get(BULK_WRITE_PROPERTY) != self._bulk_write.get(name):
                 is_stale = True
                 parts[:] = map(self._series_writer(name, table).write_again, parts)
-            with LeanTransaction(table) as change:
-                append_files(change, table.io, [file for part in parts for file in part.files], kept)
+            FileChange(file for part in parts for file in part.files).commit(table, kept)
 
         self._commit(name, commit)
         if not is_stale:
@@ -279,37 +273,22 @@ class IcebergTables:
             changed = not _same_rows(existing, merged, key)
             if not changed:
                 return
-            with LeanTransaction(table) as change:
-                if len(existing):
-                    change.delete(matching, snapshot_properties=dict(kept))
-                _append(change, table, merged, kept)
+            old, rest = without(table, matching) if len(existing) else ([], [])
+            FileChange([*rest, *write_files(table.metadata, merged, table.io)], old).commit(table, kept)
 
         snapshot_id = self._commit(name, commit)
         return snapshot_id if changed else None
 
-    def _commit(self, name: str, commit: Callable[[Table], None]) -> int:
-        for _ in range(_COMMIT_TRIES_MAX):
-            table = self._table(name)
-            with storage_errors(f"committing to market.{name}"):
-                try:
-                    commit(table)
-                except (CommitFailedException, ValidationException) as error:
-                    _LOG.info("commit_lost_a_race table=%s error=%s", name, error)
-                    continue
-                snapshot = table.current_snapshot()
+    def _commit(self, name: str, change: Callable[[Table], None]) -> int:
+        def attempt(table: Table) -> int:
+            change(table)
+            snapshot = table.current_snapshot()
             return snapshot.snapshot_id if snapshot is not None else 0
-        raise RetryableError(
-            f"market.{name}: {_COMMIT_TRIES_MAX} commits in a row lost against another committer; "
-            "is a second writer running?",
-            code=ErrorCode.STORAGE,
-        )
+
+        return transaction.commit(self._catalog, name, attempt)
 
     def _table(self, name: str) -> Table:
-        with storage_errors(f"opening market.{name}"):
-            table = open_table(self._catalog, name)
-        if table is None:
-            raise RetryableError(f"market.{name} does not exist; was it dropped?", code=ErrorCode.STORAGE)
-        return table
+        return existing_table(self._catalog, name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -338,11 +317,6 @@ class _Fence:
             f"{dict(stored.end_offsets)}: another {known.job} job writes the same tables; stop one of them",
             code=ErrorCode.STORAGE,
         )
-
-
-def _append(change: Transaction, table: Table, rows: pa.Table, kept: Mapping[str, str]) -> None:
-    """PyIceberg's own append converts and compares the schemas first, which is slow for a small commit."""
-    append_files(change, table.io, write_files(table.metadata, rows, table.io), kept)
 
 
 def _same_rows(existing: pa.Table, merged: pa.Table, key: tuple[str, ...]) -> bool:

@@ -251,8 +251,7 @@ def test_many_keys_of_three_columns_are_merged_by_one_commit_that_rewrites_their
     found = reader.read_bars(BTC, 60, within=EVERYTHING)
     assert (len(found), closes(found)[:4]) == (count, ["2", "1", "2", "1"])
     assert reader.count_bars("ETH/USDT.BINANCE", 60, within=EVERYTHING) == 500
-    # What the range had goes and what it has comes: one change, told in two snapshots.
-    assert len(open_table(open_catalog(settings), OHLC_TABLE).metadata.snapshots) == before + 2
+    assert len(open_table(open_catalog(settings), OHLC_TABLE).metadata.snapshots) == before + 1
 
 
 def test_tables_that_lie_under_another_catalog_name_are_told_and_not_made_anew_case_132(settings, writer):

@@ -9,8 +9,7 @@ import pyarrow as pa
 import pytest
 
 from relay.protocol.ranges import Range
-from relay.tables import TableSettings
-from relay.tables import transaction as transactions
+from relay.tables import TableSettings, internals
 from relay.tables.catalog import open_catalog, open_table
 from relay.tables.expiry import expire_snapshots
 from relay.tables.offsets import SourceOffsets
@@ -105,13 +104,13 @@ def test_a_commit_builds_the_metadata_once_for_each_staged_change(settings, monk
     tables = open_writable_tables(settings)
     commit(tables, 0)
     built: list[int] = []
-    build = transactions.update_table_metadata
+    build = internals.update_table_metadata
 
     def counted(base, updates):
         built.append(len(updates))
         return build(base, updates)
 
-    monkeypatch.setattr(transactions, "update_table_metadata", counted)
+    monkeypatch.setattr(internals, "update_table_metadata", counted)
     commit(tables, 1)
     assert all(built)
     assert len(built) == len(set(built))

@@ -1,0 +1,58 @@
+"""Sends the requests to an object store side by side, because each of them waits tens of milliseconds."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
+from functools import cache
+from typing import TypeVar
+
+from pyiceberg.io import FileIO
+from pyiceberg.utils.concurrent import ExecutorFactory
+
+from relay.tables.files import is_local
+from relay.tables.object_store import ObjectStoreIO
+
+__all__ = ["REQUESTS_MAX", "in_parallel", "prefetch", "read_each"]
+
+T = TypeVar("T")
+R = TypeVar("R")
+REQUESTS_MAX = 64
+"""At once, for one call."""
+_PREFETCHED_MAX = 1_000
+_DEPTH_MAX = 3
+_THREAD = threading.local()
+
+
+def in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
+    """Return the result for each item. On a local disk threads would only compete for the interpreter.
+
+    Every call has ended before an error is raised, so that the caller can clean up.
+    """
+    depth = getattr(_THREAD, "depth", 0)
+    if len(items) < 2 or is_local(location) or depth == _DEPTH_MAX:
+        return [function(item) for item in items]
+    futures = [_pool(os.getpid(), depth).submit(function, item) for item in items]
+    wait(futures)
+    return [future.result() for future in futures]
+
+
+def read_each(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
+    """Return the same for work that decodes Parquet, which several cores can share on a local disk too."""
+    if len(items) > 1 and is_local(location):
+        return list(ExecutorFactory.get_or_create().map(function, items))
+    return in_parallel(function, items, location=location)
+
+
+def prefetch(io: FileIO, locations: Sequence[str]) -> None:
+    """Open files of an object store at once, for a reader that opens few at a time. The store keeps small ones."""
+    if len(locations) > 1 and isinstance(io, ObjectStoreIO):
+        in_parallel(lambda one: io.new_input(one).open().close(), locations[:_PREFETCHED_MAX], location=locations[0])
+
+
+@cache
+def _pool(_process: int, depth: int) -> ThreadPoolExecutor:
+    """A task that waited for tasks of its own pool could block it, so each level of nesting has one."""
+    return ThreadPoolExecutor(REQUESTS_MAX, "store", setattr, (_THREAD, "depth", depth + 1))

@@ -1,0 +1,66 @@
+"""Arithmetic on half-open ranges in the columns ``start_ns`` and ``end_ns``, for each key, without Python objects."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+__all__ = ["flat_ranges", "joined_ranges", "lies_in"]
+
+
+def flat_ranges(rows: pa.Table, column: str, others: Sequence[str]) -> pa.Table:
+    """Return a row for each range of a list column that is not empty, with other columns of its row."""
+    lists = rows[column].combine_chunks()
+    ranges = pc.list_flatten(lists)
+    # A null cell may still have room for values, so the owners are counted from the lengths.
+    owners = np.repeat(np.arange(len(rows)), pc.list_value_length(lists).fill_null(0).to_numpy())
+    flat = rows.select(list(others)).take(owners)
+    flat = flat.append_column("start_ns", ranges.field("start_ns")).append_column("end_ns", ranges.field("end_ns"))
+    return flat.filter(pc.less(flat["start_ns"], flat["end_ns"]))
+
+
+def joined_ranges(flat: pa.Table, key: Sequence[str], *, least: Sequence[str] = ()) -> pa.Table:
+    """Return the ranges of each key ascending, with those that touch or overlap joined.
+
+    Args:
+        least: integer columns of which each joined range gets the lowest value.
+    """
+    names = [*key, "start_ns", "end_ns", *least]
+    if not len(flat):
+        return flat.select(names)
+    ordered = flat.select(names).sort_by([(name, "ascending") for name in (*key, "start_ns")])
+    starts, ends = _on_one_line(ordered, key)
+    firsts = np.append(0, np.flatnonzero(starts[1:] > np.maximum.accumulate(ends)[:-1]) + 1)
+    joined = ordered.select([*key, "start_ns"]).take(firsts)
+    joined = joined.append_column("end_ns", pa.array(np.maximum.reduceat(ordered["end_ns"].to_numpy(), firsts)))
+    for name in least:
+        joined = joined.append_column(name, pa.array(np.minimum.reduceat(ordered[name].to_numpy(), firsts)))
+    return joined
+
+
+def lies_in(inner: pa.Table, outer: pa.Table, key: Sequence[str]) -> np.ndarray:
+    """Return of each inner range whether one outer range of its key contains it."""
+    if not len(inner) or not len(outer):
+        return np.zeros(len(inner), bool)
+    names = [*key, "start_ns", "end_ns"]
+    both = pa.concat_tables([outer.select(names).cast(inner.select(names).schema), inner.select(names)])
+    # The sort is stable, so an outer range precedes the inner ones that start with it.
+    order = pc.sort_indices(both, [(name, "ascending") for name in (*key, "start_ns")]).to_numpy()
+    _, ends = _on_one_line(both.take(order), key)
+    is_inside = np.empty(len(both), bool)
+    is_inside[order] = ends <= np.maximum.accumulate(np.where(order < len(outer), ends, -1))
+    return is_inside[len(outer) :]
+
+
+def _on_one_line(ordered: pa.Table, key: Sequence[str]) -> tuple[np.ndarray, np.ndarray]:
+    """Return starts and ends as small numbers in the same order, those of each key above all of the key before."""
+    count = len(ordered)
+    _, ranks = np.unique(np.append(ordered["start_ns"].to_numpy(), ordered["end_ns"].to_numpy()), return_inverse=True)
+    is_new = np.zeros(count, bool)
+    for name in key:
+        is_new[1:] |= pc.not_equal(ordered[name][1:], ordered[name][:-1]).to_numpy()
+    shifts = np.cumsum(is_new) * 2 * count
+    return ranks[:count] + shifts, ranks[count:] + shifts

@@ -1,0 +1,164 @@
+"""What a data file holds, by ticker, period, source and UTC day. No I/O.
+
+A summary is a function of one file, and a file never changes. It is kept in the manifest that lists the file, so it
+comes and goes in the same commit as the rows, and cannot claim more than they prove (decision 0083).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyiceberg.manifest import DataFile
+
+from relay.protocol import sources
+from relay.protocol.periods import NANOSECONDS
+from relay.tables.schema import SERIES_TABLES
+
+__all__ = [
+    "NO_RUN",
+    "SUMMARY_COLUMNS",
+    "SummarizedFile",
+    "is_too_scattered",
+    "source_columns",
+    "summarize",
+    "totals_of",
+]
+
+NO_RUN = -1
+SUMMARY_COLUMNS = pa.schema(
+    [
+        ("ticker", pa.string()),
+        ("source", pa.string()),
+        *((name, pa.int64()) for name in ("period_seconds", "rows", "size_bytes", "min_ns", "max_ns")),
+        *((name, pa.int64()) for name in ("first", "last", "first_ns", "last_ns")),
+    ]
+)
+"""One row for each run of consecutive numbers, and one for the rows outside of runs, whose ``first`` is ``NO_RUN``.
+
+``min_ns`` and ``max_ns`` bound the times; ``first_ns`` and ``last_ns`` are those of the run's ends. Among bars, a run
+is a stretch of complete bars that were built from ticks, and ``market.coverage`` vouches for the others.
+"""
+_DAY_NS = 86_400 * NANOSECONDS
+_RUNS_MAX = 2_000
+"""In a file, beyond one for each ticker and day."""
+
+
+class SummarizedFile(DataFile):
+    """A file that was just written, with its summary for the commit."""
+
+    summary: pa.Table | None = None
+
+
+def source_columns(names: Sequence[str]) -> tuple[str, ...]:
+    """Return which of a table's columns its summaries are made from; none for a table without summaries."""
+    if "is_fetched" in names and "time_ns" not in names:
+        return "ticker", "period_seconds", "start", "is_fetched", "incomplete", "log_partition", "imported_from"
+    numbers = [one.number for one in SERIES_TABLES.values() if one.number in names]
+    if not numbers or "time_ns" not in names:
+        return ()
+    return "ticker", numbers[0], "time_ns", "log_partition", "imported_from", "fetched_from"
+
+
+def summarize(rows: pa.Table, size_bytes: int, *, cut_ns: int = 0) -> pa.Table:
+    """Return the summary of a file's rows.
+
+    Args:
+        rows: with the :func:`source_columns` of ``market.ohlc`` or of a series.
+        cut_ns: no row of the summary reaches across this time, as none reaches across midnight.
+    """
+    if not len(rows):
+        return SUMMARY_COLUMNS.empty_table()
+    if "time_ns" not in rows.column_names:
+        periods = rows["period_seconds"].to_numpy().astype(np.int64)
+        times = rows["start"].cast(pa.int64()).to_numpy() * 1_000
+        is_built = pc.invert(pc.or_(rows["is_fetched"].fill_null(True), rows["incomplete"])).to_numpy()
+        numbers = np.where(is_built, times // (np.maximum(periods, 1) * NANOSECONDS), NO_RUN)
+    else:
+        periods = np.zeros(len(rows), np.int64)
+        times = rows["time_ns"].to_numpy()
+        numbers = rows[source_columns(rows.column_names)[1]].to_numpy()
+    # An import makes up negative numbers for trades without ids, and those prove nothing.
+    numbers = np.maximum(numbers, NO_RUN)
+    ones = np.ones(len(rows), np.int64)
+    columns = [periods, ones, ones, times, times, numbers, numbers, times, times]
+    found = _joined(_encoded(rows["ticker"]), _sources(rows), columns, 2 * (times // _DAY_NS) + (times >= cut_ns))
+    sizes = np.diff(np.cumsum(found["rows"].to_numpy()) * size_bytes // len(rows), prepend=0)
+    return found.set_column(SUMMARY_COLUMNS.get_field_index("size_bytes"), "size_bytes", pa.array(sizes))
+
+
+def totals_of(summary: pa.Table) -> pa.Table:
+    """Return a summary with its runs joined across days and files. Its size follows the holes, not the time."""
+    if not len(summary):
+        return SUMMARY_COLUMNS.empty_table()
+    columns = [summary[name].to_numpy() for name in SUMMARY_COLUMNS.names[2:]]
+    return _joined(_encoded(summary["ticker"]), _encoded(summary["source"]), columns, np.zeros(len(summary), np.int64))
+
+
+def is_too_scattered(summary: pa.Table) -> bool:
+    """Return whether a file's numbers have so many holes that its summary would burden every reader of the manifest."""
+    if len(summary) <= _RUNS_MAX:
+        return False
+    days = summary.select(["ticker", "period_seconds"]).append_column("day", pc.divide(summary["min_ns"], _DAY_NS))
+    return len(summary) > _RUNS_MAX + len(days.group_by(days.column_names).aggregate([]))
+
+
+def _encoded(texts: pa.ChunkedArray) -> pa.DictionaryArray:
+    return texts.combine_chunks().cast(pa.string()).dictionary_encode()
+
+
+def _sources(rows: pa.Table) -> pa.DictionaryArray:
+    """Return each row's source, as :mod:`relay.protocol.sources` names it."""
+    names = [sources.FEED, sources.UNKNOWN, sources.API]
+    codes = np.zeros(len(rows), np.int32)
+    if "is_fetched" in rows.column_names:
+        codes[rows["is_fetched"].fill_null(True).to_numpy()] = names.index(sources.API)
+    # Only imported rows have no place in the event log.
+    codes[rows["log_partition"].to_numpy() < 0] = names.index(sources.UNKNOWN)
+    for column, name_of in (("fetched_from", str), ("imported_from", sources.file_source)):
+        if column in rows.column_names and rows[column].null_count < len(rows):
+            texts = _encoded(rows[column])
+            own = texts.indices.fill_null(-1).to_numpy()
+            codes = np.where(own < 0, codes, own + len(names))
+            names += map(name_of, texts.dictionary.to_pylist())
+    return pa.DictionaryArray.from_arrays(codes, names)
+
+
+def _joined(
+    tickers: pa.DictionaryArray, origins: pa.DictionaryArray, columns: Sequence[np.ndarray], parts: np.ndarray
+) -> pa.Table:
+    """Join neighbors of the same ticker, source, period and part. ``columns`` are the numbers of a summary."""
+    keys = [tickers.indices.to_numpy(), origins.indices.to_numpy(), columns[0], parts, columns[5]]
+    if not _is_sorted(keys):
+        order = np.lexsort(keys[::-1])
+        keys = [key[order] for key in keys]
+        columns = [column[order] for column in columns]
+    periods, rows, sizes, min_ns, max_ns, firsts, lasts, first_ns, last_ns = columns
+    is_joined = (firsts[1:] - 1 <= lasts[:-1]) & (lasts[1:] >= lasts[:-1])
+    for key in (*keys[:-1], firsts == NO_RUN):
+        is_joined &= key[1:] == key[:-1]
+    starts = np.append(0, np.flatnonzero(~is_joined) + 1)
+    ends = np.append(starts[1:], len(rows)) - 1
+    joined = [
+        tickers.dictionary.take(keys[0][starts]),
+        origins.dictionary.take(keys[1][starts]),
+        periods[starts],
+        np.add.reduceat(rows, starts),
+        np.add.reduceat(sizes, starts),
+        np.minimum.reduceat(min_ns, starts),
+        np.maximum.reduceat(max_ns, starts),
+        firsts[starts],
+        lasts[ends],
+        first_ns[starts],
+        last_ns[ends],
+    ]
+    return pa.table(joined, schema=SUMMARY_COLUMNS)
+
+
+def _is_sorted(keys: Sequence[np.ndarray]) -> bool:
+    ascends = keys[-1][1:] >= keys[-1][:-1]
+    for key in reversed(keys[:-1]):
+        ascends = (key[1:] > key[:-1]) | ((key[1:] == key[:-1]) & ascends)
+    return bool(ascends.all())

@@ -1,0 +1,78 @@
+"""Lets a committer that has lost a race go first. Commits stay optimistic, so a turn is never needed for safety.
+
+Without it, a table's busiest writer could win every race. Nobody waits for long: the holder may hang.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import threading
+import time
+import zlib
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+
+from pyiceberg.catalog import Catalog
+from pyiceberg.catalog.sql import SqlCatalog
+from sqlalchemy import func, select
+
+__all__ = ["give_way", "take_turn"]
+
+_WAIT_S = 10.0
+_POLL_S = 0.02
+_OWN_LOCKS = defaultdict[str, threading.Lock](threading.Lock)
+"""A REST catalog has no locks, so there only the jobs of one driver take turns."""
+
+
+@contextmanager
+def take_turn(catalog: Catalog, name: str) -> Iterator[None]:
+    """Make the other committers of a table wait before they start."""
+    with ExitStack() as held:
+        _wait_for(_lock(catalog, name, held, is_taking=True))
+        yield
+
+
+def give_way(catalog: Catalog, name: str) -> None:
+    """Wait while another committer of a table has the turn."""
+    with ExitStack() as held:
+        _wait_for(_lock(catalog, name, held, is_taking=False))
+
+
+def _wait_for(acquire: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + _WAIT_S
+    while not acquire() and time.monotonic() < deadline:
+        time.sleep(_POLL_S)
+
+
+def _lock(catalog: Catalog, name: str, held: ExitStack, *, is_taking: bool) -> Callable[[], bool]:
+    """Return one try to get the lock, which lasts until ``held`` is closed or the process ends."""
+    if isinstance(catalog, SqlCatalog) and catalog.engine.dialect.name == "postgresql":
+        connection = held.enter_context(catalog.engine.connect())
+        attempt = select(func.pg_try_advisory_xact_lock(zlib.crc32(f"market-relay {catalog.name} {name}".encode())))
+        return lambda: bool(connection.scalar(attempt))
+    if isinstance(catalog, SqlCatalog) and catalog.engine.url.database:
+        with suppress(OSError):
+            flags = os.O_RDONLY | (os.O_CREAT if is_taking else 0)
+            descriptor = os.open(f"{catalog.engine.url.database}.{name}.turn", flags, 0o644)
+            held.callback(os.close, descriptor)
+            return partial(_flock, descriptor)
+        return lambda: True
+    return partial(_acquire, _OWN_LOCKS[name], held)
+
+
+def _flock(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
+
+
+def _acquire(lock: threading.Lock, held: ExitStack) -> bool:
+    if not lock.acquire(blocking=False):
+        return False
+    held.callback(lock.release)
+    return True
