@@ -35,7 +35,7 @@ No adapter was run against its live exchange; [`relay doctor --live`](exchanges.
 your network. "Recorded" means that tests read real traffic of that kind, and "stand-in" that they use only our own
 model of the exchange's documents. Every exchange has the history of candles. Only trades can be repaired. A single
 market may [lack a kind](exchanges.md#kinds-that-are-not-served); `fast` is a value of the exchange's `book_channel`."""
-_SHOWN_KINDS = [name for name, kind in KINDS.items() if not (kind.published_by or kind.no_feed)]
+_SHOWN_KINDS = [name for name, kind in KINDS.items() if not kind.published_by]
 
 
 def data_page() -> Iterator[str]:
@@ -74,8 +74,7 @@ def _support(name: str, segment: str, part: ExchangeDefinition[Any]) -> list[str
     host: Any = object()
     ordering, recorded = part.live["tick"](context, host).ordering, _FACTS["recorded"].get(label, ())
     repair = {ConsecutiveIds: "by id", LocalNumbers: "from the recent ones"}[type(ordering)]
-    # Funding is history, which every segment with perpetuals has.
-    served = {*part.live, *["funding"] * ("derivative" in part.live)}
+    served = {*part.live, *part.past}
     kinds = ["no" if kind not in served else "recorded" if kind in recorded else "stand-in" for kind in _SHOWN_KINDS]
     has_past = part.open_past is not None or part.past_side(context, host) is not None
     book = _FACTS["books"].get(label) or _FACTS["books"].get(name, "")

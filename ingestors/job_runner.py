@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import replace
 from functools import partial
-from importlib import import_module
 from typing import TypeVar
 
 import structlog
@@ -34,8 +32,8 @@ from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.values import BARS, Listing
 from ingestors.exchanges.archives import LONG_FETCH_REQUESTS, ArchivedBars
 from ingestors.exchanges.exchange import Exchange
-from ingestors.funding_fetch import fetch_funding
 from ingestors.log_writer import AttemptLog, Progress
+from ingestors.past_fetch import PastFetch
 from ingestors.running_bar import RunningBar
 from ingestors.segments import ask_segments
 from ingestors.statistics_fetch import fetch_statistics
@@ -45,6 +43,7 @@ from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS, check_period
 from relay.protocol.ranges import Range, from_wire
+from relay.protocol.released import current_work
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import market_pb2, work_pb2
 
@@ -53,13 +52,11 @@ __all__ = ["BannedError", "JobRunner"]
 _LOG = structlog.get_logger(__name__)
 T = TypeVar("T")
 _Type = work_pb2.DataRequest
-_PAGE_TRADES = 1_000
 _RUNNING_SHARED_NS = 1_000_000_000
 _TOPICS = {
     _Type.SYMBOLS: SYMBOL_TOPIC,
     _Type.STATISTICS: TICKER_STATS_TOPIC,
-    _Type.TRADES: PAST_TOPIC,
-    _Type.FUNDING: PAST_TOPIC,
+    _Type.PAST: PAST_TOPIC,
 }
 
 
@@ -113,6 +110,7 @@ class JobRunner:
             BannedError: give the job back.
             StorageError: the event log refuses its records for good.
         """
+        request = current_work(request)
         whole = self._exchanges[request.ticker.rpartition(".")[2]]
         exchange = whole.of(request.ticker)
         attempt = AttemptLog(
@@ -138,22 +136,11 @@ class JobRunner:
             return await self._symbols(exchange, attempt, listing_id=f"{request.job_id}:{request.attempt}")
         if request.type == work_pb2.DataRequest.STATISTICS:
             return await self._statistics(exchange, attempt)
-        if request.type in (_Type.TRADES, _Type.TRADES_COST):
-            # NumPy is loaded on a thread, because this loop carries the live ticks.
-            fetch = (await asyncio.to_thread(import_module, "ingestors.trades_fetch")).TradesFetch
-            result: JobResult = await fetch(exchange, request, attempt, ask=self._call, clock=self._clock).run()
-            return _with_archive_advice(result, exchange, is_cost=request.type == _Type.TRADES_COST)
-        if request.type == _Type.FUNDING:
-            return await self._funding(exchange, request, attempt)
+        if request.type in (_Type.PAST, _Type.PAST_COST):
+            return await PastFetch(exchange, request, attempt, ask=self._call, clock=self._clock).run()
         if request.type == _Type.RUNNING_BAR:
             return await self._shared_running_bar(exchange, request)
         return await self._history(exchange, request, attempt)
-
-    async def _funding(self, exchange: Exchange, request: work_pb2.DataRequest, attempt: AttemptLog) -> JobResult:
-        try:
-            return await fetch_funding(exchange, request, attempt, ask=self._call, now_ns=self._clock.wall_ns())
-        except PeerError as error:
-            return _failed(error)
 
     async def _symbols(self, exchange: Exchange, attempt: AttemptLog, *, listing_id: str) -> JobResult:
         try:
@@ -382,14 +369,6 @@ def _archive_advice(exchange: Exchange, params: work_pb2.HistoricalParams) -> st
     page_ns = max(1, params.period_seconds) * NANOSECONDS * exchange.adapter.capabilities.page_rows_max
     requests = (params.end_time - params.start_time) // page_ns
     return f"about {requests:,} requests: {exchange.past.advice}" if requests >= LONG_FETCH_REQUESTS else ""
-
-
-def _with_archive_advice(result: JobResult, exchange: Exchange, *, is_cost: bool) -> JobResult:
-    """Tell the estimate or the refusal of a long fetch of trades about an archive that is switched off."""
-    is_long = result.code == ErrorCode.TOO_MANY_ROWS or (is_cost and result.rows >= LONG_FETCH_REQUESTS * _PAGE_TRADES)
-    if not is_long or exchange.past is None or not exchange.past.advice:
-        return result
-    return replace(result, message=f"{result.message}; {exchange.past.advice}")
 
 
 def _failed(error: RelayError) -> JobResult:

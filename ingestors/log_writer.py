@@ -12,8 +12,9 @@ from relay.errors import RetryableError, StorageError
 from relay.eventlog import EventLog
 from relay.observability import Counters
 from relay.protocol.envelope import encode_record
+from relay.protocol.past_rows import covered_by, row_count
 from relay.protocol.ranges import Range, from_wire, union
-from relay.protocol.v1 import contract_pb2, market_pb2
+from relay.protocol.v1 import market_pb2
 
 __all__ = ["LOG_WAIT_NS", "AttemptLog", "Progress"]
 
@@ -69,17 +70,12 @@ class AttemptLog:
         if batch.is_last:
             await self.settle()
 
-    async def emit_trades(self, trades: market_pb2.PastTrades) -> None:
-        """Append fetched trades. One record follows the other, because each relies on those before it."""
+    async def emit_past(self, record: market_pb2.PastRows) -> None:
+        """Append fetched rows. One record follows the other, because each relies on those before it."""
         await self.settle()
-        await self._start(self._write_trades(trades))
-        if trades.is_last:
+        await self._start(self._write_past(record))
+        if record.is_last:
             await self.settle()
-
-    async def emit_funding(self, funding: contract_pb2.PastFunding) -> None:
-        """Append fetched settlements, and wait: the coverage in the last record relies on those before it."""
-        await self._start(self._write(funding.ticker, funding))
-        await self.settle()
 
     async def emit_market(self, market: market_pb2.Market) -> None:
         """Append a market record, keyed by its ticker."""
@@ -131,12 +127,13 @@ class AttemptLog:
         self._newest_ns = max([self._newest_ns, *(row.timestamp for row in batch.rows[-1:])])
         self._progress(self._rows, tuple(self._covered), self._newest_ns)
 
-    async def _write_trades(self, trades: market_pb2.PastTrades) -> None:
-        await self._write(trades.ticker, trades)
-        self._counters.add("history.trades", len(trades.taker_buys))
-        self._rows += len(trades.taker_buys)
-        self._covered = union([*self._covered, *from_wire([trades.covered])])
-        self._progress(self._rows, tuple(self._covered), trades.covered.end)
+    async def _write_past(self, record: market_pb2.PastRows) -> None:
+        await self._write(record.ticker, record)
+        self._counters.add("history.trades", len(record.taker_buys))
+        self._counters.add("history.records", len(record.messages))
+        self._rows += row_count(record)
+        self._covered = union([*self._covered, *covered_by(record)])
+        self._progress(self._rows, tuple(self._covered), self._covered[-1].end_ns if self._covered else 0)
 
     async def _write_market(self, market: market_pb2.Market) -> None:
         await self._write(market.market_id, market)

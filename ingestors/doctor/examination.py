@@ -25,6 +25,7 @@ from ingestors.live.markets import open_live
 from ingestors.settings import IngestorSettings
 from relay.observability import Counters
 from relay.protocol.kinds.feeds import feed_fault
+from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range
 
@@ -230,7 +231,9 @@ class Examination:
         ids = next((side.ordering for side in self._sides.values() if isinstance(side.ordering, ConsecutiveIds)), None)
         await found.check("bars", checks.bars())
         if self._perpetual is not None:
-            await found.check("funding", checks.funding(self._perpetual))
+            for kind in self._exchange.sources:
+                if KINDS[kind].of_contracts:
+                    await found.check(kind, checks.past(KINDS[kind], self._perpetual))
         if ids is not None or capabilities.trades_by_time:
             await found.check("minute", checks.minute(ids.filler if ids else None))
         if capabilities.fidelity is Fidelity.LOWER:

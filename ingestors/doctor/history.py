@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from ingestors.clock import Clock
 from ingestors.doctor.findings import REPORT, Verdict, ok, unknown, warning, wrong
@@ -13,13 +13,15 @@ from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import EXACT, FetchedBar, Listing, Trade
 from ingestors.exchanges.exchange import Exchange
-from ingestors.exchanges.port import FundingSource
+from ingestors.exchanges.past.port import PastTask
 from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.statistics_fetch import fetch_statistics
+from relay.protocol.kinds.kind import Kind
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import from_scaled, plain_text
 from relay.protocol.times import format_ns
+from relay.protocol.v1.market_pb2 import PastRows
 
 __all__ = ["HistoryChecks", "judge_clock"]
 
@@ -27,6 +29,7 @@ _BEFORE_ALL_NS = 1_262_304_000 * NANOSECONDS
 """2010, before any market was listed."""
 _CLOCK_OFF_MAX_NS = 2 * NANOSECONDS
 _ROWS = 60
+_PAST_ROWS = 48
 _MINUTE_NS = 60 * NANOSECONDS
 _PAGES_MAX, _PAGE_ROWS = 20, 1_000
 _FIELDS = ("open", "high", "low", "close", "volume")
@@ -70,15 +73,23 @@ class HistoryChecks:
             return warning(text, "the exchange's candles are late; if that lasts, raise ingestor.bar_settling_seconds")
         return ok(text)
 
-    async def funding(self, perpetual: Listing) -> Verdict:
-        """The settlements of the last two days."""
-        if not isinstance(source := self._adapter, FundingSource):
-            return ok("the exchange has no funding history")
-        within = Range(self._now_ns - 2 * 86_400 * NANOSECONDS, self._now_ns)
-        page = await source.fetch_funding_page(perpetual, within)
-        if not (times := [one.time_ns for one in page if within.start_ns <= one.time_ns < within.end_ns]):
-            return wrong(f"expected settlements of {perpetual.ticker} in the last two days, got none")
-        return ok(f"{len(times)} settlements of {perpetual.ticker}; the newest is of {format_ns(max(times))}")
+    async def past(self, kind: Kind, perpetual: Listing) -> Verdict:
+        """The newest rows from each source of a kind's past."""
+        records: list[PastRows] = []
+
+        async def keep(record: PastRows) -> None:
+            records.append(record)
+
+        task = PastTask(self._exchange, perpetual, lambda call: call(), keep)
+        within = Range(self._now_ns - _PAST_ROWS * kind.row_seconds * NANOSECONDS, self._now_ns)
+        for source in self._exchange.sources[kind.name]:
+            plan = await source.plan(task, [within])
+            await plan.run()
+        rows: list[Any] = [kind.message.FromString(one) for record in records for one in record.messages]
+        if not rows:
+            return wrong(f"expected rows of {perpetual.ticker} since {format_ns(within.start_ns)}, got none")
+        newest_ns = max(row.timestamp for row in rows)
+        return ok(f"{len(rows)} rows of {perpetual.ticker}; the newest is of {format_ns(newest_ns)}")
 
     async def oldest(self) -> Verdict:
         """The oldest bar, and the range before it."""

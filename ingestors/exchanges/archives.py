@@ -44,6 +44,10 @@ class ArchivedBars(Protocol):
 class FileArchive(Protocol):
     """An exchange's files. Their trades have the ids of the exchange's live feed."""
 
+    @property
+    def source(self) -> str:
+        """What its rows are stored as coming from: ``archive:NAME``."""
+
     def trade_files(self, listing: Listing, within: Range, *, now_ns: int) -> Sequence[ArchiveFile]:
         """Return the files that are worth downloading for a range, ascending."""
 

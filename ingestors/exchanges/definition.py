@@ -16,9 +16,10 @@ from ingestors.engine.connections.commands import LiveProtocol
 from ingestors.engine.feeds.ordering import Merged, Sequencer
 from ingestors.engine.feeds.values import BookChange, LiveTrade, SocketEvent
 from ingestors.engine.values import Listing
-from ingestors.exchanges.archives import FileArchive
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.http import Dialect, HostClient
+from ingestors.exchanges.past.port import PastSource
+from ingestors.exchanges.past.trades import PastSide
 from ingestors.exchanges.port import ExchangeAdapter
 from ingestors.exchanges.settings import ExchangeConfig, SettingsT
 from ingestors.exchanges.trade_paging import LiveFiller, PastTradeSource
@@ -33,6 +34,7 @@ __all__ = [
     "ExchangeDefinition",
     "LiveSide",
     "LocalNumbers",
+    "OpenSources",
     "Ordering",
     "PastSide",
     "RestSide",
@@ -76,14 +78,6 @@ class RestSide(NamedTuple):
     adapter: ExchangeAdapter
     gate: HostGate
     host: HostClient | None = None
-
-
-class PastSide(NamedTuple):
-    """Where an exchange's past trades come from. ``advice`` tells a long fetch of an archive that is switched off."""
-
-    trades: PastTradeSource
-    archive: FileArchive | None = None
-    advice: str = ""
 
 
 class ConsecutiveIds(NamedTuple):
@@ -141,6 +135,7 @@ class SteadyState:
         return Merged()
 
 
+OpenSources = Mapping[str, Callable[[AdapterContext[Any], RestSide], Sequence[PastSource]]]
 Ordering = ConsecutiveIds | LocalNumbers | BookSync | Callable[[], Sequencer]
 
 
@@ -189,6 +184,7 @@ class ExchangeDefinition(Generic[SettingsT]):
     Attributes:
         settings: the model of ``[ingestor.exchange.NAME]``.
         live: by data kind, such as "tick"; each is given the host that ``open_rest`` returned.
+        past: by data kind, its sources of past rows, the cheapest first. Those of ticks come before ``past_side``.
         historical_slots: history jobs at once, by default.
         open_past: only for an exchange with an archive. Otherwise the filler of its ticks serves past trades, if it
             is a :class:`~ingestors.exchanges.trade_paging.PastTradeSource`.
@@ -211,6 +207,7 @@ class ExchangeDefinition(Generic[SettingsT]):
     segment_of: Callable[[Ticker], str] = lambda _: ""
     is_listed: Callable[[ExchangeConfig[SettingsT]], bool] = lambda _: True
     open_stream: Callable[[AdapterContext[SettingsT], ExchangeAdapter], TradeStream] | None = None
+    past: OpenSources = field(default_factory=dict)
 
     def of_segment(self, segment: str) -> ExchangeDefinition[SettingsT]:
         """Return a segment's definition."""

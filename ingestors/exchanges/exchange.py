@@ -15,10 +15,12 @@ from ingestors.exchanges.definition import AdapterContext, ExchangeDefinition, P
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import MarketList
+from ingestors.exchanges.past.port import PastSource
 from ingestors.exchanges.port import ExchangeAdapter
 from ingestors.exchanges.registry import definition_of, segment_of
 from ingestors.exchanges.settings import ExchangeConfig
 from relay.observability import Counters
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.settling import SettlingTimes
 from relay.protocol.v1.work_pb2 import DataRequest
 
@@ -50,6 +52,8 @@ class Exchange:
         past: PastSide | None = None,
     ) -> None:
         self.past = past
+        self.sources: dict[str, list[PastSource]] = {} if past is None else {TICK.name: [past]}
+        """By data kind, the sources of its past, the cheapest first."""
         self.settling = settling or definition_of(adapter.capabilities.exchange).settling
         self.adapter = adapter
         self.host = host
@@ -128,7 +132,10 @@ def open_exchange(
 
     def opened(part: ExchangeDefinition[Any], rest: RestSide) -> Exchange:
         past = part.past_side(context, rest.host)
-        return Exchange(rest.adapter, host=rest.host, clock=clock, settling=config.settling, gate=rest.gate, past=past)
+        one = Exchange(rest.adapter, host=rest.host, clock=clock, settling=config.settling, gate=rest.gate, past=past)
+        for kind, open_sources in part.past.items():
+            one.sources[kind] = [*open_sources(context, rest), *one.sources.get(kind, ())]
+        return one
 
     exchange = opened(definition, rest := definition.open_rest(context))
     for segment, part in definition.segments.items():

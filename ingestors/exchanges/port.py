@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Protocol, runtime_checkable
+from typing import Protocol
 
-from ingestors.engine.history.funding import Settlement
 from ingestors.engine.history.trades_reader import TradesWanted
 from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import StatisticsPage
 from ingestors.engine.values import BarsPage, Capabilities, Listing, TradesPage
 from ingestors.exchanges.market_list import Listings
-from relay.protocol.ranges import Range
 
-__all__ = ["ExchangeAdapter", "FundingSource", "StatisticsCall"]
+__all__ = ["ExchangeAdapter", "StatisticsCall"]
 
 StatisticsCall = Callable[[], Awaitable[StatisticsPage | Sequence["StatisticsCall"]]]
 """One request for 24 h statistics, retried by itself. It returns rows, or the requests to make in its place."""
@@ -56,15 +54,3 @@ class ExchangeAdapter(Protocol):
 
     async def close(self) -> None:
         """Close connections."""
-
-
-@runtime_checkable
-class FundingSource(Protocol):
-    """What an adapter with perpetuals adds."""
-
-    @property
-    def funding_window_ns(self) -> int:
-        """The longest range whose settlements fit one answer, even if they are hourly."""
-
-    async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[Settlement]:
-        """Return the settlements in a range."""

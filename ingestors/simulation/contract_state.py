@@ -8,7 +8,16 @@ from collections.abc import Iterator
 from ingestors.simulation.number_text import fixed_text
 from ingestors.simulation.records import MarketSource
 
-__all__ = ["funding_hours", "funding_rate", "mark_price", "next_funding_ns", "open_interest", "settlements"]
+__all__ = [
+    "funding_hours",
+    "funding_rate",
+    "interest_samples",
+    "mark_price",
+    "next_funding_ns",
+    "open_interest",
+    "price_candles",
+    "settlements",
+]
 
 _HOUR_NS = 3_600 * 10**9
 _SHORTENED_NS = 1_735_689_600 * 10**9
@@ -52,3 +61,34 @@ def mark_price(source: MarketSource, time_ns: int) -> str:
 def open_interest(source: MarketSource, time_ns: int) -> str:
     """Return a number that changes with each trade."""
     return fixed_text(80_000_000 + source.position_at(time_ns + 1) % 1_000_000, source.listing.size_decimals)
+
+
+def interest_samples(source: MarketSource, span_ms: tuple[int, int], *, now_ns: int) -> list[tuple[int, str]]:
+    """Return the time in milliseconds and the open interest every five minutes between two times, inclusive."""
+    return [(at, open_interest(source, at * 10**6)) for at in _steps(source, span_ms, 300_000, now_ns)]
+
+
+def price_candles(
+    source: MarketSource, span_ms: tuple[int, int], *, now_ns: int, is_index: bool
+) -> list[tuple[int, str, str, str, str]]:
+    """Return start, open, high, low and close of the minutes between two times, inclusive.
+
+    The prices are unlike those of the market's bars, so that a test notices a mix-up.
+    """
+
+    def units(time_ms: int) -> int:
+        return (2_000_000 if is_index else 1_000_000) + zlib.crc32(f"{source.listing.symbol} {time_ms}".encode()) % 999
+
+    rows = []
+    for start_ms in _steps(source, span_ms, 60_000, now_ns):
+        first = units(start_ms)
+        last = units(start_ms + 60_000)
+        high = fixed_text(max(first, last) + 1, 2)
+        low = fixed_text(min(first, last) - 1, 2)
+        rows.append((start_ms, fixed_text(first, 2), high, low, fixed_text(last, 2)))
+    return rows
+
+
+def _steps(source: MarketSource, span_ms: tuple[int, int], step_ms: int, now_ns: int) -> range:
+    start_ms = max(span_ms[0], source.listing.listed_ns // 10**6)
+    return range(-(-start_ms // step_ms) * step_ms, min(span_ms[1], now_ns // 10**6) + 1, step_ms)

@@ -20,7 +20,8 @@ from relay.manager.engine.model import (
     TriggerState,
 )
 from relay.protocol.ranges import Range
-from relay.protocol.v1 import trigger_pb2
+from relay.protocol.released import RELEASED_TYPES
+from relay.protocol.v1 import request_pb2, trigger_pb2
 
 __all__ = [
     "decode_job",
@@ -39,6 +40,7 @@ _encode = json.JSONEncoder(
 ).encode
 _SINCE_FORMAT_4 = ("trade_number", "trade_ns")
 """Left out of the jobs that an older manager of the cluster knows, so that it can still read them."""
+_SINCE_FORMAT_6 = ("data_kind", "released_type")
 _LATER_OF_LIVE_JOBS = ("kind", "resume_until_ns")
 _NEVER_STORED = ("partial_code",)
 
@@ -46,7 +48,7 @@ _NEVER_STORED = ("partial_code",)
 def encode_job(job: Job) -> str:
     """Return a job as text."""
     left_out = (*_NEVER_STORED, *_SINCE_FORMAT_4) if job.trade_number < 0 else _NEVER_STORED
-    return _encode(_without(job, left_out))
+    return _encode(_without(job, left_out if job.data_kind else (*left_out, *_SINCE_FORMAT_6)))
 
 
 def decode_job(text: str) -> Job:
@@ -56,8 +58,8 @@ def decode_job(text: str) -> Job:
     return _sound(
         Job(
             **values
+            | _kinds(values["kind"])
             | {
-                "kind": JobKind(values["kind"]),
                 "state": JobState(values["state"]),
                 "fetch": Range(**values["fetch"]),
                 "stored": tuple(Range(**r) for r in values["stored"]),
@@ -70,13 +72,26 @@ def decode_job(text: str) -> Job:
 
 def encode_request(request: HistoryRequest) -> str:
     """Return a request as text."""
-    return _encode(_without(request, ("kind", *_SINCE_FORMAT_4)) if request.kind is JobKind.HISTORICAL else request)
+    if request.kind is JobKind.HISTORICAL:
+        return _encode(_without(request, ("kind", *_SINCE_FORMAT_4, *_SINCE_FORMAT_6)))
+    return _encode(request if request.data_kind else _without(request, _SINCE_FORMAT_6))
 
 
 def decode_request(text: str) -> HistoryRequest:
     """Return the request of a text."""
     values: dict[str, Any] = json.loads(text)
-    return _sound(HistoryRequest(**values | {"kind": JobKind(values.get("kind", JobKind.HISTORICAL))}))
+    kind = values.get("kind", JobKind.HISTORICAL)
+    if str(kind).upper() in RELEASED_TYPES:
+        values["released_type"] = request_pb2.SubmitHistoricalRequest.Type.Value(kind.upper())
+    return _sound(HistoryRequest(**values | _kinds(kind)))
+
+
+def _kinds(stored: str) -> dict[str, Any]:
+    """Return the fields for a stored job kind. Before format 6, that also named the data kind."""
+    if str(stored).upper() not in RELEASED_TYPES:
+        return {"kind": JobKind(stored)}
+    name, data_kind = RELEASED_TYPES[stored.upper()]
+    return {"kind": JobKind[name], "data_kind": data_kind}
 
 
 def encode_realtime(job: RealtimeJob) -> str:

@@ -28,7 +28,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.protocol.v1.market_pb2 import Market
-from relay.tables.port import CoverageRow, SeriesRange, TableReader
+from relay.tables.port import CoverageRow, FeedRange, SeriesRange, TableReader
 
 __all__ = ["Answered", "Failed", "JobsQuestion", "SymbolsFound", "SymbolsQuestion", "TableLookups", "gather_evidence"]
 
@@ -236,7 +236,8 @@ def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Seque
     rows: defaultdict[str, list[CoverageRow]] = defaultdict(list)
     for row in tables.job_coverage(started) if started else ():
         rows[row.job_id].append(row)
-    stored = _stored_coverage(tables, [job for job in jobs if job.state is JobState.CHECKING or job.closing])
+    checked = [job for job in jobs if job.kind is not JobKind.PAST and (job.state is JobState.CHECKING or job.closing)]
+    stored = _stored_coverage(tables, checked) | _proved(tables, jobs, rows)
     deleted = _deleted(tables, [job for job in jobs if job.is_refetch])
     jobs = [
         replace(job, stored=(*job.stored, *stored.get(job.job_id, ()), *deleted.get(job.job_id, ()))) for job in jobs
@@ -265,6 +266,21 @@ def _stored_coverage(tables: TableReader, jobs: Iterable[Job]) -> dict[str, Sequ
     return dict(zip(wanted, tables.coverage_of(list(wanted.values())), strict=True)) if wanted else {}
 
 
+def _proved(
+    tables: TableReader, jobs: Iterable[Job], receipts: Mapping[str, Sequence[CoverageRow]]
+) -> dict[str, Sequence[Range]]:
+    """Return what the evidence rule proves of the jobs for a data kind: before they start, and after an attempt.
+
+    A receipt is committed after the rows and spans of its records, so it was read before them.
+    """
+    wanted = {}
+    for job in jobs:
+        is_due = job.closing or last_row(job, receipts.get(job.job_id, ())) is not None
+        if job.kind is JobKind.PAST and (is_due or (job.state is JobState.CHECKING and not job.refresh)):
+            wanted[job.job_id] = FeedRange(job.ticker, job.data_kind, job.fetch)
+    return dict(zip(wanted, tables.proved_of(list(wanted.values())), strict=True)) if wanted else {}
+
+
 def _deleted(tables: TableReader, jobs: Sequence[Job]) -> dict[str, Sequence[Range]]:
     """Return what the manager's own jobs must not bring back."""
     found = tables.deleted_of([SeriesRange(job.ticker, job.period_seconds, job.fetch) for job in jobs]) if jobs else []
@@ -284,7 +300,7 @@ def _evaluate(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> Evidence:
         provisional=provisional,
         settles_ns=settles_ns,
     )
-    if job.kind is JobKind.TRADES:
+    if job.kind is JobKind.PAST:
         return replace(evidence, bars=sum(row.rows for row in rows))
     piece = beginning(job, covered)
     if job.limit is not None and piece:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
@@ -16,6 +17,7 @@ from relay.manager.engine.model import Job, JobKind, Route
 from relay.manager.engine.recording_health import FeedStates, RecordingHealth, restart_event
 from relay.manager.engine.recordings import ActiveMarkets, Entry, RecordingList
 from relay.manager.workers import Lane
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.v1.market_pb2 import Market
@@ -31,6 +33,7 @@ _READ_EVERY_NS, _READ_SOON_NS = 60 * NANOSECONDS, 2 * NANOSECONDS
 _CHECK_EVERY_NS = 5 * NANOSECONDS
 _COMPARE_EVERY_NS = 20 * NANOSECONDS
 _LISTINGS_EVERY_NS = 3_600 * NANOSECONDS
+_PROVED_KEPT_SECONDS = 3_600
 _MARKETS_MAX = 1_000_000
 _REPLY_BYTES_MAX = 200_000
 """A page ends with the entry that passes this. One entry stays below 800 kB, and a frame holds a megabyte."""
@@ -42,6 +45,8 @@ class RecorderReads:
     def __init__(self, lane: Lane, open_tables: Callable[[], TableReader]) -> None:
         self.lane, self._open_tables = lane, open_tables
         self._tables: TableReader | None = None
+        self._proved: dict[SeriesRange, Sequence[Range]] = {}
+        self._proved_until = 0.0
 
     def markets(self) -> ActiveMarkets:
         markets, _ = self._opened().markets(limit=_MARKETS_MAX)
@@ -51,8 +56,21 @@ class RecorderReads:
 
     def coverage(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
         """What was deleted counts as stored, so that it is not fetched again."""
-        found = zip(self._opened().coverage_of(wanted), self._opened().deleted_of(wanted), strict=True)
-        return [[*covered, *deleted] for covered, deleted in found]
+        tables = self._opened()
+        bars = [one for one in wanted if one.period_seconds]
+        stored = dict(zip(bars, tables.coverage_of(bars) if bars else (), strict=True))
+        stored |= self._proved_trades([one for one in wanted if not one.period_seconds])
+        return [[*stored[one], *deleted] for one, deleted in zip(wanted, tables.deleted_of(wanted), strict=True)]
+
+    def _proved_trades(self, wanted: Sequence[SeriesRange]) -> dict[SeriesRange, Sequence[Range]]:
+        """This opens every file of a range, so an answer is kept. A job checks the tables again before it fetches."""
+        if time.monotonic() >= self._proved_until:
+            self._proved = {}
+            self._proved_until = time.monotonic() + _PROVED_KEPT_SECONDS
+        new = [one for one in wanted if one not in self._proved]
+        found = self._opened().proved_of([FeedRange(one.ticker, TICK.name, one.within) for one in new])
+        self._proved.update(zip(new, found, strict=True))
+        return self._proved
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:
         return self._opened().having_rows(wanted)

@@ -46,6 +46,7 @@ class MessageType(IntEnum):
     OHLC_BATCH = 0x0C
     GAP = KINDS["gap"].type_id
     TICKER_24H = 0x0E
+    PAST_ROWS = 0x0F
     PAST_TRADES = 0x2B
     PAST_FUNDING = 0x2F
     SUBMIT_HISTORICAL_REQUEST = 0x10
@@ -127,6 +128,7 @@ _CLASSES: Mapping[int, type[Message]] = MappingProxyType(
         _T.CEP_TRIGGER_EVENT: trigger_pb2.CEPTriggerEvent,
         _T.OHLC_BATCH: market_pb2.OHLCBatch,
         _T.TICKER_24H: market_pb2.Ticker24h,
+        _T.PAST_ROWS: market_pb2.PastRows,
         _T.PAST_TRADES: market_pb2.PastTrades,
         _T.PAST_FUNDING: contract_pb2.PastFunding,
         _T.SUBMIT_HISTORICAL_REQUEST: request_pb2.SubmitHistoricalRequest,
@@ -199,6 +201,7 @@ _IDS: Mapping[Channel, tuple[int, ...]] = MappingProxyType(
             _T.OHLC_BATCH,
             _T.PAST_TRADES,
             _T.PAST_FUNDING,
+            _T.PAST_ROWS,
             _T.DATA_REQUEST,
             _T.CEP_TRIGGER_REQUEST,
         ),

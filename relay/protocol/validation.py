@@ -49,7 +49,7 @@ def _check_submit(message: request_pb2.SubmitHistoricalRequest) -> bool:
     if message.HasField("client_id"):
         _check_uuid("client_id", message.client_id, ErrorCode.INVALID_CLIENT_ID)
     ticker = str(parse_ticker(message.ticker))
-    if message.type not in (message.TRADES, message.TRADES_COST, message.FUNDING):
+    if message.type in (message.BARS, message.RUNNING_BAR):
         check_period(message.period_seconds)
     check_time_ns(message.start_time, what="start_time")
     check_time_ns(message.end_time, what="end_time")

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 import pyarrow as pa
 
-from relay.protocol.evidence import Run
+from relay.protocol.evidence import Run, joined, proved, runs_of, spans_of
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import KINDS, TICK
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, intersect
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.catalog_file import FollowedCatalog
 from relay.tables.deleted import deletions
@@ -70,6 +70,20 @@ class FeedReads:
             for deletion in deletions(snapshot.properties).values():
                 held.update(one for one in asked if deletion.has_taken(one[0], kind, one[1].start_ns))
             found += [FeedRange(ticker, kind, within) for ticker, within in held]
+        return found
+
+    def proved_of(self, wanted: Sequence[FeedRange]) -> list[Sequence[Range]]:
+        """Return what of each range the evidence rule proves to be stored in full."""
+        found: list[Sequence[Range]] = []
+        for ticker, name, within in wanted:
+            kind = KINDS[name]
+            # The rows are read last. What is committed between the reads can then only leave the answer too cautious.
+            spans = self.read_spans(kind, ticker, within=within)
+            gaps = self.read_gaps(ticker) if kind is TICK else GAPS_COLUMNS.empty_table()
+            snapshot = self.snapshot(kind)
+            runs, _ = snapshot.runs(ticker, within)
+            neighbors = runs_of(snapshot.neighbors(ticker, within), kind.storage.number)
+            found.append(intersect(within, proved(joined([*runs, *neighbors]), spans_of(spans, gaps))))
         return found
 
     def snapshot(self, kind: Kind) -> SeriesSnapshot:

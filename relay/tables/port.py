@@ -152,6 +152,10 @@ class TableReader(Protocol):
         """Return what of each range was deleted or has expired. The period 0 stands for trades."""
         return [() for _ in wanted]
 
+    def proved_of(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:
+        """Return what of each range the evidence rule proves to be stored in full."""
+        return [() for _ in wanted]
+
     def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:  # noqa: ARG002
         """Return the ranges that hold a row, or held a deleted one. A reader that cannot tell vouches for none."""
         return []

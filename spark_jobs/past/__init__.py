@@ -1,1 +1,1 @@
-"""Stores the past trades that ingestors fetch on request (spec 0033)."""
+"""Stores the past rows that ingestors fetch on request, of every data kind (spec 0033)."""

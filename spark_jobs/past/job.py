@@ -1,21 +1,26 @@
-"""The job for past trades. It commits trades, then spans, then the coverage by which the manager ends a request."""
+"""The job for fetched rows of every kind. It commits the rows, then their spans, then each attempt's receipt."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import closing
-from dataclasses import replace
+from contextlib import suppress
 
 import pyarrow as pa
 
 from relay.eventlog import PAST_TOPIC, LogIdentity
-from relay.protocol.kinds.registry import FUNDING
+from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.topics import outcome_topic
 from relay.protocol.v1 import request_pb2
-from relay.tables.deleted import is_being_deleted
-from relay.tables.deletion import TableDeleter
-from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, QUARANTINE_TABLE, SPANS_TABLE, TABLE_COLUMNS, TICKS_TABLE
-from relay.tables.spans import spans_table
+from relay.tables.errors import DamagedTableError
+from relay.tables.schema import (
+    COVERAGE_TABLE,
+    NAMESPACE,
+    QUARANTINE_TABLE,
+    SERIES_TABLES,
+    SPANS_TABLE,
+    TABLE_COLUMNS,
+    TICKS_TABLE,
+)
 from relay.tables.writer import IcebergTables
 from spark_jobs.archive.turns import TICK_WRITERS
 from spark_jobs.past.step import PastParameters, PastResult, past_step
@@ -30,7 +35,7 @@ _BATCH_RECORDS_MAX = 64
 
 
 class PastJob(StreamJob[PastParameters, PastResult]):
-    """Keeps its offsets in ``market.coverage``. A record that is read twice adds no trade."""
+    """Keeps its offsets in ``market.coverage``. A record that is read twice adds no row."""
 
     def __init__(self, context: JobContext, tables: IcebergTables) -> None:
         # A shard has all records of a ticker, so executors help only where there are more machines.
@@ -47,44 +52,31 @@ class PastJob(StreamJob[PastParameters, PastResult]):
 
     def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[PastParameters]:  # noqa: ARG002
         self.states = [b""] * max(executor_cores, 1)
-        writer = self._tables.series_writer(TICKS_TABLE)
-        return [PastParameters(writer, self.context.clock() // 1000)] * len(self.states)
+        writers = {TICK.name: self._tables.series_writer(TICKS_TABLE)}
+        for kind in KINDS.values():
+            if kind.storage.number and kind is not TICK:
+                # A damaged table of books must not stop the fetching of trades.
+                with suppress(DamagedTableError):
+                    writers[kind.name] = self._tables.series_writer(kind.storage.table)
+        return [PastParameters(writers, self.context.clock() // 1000)] * len(self.states)
 
     def publish(self, results: Sequence[PastResult], end: BatchEnd) -> None:
         def table(name: str, field: str) -> pa.Table:
             return pa.Table.from_pylist([row for one in results for row in getattr(one, field)], TABLE_COLUMNS[name])
 
-        counters, files = self.context.counters, [part for result in results for part in result.files]
-        counters.add(
-            f"{PAST}.records.quarantined",
-            self._sink.append(QUARANTINE_TABLE, table(QUARANTINE_TABLE, "quarantine"), end),
-        )
-        if any(part.files for part in files):
-            TICK_WRITERS.note(files)
-            counters.add(f"{PAST}.rows", self._tables.commit_series(TICKS_TABLE, files))
-        settled = [one for result in results for one in result.funding]
-        if rows := [one.rows for one in settled if len(one.rows)]:
-            self._store_funding(pa.concat_tables(rows), min(one.fetched_ns for one in settled))
-        own = spans_table(row for one in settled for row in one.spans)
-        if len(spans := pa.concat_tables([table(SPANS_TABLE, "spans"), own])):
+        counters = self.context.counters
+        quarantined = self._sink.append(QUARANTINE_TABLE, table(QUARANTINE_TABLE, "quarantine"), end)
+        counters.add(f"{PAST}.records.quarantined", quarantined)
+        for name in SERIES_TABLES:
+            files = [part for result in results for part in result.files.get(name, ())]
+            if not any(part.files for part in files):
+                continue
+            if name == TICKS_TABLE:
+                TICK_WRITERS.note(files)
+            counters.add(f"{PAST}.rows", self._tables.commit_series(name, files))
+        if len(spans := table(SPANS_TABLE, "spans")):
             self._tables.merge_spans(spans)
-        coverage = table(COVERAGE_TABLE, "coverage")
-        self._sink.append(COVERAGE_TABLE, coverage, end)
-        for job_id, attempt in {(row["job_id"], row["attempt"]) for result in results for row in result.coverage}:
-            ready = request_pb2.HistoryReadyNotification(
-                job_id=job_id, attempt=attempt, namespace=NAMESPACE, table=TICKS_TABLE
-            )
+        self._sink.append(COVERAGE_TABLE, table(COVERAGE_TABLE, "receipts"), end)
+        for job_id, attempt in {(row["job_id"], row["attempt"]) for result in results for row in result.receipts}:
+            ready = request_pb2.HistoryReadyNotification(job_id=job_id, attempt=attempt, namespace=NAMESPACE)
             self.context.notifier.send(outcome_topic(job_id).encode(), ready)
-
-    def _store_funding(self, rows: pa.Table, fetched_ns: int) -> None:
-        """Settlements are few, so the driver writes them."""
-        name = FUNDING.storage.table
-        writer = self._tables.series_writer(name)
-        if is_being_deleted(name, rows, writer.metadata.properties, fetched_ns=fetched_ns):
-            tickers = set(rows["ticker"].to_pylist())
-            with closing(TableDeleter(self.context.settings.tables())) as deleter:
-                deleter.finish(lambda one: one.ticker in tickers)
-            writer = self._tables.series_writer(name)
-        written = replace(writer, highest={}, fetched_ns=fetched_ns).write(rows)
-        if written.files:
-            self._tables.commit_series(name, [written])

@@ -9,7 +9,7 @@ import pyarrow as pa
 
 from relay.protocol.id_series import SERIES_STEP, series_base_between
 from relay.protocol.ranges import Range
-from relay.protocol.v1.market_pb2 import PastTrades
+from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.series_snapshot import SeriesSnapshot
 
 __all__ = ["fit_to_stored"]
@@ -17,11 +17,12 @@ __all__ = ["fit_to_stored"]
 _Trade = tuple[int, int]
 
 
-def fit_to_stored(records: Sequence[PastTrades], stored: SeriesSnapshot) -> bool:
+def fit_to_stored(records: Sequence[PastRows], stored: SeriesSnapshot) -> int | None:
     """Give an attempt's records the numbers of their series, and drop the claims that stored trades refute.
 
     Returns:
-        False if the trades belong to a series before the first stored one, for which no numbers are left.
+        What was added to the ids. None if the trades belong to a series before the first stored one, for which no
+        numbers are left.
     """
     ticker = records[0].ticker
     listed_ns = max(record.listed_at for record in records)
@@ -30,15 +31,15 @@ def fit_to_stored(records: Sequence[PastTrades], stored: SeriesSnapshot) -> bool
             _claim_from(record, listed_ns)
     trade = next(filter(None, map(_first_trade, records)), None)
     if trade is None or trade[0] >= SERIES_STEP:
-        return True
+        return 0
     base = series_base_between(trade, *_neighbors(stored, ticker, trade[1]))
     if base:
         for record in records:
             _renumber(record, base)
-    return base is not None
+    return base
 
 
-def _first_trade(record: PastTrades) -> _Trade | None:
+def _first_trade(record: PastRows) -> _Trade | None:
     if record.taker_buys:
         return record.first_number, int(np.frombuffer(record.times, "<i8", count=1)[0])
     return next(((span.last_number, span.start) for span in record.spans if span.HasField("last_number")), None)
@@ -56,7 +57,7 @@ def _by_time(trade: _Trade) -> _Trade:
     return trade[1], trade[0]
 
 
-def _claim_from(record: PastTrades, start_ns: int) -> None:
+def _claim_from(record: PastRows, start_ns: int) -> None:
     """The market traded before the exchange's first trade, so the exchange has dropped that time."""
     for span in list(record.spans):
         if span.end <= start_ns:
@@ -65,7 +66,7 @@ def _claim_from(record: PastTrades, start_ns: int) -> None:
             span.start = max(span.start, start_ns)
 
 
-def _renumber(record: PastTrades, base: int) -> None:
+def _renumber(record: PastRows, base: int) -> None:
     if record.taker_buys:
         record.first_number += base
     for span in record.spans:

@@ -1,32 +1,32 @@
-"""The step of the job for past trades: decodes records and writes data files, which the driver then commits."""
+"""The step of the job for fetched rows: decodes records and writes data files, which the driver then commits."""
 
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode, RejectReason
-from relay.protocol.envelope import EnvelopeError, decode_record
+from relay.protocol.envelope import EnvelopeError
 from relay.protocol.kinds.registry import TICK
-from relay.protocol.registry import MessageType
+from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
-from relay.protocol.v1.contract_pb2 import PastFunding
-from relay.tables.deleted import is_being_deleted
+from relay.protocol.v1.market_pb2 import PastRows
+from relay.tables.deleted import deletions, is_being_deleted
 from relay.tables.other_ids import has_other_ids
-from relay.tables.schema import TICKS_TABLE
 from relay.tables.series_files import SeriesFiles, SeriesFileWriter
-from spark_jobs.past.decode import Fetched, coverage_of, read_fetched, rows_of, span_rows
-from spark_jobs.past.funding import Settlements, read_funding
+from spark_jobs.past.decode import Fetched, read_fetched, receipt_of, span_rows
 from spark_jobs.past.series import fit_to_stored
 from spark_jobs.runtime.records import in_log_order, quarantine_row, records_of
 
 __all__ = ["PastParameters", "PastResult", "past_step"]
 
+_DAMAGED = (ErrorCode.STORAGE, "the table of this kind is damaged; `relay status` says how to restore it")
 _OTHER_IDS = (
     ErrorCode.REQUEST_CONFLICT,
     "the table holds trades of this time with another kind of id, or without ids, and fetched ones would double them; "
@@ -34,7 +34,7 @@ _OTHER_IDS = (
 )
 _BEING_DELETED = (
     ErrorCode.REQUEST_CONFLICT,
-    "a deletion of trades of this time has not finished, and would take fetched ones too; ask again when "
+    "a deletion of rows of this time has not finished, and would take fetched ones too; ask again when "
     "`relay data deletions` shows it as done",
 )
 _EARLIER_IDS = (
@@ -46,55 +46,73 @@ _EARLIER_IDS = (
 
 
 class PastParameters(NamedTuple):
-    """The writer of ``market.ticks``, and the time of quarantine rows."""
+    """The writer of each kind whose table can be opened, and the time of quarantine rows."""
 
-    writer: SeriesFileWriter
+    writers: Mapping[str, SeriesFileWriter]
     seen_at_us: int
 
 
 class PastResult(NamedTuple):
-    """One shard's part of the commits."""
+    """One shard's part of the commits; ``files`` is by table."""
 
-    files: list[SeriesFiles]
+    files: dict[str, list[SeriesFiles]]
     spans: list[dict[str, Any]]
-    coverage: list[dict[str, Any]]
+    receipts: list[dict[str, Any]]
     quarantine: list[dict[str, Any]]
-    funding: list[Settlements]
 
 
 def past_step(state: bytes, parameters: PastParameters, records: pa.Table) -> tuple[bytes, PastResult]:
-    """Write the trades that the table lacks. A shard has all records of its tickers."""
-    result, attempts = PastResult([], [], [], [], []), defaultdict[tuple[str, str, int], list[Fetched]](list)
+    """Write the rows that the tables lack. A shard has all records of its tickers."""
+    result = PastResult({}, [], [], [])
+    attempts = defaultdict[tuple[str, str, str, int], list[Fetched]](list)
     for record in records_of(in_log_order(records)):
         try:
-            if (value := record.value or b"")[1:2] == bytes([MessageType.PAST_FUNDING]):
-                result.funding.append(read_funding(record, cast("PastFunding", decode_record(value)[1])))
-                continue
             fetched = read_fetched(record)
         except (ValueError, PeerError) as error:
             reason = error.reason if isinstance(error, EnvelopeError) else RejectReason.INVALID_FIELD
             result.quarantine.append(quarantine_row(record, str(reason), error, seen_at_us=parameters.seen_at_us))
         else:
-            attempts[fetched.message.ticker, fetched.message.job_id, fetched.message.attempt].append(fetched)
-    written = defaultdict[str, list[pa.Array]](list)
+            message = fetched.message
+            attempts[message.kind, message.ticker, message.job_id, message.attempt].append(fetched)
+    written = defaultdict[tuple[str, str], list[pa.Array]](list)
     # One attempt at a time: they may be years apart, and the table is searched between the first row and the last.
-    for (ticker, _, _), own in attempts.items():
-        if not fit_to_stored([one.message for one in own], parameters.writer.snapshot(TICK.storage)):
-            result.coverage.append(coverage_of(own, refusal=_EARLIER_IDS))
-            continue
-        if tables := [rows_of(one) for one in own if one.message.taker_buys]:
-            rows = pa.concat_tables(tables)
-            writer = replace(parameters.writer, highest={ticker: INT64_MAX}, fetched_ns=own[0].message.fetched_at)
-            if is_being_deleted(TICKS_TABLE, rows, writer.metadata.properties, fetched_ns=writer.fetched_ns):
-                result.coverage.append(coverage_of(own, refusal=_BEING_DELETED))
-                continue
-            if has_other_ids(writer, rows):
-                result.coverage.append(coverage_of(own, refusal=_OTHER_IDS))
-                continue
-            if written[ticker]:
-                rows = rows.filter(pc.invert(pc.is_in(rows[writer.number], pa.concat_arrays(written[ticker]))))
-            written[ticker] += rows[writer.number].chunks
-            result.files.append(writer.write(rows))
-        result.spans.extend(row for one in own for row in span_rows(one.message))
-        result.coverage.append(coverage_of(own))
+    for (kind, ticker, _, _), own in attempts.items():
+        writer = parameters.writers.get(kind)
+        refusal = _DAMAGED if writer is None else _store(own, writer, written[kind, ticker], result)
+        result.receipts.append(receipt_of(own, refusal=refusal))
     return state, result
+
+
+def _store(
+    records: Sequence[Fetched], writer: SeriesFileWriter, written: list[pa.Array], result: PastResult
+) -> tuple[str, str] | None:
+    """Add an attempt's files and spans to the result, or return why it is refused.
+
+    Args:
+        written: the numbers of this series that other attempts have written in this micro-batch.
+    """
+    messages = [one.message for one in records]
+    first = messages[0]
+    rows = pa.concat_tables(one.rows for one in records)
+    writer = replace(writer, highest={first.ticker: INT64_MAX}, fetched_ns=first.fetched_at)
+    if is_being_deleted(writer.name, rows, writer.metadata.properties, fetched_ns=first.fetched_at):
+        return _BEING_DELETED
+    if first.kind == TICK.name:
+        base = fit_to_stored(messages, writer.snapshot(TICK.storage))
+        if base is None:
+            return _EARLIER_IDS
+        at = rows.schema.get_field_index(writer.number)
+        rows = rows.set_column(at, rows.schema.field(at), pc.add(rows[writer.number], base))
+        if len(rows) and has_other_ids(writer, rows):
+            return _OTHER_IDS
+    if written:
+        rows = rows.filter(pc.invert(pc.is_in(rows[writer.number], pa.concat_arrays(written))))
+    written += rows[writer.number].chunks
+    result.files.setdefault(writer.name, []).append(writer.write(rows))
+    result.spans.extend(span_rows(messages, deleted=_deleted_since(first, writer)))
+    return None
+
+
+def _deleted_since(record: PastRows, writer: SeriesFileWriter) -> list[Range]:
+    later = (one for one in deletions(writer.metadata.properties).values() if record.fetched_at <= one.at_ns)
+    return [one.range_of(0) for one in later if not one.imported_from and one.concerns(record.ticker, record.kind)]

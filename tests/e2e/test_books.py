@@ -343,5 +343,13 @@ def test_each_settlement_is_stored_at_its_own_time_with_its_interval(platform):
         assert (list(wider)[3:], wider.status) == (list(found), "OK")
         with client.replay(f"{PERPETUAL}|funding", **span) as replayed:
             assert list(replayed) == list(found)
-        with pytest.raises(RelayError, match="expected a perpetual"):
+        with pytest.raises(RelayError, match="expected a contract"):
             client.funding(BINANCE, **span, timeout=180)
+
+        minutes = client.mark_candles(PERPETUAL, start="2025-01-01T00:00Z", end="2025-01-01T01:00Z", timeout=180)
+        hours = client.mark_candles(PERPETUAL, period="1h", start="2025-01-01T00:00Z", end=span["end"], fetch=False)
+        assert (len(minutes), minutes.status, len(hours), hours.status) == (60, "OK", 1, "PARTIAL")
+        assert (hours[0].high, hours[0].close) == (max(one.high for one in minutes), minutes[-1].close)
+        fetched = platform.command("data", "fetch", PERPETUAL, "--kind", "openinterest", "--last", "1h", "--json")
+        assert json.loads(fetched.stdout)["warning"] == "", fetched.stderr
+        assert len(client.open_interest(PERPETUAL, last="2h", fetch=False)) >= 11

@@ -72,7 +72,7 @@ def test_the_bars_of_a_new_exchange_are_fetched_and_stored(platform):
     assert sum(bar.volume for bar in bars) == Decimal(sum(trade.size_units for trade in trades)).scaleb(-8)
 
 
-def test_a_new_kind_is_read_live_replayed_and_stored(platform):
+def test_a_new_kind_is_read_live_replayed_stored_and_fetched(platform):
     """A registry is fixed when it is imported, so the client is a process of its own."""
     platform.simulation("/control/drive", {"exchange": "toy", "symbols": ["ETH/USD"], "per_second": 20})
     ports = [str(platform.ports[name]) for name in ("request", "subscribe", "simulation", "web")]

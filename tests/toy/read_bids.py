@@ -50,6 +50,11 @@ def main(request_port, subscribe_port, simulation_port, web_port):
         holes = [(item.from_ns, item.to_ns) for item in client.replay(TOPIC, **across).items() if isinstance(item, Gap)]
         assert holes == [(before.time_ns, after.time_ns + 1)]
 
+        past = client.records(TICKER, kind="bid", start="2024-03-05T12:00Z", end="2024-03-05T12:03Z", fetch=True)
+        assert (len(past), past.status) == (3, "OK")
+        for one in past:
+            assert one.bid == Decimal(call(simulation_port, f"/toy/trades?market=ETH/USD&time={one.time_ns}")[0][2])
+
 
 if __name__ == "__main__":
     main(*map(int, sys.argv[1:]))

@@ -13,10 +13,12 @@
 
 from relay.protocol.contracts import AmountUnit
 from relay.protocol.kinds.book.value import BookUpdate, Level
+from relay.protocol.kinds.candles.value import PriceCandle
 from relay.protocol.kinds.derivative.value import DerivativeTicker
 from relay.protocol.kinds.funding.value import Funding
 from relay.protocol.kinds.kind import Record
 from relay.protocol.kinds.liquidation.value import Liquidation
+from relay.protocol.kinds.openinterest.value import OpenInterest
 from relay.protocol.kinds.quote.value import Quote
 from relay.tables.port import StoredSeries
 from relay_client.async_client import AsyncClient
@@ -27,9 +29,9 @@ from relay_client.events.producer import UserEvents
 from relay_client.events.stream import AsyncEventStream, EventStream
 from relay_client.events.values import EventType, Priority, UserEvent
 from relay_client.history.checks import Disagreement
+from relay_client.history.fetching import RecordFetch, TickFetch
 from relay_client.history.inventory import Inventory
 from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
-from relay_client.history.past_trades import TickFetch
 from relay_client.history.result import Bar, Histories, History
 from relay_client.history.stored_batches import StoredBatches
 from relay_client.history.stored_books import BookSamples, BookUpdates
@@ -126,15 +128,18 @@ __all__ = [
     "Loss",
     "MatchedEvent",
     "MissingIds",
+    "OpenInterest",
     "Origin",
     "Outcome",
     "Overrun",
     "PatternBuilder",
     "PatternError",
+    "PriceCandle",
     "Priority",
     "Progress",
     "Quote",
     "Record",
+    "RecordFetch",
     "Recording",
     "RecordingProblem",
     "RelayInfo",

@@ -14,7 +14,7 @@ from relay.errors import PeerError
 from relay_client.calls.bars import AsyncBarCalls
 from relay_client.calls.books import AsyncBookCalls
 from relay_client.calls.contracts import AsyncContractCalls
-from relay_client.calls.past_trades import AsyncFetchCalls
+from relay_client.calls.fetching import AsyncFetchCalls
 from relay_client.calls.stored import AsyncStoredCalls
 from relay_client.client import SYMBOLS_MAX
 from relay_client.common.flow import call, run, run_async

@@ -13,7 +13,7 @@ from relay.errors import PeerError
 from relay_client.calls.bars import BarCalls
 from relay_client.calls.books import BookCalls
 from relay_client.calls.contracts import ContractCalls
-from relay_client.calls.past_trades import FetchCalls
+from relay_client.calls.fetching import FetchCalls
 from relay_client.calls.stored import StoredCalls
 from relay_client.common.flow import run
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport

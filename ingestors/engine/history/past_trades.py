@@ -84,7 +84,7 @@ class TradeWalk:
         """Whether no id is wanted any more."""
         return self.next > self.last
 
-    def take(self, trades: TradeColumns) -> Iterator[market_pb2.PastTrades]:
+    def take(self, trades: TradeColumns) -> Iterator[market_pb2.PastRows]:
         """Yield the records for some trades. Ids below them that have not come are given up."""
         trades = trades.part(max(0, self.next - trades.first), max(0, self.last + 1 - trades.first))
         if not len(trades.times):
@@ -109,18 +109,18 @@ class TradeWalk:
             self.skipped += number - self.next
             self.next, self._proved_ns, self._is_unbroken = number, None, False
 
-    def finish(self) -> market_pb2.PastTrades:
+    def finish(self) -> market_pb2.PastRows:
         """Return the record that vouches for the time after the last trade, if no id is missing there."""
         self.skip_to(self.last + 1)
-        record, end_ns = market_pb2.PastTrades(), min(self.within.end_ns, self._quiet_until_ns)
+        record, end_ns = market_pb2.PastRows(), min(self.within.end_ns, self._quiet_until_ns)
         if self._proved_ns is not None and self._proved_ns < end_ns:
             record.covered.CopyFrom(common_pb2.TimeRange(start=self._proved_ns, end=end_ns))
             record.spans.add(start=self._proved_ns, end=end_ns, last_number=self._newest and self._newest[0])
         return record
 
-    def _record(self, trades: TradeColumns) -> market_pb2.PastTrades:
+    def _record(self, trades: TradeColumns) -> market_pb2.PastRows:
         first_ns, last_ns = int(trades.times[0]), int(trades.times[-1])
-        record = market_pb2.PastTrades(
+        record = market_pb2.PastRows(
             first_number=trades.first,
             times=_bytes(trades.times),
             prices=_bytes(trades.prices),

@@ -28,6 +28,7 @@ from ingestors.exchanges.trade_parsing import Scale, ticks_ns
 from relay.observability import Counters
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
+from relay.protocol.sources import archive_source
 
 if TYPE_CHECKING:
     from ingestors.engine.history.past_trades import TradeColumns
@@ -52,6 +53,8 @@ class BinanceArchive:
         url: of the market's files, such as ``…/data/spot``.
         folder: holds a file until its checksum is verified and it is read.
     """
+
+    source = archive_source("binance")
 
     def __init__(
         self, url: str, transport: httpx.AsyncBaseTransport, *, stream: BinanceStream, folder: Path, counters: Counters

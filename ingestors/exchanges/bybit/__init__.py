@@ -10,6 +10,7 @@ from typing import ClassVar
 from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
 from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.bybit.derivatives import BybitDerivatives, BybitLiquidations
+from ingestors.exchanges.bybit.past import PAST
 from ingestors.exchanges.bybit.recent import recent_trades
 from ingestors.exchanges.bybit.rest import BybitAdapter
 from ingestors.exchanges.bybit.socket import BybitBooks, BybitFastBooks, BybitProtocol, BybitQuotes, BybitTrades
@@ -69,7 +70,7 @@ def _of_category(category: str) -> ExchangeDefinition[BybitSettings]:
         "derivative": lambda _context, _host: side(BybitDerivatives, Merged),
         "liquidation": lambda _context, _host: side(BybitLiquidations, Distinct),
     }
-    return replace(spot, live=live, busy_symbol="BTC/USDT:USDT" if category == "linear" else "BTC/USD:BTC")
+    return replace(spot, live=live, past=PAST, busy_symbol="BTC/USDT:USDT" if category == "linear" else "BTC/USD:BTC")
 
 
 def _segment_of(ticker: Ticker) -> str:

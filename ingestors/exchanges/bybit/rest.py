@@ -7,7 +7,9 @@ from dataclasses import replace
 from typing import Any
 
 from ingestors.engine.budget import BudgetLimits
+from ingestors.engine.markets.day_statistics import DayStatistics
 from ingestors.engine.values import Listing, ListingStatus
+from ingestors.exchanges.ccxt.contracts import ContractRules
 from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
 from ingestors.exchanges.market_list import LeftOutError, Listings
 from ingestors.exchanges.numbers import as_list, as_object, increment, whole
@@ -26,6 +28,11 @@ class BybitAdapter(OwnMarketsAdapter):
     """An address may make 600 requests in five seconds."""
 
     limits = BudgetLimits(3_600, 200)
+    contracts = ContractRules((5, 6), (5, 5), tuple({"type": "swap", "subType": one} for one in ("linear", "inverse")))
+
+    def _contract_statistics(self, row: DayStatistics, sent: Mapping[str, Any], listing: Listing) -> DayStatistics:
+        del sent
+        return replace(row, volume=row.quote_volume, quote_volume=row.volume) if listing.unit.is_inverse else row
 
     async def _read_markets(self, listings: Listings) -> None:
         listings.read(await self._rows({"category": "spot"}), self._spot_market, name_key="symbol")

@@ -24,7 +24,6 @@ class OwnMarketsAdapter(CcxtAdapter, ABC):
         assets: the exchange's names of assets that tickers spell otherwise. Stored tickers depend on them.
     """
 
-    has_contracts = True
     assets: ClassVar[dict[str, str]] = {"XBT": "BTC", "BCHSV": "BSV"}
 
     async def markets(self) -> Listings:

@@ -13,7 +13,6 @@ from typing import Any, ClassVar
 
 from ingestors.clock import system_clock
 from ingestors.engine.budget import BudgetLimits
-from ingestors.engine.history.funding import Settlement
 from ingestors.engine.history.row_search import RowSearch, Search
 from ingestors.engine.history.rows import place_rows
 from ingestors.engine.history.trades_reader import TradesWanted
@@ -21,7 +20,7 @@ from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind, http_date_ns
 from ingestors.engine.values import BarsPage, Capabilities, FetchedBar, Fidelity, Listing, ListingStatus, TradesPage
-from ingestors.exchanges.ccxt.contracts import CONTRACT_RULES, contract_statistics, include_contracts
+from ingestors.exchanges.ccxt.contracts import ContractRules, include_contracts
 from ingestors.exchanges.ccxt.errors import guard, outcome_of
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.spot import keep_to_spot, spot_timeframes
@@ -81,7 +80,10 @@ def open_ccxt(
     client: Any = getattr(module, exchange_id)({"enableRateLimit": True})
     keep_numbers_as_text(client)
     kind = kind or CcxtAdapter
-    (include_contracts if kind.has_contracts else keep_to_spot)(client)
+    if kind.contracts is None:
+        keep_to_spot(client)
+    else:
+        include_contracts(client, kind.contracts)
     return kind(client, exchange=exchange, context=context)
 
 
@@ -109,11 +111,11 @@ class CcxtAdapter:
         context: settings, clock and counters; the defaults without it.
 
     Attributes:
-        has_contracts: only the exchanges of :data:`~ingestors.exchanges.ccxt.contracts.CONTRACT_RULES` can.
+        contracts: None for an exchange of which only spot markets are served.
         limits: the exchange's, in the unit of ``weight_of``; None for ccxt's rate of requests.
     """
 
-    has_contracts: ClassVar[bool] = False
+    contracts: ClassVar[ContractRules | None] = None
     limits: ClassVar[BudgetLimits | None] = None
 
     def __init__(self, client: Any, *, exchange: str, context: AdapterContext[CcxtSettings] | None = None) -> None:
@@ -123,7 +125,6 @@ class CcxtAdapter:
         self.gate = guard(client, context, limits=self.limits, weight_of=self.weight_of)
         self.client = client
         self._exchange = exchange
-        self._rules = CONTRACT_RULES[client.id] if self.has_contracts else None
         self._symbols: dict[str, str] = {}
         self._settling_ns = context.config.settling.bars_seconds * NANOSECONDS
         off_grid = context.config.own.off_grid_periods
@@ -232,31 +233,18 @@ class CcxtAdapter:
 
         def read(entry: Mapping[str, Any], listing: Listing, *, time_ns: int) -> DayStatistics:
             row = read_ccxt_row(entry, listing, time_ns=time_ns)
-            return contract_statistics(row, entry["info"], listing, self.client.id) if listing.segment else row
+            return self._contract_statistics(row, entry["info"], listing) if listing.segment else row
 
-        if self._rules is None:
+        if self.contracts is None:
             return [fetch]
         currencies = sorted({one.ticker.settle_asset or "" for one in listings.values()} - {""})
-        asked = [{"type": "spot"}, *self._rules.tickers] if self._rules.tickers else _by_currency(currencies)
+        asked = [{"type": "spot"}, *self.contracts.tickers] if self.contracts.tickers else _by_currency(currencies)
         return [partial(fetch, None, dict(params)) for params in asked]
 
-    @property
-    def funding_window_ns(self) -> int:
-        """See :class:`~ingestors.exchanges.port.FundingSource`."""
-        return ((self._rules.funding_rows if self._rules else _PAGE_ROWS_MAX) - 2) * 3_600 * NANOSECONDS
-
-    async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[Settlement]:
-        """Deribit pays continuously, so its rate is that of the hour, not ccxt's of eight hours."""
-        since_ms, until_ms = within.start_ns // _MILLISECOND_NS - 1, within.end_ns // _MILLISECOND_NS + 1
-        end = {self._rules.funding_end if self._rules else "until": until_ms}
-        rows_max = self._rules.funding_rows if self._rules else _PAGE_ROWS_MAX
-        rows = await self.call("fetch_funding_rate_history", listing.native_symbol, since_ms, rows_max, end)
-        return [
-            Settlement(
-                from_unit(whole(row["timestamp"]), "ms"), number(row["info"].get("interest_1h", row["fundingRate"]))
-            )
-            for row in rows
-        ]
+    def _contract_statistics(self, row: DayStatistics, sent: Mapping[str, Any], listing: Listing) -> DayStatistics:
+        """Return a contract's statistics with the volume in the base asset and the quote volume in the quote asset."""
+        del sent, listing
+        return row
 
     async def close(self) -> None:
         await self.client.close()

@@ -49,7 +49,7 @@ class CcxtSettings(ExchangeSettings):
 
     def with_known(self, exchange: str) -> CcxtSettings:
         """Return these settings, with what is known of the exchange where they say nothing."""
-        known = _KNOWN.get(exchange) or CcxtSettings.model_validate(self.known)
+        known = CcxtSettings.model_validate(self.known) if self.known else _KNOWN.get(exchange, CcxtSettings())
         return known.model_copy(update=self.model_dump(exclude_none=True, include=set(CcxtSettings.model_fields)))
 
     def kept_seconds(self, period_seconds: int) -> int | None:
@@ -61,6 +61,7 @@ class CcxtSettings(ExchangeSettings):
         return min(limits, default=None)
 
 
+# Of exchanges without an adapter; an adapter's `known` replaces its row.
 # A request asks for one bar more than ``page_rows``.
 _KNOWN = {
     "GATE": CcxtSettings(page_rows=999, depth_bars=10_000),

@@ -1,4 +1,4 @@
-"""The REST side of an exchange whose candles come through ccxt, and whose markets, sockets and fills are ours."""
+"""The REST side of an exchange whose candles come through ccxt, and whose sockets and fills are ours."""
 
 from __future__ import annotations
 
@@ -6,16 +6,19 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from ingestors.engine.outcomes import HttpAnswer, OutcomeKind
-from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
-from ingestors.exchanges.ccxt.rest import open_ccxt
+from ingestors.exchanges.ccxt.rest import CcxtAdapter, open_ccxt
 from ingestors.exchanges.definition import AdapterContext, RestSide
 from ingestors.exchanges.http import Dialect
 
 __all__ = ["coded_errors", "rest_through_ccxt"]
 
 
-def rest_through_ccxt(kind: type[OwnMarketsAdapter], dialect: Dialect) -> Callable[[AdapterContext[Any]], RestSide]:
-    """Return ``open_rest``. ccxt's requests and those to ``trades_url`` share one budget, its pauses and its bans."""
+def rest_through_ccxt(kind: type[CcxtAdapter], dialect: Dialect) -> Callable[[AdapterContext[Any]], RestSide]:
+    """Return ``open_rest``. ccxt's requests and those to ``trades_url`` share one budget, its pauses and its bans.
+
+    Args:
+        kind: ``CcxtAdapter`` takes the spot markets from ccxt; an ``OwnMarketsAdapter`` reads the list itself.
+    """
 
     def open_rest(context: AdapterContext[Any]) -> RestSide:
         adapter = open_ccxt(context.config.name, context, kind=kind)

@@ -8,6 +8,7 @@ from typing import Any, ClassVar
 
 from ingestors.engine.feeds.ordering import Latest, Merged
 from ingestors.engine.outcomes import OutcomeKind
+from ingestors.exchanges.ccxt.funding import CcxtFunding
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide
@@ -61,6 +62,8 @@ _CONTRACTS = replace(
         **_SPOT.live,
         "derivative": lambda _context, _host: LiveSide("socket_url", DeribitDerivatives, Merged, "json ticker"),
     },
+    # Deribit pays continuously, so its rate is that of the hour, not ccxt's of eight hours.
+    past={"funding": CcxtFunding(720, usual_hours=1, rate="interest_1h")},
 )
 DEFINITION = replace(
     _CONTRACTS,

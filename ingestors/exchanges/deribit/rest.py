@@ -8,6 +8,7 @@ from typing import Any
 
 from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.values import BARS, Listing, ListingStatus
+from ingestors.exchanges.ccxt.contracts import ContractRules
 from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
 from ingestors.exchanges.market_list import LeftOutError, Listings
 from ingestors.exchanges.numbers import as_list, as_object, increment, whole
@@ -23,6 +24,7 @@ class DeribitAdapter(OwnMarketsAdapter):
     """Deribit allows 20 requests a second."""
 
     limits = BudgetLimits(1_080, 20)
+    contracts = ContractRules((5, 6), (6, 6))
 
     async def _read_markets(self, listings: Listings) -> None:
         answer = as_object(await self.call("publicGetGetInstruments", {}), "instruments")

@@ -8,6 +8,7 @@ from functools import partial
 from typing import ClassVar
 
 from ingestors.engine.feeds.ordering import Latest, Merged
+from ingestors.exchanges.ccxt.funding import CcxtFunding
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import rest_through_ccxt
 from ingestors.exchanges.definition import BookSync, ExchangeDefinition, LiveSide, LocalNumbers
@@ -64,6 +65,7 @@ _CONTRACTS = replace(
             "socket_url", HyperliquidDerivatives, Merged, "json activeAssetCtx"
         ),
     },
+    past={"funding": CcxtFunding(500, usual_hours=1)},
 )
 DEFINITION = replace(
     _CONTRACTS,

@@ -12,6 +12,7 @@ from typing import Any
 from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.markets.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.values import Listing, ListingStatus
+from ingestors.exchanges.ccxt.contracts import ContractRules
 from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
 from ingestors.exchanges.hyperliquid.tokens import Token, read_tokens
 from ingestors.exchanges.hyperliquid.weights import query_weight
@@ -34,6 +35,7 @@ class HyperliquidAdapter(OwnMarketsAdapter):
 
     # The burst and a minute's refill together stay within 1,200.
     limits = BudgetLimits(890, 300)
+    contracts = ContractRules()
 
     @staticmethod
     def weight_of(body: str) -> int:

@@ -13,6 +13,7 @@ from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccx
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide
 from ingestors.exchanges.okx.derivatives import OkxDerivatives, OkxLiquidations
 from ingestors.exchanges.okx.fills import OkxFiller
+from ingestors.exchanges.okx.past import PAST
 from ingestors.exchanges.okx.rest import OkxAdapter
 from ingestors.exchanges.okx.socket import OkxBooks, OkxQuotes, OkxTrades
 
@@ -64,6 +65,7 @@ _CONTRACTS = replace(
             "socket_url", OkxLiquidations, Distinct, "json liquidation-orders"
         ),
     },
+    past=PAST,
 )
 DEFINITION = replace(
     _SPOT,

@@ -7,10 +7,12 @@ from dataclasses import replace
 from typing import Any, ClassVar
 
 from ingestors.engine.budget import BudgetLimits
+from ingestors.engine.markets.day_statistics import DayStatistics
 from ingestors.engine.values import EXACT, Listing, ListingStatus
+from ingestors.exchanges.ccxt.contracts import ContractRules
 from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
 from ingestors.exchanges.market_list import Listings
-from ingestors.exchanges.numbers import as_list, as_object, increment, number, whole
+from ingestors.exchanges.numbers import as_list, as_object, increment, number, optional_number, whole
 
 __all__ = ["OkxAdapter"]
 
@@ -21,7 +23,13 @@ class OkxAdapter(OwnMarketsAdapter):
     """OKX limits each endpoint by itself. The budget is that of the strictest: 20 requests in two seconds."""
 
     limits = BudgetLimits(480, 4)
+    contracts = ContractRules((5, 7), (5, 7), ({"type": "swap"}, {"type": "future"}))
     assets: ClassVar[dict[str, str]] = OwnMarketsAdapter.assets | {"AE": "AET"}
+
+    def _contract_statistics(self, row: DayStatistics, sent: Mapping[str, Any], listing: Listing) -> DayStatistics:
+        unit = listing.unit
+        quote_volume = EXACT.multiply(row.volume, unit.size) if unit.is_inverse and row.volume is not None else None
+        return replace(row, volume=optional_number(sent.get("volCcy24h")), quote_volume=quote_volume)
 
     async def _read_markets(self, listings: Listings) -> None:
         for kind in ("SPOT", "SWAP", "FUTURES"):

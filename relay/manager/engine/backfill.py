@@ -88,7 +88,8 @@ class Backfill:
             self._asked_since_ns = now_ns
         pending = defaultdict(list)
         for job in self._table.jobs.values():
-            pending[job.ticker, job.period_seconds].append(job.fetch)
+            if job.data_kind in ("", TICK.name):
+                pending[job.ticker, job.period_seconds].append(job.fetch)
         self.clear()
         for ((ticker, period, within), owner), stored in zip(wanted.items(), covered, strict=True):
             series = ticker, period
@@ -148,7 +149,7 @@ class Backfill:
         self._created_ns = max(now_ns, self._created_ns + 1)
         job = Job(
             self._new_id(),
-            JobKind.HISTORICAL if period else JobKind.TRADES,
+            JobKind.HISTORICAL if period else JobKind.PAST,
             ticker,
             exchange,
             self._created_ns,
@@ -156,6 +157,7 @@ class Backfill:
             fetch=fetch,
             not_before_ns=now_ns,
             refetch_round=1,
+            data_kind="" if period else TICK.name,
         )
         if lack.owner is not None and self._quotas.take_rows(lack.owner, job.bars, now_ns=now_ns):
             self.failures[lack.series] = str(lack.owner.over_limit("rows_per_day", "the rest follows later"))

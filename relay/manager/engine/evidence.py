@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum
 
-from relay.manager.engine.model import Job, JobState
+from relay.manager.engine.model import Job, JobKind, JobState
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, subtract, union
@@ -198,6 +198,10 @@ def is_delivery_lost(job: Job, evidence: Evidence) -> bool:
 
 def is_progress_lost(job: Job, evidence: Evidence) -> bool:
     """Return whether the log had acknowledged more than has come by the closing row, before which all batches lie."""
+    if job.kind is JobKind.PAST:
+        # Stored rows can refute what a fetch has claimed, and another attempt would only claim it again.
+        is_refused = evidence.last is not None and evidence.last.error_code == ErrorCode.REQUEST_CONFLICT
+        return evidence.is_miscounted and not is_refused
     return any(subtract(piece, evidence.covered) for piece in job.logged)
 
 

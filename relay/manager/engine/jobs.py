@@ -184,8 +184,8 @@ class JobTable:
             job = replace(job, progress_rows=rows, error_message=notice[:500])
             return self._end(job, Evidence(job.job_id, job.attempt, (), bars=rows, bar=bar), now_ns=now_ns)
         self.mark(job.job_id, is_urgent=True)
-        if job.kind is JobKind.TRADES:
-            # Another job stores trades, so the history job's progress says nothing about them.
+        if job.kind is JobKind.PAST:
+            # Another job stores these rows, so the history job's progress says nothing about them.
             due_ns = now_ns + self._rules.deadline_ns + rows * _STORE_NS_PER_TRADE
             return [self.save(replace(job, state=JobState.DELIVERED, deadline_ns=due_ns, assignment=None))]
         delivered = replace(job, state=JobState.DELIVERED, delivered_ns=now_ns, deadline_ns=None, assignment=None)

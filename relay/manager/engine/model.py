@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.topics import feed_name
@@ -40,10 +40,9 @@ class JobKind(StrEnum):
     HISTORICAL = "historical"
     SYMBOLS = "symbols"
     STATISTICS = "statistics"
-    TRADES = "trades"
-    TRADES_COST = "trades_cost"
+    PAST = "past"
+    PAST_COST = "past_cost"
     RUNNING_BAR = "running_bar"
-    FUNDING = "funding"
 
 
 class JobState(StrEnum):
@@ -70,6 +69,8 @@ class HistoryRequest:
     Attributes:
         start_ns, end_ns: as submitted, neither rounded nor clipped.
         trade_number, trade_ns: the request's ``trade``; -1 and 0 without one.
+        data_kind: of PAST and PAST_COST.
+        released_type: the type of 0.3.0 with which it was submitted, else 0.
     """
 
     request_id: str
@@ -85,6 +86,8 @@ class HistoryRequest:
     kind: JobKind = JobKind.HISTORICAL
     trade_number: int = -1
     trade_ns: int = 0
+    data_kind: str = ""
+    released_type: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +121,7 @@ class Job:
         refresh: covered ranges are fetched too.
         refetch_round: 0 for a client's job; from 1 for one that the manager started to fetch settled data.
         partial_code: of a SYMBOLS job that has ended well: why a segment is missing from its list. Never stored.
+        data_kind: of PAST and PAST_COST.
     """
 
     job_id: str
@@ -150,22 +154,24 @@ class Job:
     trade_number: int = -1
     trade_ns: int = 0
     partial_code: str = ""
+    data_kind: str = ""
 
     @property
     def bars(self) -> int:
-        """How many bars its range spans. Trades, which are not counted yet, weigh as much as bars of a second."""
-        return (self.fetch.end_ns - self.fetch.start_ns) // ((self.period_seconds or 1) * NANOSECONDS)
+        """How many bars its range spans. Other rows, which are not counted yet, weigh as their kind says."""
+        seconds = self.period_seconds or KINDS.get(self.data_kind, TICK).row_seconds
+        return (self.fetch.end_ns - self.fetch.start_ns) // (seconds * NANOSECONDS)
 
     @property
     def is_of_exchange(self) -> bool:
         """Whether it is over with its WorkComplete: no table says what it brought."""
-        return self.kind not in (JobKind.HISTORICAL, JobKind.TRADES)
+        return self.kind not in (JobKind.HISTORICAL, JobKind.PAST)
 
     @property
     def join_key(self) -> tuple[object, ...]:
         """Identical running fetches share one job."""
         asked = self.kind, self.ticker, self.period_seconds, self.fetch, self.limit, self.trade_number
-        return *asked, self.refresh, self.is_refetch
+        return *asked, self.data_kind, self.refresh, self.is_refetch
 
     @property
     def is_refetch(self) -> bool:

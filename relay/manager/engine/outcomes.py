@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from relay.manager.engine.evidence import Evidence, conclude, missing_of
-from relay.manager.engine.model import HistoryRequest, Job, StoredOutcome
+from relay.manager.engine.model import HistoryRequest, Job, JobKind, StoredOutcome
 from relay.manager.engine.requests import notification_topic, wanted_range
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import KINDS
 from relay.protocol.ranges import intersect, to_wire
+from relay.protocol.released import answer_as_released
 from relay.protocol.v1 import request_pb2
-from relay.tables.schema import NAMESPACE, OHLC_TABLE, TICKS_TABLE
+from relay.tables.schema import NAMESPACE, OHLC_TABLE
 
 __all__ = ["outcome_of", "pending", "unknown_request"]
 
@@ -21,7 +23,10 @@ def outcome_of(job: Job, request: HistoryRequest, evidence: Evidence, *, now_ns:
     notification = _about(request)
     notification.status = status
     notification.error_code = code
-    notification.error_message = text
+    if job.kind is JobKind.PAST_COST and not code:
+        notification.cost = text
+    else:
+        notification.error_message = text
     notification.row_count = evidence.bars
     notification.snapshot_id = evidence.snapshot_id
     notification.completed_at = now_ns
@@ -30,6 +35,7 @@ def outcome_of(job: Job, request: HistoryRequest, evidence: Evidence, *, now_ns:
     if evidence.bar is not None:
         notification.bar.CopyFrom(evidence.bar)
     notification.provisional.extend(to_wire(intersect(wanted_range(request), evidence.provisional)))
+    answer_as_released(notification, request.released_type)
     return StoredOutcome(request.request_id, notification_topic(request), notification.SerializeToString(), now_ns)
 
 
@@ -60,6 +66,7 @@ def _about(request: HistoryRequest) -> _Notification:
         start_time=request.start_ns,
         end_time=request.end_ns,
         namespace=NAMESPACE,
-        table=OHLC_TABLE if request.period_seconds else TICKS_TABLE,
+        table=KINDS[request.data_kind].storage.table if request.data_kind in KINDS else OHLC_TABLE,
+        kind=request.data_kind,
         refresh=request.refresh,
     )

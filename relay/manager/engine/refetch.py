@@ -40,8 +40,8 @@ def next_refetch(ended: Job, evidence: Evidence, *, now_ns: int) -> Job | None:
     """Return the job that fetches what an ended job left provisional, or what a refetch failed to get."""
     left = list(evidence.provisional)
     code = ended.error_code or (evidence.last.error_code if evidence.last else "")
-    # Trades that an exchange does not have stay missing, so only a failure is worth another try.
-    is_final = code in _PERMANENT or (ended.kind is JobKind.TRADES and not can_pass(code) and code != _EXHAUSTED)
+    # Rows that an exchange does not have stay missing, so only a failure is worth another try.
+    is_final = code in _PERMANENT or (ended.kind is JobKind.PAST and not can_pass(code) and code != _EXHAUSTED)
     if ended.is_refetch and not is_final:
         left = union([*left, *subtract(ended.fetch, evidence.covered)])
     if not left or ended.refetch_round >= ROUNDS_MAX:
@@ -58,6 +58,7 @@ def next_refetch(ended: Job, evidence: Evidence, *, now_ns: int) -> Job | None:
         not_before_ns=max(evidence.settles_ns + _CLOCK_SLACK_NS, now_ns + backoff_ns),
         refresh=ended.refresh,
         refetch_round=ended.refetch_round + 1,
+        data_kind=ended.data_kind,
     )
 
 

@@ -8,8 +8,10 @@ from dataclasses import dataclass
 from relay.errors import PeerError
 from relay.manager.engine.model import HistoryRequest, Job, JobKind, JobState
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import KINDS, series_kind
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, bar_count, check_period
 from relay.protocol.ranges import Range
+from relay.protocol.released import current_request
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import check_time_ns
 from relay.protocol.topics import is_uuid_text, request_topic, response_topic
@@ -34,14 +36,13 @@ REQUEST_ROWS_MAX = 1_000_000
 _Submit = request_pb2.SubmitHistoricalRequest
 _KINDS = {
     _Submit.BARS: JobKind.HISTORICAL,
-    _Submit.TRADES: JobKind.TRADES,
-    _Submit.TRADES_COST: JobKind.TRADES_COST,
+    _Submit.PAST: JobKind.PAST,
+    _Submit.PAST_COST: JobKind.PAST_COST,
     _Submit.RUNNING_BAR: JobKind.RUNNING_BAR,
-    _Submit.FUNDING: JobKind.FUNDING,
 }
 _ANSWER_NS = 60 * NANOSECONDS
 """Nobody waits longer for a running bar."""
-_WITHOUT_PERIOD = (JobKind.TRADES, JobKind.TRADES_COST, JobKind.FUNDING)
+_WITHOUT_PERIOD = (JobKind.PAST, JobKind.PAST_COST)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,12 +74,13 @@ def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, n
             f"expected client_id as a lower-case UUID of 36 characters, got {client_id[:80]!r}; or leave it out",
             code=ErrorCode.INVALID_CLIENT_ID,
         )
-    if (kind := _KINDS.get(message.type)) is None:
-        raise PeerError(f"expected a request type from 0 to {len(_KINDS) - 1}, got {message.type}")
+    request_type, data_kind = current_request(message)
+    if (kind := _KINDS.get(request_type)) is None:
+        raise PeerError(f"expected a request type from 0 to {max(_KINDS)}, got {message.type}")
     if kind is not JobKind.HISTORICAL and message.HasField("limit"):
         raise PeerError("expected a limit only in a request for bars", code=ErrorCode.INVALID_LIMIT)
     if kind in _WITHOUT_PERIOD and message.period_seconds:
-        raise PeerError("expected no period in a request for trades", code=ErrorCode.INVALID_PERIOD)
+        raise PeerError("expected a period only in a request for bars", code=ErrorCode.INVALID_PERIOD)
     request = HistoryRequest(
         request_id=message.request_id,
         job_id=job_id,
@@ -93,6 +95,8 @@ def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, n
         kind=kind,
         trade_number=message.trade.number if message.HasField("trade") else -1,
         trade_ns=message.trade.timestamp,
+        data_kind=series_kind(data_kind).name if kind in _WITHOUT_PERIOD else "",
+        released_type=0 if request_type == message.type else message.type,
     )
     _check_range(request)
     return request
@@ -137,11 +141,11 @@ def check_admission(request: HistoryRequest, *, exchanges: Collection[str], rule
 
 
 def charged_rows(request: HistoryRequest, *, now_ns: int) -> int:
-    """Return the rows that a request counts as. Trades are not known yet, so each second of them counts as one."""
-    if request.kind in (JobKind.TRADES_COST, JobKind.RUNNING_BAR, JobKind.FUNDING):
+    """Return the rows that a request counts as. Those of a data kind are not known yet, so they go by time."""
+    if request.kind in (JobKind.PAST_COST, JobKind.RUNNING_BAR):
         return 1
     fetch = fetch_range(request, now_ns=now_ns)
-    rows = bar_count(fetch.start_ns, fetch.end_ns, request.period_seconds or 1)
+    rows = bar_count(fetch.start_ns, fetch.end_ns, request.period_seconds or KINDS[request.data_kind].row_seconds)
     return min(rows, request.limit or rows)
 
 
@@ -169,7 +173,7 @@ def new_history_job(request: HistoryRequest, *, rules: RequestRules, now_ns: int
     return Job(
         job_id=request.job_id,
         kind=request.kind,
-        state=JobState.CHECKING if request.kind in (JobKind.HISTORICAL, JobKind.TRADES) else JobState.QUEUED,
+        state=JobState.CHECKING if request.kind in (JobKind.HISTORICAL, JobKind.PAST) else JobState.QUEUED,
         ticker=request.ticker,
         exchange=parse_ticker(request.ticker).exchange,
         created_ns=now_ns,
@@ -181,6 +185,7 @@ def new_history_job(request: HistoryRequest, *, rules: RequestRules, now_ns: int
         deadline_ns=now_ns + (_ANSWER_NS if request.kind is JobKind.RUNNING_BAR else rules.deadline_ns),
         trade_number=request.trade_number,
         trade_ns=request.trade_ns,
+        data_kind=request.data_kind,
     )
 
 
@@ -188,7 +193,7 @@ def is_same_request(left: HistoryRequest, right: HistoryRequest) -> bool:
     """Return whether two requests of one id ask the same."""
 
     def asked(r: HistoryRequest) -> tuple[object, ...]:
-        return r.client_id, r.ticker, r.period_seconds, r.start_ns, r.end_ns, r.limit, r.refresh, r.kind
+        return r.client_id, r.ticker, r.period_seconds, r.start_ns, r.end_ns, r.limit, r.refresh, r.kind, r.data_kind
 
     return asked(left) == asked(right)
 

@@ -37,7 +37,7 @@ class UnknownRanges:
     def note(self, job: Job, evidence: Evidence, *, now_ns: int) -> None:
         """Take a job that ends. Only an attempt that read its whole range says what is unknown."""
         last = evidence.last
-        if last is None or last.status == "ERROR" or job.kind is JobKind.TRADES:
+        if last is None or last.status == "ERROR" or job.kind is JobKind.PAST:
             return
         known = self._series.pop((job.ticker, job.period_seconds), [])
         settled = Range(0, last.fetched_at_ns - last.settling_seconds * NANOSECONDS)

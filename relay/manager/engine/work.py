@@ -26,10 +26,9 @@ _TYPES = {
     JobKind.HISTORICAL: work_pb2.DataRequest.HISTORICAL_OHLC,
     JobKind.SYMBOLS: work_pb2.DataRequest.SYMBOLS,
     JobKind.STATISTICS: work_pb2.DataRequest.STATISTICS,
-    JobKind.TRADES: work_pb2.DataRequest.TRADES,
-    JobKind.TRADES_COST: work_pb2.DataRequest.TRADES_COST,
+    JobKind.PAST: work_pb2.DataRequest.PAST,
+    JobKind.PAST_COST: work_pb2.DataRequest.PAST_COST,
     JobKind.RUNNING_BAR: work_pb2.DataRequest.RUNNING_BAR,
-    JobKind.FUNDING: work_pb2.DataRequest.FUNDING,
 }
 _EXCHANGE = re.compile(r"[A-Z0-9_]+", re.ASCII)
 _NAME_BYTES_MAX = 128
@@ -261,6 +260,7 @@ def _describe(job: Job, message: work_pb2.DataRequest) -> None:
         job.period_seconds,
     )
     params.refresh = job.refresh
+    params.kind = job.data_kind
     if job.trade_number >= 0:
         params.trade.number, params.trade.timestamp = job.trade_number, job.trade_ns
     if job.limit is None:

@@ -75,6 +75,7 @@ class Kind:
         value: the class of what the SDK yields.
         of_contracts: whether only perpetuals and futures have it.
         no_feed: of a kind that is only fetched or imported, what to tell a user who asks for it live.
+        row_seconds: in a request for its past, so much time counts as one row.
     """
 
     name: str
@@ -88,6 +89,7 @@ class Kind:
     value: type[Record] = field(default=Record, repr=False)
     of_contracts: bool = False
     no_feed: str = ""
+    row_seconds: int = 1
 
     @property
     def feed(self) -> str:

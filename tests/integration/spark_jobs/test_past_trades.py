@@ -13,7 +13,7 @@ from ingestors.simulation.stand_in import stand_ins
 from relay.errors import PeerError
 from relay.eventlog import PAST_TOPIC, TICK_TOPIC
 from relay.protocol.envelope import encode_record
-from relay.protocol.evidence import proved, spans_of
+from relay.protocol.evidence import proved, source_of, spans_of
 from relay.protocol.id_series import SERIES_STEP
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range, intersect, subtract, to_wire, union
@@ -24,7 +24,7 @@ from relay.tables.deleted import Deletion
 from relay.tables.deletion import TableDeleter
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
-from spark_jobs.past.decode import read_fetched, rows_of
+from spark_jobs.past.decode import read_fetched
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.records import RawRecord
 from tests.integration.spark_jobs.test_deletion_limits import before_the_rows, killed
@@ -59,10 +59,11 @@ class Lake(FeedLog):
         self.folder, self.jobs = folder, 0
         self.past = DrivenJob(lambda: STREAMING_JOBS["past"](self.context()))
 
-    def request(self, ticker, span, kind=DataRequest.TRADES, delivered=(), trade=None):
+    def request(self, ticker, span, kind=DataRequest.PAST, delivered=(), trade=None, of="tick"):
         self.jobs += 1
         request = history_request(ticker, span, period_seconds=0)
         request.type, request.job_id = kind, f"job-{self.jobs}"
+        request.historical.kind = of
         request.covered.extend(to_wire(delivered))
         if trade is not None:
             request.historical.trade.number, request.historical.trade.timestamp = trade
@@ -87,7 +88,7 @@ class Lake(FeedLog):
 
     def proved(self, within=ALWAYS, ticker=TICKER):
         tables = open_tables(self.settings.tables())
-        self.covered = intersect(within, tables.coverage(ticker, 0, within=within))
+        [self.covered] = tables.proved_of([FeedRange(ticker, "tick", within)])
         return [part for one in tables.inventory(ticker, kind="tick") for part in intersect(within, one.covered)]
 
 
@@ -167,6 +168,26 @@ def test_the_api_supplies_what_the_archive_lacks(damage, lake):
     assert bool(pages_max) <= exchange.count("historicalTrades") <= pages_max
 
 
+def test_each_trade_and_each_span_names_the_archive_or_the_api(lake):
+    exchange = BinanceWithFiles(TRADES)
+    exchange.change = DAMAGE["a missing day"][0]
+    lake.fetch(exchange, DAYS)
+    tables = open_tables(lake.settings.tables())
+    stored = tables.read_ticks(TICKER, within=ALWAYS).to_pylist()
+    assert {(row["time_ns"] < NEW_YEAR, row["fetched_from"]) for row in stored} == {
+        (True, "api"),
+        (False, "archive:binance"),
+    }
+    spans = tables.read_spans(TICK, TICKER, within=ALWAYS).to_pylist()
+    times = {
+        name: union(Range(row["start_ns"], row["end_ns"]) for row in spans if source_of(row) == name)
+        for name in ("api", "archive:binance")
+    }
+    edge_ns = max(row["time_ns"] for row in stored if row["time_ns"] < NEW_YEAR)
+    assert times == {"api": [Range(DAYS.start_ns, edge_ns)], "archive:binance": [Range(edge_ns, DAYS.end_ns)]}
+    assert len(spans) == 3, "the pages of one source are one span"
+
+
 def test_a_file_with_another_checksum_is_not_used_and_a_month_falls_back_to_its_days(lake):
     trades = made_trades(8_000, Range(NEW_YEAR - DAY, NEW_YEAR + 32 * DAY))
     exchange, month = BinanceWithFiles(trades), Range(NEW_YEAR, NEW_YEAR + 31 * DAY)
@@ -174,7 +195,7 @@ def test_a_file_with_another_checksum_is_not_used_and_a_month_falls_back_to_its_
     exchange.change = lambda date, lines: (
         [line.replace("True,", "False,") for line in lines] if date in exchange.checksums else lines
     )
-    assert "1 archive file" in lake.fetch(exchange, month, kind=DataRequest.TRADES_COST).message
+    assert "1 archive file" in lake.fetch(exchange, month, kind=DataRequest.PAST_COST).message
     assert not exchange.count(".zip")
     lake.fetch(exchange, month, stream="aggTrade")
     assert lake.trades() == inside(trades, month)
@@ -199,7 +220,7 @@ def test_recorded_trades_give_the_same_rows_through_pages_and_through_files(reco
         assert lake.trades() == trades
         assert (bool(exchange.count(".zip")), bool(exchange.count("fromId"))) == (archive, not archive)
         stored = open_tables(lake.settings.tables()).read_ticks(TICKER, within=ALWAYS)
-        tables.append(stored.drop_columns(["received_ns", "log_offset"]).to_pylist())
+        tables.append(stored.drop_columns(["received_ns", "log_offset", "fetched_from"]).to_pylist())
     assert tables[0] == tables[1]
 
 
@@ -225,10 +246,12 @@ def test_time_without_trades_is_complete_only_on_evidence(lake):
     dropped = lake.fetch(exchange, before)
     assert (dropped.code, dropped.message[:37]) == ("BEFORE_LISTING", "BINANCE serves no trades from before ")
     assert lake.fetch(exchange, after).rows == 0
-    assert open_tables(lake.settings.tables()).coverage(TICKER, 0, within=ALWAYS) == [after]
+    lake.proved()
+    assert lake.covered == [after]
     exchange.lost = {trade.number for trade in TRADES}
     lake.fetch(exchange, DAYS)
-    assert not open_tables(lake.settings.tables()).coverage(TICKER, 0, within=DAYS)
+    lake.proved(DAYS)
+    assert not lake.covered
 
 
 def _listed_at(start_ns, first_number):
@@ -261,7 +284,7 @@ def test_a_relisted_market_keeps_both_series_and_the_time_between_is_missing(lak
     old, new = _listed_at(NEW_YEAR, old_first), _listed_at(NEW_YEAR + 600 * S, 1)
     lake.fetch(BinanceWithFiles(old), Range(NEW_YEAR, NEW_YEAR + 50 * S), archive=False)
     relisted, between = BinanceWithFiles(new), Range(NEW_YEAR + 60 * S, NEW_YEAR + 90 * S)
-    cost = lake.fetch(relisted, between, kind=DataRequest.TRADES_COST, trade=(old[49].number, old[49].time_ns))
+    cost = lake.fetch(relisted, between, kind=DataRequest.PAST_COST, trade=(old[49].number, old[49].time_ns))
     assert cost.success
     for span in (between, Range(NEW_YEAR + 50 * S, NEW_YEAR + 640 * S), Range(NEW_YEAR + 620 * S, NEW_YEAR + 690 * S)):
         lake.fetch(relisted, span, archive=False)
@@ -335,7 +358,7 @@ def test_fetched_and_recorded_trades_merge_in_either_order(lake):
     assert (lake.trades(), row.error_code, row.is_last, row.covered) == (stored, "REQUEST_CONFLICT", True, ())
     for shift, code in ((0, ""), (-500, "REQUEST_CONFLICT")):
         known = TRADES[609].number + shift, TRADES[609].time_ns
-        assert lake.fetch(exchange, DAYS, kind=DataRequest.TRADES_COST, trade=known).code == code
+        assert lake.fetch(exchange, DAYS, kind=DataRequest.PAST_COST, trade=known).code == code
 
 
 def test_too_many_trades_are_refused_before_any_is_fetched(lake):
@@ -359,7 +382,7 @@ def test_damaged_records_are_refused_or_give_valid_rows(lake):
             fetched = read_fetched(RawRecord(PAST_TOPIC, 0, offset, TICKER.encode(), bytes(value)))
         except (ValueError, PeerError):
             continue
-        assert all(row["price"] > 0 for row in rows_of(fetched).select(["price"]).to_pylist())
+        assert all(row["price"] > 0 for row in fetched.rows.select(["price"]).to_pylist())
     lake.past.turn()
     assert lake.trades() == TRADES[:8]
     assert lake.counters.get("past.records.quarantined") == 300

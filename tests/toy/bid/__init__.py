@@ -5,7 +5,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.v1 import common_pb2
 
-_FIELDS = {"ticker": "STRING", "timestamp": "UINT64", "received_at": "UINT64", "number": "UINT64", "bid": "STRING"}
+_FIELDS = {"ticker": "STRING", "timestamp": "UINT64", "received_at": "UINT64", "number": "SINT64", "bid": "STRING"}
 _STAMP = {"name": "stamp", "number": 15, "type_name": "." + common_pb2.PublishStamp.DESCRIPTOR.full_name}
 _OWN = [{"name": name, "number": at, "type": f"TYPE_{kind}"} for at, (name, kind) in enumerate(_FIELDS.items(), 1)]
 _FILE = descriptor_pb2.FileDescriptorProto(

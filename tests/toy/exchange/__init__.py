@@ -5,6 +5,7 @@ from ingestors.engine.feeds.ordering import Latest
 from ingestors.exchanges.definition import ConsecutiveIds, ExchangeDefinition, LiveSide, RestSide
 from ingestors.exchanges.http import Dialect
 from relay.protocol.settling import SettlingTimes
+from tests.toy.exchange.past import open_past_bids
 from tests.toy.exchange.rest import ToyAdapter, ToyFiller
 from tests.toy.exchange.settings import ToySettings
 from tests.toy.exchange.socket import BidProtocol, ToyProtocol
@@ -24,5 +25,9 @@ def _open_bids(_context, _host):
 
 
 DEFINITION = ExchangeDefinition(
-    ToySettings, _open_rest, live={"tick": _open_ticks, "bid": _open_bids}, settling=SettlingTimes(0, 0)
+    ToySettings,
+    _open_rest,
+    live={"tick": _open_ticks, "bid": _open_bids},
+    past={"bid": open_past_bids},
+    settling=SettlingTimes(0, 0),
 )

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from functools import partial
 
+from relay.protocol.kinds.candles.value import PriceCandle
 from relay.protocol.kinds.derivative.value import DerivativeTicker
 from relay.protocol.kinds.funding.value import Funding
 from relay.protocol.kinds.liquidation.value import Liquidation
-from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION
+from relay.protocol.kinds.openinterest.value import OpenInterest
+from relay.protocol.kinds.registry import DERIVATIVE, FUNDING, INDEX, LIQUIDATION, MARK, OPEN_INTEREST
 from relay.protocol.times import TimeUnit
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
-from relay_client.history.funding import read_funding
-from relay_client.history.past_trades import span_of
+from relay_client.history.fetching import fetched_records, span_of
+from relay_client.history.price_candles import read_price_candles
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.tick_flows import read_records
 
@@ -38,8 +40,58 @@ class ContractCalls:
         timeout: float | None = None,
     ) -> StoredRecords[Funding]:
         """Return a perpetual's funding settlements. What is not stored is fetched first, unless ``fetch`` is false."""
-        span = span_of(start, end, last, unit)
-        return run(read_funding(self._context, ticker, span, limit=limit, fetch=fetch, timeout_s=timeout))
+        read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
+        return run(read(self._context, ticker, FUNDING.name, span_of(start, end, last, unit)))
+
+    def open_interest(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        limit: int | None = None,
+        fetch: bool = True,
+        timeout: float | None = None,
+    ) -> StoredRecords[OpenInterest]:
+        """Return a contract's open interest every five minutes. What is not stored is fetched, as by ``funding``."""
+        read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
+        return run(read(self._context, ticker, OPEN_INTEREST.name, span_of(start, end, last, unit)))
+
+    def mark_candles(
+        self,
+        ticker: str,
+        *,
+        period: str | int = "1m",
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        limit: int | None = None,
+        fetch: bool = True,
+        timeout: float | None = None,
+    ) -> StoredRecords[PriceCandle]:
+        """Return whole candles of a contract's mark price. Minutes that are not stored are fetched first."""
+        read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
+        return run(read(self._context, ticker, MARK.name, span_of(start, end, last, unit)))
+
+    def index_candles(
+        self,
+        ticker: str,
+        *,
+        period: str | int = "1m",
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        limit: int | None = None,
+        fetch: bool = True,
+        timeout: float | None = None,
+    ) -> StoredRecords[PriceCandle]:
+        """Return whole candles of a contract's index price. Minutes that are not stored are fetched first."""
+        read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
+        return run(read(self._context, ticker, INDEX.name, span_of(start, end, last, unit)))
 
     def derivative_tickers(
         self,
@@ -90,8 +142,58 @@ class AsyncContractCalls:
         timeout: float | None = None,
     ) -> StoredRecords[Funding]:
         """Return a perpetual's funding settlements. What is not stored is fetched first, unless ``fetch`` is false."""
-        span = span_of(start, end, last, unit)
-        return await run_async(read_funding(self._context, ticker, span, limit=limit, fetch=fetch, timeout_s=timeout))
+        read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
+        return await run_async(read(self._context, ticker, FUNDING.name, span_of(start, end, last, unit)))
+
+    async def open_interest(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        limit: int | None = None,
+        fetch: bool = True,
+        timeout: float | None = None,
+    ) -> StoredRecords[OpenInterest]:
+        """Return a contract's open interest every five minutes. What is not stored is fetched, as by ``funding``."""
+        read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
+        return await run_async(read(self._context, ticker, OPEN_INTEREST.name, span_of(start, end, last, unit)))
+
+    async def mark_candles(
+        self,
+        ticker: str,
+        *,
+        period: str | int = "1m",
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        limit: int | None = None,
+        fetch: bool = True,
+        timeout: float | None = None,
+    ) -> StoredRecords[PriceCandle]:
+        """Return whole candles of a contract's mark price. Minutes that are not stored are fetched first."""
+        read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
+        return await run_async(read(self._context, ticker, MARK.name, span_of(start, end, last, unit)))
+
+    async def index_candles(
+        self,
+        ticker: str,
+        *,
+        period: str | int = "1m",
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        limit: int | None = None,
+        fetch: bool = True,
+        timeout: float | None = None,
+    ) -> StoredRecords[PriceCandle]:
+        """Return whole candles of a contract's index price. Minutes that are not stored are fetched first."""
+        read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
+        return await run_async(read(self._context, ticker, INDEX.name, span_of(start, end, last, unit)))
 
     async def derivative_tickers(
         self,

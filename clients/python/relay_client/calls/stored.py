@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, cast, overload
 
 from relay.errors import SettingsError
@@ -10,13 +11,13 @@ from relay.protocol.topics import MarketTopic
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
-from relay_client.history.past_trades import fetched_ticks, span_of
+from relay_client.history.fetching import fetched_records, fetched_ticks, span_of
 from relay_client.history.replay_reads import ReplayReads
 from relay_client.history.requests import OnProgress
 from relay_client.history.stored_batches import StoredBatches, read_batches
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
-from relay_client.history.tick_flows import read_completeness, read_filled_gaps, read_records
+from relay_client.history.tick_flows import read_completeness, read_filled_gaps
 from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.options import NumberKind, TopicsLike
 from relay_client.live.tick_player import TickPlayer, open_player, stored_topics
@@ -104,13 +105,11 @@ class StoredCalls:
         limit: int | None = None,
         unit: TimeUnit | None = None,
         timeout: float | None = None,
+        fetch: bool = False,
     ) -> StoredRecords[Any]:
         """Return the stored records of a data kind, such as "tick". The other arguments are those of :meth:`ticks`."""
-        return run(
-            read_records(
-                self._context, ticker, kind, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout
-            )
-        )
+        read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
+        return run(read(self._context, ticker, kind, span_of(start, end, last, unit)))
 
     def batches(
         self,
@@ -273,13 +272,11 @@ class AsyncStoredCalls:
         limit: int | None = None,
         unit: TimeUnit | None = None,
         timeout: float | None = None,
+        fetch: bool = False,
     ) -> StoredRecords[Any]:
         """Return stored records; see :meth:`relay_client.Client.records`."""
-        return await run_async(
-            read_records(
-                self._context, ticker, kind, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout
-            )
-        )
+        read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
+        return await run_async(read(self._context, ticker, kind, span_of(start, end, last, unit)))
 
     async def batches(
         self,

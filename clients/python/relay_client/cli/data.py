@@ -12,6 +12,7 @@ import click
 from relay.protocol.periods import format_period
 from relay.protocol.times import format_ns
 from relay.tables.port import StoredSeries
+from relay_client.cli.data_fetch import command as fetch
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.cli.output import ranges_json
 from relay_client.common.times import from_ns
@@ -34,7 +35,10 @@ class _DataGroup(click.Group):
 
 @click.group("data", cls=_DataGroup)
 def command() -> None:
-    """List or delete stored data."""
+    """List, fetch or delete stored data."""
+
+
+command.add_command(fetch)
 
 
 @command.command("list")

@@ -18,8 +18,8 @@ from relay_client.common.flow import Flow
 from relay_client.common.times import TimeLike, parse_range
 from relay_client.connection.context import ClientContext
 from relay_client.history.book_flows import UpdatePages, read_book_missing
+from relay_client.history.fetching import fetch_rows
 from relay_client.history.flows import history_query, known_history
-from relay_client.history.past_trades import fetch_trades
 from relay_client.history.record_pages import RecordPages
 from relay_client.history.tick_flows import check_reported, read_reports
 from relay_client.history.units import read_unit_text
@@ -90,8 +90,9 @@ class ReplayReads:
         if name not in self._opened:
             # The evidence of all tickers is read at once, and before any row.
             kind, tickers = checked_kind(name), [str(one.ticker) for one in self._topics if one.kind == name]
-            for one in tickers if self._fetch and kind is TICK else ():
-                yield from fetch_trades(context, one, self._span, timeout_s=timeout_s)
+            if self._fetch and kind is TICK:
+                for one in tickers:
+                    yield from fetch_rows(context, one, kind, self._span, timeout_s=timeout_s)
             reports = yield from read_reports(context, kind, tickers, self._span, timeout_s=timeout_s)
             reply = yield from context.located(timeout_s=timeout_s)
             pages = UpdatePages(context, reply) if kind is BOOK else RecordPages(context, reply, kind)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from itertools import islice
 
 import msgspec
@@ -17,9 +18,11 @@ from ingestors.simulation.books.stream import BookStream
 from ingestors.simulation.contract_state import (
     funding_hours,
     funding_rate,
+    interest_samples,
     mark_price,
     next_funding_ns,
     open_interest,
+    price_candles,
     settlements,
 )
 from ingestors.simulation.market_feed import MarketFeed
@@ -55,8 +58,11 @@ class UsdmRest(BinanceRest):
             "openInterest": self._open_interest,
             "fundingInfo": self._funding_info,
             "fundingRate": self._funding_rates,
+            "markPriceKlines": partial(self._price_candles, "symbol"),
+            "indexPriceKlines": partial(self._price_candles, "pair"),
         }
-        return {f"/fapi/v1/{path}": handler for path, handler in handlers.items()}
+        routes = {f"/fapi/v1/{path}": handler for path, handler in handlers.items()}
+        return routes | {"/futures/data/openInterestHist": self._interest_samples}
 
     def _weight(self, call: RestRequest) -> int:
         return _WEIGHTS.get(call.path.rpartition("/")[2], 1)
@@ -94,6 +100,24 @@ class UsdmRest(BinanceRest):
         span = (bounds.start_ns or 0) // _MILLISECOND_NS, (bounds.end_ns or call.now_ns) // _MILLISECOND_NS
         found = islice(settlements(source, span, now_ns=call.now_ns), min(integer_of(call, "limit") or 100, 1_000))
         return json_answer([{"symbol": symbol_of(call), "fundingTime": at, "fundingRate": rate} for at, rate in found])
+
+    def _price_candles(self, key: str, call: RestRequest) -> RestResponse:
+        check_known(call, key, "interval", "startTime", "endTime", "limit")
+        source = self._market(call.parameters.get(key, ""), call)
+        rows = price_candles(source, _span_ms(call), now_ns=call.now_ns, is_index=key == "pair")
+        return json_answer([[*row, "0"] for row in rows[: min(integer_of(call, "limit") or 500, 1_500)]])
+
+    def _interest_samples(self, call: RestRequest) -> RestResponse:
+        check_known(call, "symbol", "period", "startTime", "endTime", "limit")
+        if _span_ms(call)[0] < call.now_ns // _MILLISECOND_NS - 30 * 86_400_000:
+            raise refused(-1130, "parameter 'startTime' is invalid.")
+        samples = interest_samples(self._market(symbol_of(call), call), _span_ms(call), now_ns=call.now_ns)
+        rows = [{"sumOpenInterest": amount, "sumOpenInterestValue": "1000", "timestamp": at} for at, amount in samples]
+        return json_answer(rows[-min(integer_of(call, "limit") or 30, 500) :])
+
+
+def _span_ms(call: RestRequest) -> tuple[int, int]:
+    return integer_of(call, "startTime") or 0, integer_of(call, "endTime") or call.now_ns // _MILLISECOND_NS
 
 
 class UsdmSession(BinanceSession):

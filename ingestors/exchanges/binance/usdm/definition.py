@@ -7,6 +7,7 @@ from functools import partial
 from ingestors.engine.feeds.ordering import Distinct, Rising
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.binance.settings import BinanceSettings
+from ingestors.exchanges.binance.usdm.past import PAST
 from ingestors.exchanges.binance.usdm.rest import UsdmAdapter, UsdmFiller, UsdmPolls, fetch_snapshot
 from ingestors.exchanges.binance.usdm.socket import (
     UsdmBooks,
@@ -70,6 +71,7 @@ USDM = ExchangeDefinition(
         "derivative": _open_derivatives,
         "liquidation": lambda _context, _host: LiveSide(_URL, UsdmLiquidations, Distinct, "json forceOrder"),
     },
+    past=PAST,
     busy_symbol="BTC/USDT:USDT",
     is_listed=_is_listed,
 )

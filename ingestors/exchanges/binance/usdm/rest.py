@@ -1,4 +1,4 @@
-"""Binance USD-M's REST API: markets, klines, aggregated trades, open interest and funding."""
+"""Binance USD-M's REST API: markets, klines, aggregated trades, and what its streams lack."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from typing import Any
 
 from ingestors.clock import Clock
 from ingestors.engine.feeds.values import BookChange, LiveTrade, TradeMark
-from ingestors.engine.history.funding import Settlement
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.binance.books import read_snapshot
@@ -19,14 +18,13 @@ from ingestors.exchanges.binance.settings import ARCHIVE
 from ingestors.exchanges.derivatives import make_derivative
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import LeftOutError, Listings, make_ticker, read_listings
-from ingestors.exchanges.numbers import as_list, as_object, number, whole
+from ingestors.exchanges.numbers import as_list, as_object, whole
 from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import ticks_ns
 from relay.config.exchanges import PUBLIC_DATA
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
 from relay.protocol.v1.contract_pb2 import DerivativeTicker
 
@@ -61,26 +59,6 @@ class UsdmAdapter(BinanceAdapter):
         self._learn_limits(info.get("rateLimits") or [])
         entries = as_list(info.get("symbols"), "symbols")
         return await asyncio.to_thread(read_listings, entries, self._listing, name_key="symbol")
-
-    @property
-    def funding_window_ns(self) -> int:
-        """See :class:`~ingestors.exchanges.port.FundingSource`."""
-        return (_PAGE_ROWS_MAX - 1) * _HOUR_SECONDS * NANOSECONDS
-
-    async def fetch_funding_page(self, listing: Listing, within: Range) -> Sequence[Settlement]:
-        """The endpoint allows 100 requests a minute, which the weight stands for."""
-        bounds = {"startTime": within.start_ns // _MILLISECOND_NS, "endTime": within.end_ns // _MILLISECOND_NS}
-        query: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": _PAGE_ROWS_MAX, **bounds}
-        answer = await self._host.get("/fapi/v1/fundingRate", query, weight=24)
-        rows = [as_object(row, "a settlement") for row in as_list(answer.json, "fundingRate")]
-        return [
-            Settlement(
-                whole(row.get("fundingTime")) * _MILLISECOND_NS,
-                number(row.get("fundingRate")),
-                is_special=row.get("rateType") == "Special",
-            )
-            for row in rows
-        ]
 
     def _listing(self, entry: Mapping[str, Any]) -> Listing | None:
         listing, (_, _, date) = super()._listing(entry), str(entry["symbol"]).partition("_")

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from decimal import Decimal
+from functools import partial
 
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
-from ingestors.simulation.contract_state import settlements
+from ingestors.simulation.contract_state import interest_samples, price_candles, settlements
 from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, is_inverse, steps_of
 from ingestors.simulation.records import MarketSource, SimulatedListing
 from ingestors.simulation.trade_texts import order_id, sequence_of
@@ -41,6 +42,9 @@ class BybitRest(PlainRest):
             "/v5/market/tickers": self._tickers,
             "/v5/market/recent-trade": self._recent,
             "/v5/market/funding/history": self._funding,
+            "/v5/market/mark-price-kline": partial(self._price_candles, is_index=False),
+            "/v5/market/index-price-kline": partial(self._price_candles, is_index=True),
+            "/v5/market/open-interest": self._interest_samples,
         }
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
@@ -97,6 +101,17 @@ class BybitRest(PlainRest):
             for time_ms, rate in settlements(self._asked(call), span, now_ns=call.now_ns)
         ]
         return _answer(call, rows[::-1][: min(int(query.get("limit", 200)), 200)])
+
+    def _price_candles(self, call: RestRequest, *, is_index: bool) -> RestResponse:
+        span = int(call.parameters["start"]), int(call.parameters["end"])
+        rows = price_candles(self._asked(call), span, now_ns=call.now_ns, is_index=is_index)
+        return _answer(call, [[str(start_ms), *prices] for start_ms, *prices in rows[::-1][:1_000]])
+
+    def _interest_samples(self, call: RestRequest) -> RestResponse:
+        span = int(call.parameters["startTime"]), int(call.parameters["endTime"])
+        samples = interest_samples(self._asked(call), span, now_ns=call.now_ns)
+        rows = [{"openInterest": f"{2 * Decimal(amount):f}", "timestamp": str(at)} for at, amount in samples]
+        return _answer(call, rows[::-1][:200])
 
     def _recent(self, call: RestRequest) -> RestResponse:
         source = self._asked(call)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from decimal import Decimal
+from functools import partial
 
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
-from ingestors.simulation.contract_state import settlements
+from ingestors.simulation.contract_state import interest_samples, price_candles, settlements
 from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
 from ingestors.simulation.records import SimulatedListing
 from relay.protocol.periods import parse_period
@@ -45,6 +46,9 @@ class OkxRest(PlainRest):
             "/api/v5/market/tickers": self._tickers,
             "/api/v5/market/history-trades": self._past_trades,
             "/api/v5/public/funding-rate-history": self._funding,
+            "/api/v5/market/history-mark-price-candles": partial(self._price_candles, is_index=False),
+            "/api/v5/market/history-index-candles": partial(self._price_candles, is_index=True),
+            "/api/v5/rubik/stat/contracts/open-interest-history": self._interest_samples,
         }
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
@@ -98,6 +102,19 @@ class OkxRest(PlainRest):
             for time_ms, rate in settlements(source, span, now_ns=call.now_ns)
         ]
         return _answer(rows[::-1][: int(query.get("limit", 400))])
+
+    def _price_candles(self, call: RestRequest, *, is_index: bool) -> RestResponse:
+        query = call.parameters
+        source = self._market(f"{query.get('instId')}-SWAP" if is_index else query.get("instId"), call)
+        span = int(query["before"]) + 1, int(query["after"]) - 1
+        rows = price_candles(source, span, now_ns=call.now_ns, is_index=is_index)
+        return _answer([[str(start_ms), *prices, "1"] for start_ms, *prices in rows[::-1][:100]])
+
+    def _interest_samples(self, call: RestRequest) -> RestResponse:
+        query = call.parameters
+        span = max(int(query["begin"]) + 1, call.now_ns // MS_NS - 1_440 * 300_000), int(query["end"]) - 1
+        samples = interest_samples(self._market(query.get("instId"), call), span, now_ns=call.now_ns)
+        return _answer([[str(time_ms), amount, "1", "1000"] for time_ms, amount in samples[::-1][:100]])
 
     def _past_trades(self, call: RestRequest) -> RestResponse:
         query, end = call.parameters, None

@@ -7,7 +7,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from relay.protocol.kinds.candles.value import CANDLE_PRICES, PERIOD_SECONDS_MAX
+from relay.protocol.kinds.candles.value import CANDLE_PRICES, PERIOD_SECONDS_MAX, check_prices
 from relay.protocol.kinds.storage import STORED_NUMBER, Storage, required, series
 from relay.protocol.scaled import plain_text, stored_number
 
@@ -16,9 +16,7 @@ __all__ = ["candle_storage"]
 
 def _to_row(message: Any) -> dict[str, Any]:
     prices = {name: stored_number(getattr(message, name)) for name in CANDLE_PRICES}
-    if not 0 < prices["low"] == min(prices.values()) or prices["high"] != max(prices.values()):
-        found = ", ".join(f"{name} {getattr(message, name)}" for name in CANDLE_PRICES)
-        raise ValueError(f"expected 0 < low <= open, close <= high, got {found}")
+    check_prices(prices)
     if not 0 < message.period_seconds <= PERIOD_SECONDS_MAX:
         raise ValueError(f"expected a period of 1 to {PERIOD_SECONDS_MAX} s, got {message.period_seconds}")
     return {"period_seconds": message.period_seconds, **prices}

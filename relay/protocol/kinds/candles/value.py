@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any
 
 from relay.protocol.kinds.kind import Record
-from relay.protocol.scaled import parse_number
+from relay.protocol.scaled import parse_number, plain_text
 
-__all__ = ["CANDLE_PRICES", "FETCHED_SECONDS", "PERIOD_SECONDS_MAX", "PriceCandle", "candle_number"]
+__all__ = ["CANDLE_PRICES", "FETCHED_SECONDS", "PERIOD_SECONDS_MAX", "PriceCandle", "candle_number", "check_prices"]
 
 CANDLE_PRICES = ("open", "high", "low", "close")
 FETCHED_SECONDS = 60
@@ -19,6 +20,13 @@ PERIOD_SECONDS_MAX = 2**25 - 1
 def candle_number(start_ns: int, period_seconds: int) -> int:
     """Return the number of a candle's row. It is negative, and differs between the periods of one start."""
     return start_ns // 10**9 * (PERIOD_SECONDS_MAX + 1) + period_seconds - 2**62
+
+
+def check_prices(prices: Mapping[str, Decimal]) -> None:
+    """Raise ``ValueError`` unless the :data:`CANDLE_PRICES` make a candle."""
+    if not 0 < prices["low"] == min(prices.values()) or prices["high"] != max(prices.values()):
+        found = ", ".join(f"{name} {plain_text(price)}" for name, price in prices.items())
+        raise ValueError(f"expected 0 < low <= open, close <= high, got {found}")
 
 
 class PriceCandle(Record):

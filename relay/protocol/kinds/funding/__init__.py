@@ -14,4 +14,5 @@ KIND = Kind(
     value=Funding,
     of_contracts=True,
     no_feed="funding() fetches past settlements, and the kind derivative has the current rate",
+    row_seconds=3_600,
 )

@@ -1,6 +1,6 @@
 """Candles of a contract's mark price. They are fetched or imported, and never mix with the market's own bars."""
 
-from relay.protocol.kinds.candles.value import PriceCandle
+from relay.protocol.kinds.candles.value import FETCHED_SECONDS, PriceCandle
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.v1 import contract_pb2
 
@@ -14,4 +14,5 @@ KIND = Kind(
     value=PriceCandle,
     of_contracts=True,
     no_feed="mark_candles() fetches past candles, and the kind derivative has the current price",
+    row_seconds=FETCHED_SECONDS,
 )

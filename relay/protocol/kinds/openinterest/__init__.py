@@ -1,7 +1,7 @@
 """Past open interest. It is fetched or imported; the live value is part of the derivative ticker."""
 
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.openinterest.value import OpenInterest
+from relay.protocol.kinds.openinterest.value import SAMPLE_SECONDS, OpenInterest
 from relay.protocol.v1 import contract_pb2
 
 KIND = Kind(
@@ -14,4 +14,5 @@ KIND = Kind(
     value=OpenInterest,
     of_contracts=True,
     no_feed="open_interest() fetches past values, and the kind derivative has the current one",
+    row_seconds=SAMPLE_SECONDS,
 )

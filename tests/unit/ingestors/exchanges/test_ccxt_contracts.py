@@ -14,6 +14,7 @@ from ingestors.exchanges.ccxt.rest import open_ccxt
 from ingestors.exchanges.deribit.rest import DeribitAdapter
 from ingestors.exchanges.hyperliquid.rest import HyperliquidAdapter
 from ingestors.exchanges.okx.rest import OkxAdapter
+from ingestors.exchanges.registry import definition_of, segment_of
 from relay.protocol.contracts import AmountUnit, matches_market
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import from_scaled
@@ -190,7 +191,8 @@ def test_funding_history_has_the_rate_that_was_paid_and_is_asked_for_with_both_b
         adapter.client.fetch, adapter.client.enableRateLimit = fetch, False
         try:
             within = Range(MS * 10**6, (MS + 9_000_000) * 10**6)
-            return await adapter.fetch_funding_page((await adapter.markets())[ticker], within)
+            funding = definition_of(answer.__name__.upper()).of_segment(segment_of(ticker)).past["funding"]
+            return await funding.page(adapter, (await adapter.markets())[ticker], within)
         finally:
             await adapter.close()
 

@@ -52,7 +52,7 @@ async def test_every_market_of_hyperliquid_is_offered_with_its_statistics(hyperl
         calls = exchange.adapter.statistics_calls(listings, now_ns=lambda: 1)
         rows = [row for call in calls for row in (await call()).rows]
         perpetual = listings["BTC/USDC:USDC.HYPERLIQUID"]
-        funding = await exchange.adapter.fetch_funding_page(perpetual, Range(10**18, 2 * 10**18))
+        funding = await exchange.sources["funding"][0].page(perpetual, Range(10**18, 2 * 10**18))
     ids = {ticker.removesuffix(".HYPERLIQUID"): one.socket_symbol for ticker, one in listings.items()}
     assert (len(set(ids.values())), len(rows), listings.left_out) == (427 + 43, 427 + 43, [])
     expected = {"PUMP": "@20", "UPUMP": "@188", "PMP": "@188", "MOG": "@43", "UMOG": "@200", "BTC": "@142"}
@@ -137,7 +137,8 @@ async def test_real_funding_keeps_every_digit(folder, name, rows_key, time_key, 
     markets = {"data": [swap]} if name == "OKX" else read(folder / "deribit-markets-2026-07.json.gz")
     async with answering(name, lambda asked, _: read(path) if "funding" in asked else markets) as exchange:
         listing = await exchange.markets.find("BTC/USDT:USDT.OKX" if name == "OKX" else "BTC/USD:BTC.DERIBIT")
-        found = await exchange.adapter.fetch_funding_page(listing, Range(expected[0][0], expected[-1][0] + 1))
+        [source] = exchange.of(str(listing.ticker)).sources["funding"]
+        found = await source.page(listing, Range(expected[0][0], expected[-1][0] + 1))
     assert len(found) == count
     assert [(one[0], one[1]) for one in found] == expected
 

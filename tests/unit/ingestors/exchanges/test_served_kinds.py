@@ -11,10 +11,10 @@ from ingestors.engine.values import BARS, Listing
 from ingestors.exchanges.deribit.socket import DeribitTrades
 from ingestors.exchanges.kraken.books import KrakenQuoteProtocol
 from ingestors.exchanges.okx.derivatives import OkxDerivatives
-from ingestors.funding_fetch import fetch_funding
+from ingestors.exchanges.past.port import PastTask
 from relay.errors import PeerError
+from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
-from relay.protocol.v1 import work_pb2
 from relay.tables.markets import market_of_row, row_of_market
 from relay_client import Symbol
 from tests.support.own_lists import answering, listed
@@ -52,18 +52,17 @@ def test_okxs_contracts_ask_for_the_index_of_their_underlying_and_for_funding_if
 
 @in_loop
 async def test_an_x_perp_has_a_funding_history():
-    class Log(list):
-        def notify(self, _text):
-            pass
+    log = []
 
-        async def emit_funding(self, record):
-            self.extend(record.settlements)
+    async def emit(record):
+        log.extend(record.messages)
 
-    request, log = work_pb2.DataRequest(job_id="j", attempt=1, ticker="BTC/USD:USD-310404.OKX"), Log()
-    request.historical.start_time = (NOW_MS - 4 * EIGHT_HOURS_MS) * 10**6
-    request.historical.end_time = (NOW_MS - EIGHT_HOURS_MS) * 10**6
+    within = Range((NOW_MS - 4 * EIGHT_HOURS_MS) * 10**6, (NOW_MS - EIGHT_HOURS_MS) * 10**6)
     async with answering("OKX", okx) as exchange:
-        await fetch_funding(exchange, request, log, ask=lambda call: call(), now_ns=NOW_MS * 10**6)
+        listing = await exchange.markets.find("BTC/USD:USD-310404.OKX")
+        [source] = exchange.of(str(listing.ticker)).sources["funding"]
+        plan = await source.plan(PastTask(exchange, listing, lambda call: call(), emit), [within])
+        await plan.run()
     assert len(log) == 3
 
 

@@ -10,14 +10,15 @@ import pytest
 from ingestors.engine.feeds.ordering import Distinct, Merged
 from ingestors.engine.history.funding import Settlement, settlements_of
 from ingestors.exchanges.derivatives import make_derivative, make_liquidation
+from relay.protocol.envelope import encode_record
 from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION
 from relay.protocol.ranges import Range
 from relay.protocol.v1.contract_pb2 import PastFunding
 from relay.protocol.v1.market_pb2 import PastTrades
 from relay_client.ccxt.source import Source
 from relay_client.history.stored_records import records_of
-from spark_jobs.past.decode import Fetched, rows_of
-from spark_jobs.past.funding import read_funding
+from spark_jobs.past.decode import read_fetched
+from spark_jobs.runtime.records import RawRecord
 
 T, NOW = "BTC/USD:BTC.DERIBIT", 1_750_000_000 * 10**9
 
@@ -79,6 +80,11 @@ def test_funding_covers_neither_the_time_before_its_first_settlement_nor_a_hole(
     assert [((one.start_ns - NOW) // hour_ns, (one.end_ns - NOW) // hour_ns) for one in covered] == [(8, 16), (32, 34)]
 
 
+def _stored(released):
+    """Return the rows of a log record of 0.3.0."""
+    return read_fetched(RawRecord("market-past", 0, 0, T.encode(), encode_record(released))).rows
+
+
 def test_a_dividend_is_kept_beside_the_regular_settlement_of_its_millisecond_and_changes_no_interval():
     hour_ns = 3_600 * 10**9
     listed = [Settlement(NOW + hours * hour_ns, Decimal("0.1")) for hours in (0, 8, 16)]
@@ -86,8 +92,7 @@ def test_a_dividend_is_kept_beside_the_regular_settlement_of_its_millisecond_and
     found, _ = settlements_of(listed, Range(NOW, NOW + 99 * hour_ns), settled_ns=NOW)
     told = [(one.is_special, one.interval_seconds // 3_600) for one in found]
     assert told == [(False, 0), (False, 8), (True, 0), (True, 0), (False, 8)]
-    record = SimpleNamespace(key=b"A/B:B.X", partition=0, offset=0)
-    rows = read_funding(record, PastFunding(ticker="A/B:B.X", fetched_at=NOW + 99 * hour_ns, settlements=found)).rows
+    rows = _stored(PastFunding(ticker=T, fetched_at=NOW + 99 * hour_ns, settlements=found))
     assert len(set(rows["number"].to_pylist())) == 5
     assert rows["is_special"].to_pylist() == [is_special for is_special, _ in told]
 
@@ -96,7 +101,7 @@ def test_fetched_trades_of_an_inverse_contract_have_their_quote_amount():
     columns = {name: struct.pack("<q", one) for name, one in (("times", NOW), ("prices", 50_000), ("amounts", 3))}
     terms = {"contract_size": "100", "is_inverse": True}
     message = PastTrades(ticker=T, fetched_at=NOW, taker_buys=b"1", **columns, **terms)
-    assert rows_of(Fetched(SimpleNamespace(partition=0, offset=0), message))["quote_amount"].to_pylist() == [300]
+    assert _stored(message)["quote_amount"].to_pylist() == [300]
 
 
 def test_ccxt_gets_the_first_settlements_since_a_time_or_else_the_newest():

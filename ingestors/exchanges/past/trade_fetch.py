@@ -7,24 +7,20 @@ from contextlib import aclosing, suppress
 from functools import partial
 from typing import NamedTuple
 
-from ingestors.clock import Clock
 from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.history.past_trades import TradeWalk, columns_of
-from ingestors.engine.slots.job_state import JobResult
-from ingestors.engine.values import Listing
-from ingestors.exchanges.archives import ArchiveError, ArchiveFile
-from ingestors.exchanges.definition import PastSide
-from ingestors.exchanges.exchange import Exchange
-from ingestors.log_writer import AttemptLog
-from ingestors.statistics_fetch import Retrying
+from ingestors.exchanges.archives import LONG_FETCH_REQUESTS, ArchiveError, ArchiveFile
+from ingestors.exchanges.past.port import Lack, PastPlan, PastTask, counted
+from ingestors.exchanges.past.trades import PastSide
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.id_series import SERIES_STEP, exchange_id, is_restart
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
-from relay.protocol.ranges import Range, from_wire, subtract
+from relay.protocol.ranges import Range, subtract
 from relay.protocol.scaled import plain_text
+from relay.protocol.sources import API
 from relay.protocol.times import format_ns
-from relay.protocol.v1 import market_pb2, work_pb2
+from relay.protocol.v1 import market_pb2
 
 __all__ = ["PAGED_TRADES_MAX", "TRADES_MAX", "TradesFetch"]
 
@@ -60,65 +56,47 @@ class _Piece(NamedTuple):
 
 
 class TradesFetch:
-    """One attempt of a job of the type TRADES or TRADES_COST."""
+    """The trades of one attempt."""
 
-    def __init__(
-        self, exchange: Exchange, request: work_pb2.DataRequest, log: AttemptLog, *, ask: Retrying, clock: Clock
-    ) -> None:
-        self._exchange, self._request, self._log, self._ask, self._clock = exchange, request, log, ask, clock
-        self._rows = self._records = self._skipped = 0
+    def __init__(self, past: PastSide, task: PastTask) -> None:
+        self._past = past
+        self._task = task
+        self._exchange = task.exchange
+        self._listing = task.listing
+        self._ask = task.ask
+        self._source = API
+        self._skipped = 0
         self._listed_ns = 0
         self._unserved = ""
         self._restarted = ""
 
-    async def run(self) -> JobResult:
-        """Return the result; the last record of a fetch says the same.
+    async def plan(self, ranges: Sequence[Range]) -> PastPlan:
+        """Find the ids of the ranges.
 
         Raises:
-            BannedError: give the job back.
+            PeerError: TOO_MANY_ROWS, REQUEST_CONFLICT, or the exchange failed.
         """
-        request = self._request
-        try:
-            pieces = await self._locate()
-            count = sum(piece.trades for piece in pieces)
-            self._log.notify(cost := _cost(self._exchange.name, pieces))
-            if request.type == work_pb2.DataRequest.TRADES_COST:
-                return JobResult(True, count, message=cost)
-            for piece in pieces:
-                await self._fetch(piece)
-        except PeerError as error:
-            result = JobResult(False, self._rows, error.code, str(error))
-        else:
-            result = self._result()
-        if request.type == work_pb2.DataRequest.TRADES:
-            closing = {"total_rows": self._rows, "error_code": result.code, "error_message": result.message[:500]}
-            await self._emit(market_pb2.PastTrades(is_last=True, **closing))  # type: ignore[arg-type]
-        return result
+        pieces = await self._locate(ranges)
+        cost = _cost(self._exchange.name, pieces, self._past.advice)
+        count = sum(piece.trades for piece in pieces)
+        return PastPlan([piece.within for piece in pieces], count, cost, partial(self._run, pieces))
 
-    def _result(self) -> JobResult:
+    async def _run(self, pieces: Sequence[_Piece]) -> Lack | None:
+        for piece in pieces:
+            await self._fetch(piece)
         if self._restarted:
-            return JobResult(True, self._rows, ErrorCode.NO_DATA, self._restarted)
+            return Lack(ErrorCode.NO_DATA, self._restarted)
         if self._skipped:
-            lack = f"{self._exchange.name} did not send {self._skipped:,} of the trades"
-            return JobResult(True, self._rows, ErrorCode.NO_DATA, lack)
+            return Lack(ErrorCode.NO_DATA, f"{self._exchange.name} did not send {self._skipped:,} of the trades")
         if self._unserved:
-            return JobResult(True, self._rows, ErrorCode.BEFORE_LISTING, self._unserved)
-        return JobResult(True, self._rows)
+            return Lack(ErrorCode.BEFORE_LISTING, self._unserved)
+        return None
 
-    @property
-    def _past(self) -> PastSide:
-        if self._exchange.past is None:
-            text = f"{self._exchange.name} serves no past trades here; load its files with `relay import`"
-            raise PeerError(text, code=ErrorCode.NOT_IMPLEMENTED)
-        return self._exchange.past
-
-    async def _locate(self) -> list[_Piece]:
-        params = self._request.historical
-        self._listing: Listing = await self._ask(partial(self._exchange.markets.find, self._request.ticker))
-        if params.HasField("trade"):
-            await self._check_ids(params.trade)
+    async def _locate(self, ranges: Sequence[Range]) -> list[_Piece]:
+        if self._task.trade is not None:
+            await self._check_ids(self._task.trade)
         pieces = []
-        for within in subtract(Range(params.start_time, params.end_time), from_wire(self._request.covered)):
+        for within in ranges:
             piece = await self._find_piece(within)
             if self._restarted:
                 # The job that stores an attempt gives all its trades one series.
@@ -174,7 +152,7 @@ class TradesFetch:
 
     async def _is_start_proved(self, within: Range, first: TradeMark) -> bool:
         """Return whether no trade lies before the first that the exchange sends; it may have dropped the old ones."""
-        if self._request.type == work_pb2.DataRequest.TRADES_COST or first[1] < within.start_ns:
+        if self._task.is_estimate or first[1] < within.start_ns:
             return True
         if first[0] <= 1:
             # The market's first trade, unless it was listed before under this name. Only the tables can tell.
@@ -264,7 +242,7 @@ class TradesFetch:
         for file in piece.files:
             await self._read(piece, walk, file)
         await self._page(piece, walk, walk.last)
-        await self._emit(walk.finish())
+        await self._emit(walk.finish(), self._source)
         self._skipped += walk.skipped
 
     async def _read(self, piece: _Piece, walk: TradeWalk, file: ArchiveFile) -> None:
@@ -277,7 +255,7 @@ class TradesFetch:
                         continue
                     await self._page(piece, walk, run.first - 1)
                     for record in walk.take(run):
-                        await self._emit(record)
+                        await self._emit(record, self._past.archive.source)
                     if walk.next > walk.last:
                         break
             return
@@ -295,36 +273,40 @@ class TradesFetch:
             async for page in pages:
                 self._check_same_series(piece, page)
                 for record in (record for run in columns_of(page) for record in walk.take(run)):
-                    await self._emit(record)
+                    await self._emit(record, API)
 
         while walk.next <= min(last, walk.last):
             until = min(last, walk.last, walk.next + _CALL_TRADES_MAX - 1)
             await self._ask(partial(fill, until))
             walk.skip_to(min(until, walk.last) + 1)
 
-    async def _emit(self, record: market_pb2.PastTrades) -> None:
-        request = self._request
-        record.ticker, record.job_id, record.attempt = request.ticker, request.job_id, request.attempt
-        record.batch_index, record.fetched_at = self._records, self._clock.wall_ns()
+    async def _emit(self, record: market_pb2.PastRows, source: str) -> None:
+        self._source = source
+        record.source = source
         record.listed_at = self._listed_ns
-        self._records, self._rows = self._records + 1, self._rows + len(record.taker_buys)
-        if record.taker_buys and not (unit := self._listing.unit).is_base:
-            record.contract_size, record.is_inverse = plain_text(unit.size), unit.is_inverse
-        await self._log.emit_trades(record)
+        unit = self._listing.unit
+        if record.taker_buys and not unit.is_base:
+            record.contract_size = plain_text(unit.size)
+            record.is_inverse = unit.is_inverse
+        await self._task.emit(record)
 
 
-def _cost(exchange: str, pieces: Sequence[_Piece]) -> str:
-    """Describe what a fetch takes.
+def _cost(exchange: str, pieces: Sequence[_Piece], advice: str) -> str:
+    """Describe what a fetch takes. A long one is given the advice.
 
     Raises:
         PeerError: TOO_MANY_ROWS.
     """
-    count, paged = sum(piece.trades for piece in pieces), sum(piece.paged for piece in pieces)
+    count = sum(piece.trades for piece in pieces)
+    paged = sum(piece.paged for piece in pieces)
+    ending = f"; {advice}" if advice and count >= LONG_FETCH_REQUESTS * _PAGE_TRADES else ""
     for found, limit in ((count, TRADES_MAX), (paged, PAGED_TRADES_MAX)):
         if found > limit:
             text = f"expected at most {limit:,} trades from {exchange} in a request, got a range of {found:,}"
-            raise PeerError(f"{text}; ask for a shorter range", code=ErrorCode.TOO_MANY_ROWS)
-    files, requests = sum(len(piece.files) for piece in pieces), -(-paged // _PAGE_TRADES)
-    sources = [f"{files:,} archive file{'s' * (files != 1)}"] * bool(files)
-    sources += [f"about {requests:,} request{'s' * (requests != 1)}"] * bool(requests)
-    return f"{count:,} trades from {exchange}" + (f", in {' and '.join(sources)}" if sources else "")
+            raise PeerError(f"{text}; ask for a shorter range{ending}", code=ErrorCode.TOO_MANY_ROWS)
+    means = []
+    if files := sum(len(piece.files) for piece in pieces):
+        means.append(counted(files, "archive file"))
+    if requests := -(-paged // _PAGE_TRADES):
+        means.append(f"about {counted(requests, 'request')}")
+    return f"{count:,} trades from {exchange}" + (f", in {' and '.join(means)}" if means else "") + ending

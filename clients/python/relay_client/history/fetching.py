@@ -1,4 +1,4 @@
-"""Has the platform fetch the trades that the tables lack."""
+"""Has the platform fetch the rows of a data kind that the tables lack."""
 
 from __future__ import annotations
 
@@ -6,16 +6,17 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from relay.errors import PeerError, RetryableError
+from relay.errors import PeerError, RelayError, RetryableError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import TICK
-from relay.protocol.ranges import Range, intersect
+from relay.protocol.ranges import Range, intersect, union
 from relay.protocol.times import TimeUnit
 from relay.protocol.v1.market_pb2 import TradeReference
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification, SubmitHistoricalRequest
-from relay_client.common.arguments import callback, checked_ticker, flag, seconds
+from relay_client.common.arguments import callback, checked_kind, checked_ticker, flag, seconds
 from relay_client.common.flow import Flow
 from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.connection.context import ClientContext, Deadline
@@ -23,17 +24,18 @@ from relay_client.engine.control.answers import error_for
 from relay_client.engine.stored.plan import merge_closest
 from relay_client.history.outcome import Outcome
 from relay_client.history.requests import OnProgress, RequestRun, new_request
+from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
-from relay_client.history.tick_flows import read_completeness, read_ticks
+from relay_client.history.tick_flows import read_completeness, read_records, read_ticks
 from relay_client.ticker_lists import takes_lists
 
 if TYPE_CHECKING:
     from relay_client.common.lake import Tables
 
-__all__ = ["TickFetch", "fetch_cost", "fetch_trades", "fetched_ticks", "span_of"]
+__all__ = ["RecordFetch", "TickFetch", "fetch_cost", "fetch_rows", "fetched_records", "fetched_ticks", "span_of"]
 
 _REFUSALS = (ErrorCode.UNKNOWN_SYMBOL, ErrorCode.TOO_MANY_ROWS, ErrorCode.REQUEST_CONFLICT, ErrorCode.NOT_IMPLEMENTED)
-_SLOWEST_TRADES_PER_SECOND = 500
+_SLOWEST_ROWS_PER_SECOND = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,64 +56,121 @@ class TickFetch:
     warning: str = ""
 
 
-def fetch_cost(context: ClientContext, ticker: str, span: Range, *, timeout_s: float | None) -> Flow[TickFetch]:
-    """Find what is missing in a range, and ask the exchange how many trades that is."""
-    ticker, deadline = (
-        checked_ticker(ticker),
-        Deadline(seconds("timeout", timeout_s, context.settings.history_timeout_seconds)),
-    )
+@dataclass(frozen=True, slots=True)
+class RecordFetch:
+    """A fetch of the records of a data kind that a range lacks. The attributes are those of :class:`TickFetch`.
+
+    Attributes:
+        rows: how many the exchange should have in the ranges.
+    """
+
+    ticker: str
+    kind: str
+    ranges: tuple[Range, ...]
+    rows: int
+    cost: str
+    warning: str = ""
+
+
+def fetch_cost(
+    context: ClientContext, ticker: str, kind: Kind, span: Range, *, timeout_s: float | None
+) -> Flow[RecordFetch]:
+    """Find what is missing in a range, and ask what fetching that takes."""
+    ticker = checked_ticker(ticker)
+    deadline = Deadline(seconds("timeout", timeout_s, context.settings.history_timeout_seconds))
     report = yield from read_completeness(
-        context, ticker, TICK.name, start=span.start_ns, end=span.end_ns, last=None, unit="ns", timeout_s=timeout_s
+        context, ticker, kind.name, start=span.start_ns, end=span.end_ns, last=None, unit="ns", timeout_s=timeout_s
     )
     ranges = merge_closest(report.missing_ranges, count_max=context.settings.requests_max)
     if not ranges:
-        return TickFetch(ticker, (), 0, "nothing is missing")
-    stored = yield from context.read(partial(_neighbor, ticker=ticker, within=ranges[0]), timeout_s=timeout_s)
-    requests = [new_request(context, ticker, one, type=SubmitHistoricalRequest.TRADES_COST) for one in ranges]
-    if stored is not None:
-        requests[0].trade.CopyFrom(stored)
+        return RecordFetch(ticker, kind.name, (), 0, "nothing is missing")
+    fields = {"type": SubmitHistoricalRequest.PAST_COST, "kind": kind.name}
+    requests = [new_request(context, ticker, one, **fields) for one in ranges]
+    if kind is TICK:
+        stored = yield from context.read(partial(_neighbor, ticker=ticker, within=ranges[0]), timeout_s=timeout_s)
+        if stored is not None:
+            requests[0].trade.CopyFrom(stored)
     ends = yield from _run(RequestRun(context, deadline), requests)
     count = sum(end.row_count for end in ends)
-    text = ends[0].error_message if len(ends) == 1 else f"{count:,} trades in {len(ends)} ranges"
-    return TickFetch(ticker, tuple(ranges), count, text)
+    noun = "trades" if kind is TICK else "rows"
+    text = ends[0].cost if len(ends) == 1 else f"{count:,} {noun} in {len(ends)} ranges"
+    return RecordFetch(ticker, kind.name, tuple(ranges), count, text)
 
 
-def fetch_trades(
-    context: ClientContext, ticker: str, span: Range, *, timeout_s: float | None, on_progress: OnProgress | None = None
-) -> Flow[TickFetch]:
-    """Return once the missing trades of a range are in the tables."""
+def fetch_rows(
+    context: ClientContext,
+    ticker: str,
+    kind: Kind,
+    span: Range,
+    *,
+    timeout_s: float | None,
+    on_progress: OnProgress | None = None,
+) -> Flow[RecordFetch]:
+    """Return once the missing rows of a range are in the tables."""
     callback("on_progress", on_progress)
     began = time.monotonic()
     try:
-        cost = yield from fetch_cost(context, ticker, span, timeout_s=timeout_s)
+        cost = yield from fetch_cost(context, ticker, kind, span, timeout_s=timeout_s)
     except PeerError as error:
-        # Imported trades may be of a market that no ingestor serves.
+        # Imported rows may be of a market that no ingestor serves.
         if error.code in (ErrorCode.UNKNOWN_EXCHANGE, ErrorCode.UNKNOWN_SYMBOL) and (
             yield from context.read(lambda tables: tables.is_stored(checked_ticker(ticker)), timeout_s=timeout_s)
         ):
-            return TickFetch(checked_ticker(ticker), (), 0, "", f"{error.code}: {error}")
+            return RecordFetch(checked_ticker(ticker), kind.name, (), 0, "", f"{error.code}: {error}")
         raise
     reply = yield from context.located(timeout_s=timeout_s)
 
     def covered_ns() -> int:
         try:
             with context.lake.reader(reply) as tables:
-                covered = tables.coverage(cost.ticker, 0, within=span)
+                spans = tables.read_spans(kind, cost.ticker, within=span).select(["start_ns", "end_ns"])
         except RetryableError:
             return 0
-        return _length_ns([part for one in cost.ranges for part in intersect(one, covered)])
+        fetched = union(Range(**row) for row in spans.to_pylist())
+        return _length_ns([part for one in cost.ranges for part in intersect(one, fetched)])
 
-    default_s = context.settings.history_timeout_seconds + cost.trades / _SLOWEST_TRADES_PER_SECOND
+    default_s = context.settings.history_timeout_seconds + cost.rows / _SLOWEST_ROWS_PER_SECOND
     deadline = Deadline(seconds("timeout", timeout_s, default_s) - (time.monotonic() - began))
     wanted_ns = _length_ns(cost.ranges)
     run = RequestRun(
-        context, deadline, on_progress, covered_ns=covered_ns, wanted_ns=wanted_ns, rows=cost.trades, cost=cost.cost
+        context, deadline, on_progress, covered_ns=covered_ns, wanted_ns=wanted_ns, rows=cost.rows, cost=cost.cost
     )
-    # The stored trades decide what is missing, not the coverage of earlier fetches.
-    fields = {"type": SubmitHistoricalRequest.TRADES, "refresh": True}
+    fields = {"type": SubmitHistoricalRequest.PAST, "kind": kind.name}
     ends = yield from _run(run, [new_request(context, cost.ticker, one, **fields) for one in cost.ranges])
     warnings = dict.fromkeys(f"{end.error_code}: {end.error_message}" for end in ends if _is_short(end))
     return replace(cost, warning="; ".join(warnings))
+
+
+@takes_lists
+def fetched_records(
+    context: ClientContext,
+    ticker: str,
+    kind: str,
+    span: Range,
+    *,
+    limit: int | None,
+    fetch: bool,
+    timeout_s: float | None,
+) -> Flow[StoredRecords[Any]]:
+    """Read the records of a range, after fetching the missing ones if ``fetch`` says so.
+
+    If the fetch fails and the range has stored records, those are returned with a warning.
+    """
+    failure: RelayError | None = None
+    warning = ""
+    if flag("fetch", fetch):
+        try:
+            warning = (yield from fetch_rows(context, ticker, checked_kind(kind), span, timeout_s=timeout_s)).warning
+        except (PeerError, RetryableError) as error:
+            if error.code == ErrorCode.TIMEOUT:
+                raise
+            failure = error
+            warning = f"{error.code}: {error}"
+    read = partial(read_records, last=None, limit=limit, unit="ns", timeout_s=timeout_s)
+    found: StoredRecords[Any] = yield from read(context, ticker, kind, start=span.start_ns, end=span.end_ns)
+    if failure is not None and not len(found):
+        raise failure
+    return replace(found, warning=warning) if warning else found
 
 
 @takes_lists
@@ -128,7 +187,8 @@ def fetched_ticks(
     """Read the ticks of a range, after fetching the missing ones if ``fetch`` says so."""
     warning = ""
     if flag("fetch", fetch):
-        warning = (yield from fetch_trades(context, ticker, span, timeout_s=timeout_s, on_progress=on_progress)).warning
+        fetching = fetch_rows(context, ticker, TICK, span, timeout_s=timeout_s, on_progress=on_progress)
+        warning = (yield from fetching).warning
     found = yield from read_ticks(
         context, ticker, start=span.start_ns, end=span.end_ns, last=None, limit=limit, unit="ns", timeout_s=timeout_s
     )
@@ -146,7 +206,9 @@ def _run(run: RequestRun, requests: Sequence[SubmitHistoricalRequest]) -> Flow[l
     except PeerError as error:
         if error.code != ErrorCode.INVALID_PERIOD:
             raise
-        raise PeerError("the manager does not fetch trades; upgrade it", code=ErrorCode.NOT_IMPLEMENTED) from error
+        raise PeerError(
+            "the platform is too old for this client's fetches; upgrade it", code=ErrorCode.NOT_IMPLEMENTED
+        ) from error
     for end in ends:
         if end.error_code in _REFUSALS:
             raise error_for(end.error_code, f"{end.ticker}: {end.error_message}")

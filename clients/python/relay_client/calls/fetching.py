@@ -1,0 +1,134 @@
+"""The clients' calls that fetch past rows without reading them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from relay.protocol.kinds.registry import TICK
+from relay.protocol.ranges import Range
+from relay.protocol.times import TimeUnit
+from relay_client.common.arguments import checked_kind, flag
+from relay_client.common.flow import Flow, run, run_async
+from relay_client.common.times import SpanLike, TimeLike
+from relay_client.connection.context import ClientContext
+from relay_client.history.fetching import RecordFetch, TickFetch, fetch_cost, fetch_rows, span_of
+from relay_client.history.requests import OnProgress
+from relay_client.ticker_lists import takes_lists
+
+__all__ = ["AsyncFetchCalls", "FetchCalls"]
+
+
+class FetchCalls:
+    """The part of :class:`~relay_client.Client` that fetches past rows."""
+
+    _context: ClientContext
+
+    def fetch_ticks(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        dry_run: bool = False,
+        timeout: float | None = None,
+        on_progress: OnProgress | None = None,
+    ) -> TickFetch:
+        """Store the trades that a range lacks, without reading them. The range is given as for :meth:`history`.
+
+        A list or a pattern of tickers gives a mapping by ticker, as in :meth:`ticks`.
+
+        Args:
+            dry_run: only ask the exchange how many there are.
+            timeout: seconds for the whole call. By default it grows with the number of trades.
+
+        Raises:
+            PeerError: TOO_MANY_ROWS; REQUEST_CONFLICT if stored trades have another kind of id; NOT_IMPLEMENTED if
+                the exchange serves no past trades.
+            RetryableError: a service is unavailable, or the timeout expired. What was fetched is not fetched again.
+        """
+        span = span_of(start, end, last, unit)
+        flow = _fetch_ticks(self._context, ticker, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
+        return run(flow)
+
+    def fetch_records(
+        self,
+        ticker: str,
+        *,
+        kind: str,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        dry_run: bool = False,
+        timeout: float | None = None,
+        on_progress: OnProgress | None = None,
+    ) -> RecordFetch:
+        """Store the records of a data kind, such as "funding", that a range lacks. Otherwise like ``fetch_ticks``."""
+        span = span_of(start, end, last, unit)
+        flow = _fetch(self._context, ticker, kind, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
+        return run(flow)
+
+
+class AsyncFetchCalls:
+    """The same calls of :class:`~relay_client.AsyncClient`."""
+
+    _context: ClientContext
+
+    async def fetch_ticks(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        dry_run: bool = False,
+        timeout: float | None = None,
+        on_progress: OnProgress | None = None,
+    ) -> TickFetch:
+        """Store the trades that a range lacks; see :meth:`relay_client.Client.fetch_ticks`."""
+        span = span_of(start, end, last, unit)
+        flow = _fetch_ticks(self._context, ticker, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
+        return await run_async(flow)
+
+    async def fetch_records(
+        self,
+        ticker: str,
+        *,
+        kind: str,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        dry_run: bool = False,
+        timeout: float | None = None,
+        on_progress: OnProgress | None = None,
+    ) -> RecordFetch:
+        """Store the records of a data kind, such as "funding", that a range lacks. Otherwise like ``fetch_ticks``."""
+        span = span_of(start, end, last, unit)
+        flow = _fetch(self._context, ticker, kind, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
+        return await run_async(flow)
+
+
+@takes_lists
+def _fetch(
+    context: ClientContext,
+    ticker: str,
+    kind: str,
+    span: Range,
+    *,
+    dry_run: bool,
+    timeout_s: float | None,
+    on_progress: OnProgress | None,
+) -> Flow[RecordFetch]:
+    if flag("dry_run", dry_run):
+        return fetch_cost(context, ticker, checked_kind(kind), span, timeout_s=timeout_s)
+    return fetch_rows(context, ticker, checked_kind(kind), span, timeout_s=timeout_s, on_progress=on_progress)
+
+
+@takes_lists
+def _fetch_ticks(context: ClientContext, ticker: str, span: Range, **options: Any) -> Flow[TickFetch]:
+    done = yield from _fetch(context, ticker, TICK.name, span, **options)
+    return TickFetch(done.ticker, done.ranges, done.rows, done.cost, done.warning)

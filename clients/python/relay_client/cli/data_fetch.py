@@ -1,0 +1,71 @@
+"""``relay data fetch``: store the past of any data kind."""
+
+from __future__ import annotations
+
+import json
+import time
+from typing import Any
+
+import click
+
+from relay.protocol.ranges import describe
+from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
+from relay_client.cli.output import ranges_json
+from relay_client.common.times import parse_range
+
+__all__ = ["command"]
+
+_EXIT_PARTIAL = 5
+
+
+@click.command("fetch")
+@click.argument("tickers", metavar="TICKER...", nargs=-1, required=True)
+@click.option("--kind", required=True, help="The data kind: tick, funding, openinterest, mark or index.")
+@click.option("--start", help="ISO 8601 with Z or an offset; a date alone is midnight UTC.")
+@click.option("--end", help="[default: now]")
+@click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")
+@click.option("--dry-run", is_flag=True, help="Only report how much would be fetched.")
+@json_option
+@click.option("--strict", is_flag=True, help=f"Exit with {_EXIT_PARTIAL} if a range is not complete.")
+@connection_options
+def command(
+    tickers: tuple[str, ...],
+    kind: str,
+    timeout: int | None,
+    *,
+    dry_run: bool,
+    as_json: bool,
+    strict: bool,
+    **options: Any,
+) -> None:
+    """Fetch what is not stored yet of each TICKER or pattern, and report how complete the range is.
+
+    \b
+    relay data fetch BTC/USDT:USDT.BINANCE --kind openinterest --last 7d
+
+    If it is interrupted, the same command continues. relay export writes the rows to files.
+    """
+    given = {name: options.pop(name) for name in ("start", "end", "last")}
+    start_ns, end_ns = parse_range(**given, unit=None, now_ns=time.time_ns())
+    asked: dict[str, Any] = {"kind": kind, "start": start_ns, "end": end_ns, "unit": "ns", "timeout": timeout}
+    is_complete = True
+    with open_client(**options) as client:
+        note_simulation(client)
+        for ticker in client.tickers(tickers, timeout=timeout):
+            done = client.fetch_records(ticker, dry_run=dry_run, **asked)
+            found: dict[str, object] = {"ticker": done.ticker, "kind": done.kind}
+            if dry_run:
+                found |= {"rows": done.rows, "cost": done.cost}
+                text = done.cost
+            else:
+                report = client.completeness(ticker, **asked)
+                is_complete = is_complete and report.is_complete
+                found |= {"rows": report.stored, "is_complete": report.is_complete}
+                found |= {"missing": ranges_json(report.missing_ranges), "warning": done.warning}
+                state = f"missing {describe(report.missing_ranges)}" if report.missing_ranges else "complete"
+                text = f"{report.stored:,} rows, {state}"
+            click.echo(json.dumps(found) if as_json else f"{done.ticker}: {text}")
+            if done.warning and not as_json:
+                click.echo(f"because: {done.warning}", err=True)
+    if strict and not is_complete:
+        raise SystemExit(_EXIT_PARTIAL)

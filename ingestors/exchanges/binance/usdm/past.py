@@ -1,0 +1,90 @@
+"""Binance USD-M's history of funding, open interest, and mark and index candles, from its market data pages."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+
+from ingestors.engine.history.funding import Settlement
+from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import AdapterContext, OpenSources, RestSide
+from ingestors.exchanges.numbers import as_list, as_object, number, whole
+from ingestors.exchanges.past.contract_rows import open_interest, price_candle, read_page
+from ingestors.exchanges.past.funding import FundingPages
+from ingestors.exchanges.past.grid import GridPages
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST
+from relay.protocol.ranges import Range
+
+__all__ = ["PAST"]
+
+_MILLISECOND_NS = 10**6
+_PAGE_ROWS = 1_000
+_SAMPLE_ROWS = 500
+_SAMPLES_KEPT_SECONDS = 30 * 86_400 - 3_600
+"""An older start is refused, and the edge moves on while a job runs."""
+
+
+async def _rows(rest: RestSide, path: str, query: dict[str, str | int], within: Range, *, weight: int) -> list[Any]:
+    assert rest.host is not None  # noqa: S101 - this segment opens one
+    bounds = {"startTime": within.start_ns // _MILLISECOND_NS, "endTime": (within.end_ns - 1) // _MILLISECOND_NS}
+    return as_list((await rest.host.get(path, query | bounds, weight=weight)).json, path)
+
+
+# "Get Funding Rate History": [{"symbol": "BTCUSDT", "fundingTime": 1700006400000, "fundingRate": "0.0001"}]
+async def _funding(rest: RestSide, listing: Listing, within: Range) -> Sequence[Settlement]:
+    query: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": _PAGE_ROWS}
+    # The endpoint allows 100 requests a minute, which the weight stands for.
+    rows = [
+        as_object(row, "a settlement") for row in await _rows(rest, "/fapi/v1/fundingRate", query, within, weight=24)
+    ]
+    return [
+        Settlement(
+            whole(row.get("fundingTime")) * _MILLISECOND_NS,
+            number(row.get("fundingRate")),
+            is_special=row.get("rateType") == "Special",
+        )
+        for row in rows
+    ]
+
+
+# "Open Interest Statistics": [{"sumOpenInterest": "80.5", "sumOpenInterestValue": "2900", "timestamp": 17…}]
+async def _open_interest(rest: RestSide, listing: Listing, within: Range) -> Sequence[Any]:
+    query: dict[str, str | int] = {"symbol": listing.native_symbol, "period": "5m", "limit": _SAMPLE_ROWS}
+    # The endpoint allows 200 requests a minute.
+    rows = await _rows(rest, "/futures/data/openInterestHist", query, within, weight=12)
+    return read_page(
+        rows, lambda row: open_interest(row["timestamp"], row["sumOpenInterest"], row["sumOpenInterestValue"])
+    )
+
+
+# "Mark Price Kline/Candlestick Data", and the same of the index: [[1700006400000, "5", "7", "4", "6", "0", …]]
+async def _candles(kind: Kind, rest: RestSide, listing: Listing, within: Range) -> Sequence[Any]:
+    query: dict[str, str | int] = {"interval": "1m", "limit": _PAGE_ROWS}
+    if kind is MARK:
+        query["symbol"] = listing.native_symbol
+    else:
+        query["pair"] = listing.native_symbol.partition("_")[0]
+    rows = await _rows(rest, f"/fapi/v1/{kind.name}PriceKlines", query, within, weight=5)
+    return read_page(rows, partial(price_candle, kind))
+
+
+def _open_funding(_context: AdapterContext[Any], rest: RestSide) -> list[FundingPages]:
+    return [FundingPages(partial(_funding, rest), _PAGE_ROWS)]
+
+
+def _open_samples(_context: AdapterContext[Any], rest: RestSide) -> list[GridPages]:
+    return [GridPages(partial(_open_interest, rest), OPEN_INTEREST.row_seconds, _SAMPLE_ROWS, _SAMPLES_KEPT_SECONDS)]
+
+
+def _open_candles(kind: Kind, _context: AdapterContext[Any], rest: RestSide) -> list[GridPages]:
+    return [GridPages(partial(_candles, kind, rest), kind.row_seconds, _PAGE_ROWS)]
+
+
+PAST: OpenSources = {
+    FUNDING.name: _open_funding,
+    OPEN_INTEREST.name: _open_samples,
+    MARK.name: partial(_open_candles, MARK),
+    INDEX.name: partial(_open_candles, INDEX),
+}

@@ -1,0 +1,87 @@
+"""The port that every source of past rows stands behind: an exchange's API, or an archive of files."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple, Protocol
+
+from google.protobuf.message import Message
+
+from ingestors.engine.values import Listing
+from ingestors.exchanges.port import ExchangeAdapter
+from relay.protocol.ranges import Range
+from relay.protocol.settling import SettlingTimes
+from relay.protocol.v1.market_pb2 import PastRows, TradeReference
+
+__all__ = ["Lack", "PastPlan", "PastSource", "PastTask", "counted", "rows_record"]
+
+
+class _Exchange(Protocol):
+    adapter: ExchangeAdapter
+    settling: SettlingTimes
+
+    @property
+    def name(self) -> str: ...
+    async def server_time_ns(self, *, enough_ns: int) -> int: ...
+
+
+@dataclass(frozen=True, slots=True)
+class PastTask:
+    """What a source is given for one attempt.
+
+    Attributes:
+        ask: runs a call to the exchange, and retries it.
+        emit: writes a record to the log. The source sets its rows, its spans and its ``source``.
+        is_estimate: the plan will not be run.
+        trade: a stored trade, with whose id the fetched ones must fit.
+    """
+
+    exchange: _Exchange
+    listing: Listing
+    ask: Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
+    emit: Callable[[PastRows], Awaitable[None]]
+    is_estimate: bool = False
+    trade: TradeReference | None = None
+
+
+class Lack(NamedTuple):
+    """Why a source has left something out."""
+
+    code: str
+    text: str
+
+
+class PastPlan(NamedTuple):
+    """What a source would do.
+
+    Attributes:
+        ranges: the time that it expects to cover.
+        rows, cost: how many rows that is, and the same in words with the files and requests.
+        run: emits the rows.
+    """
+
+    ranges: Sequence[Range]
+    rows: int
+    cost: str
+    run: Callable[[], Awaitable[Lack | None]]
+
+
+class PastSource(Protocol):
+    """One way to get the past of one data kind. After a ``PeerError``, the next source is asked for the rest."""
+
+    async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
+        """Return how it would fetch ascending ranges."""
+
+
+def rows_record(source: str, messages: Iterable[Message], proved: Iterable[Range]) -> PastRows:
+    """Return the record of a kind's numbered messages, and of the time of which all rows are now in the log."""
+    record = PastRows(source=source, messages=[message.SerializeToString() for message in messages])
+    for span in proved:
+        record.spans.add(start=span.start_ns, end=span.end_ns)
+    return record
+
+
+def counted(count: int, noun: str) -> str:
+    """Return a count with its noun, such as "1,200 requests"."""
+    return f"{count:,} {noun}" if count == 1 else f"{count:,} {noun}s"

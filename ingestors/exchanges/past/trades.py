@@ -1,0 +1,34 @@
+"""The source of trades with consecutive ids."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from importlib import import_module
+from typing import NamedTuple
+
+from ingestors.exchanges.archives import FileArchive
+from ingestors.exchanges.past.port import PastPlan, PastTask
+from ingestors.exchanges.trade_paging import PastTradeSource
+from relay.protocol.ranges import Range
+
+__all__ = ["PastSide"]
+
+
+class PastSide(NamedTuple):
+    """An API of trades by id, and its archive. They are one source, because each fills the other's holes by id.
+
+    Attributes:
+        advice: tells a long fetch of an archive that is switched off.
+    """
+
+    trades: PastTradeSource
+    archive: FileArchive | None = None
+    advice: str = ""
+
+    async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
+        """See :class:`~ingestors.exchanges.past.port.PastSource`."""
+        # NumPy is loaded on a thread, because this loop carries the live ticks.
+        module = await asyncio.to_thread(import_module, "ingestors.exchanges.past.trade_fetch")
+        plan: PastPlan = await module.TradesFetch(self, task).plan(ranges)
+        return plan

@@ -1,0 +1,72 @@
+"""The requests and log records of 0.3.0 for past trades and funding, as those that serve every data kind."""
+
+from __future__ import annotations
+
+from google.protobuf.message import Message
+
+from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import FUNDING, TICK
+from relay.protocol.sources import API
+from relay.protocol.v1.contract_pb2 import PastFunding
+from relay.protocol.v1.market_pb2 import PastRows, PastTrades
+from relay.protocol.v1.request_pb2 import HistoryReadyNotification, SubmitHistoricalRequest
+from relay.protocol.v1.work_pb2 import DataRequest
+
+__all__ = ["RELEASED_TYPES", "answer_as_released", "current_record", "current_request", "current_work"]
+
+RELEASED_TYPES = {
+    "TRADES": ("PAST", TICK.name),
+    "TRADES_COST": ("PAST_COST", TICK.name),
+    "FUNDING": ("PAST", FUNDING.name),
+}
+"""By name: the type that replaces it, and the data kind. Requests, work and stored jobs use the same names."""
+_REQUESTS = {SubmitHistoricalRequest.Type.Value(name): current for name, current in RELEASED_TYPES.items()}
+_WORK = {DataRequest.Type.Value(name): current for name, current in RELEASED_TYPES.items()}
+
+
+def current_request(request: SubmitHistoricalRequest) -> tuple[SubmitHistoricalRequest.Type, str]:
+    """Return the type and the data kind that a client of any release asks for."""
+    if request.type not in _REQUESTS:
+        return request.type, request.kind
+    name, kind = _REQUESTS[request.type]
+    return getattr(SubmitHistoricalRequest, name), kind
+
+
+def current_work(request: DataRequest) -> DataRequest:
+    """Return what a manager of any release asks for."""
+    if request.type not in _WORK:
+        return request
+    name, kind = _WORK[request.type]
+    current = DataRequest()
+    current.CopyFrom(request)
+    current.type = getattr(DataRequest, name)
+    current.historical.kind = kind
+    return current
+
+
+def current_record(message: Message) -> Message:
+    """Return a record that an ingestor of any release has written to ``market-past``."""
+    if isinstance(message, PastTrades):
+        record = PastRows.FromString(message.SerializeToString())
+        record.kind = TICK.name
+        return record
+    if isinstance(message, PastFunding):
+        record = PastRows(ticker=message.ticker, kind=FUNDING.name, source=API, job_id=message.origin)
+        record.fetched_at = message.fetched_at
+        record.messages.extend(one.SerializeToString() for one in message.settlements)
+        for span in message.covered:
+            record.spans.add(start=span.start, end=span.end)
+        return record
+    return message
+
+
+def answer_as_released(outcome: HistoryReadyNotification, request_type: int) -> None:
+    """Change an outcome into what a client expects that asked with a type of 0.3.0."""
+    if request_type == SubmitHistoricalRequest.TRADES_COST and outcome.cost:
+        outcome.error_message = outcome.cost
+    is_short = outcome.error_code in (ErrorCode.NO_DATA, ErrorCode.BEFORE_LISTING)
+    if request_type == SubmitHistoricalRequest.FUNDING and is_short:
+        # Such a client takes any code for a failure, and would wait for a span that is named like the message.
+        outcome.status = outcome.OK if outcome.row_count else outcome.NOT_FOUND
+        outcome.error_code = ""
+        outcome.error_message = ""
