@@ -17,6 +17,8 @@ NAMES = (
     "read_bars",
     "stored",
     "collector",
+    "aged",
+    "object_store",
     "import_files",
     "web",
     "history_latency",

@@ -16,12 +16,12 @@ __all__ = ["RELEASE", "install_release"]
 RELEASE = "21da617"
 
 
-def install_release(folder: Path) -> dict[str, str] | None:
+def install_release(folder: Path, commit: str = RELEASE) -> dict[str, str] | None:
     """Install its Python packages; return the environment that selects them, or None if the clone lacks the commit.
 
     It shares this checkout's dependencies and accelerator.
     """
-    archive = subprocess.run(["git", "archive", RELEASE], cwd=ROOT, capture_output=True, check=False)
+    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
         return None
     source, site, tools = folder / "source", folder / "site", Path(sys.executable).parent

@@ -115,6 +115,8 @@ def _read_whole(tables: PagedTables, request: ReadRequest, header: ReadPart) -> 
         case ReadRequest.GAPS:
             rows = tables.read_gaps(request.ticker)
         case ReadRequest.SPANS:
+            # A report begins with the spans.
+            tables.prepare(_kind(request), request.ticker, within=Range(request.start, request.end))
             rows = tables.read_spans(_kind(request), request.ticker, within=Range(request.start, request.end))
         case ReadRequest.NEIGHBORS:
             rows = tables.read_neighbors(_kind(request), request.ticker, within=Range(request.start, request.end))

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
 from pyiceberg.manifest import ManifestFile
 from pyiceberg.table import Table
 from pyiceberg.table.snapshots import Snapshot
 
 from relay.tables.files import plain_path
+from relay.tables.parallel import in_parallel
 from relay.tables.scan_cache import checked_entries, checked_manifests
 
 __all__ = ["DeadFiles"]
@@ -19,46 +21,71 @@ _GRACE = timedelta(minutes=4)
 """For reads that began just before the expiry. It is shorter than the default time between two expiries."""
 
 
+class _Dead(NamedTuple):
+    due: datetime
+    locations: set[str]
+    shared: set[str]
+    """Manifests that list none of them."""
+
+
 class DeadFiles:
     """Those of one table. What a restart forgets is left to :mod:`relay.tables.orphans`."""
 
     def __init__(self) -> None:
-        self._waiting: list[tuple[datetime, set[str]]] = []
+        self._waiting: list[_Dead] = []
+        self._lists: dict[str, list[ManifestFile]] = {}
         self._data_files: dict[str, list[str]] = {}
 
-    def note(self, table: Table, expired: Iterable[Snapshot], now: datetime) -> None:
+    def note(self, table: Table, expired: Sequence[Snapshot], now: datetime) -> None:
         """Find the files of snapshots that ``table`` has just lost."""
-        if table.properties.get("gc.enabled", "true").lower() != "true":
+        if table.properties.get("gc.enabled", "true").lower() != "true" or not expired:
             return
-        dead, named = self._named(table, expired), self._named(table, table.metadata.snapshots)
+        lists = self._manifests(table, [*expired, *table.metadata.snapshots])
+        # A snapshot lists a file once, so no file of another manifest is in one that all snapshots share.
+        shared = set.intersection(*({one.manifest_path for one in manifests} for manifests in lists))
+        dead = self._named(table, expired, shared)
+        named = self._named(table, table.metadata.snapshots, shared)
+        self._lists = {path: found for path, found in self._lists.items() if plain_path(path) in named}
         self._data_files = {path: files for path, files in self._data_files.items() if plain_path(path) in named}
         # A copied table may name files of its original.
         own = plain_path(table.location()).rstrip("/") + "/"
-        self._waiting.append((now + _GRACE, {dead[path] for path in dead.keys() - named if path.startswith(own)}))
+        locations = {dead[path] for path in dead.keys() - named if path.startswith(own)}
+        self._waiting.append(_Dead(now + _GRACE, locations, shared))
 
     def is_due(self, now: datetime) -> bool:
-        return bool(self._waiting) and self._waiting[0][0] <= now
+        return bool(self._waiting) and self._waiting[0].due <= now
 
     def remove(self, table: Table, now: datetime) -> int:
         """Remove the files whose grace is over; return how many."""
-        # The catalog may have been restored meanwhile.
-        named, removed = self._named(table, table.metadata.snapshots), 0
+
+        def delete(location: str) -> bool:
+            with suppress(FileNotFoundError):
+                table.io.delete(location)
+                return True
+            return False
+
+        removed = 0
         while self.is_due(now):
-            for path in self._waiting.pop(0)[1]:
-                if plain_path(path) not in named:
-                    with suppress(FileNotFoundError):
-                        table.io.delete(path)
-                        removed += 1
+            # The catalog may have been restored meanwhile.
+            named = self._named(table, table.metadata.snapshots, self._waiting[0].shared)
+            unnamed = [one for one in self._waiting.pop(0).locations if plain_path(one) not in named]
+            removed += sum(in_parallel(delete, unnamed, location=table.location()))
         return removed
 
-    def _named(self, table: Table, snapshots: Iterable[Snapshot]) -> dict[str, str]:
+    def _manifests(self, table: Table, snapshots: Sequence[Snapshot]) -> list[list[ManifestFile]]:
+        unread = [one for one in snapshots if one.manifest_list not in self._lists]
+        found = in_parallel(lambda one: checked_manifests(one, table.io), unread, location=table.location())
+        self._lists.update(zip((one.manifest_list for one in unread), found, strict=True))
+        return [self._lists[one.manifest_list] for one in snapshots]
+
+    def _named(self, table: Table, snapshots: Sequence[Snapshot], skipped: set[str]) -> dict[str, str]:
         """Return locations by plain path, because engines spell the same location differently."""
-        found, manifests = set[str](), dict[str, ManifestFile]()
-        for snapshot in snapshots:
-            found.add(snapshot.manifest_list)
-            manifests |= {one.manifest_path: one for one in checked_manifests(snapshot, table.io)}
-        for path, manifest in manifests.items():
-            if path not in self._data_files:
-                self._data_files[path] = [entry.data_file.file_path for entry in checked_entries(manifest, table.io)]
-            found.update(self._data_files[path], [path])
+        manifests = {one.manifest_path: one for found in self._manifests(table, snapshots) for one in found}
+        paths = manifests.keys() - skipped
+        unread = sorted(paths - self._data_files.keys())
+        entries = in_parallel(lambda one: checked_entries(manifests[one], table.io), unread, location=table.location())
+        for path, own in zip(unread, entries, strict=True):
+            self._data_files[path] = [entry.data_file.file_path for entry in own]
+        found = {*paths, *(snapshot.manifest_list for snapshot in snapshots)}
+        found.update(*(self._data_files[path] for path in paths))
         return {plain_path(location): location for location in found}

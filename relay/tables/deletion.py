@@ -31,7 +31,7 @@ from relay.tables.deleted import DELETED_PREFIX, KIND_OF_TABLE, Deletion, deleti
 from relay.tables.filters import before_filter, equal_filter, since_filter, tickers_filter
 from relay.tables.imported import MARKED_TABLES
 from relay.tables.internals import all_rows_match
-from relay.tables.rewrites import TableRewriter
+from relay.tables.rewrites import Removal, TableRewriter
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
 from relay.tables.series_snapshot import SeriesSnapshot
 from relay.tables.spans import span_row, spans_table
@@ -110,16 +110,7 @@ class TableDeleter(TableRewriter):
 
         for table in deletion.tables:
             self._commit(table, properties={key: deletion.text()}, is_due=is_new)
-        cuts = self._cuts(deletion)
-        own = tickers_filter([deletion.ticker]) if deletion.ticker else AlwaysTrue()
-        # The evidence goes first: rows without it are only unproved, but evidence without rows is false.
-        self._rewrite(COVERAGE_TABLE, own, partial(_coverage_left, cuts, deletion), is_due=is_open)
-        self._rewrite(SPANS_TABLE, own, partial(_spans_left, cuts, deletion), is_due=is_open)
-        for table in KIND_OF_TABLE:
-            if (rows := deletion.rows(table)) is not None:
-                keep = partial(_rows_left, rows & deletion.known_rows(table), deletion)
-                is_gone = self._is_gone(table, deletion)
-                self._rewrite(table, _filter(table, deletion), keep, is_gone=is_gone, is_due=is_open)
+        self._remove(self._removals(deletion), is_due=is_open)
         for table in reversed(deletion.tables):
             self._commit(table, properties={key: done.text()}, is_due=is_open)
 
@@ -153,6 +144,22 @@ class TableDeleter(TableRewriter):
         bounds = (one.get(field.field_id) for file in files for one in (file.lower_bounds, file.upper_bounds) if one)
         times = [int(from_bytes(LongType(), bound)) * unit for bound in bounds if bound is not None]
         return Range(min(times), max(times)) if times else None
+
+    def _removals(self, deletion: Deletion) -> dict[str, Removal]:
+        cuts = self._cuts(deletion)
+        own = tickers_filter([deletion.ticker]) if deletion.ticker else AlwaysTrue()
+        later = AlwaysTrue() if deletion.imported_from else since_filter("end", deletion.start_ns)
+        found = {
+            COVERAGE_TABLE: Removal(own, partial(_of_ticker, deletion.ticker, partial(_coverage_left, cuts, deletion))),
+            SPANS_TABLE: Removal(
+                And(own, later), partial(_of_ticker, deletion.ticker, partial(_spans_left, cuts, deletion))
+            ),
+        }
+        for table in KIND_OF_TABLE:
+            if (rows := deletion.rows(table)) is not None:
+                keep = partial(_rows_left, rows & deletion.known_rows(table), deletion)
+                found[table] = Removal(_filter(table, deletion), keep, self._is_gone(table, deletion))
+        return found
 
     def _stored(self, deletion: Deletion) -> defaultdict[str, list[Range]]:
         """Return the time in which a deletion finds rows or coverage, by series."""
@@ -265,6 +272,15 @@ def _spared_times(deletion: Deletion) -> Range:
     if deletion.is_retention:
         return Range(0, 0)
     return Range(deletion.at_ns + 1, max(deletion.at_ns + 1, time.time_ns()))
+
+
+def _of_ticker(ticker: str, keep: Callable[[pa.Table], pa.Table], rows: pa.Table) -> pa.Table:
+    """Apply ``keep``, which works row by row, to the rows of one ticker alone, or of all if it is empty."""
+    if not ticker:
+        return keep(rows)
+    own = rows.filter(pc.field("ticker") == ticker)
+    kept = keep(own)
+    return rows if kept.equals(own) else pa.concat_tables([rows.filter(pc.field("ticker") != ticker), kept])
 
 
 def _rows_left(deleted: pc.Expression, deletion: Deletion, rows: pa.Table) -> pa.Table:

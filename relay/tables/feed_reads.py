@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import pyarrow as pa
 
@@ -13,9 +13,11 @@ from relay.protocol.ranges import Range, intersect
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.catalog_file import FollowedCatalog
 from relay.tables.deleted import deletions
+from relay.tables.files import is_local
 from relay.tables.filters import spans_of_filter, tickers_filter
 from relay.tables.imported import ImportMark, import_marks
 from relay.tables.inventory import inventory
+from relay.tables.parallel import in_parallel
 from relay.tables.port import FeedRange, StoredSeries
 from relay.tables.scan_cache import read_cached
 from relay.tables.schema import (
@@ -90,6 +92,22 @@ class FeedReads:
         """Return the newest version of a kind's table."""
         with storage_errors(f"reading market.{kind.storage.table}"):
             return SeriesSnapshot(open_table(self._catalog.current(), kind.storage.table), kind.storage)
+
+    def prepare(self, kind: Kind, ticker: str, *, within: Range) -> None:
+        """Fetch side by side what a report on a range needs from an object store.
+
+        Its spans, gaps and rows must be read in this order, and each of them takes several round trips.
+        """
+        catalog = self._catalog.current()
+        if catalog is None or is_local(warehouse := catalog.properties.get("warehouse", "")):
+            return
+        reads: list[Callable[[], object]] = [
+            lambda: self.snapshot(kind).prepare(ticker, within),
+            lambda: self.read_spans(kind, ticker, within=within),
+        ]
+        if kind is TICK:
+            reads.append(lambda: self.read_gaps(ticker))
+        in_parallel(lambda read: read(), reads, location=warehouse)
 
     def read_records(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
         """Return the rows of a series with an exchange time in a range, ascending by ticker, time and number."""

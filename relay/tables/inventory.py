@@ -6,7 +6,8 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from functools import cache
+from functools import cache, partial
+from itertools import chain
 from typing import Any
 
 import pyarrow as pa
@@ -15,17 +16,20 @@ from pyiceberg.catalog import Catalog
 from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.expressions.parser import parse
 
+from relay.protocol.books.stored import withdrawn_of
 from relay.protocol.evidence import Run, joined, proved, spans_of_rows
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect, union
+from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.coverage import SERIES_FIELDS, SeriesCoverage, coverage_by_series
+from relay.tables.files import is_local
 from relay.tables.filters import equal_filter, since_filter, tickers_filter
+from relay.tables.parallel import in_parallel
 from relay.tables.port import StoredSeries
-from relay.tables.scan_cache import read_cached
+from relay.tables.scan_cache import head_manifests, read_cached
 from relay.tables.schema import (
     COVERAGE_TABLE,
     GAPS_TABLE,
@@ -34,11 +38,13 @@ from relay.tables.schema import (
     SPANS_TABLE,
     TABLE_COLUMNS,
 )
+from relay.tables.series_snapshot import SeriesSnapshot
 from relay.tables.summaries import NO_RUN
 from relay.tables.summary_reads import Question, summary_of
 
 __all__ = ["inventory"]
 
+_PAGE_ROWS = 32_768
 _LEAD_NS = 86_400 * NANOSECONDS
 """The rows of this time before ``since`` are read too, because the last of them proves the time up to the next."""
 
@@ -50,6 +56,7 @@ class _Tally:
     first_ns: int = 2**63
     last_ns: int = 0
     runs: list[Run] = field(default_factory=list)
+    losses_ns: set[int] = field(default_factory=set)
 
 
 def inventory(
@@ -61,15 +68,21 @@ def inventory(
         pattern: a ticker, or a pattern with ``*``.
         kind: only this data kind, or "ohlc" for bars.
         since_ns: only what lies at or after this time. Unless it is a midnight in UTC, the files that reach across it
-            are read, to count their rows. No other data file of bars or of a series is.
+            are read, to count their rows. Otherwise only the rows before a book's lost update are read.
         allowed: a user's ticker list.
     """
     is_wanted = cache(lambda ticker: fnmatchcase(ticker, pattern) and any(fnmatchcase(ticker, p) for p in allowed))
     tables = _Tables(catalog, None if "*" in pattern else pattern, is_wanted)
-    found = list(_bars(tables, since_ns)) if kind in ("", BARS) else []
-    for one in KINDS.values():
-        if one.storage.number and kind in ("", one.name):
-            found += _series(tables, one, since_ns)
+    kinds = [one for one in KINDS.values() if one.storage.number and kind in ("", one.name)]
+    names = [SPANS_TABLE, GAPS_TABLE, *(one.storage.table for one in kinds)] if kinds else []
+    reads = [partial(_series, tables, one, since_ns) for one in kinds]
+    if kind in ("", BARS):
+        names += [COVERAGE_TABLE, OHLC_TABLE]
+        reads.append(partial(_bars, tables, since_ns))
+    warehouse = catalog.properties.get("warehouse", "") if catalog else ""
+    if not is_local(warehouse):
+        in_parallel(tables.open, names, location=warehouse)
+    found = chain.from_iterable(in_parallel(lambda read: list(read()), reads, location=warehouse))
     return sorted(found, key=lambda one: (one.ticker, one.kind, one.period_seconds))
 
 
@@ -78,6 +91,12 @@ class _Tables:
     catalog: Catalog | None
     ticker: str | None
     is_wanted: Callable[[str], bool]
+
+    def open(self, name: str) -> None:
+        """Fetch the newest version of a table ahead of its turn."""
+        with storage_errors(f"reading market.{name}"):
+            if (table := open_table(self.catalog, name)) is not None:
+                head_manifests(table)
 
     def rows(self, name: str, matching: BooleanExpression, names: Sequence[str]) -> pa.Table:
         """Return the rows of the wanted tickers in a table of evidence."""
@@ -113,6 +132,8 @@ class _Tables:
             tally.size_bytes += row["size_bytes"]
             tally.first_ns = min(tally.first_ns, row["min_ns"])
             tally.last_ns = max(tally.last_ns, row["max_ns"])
+            if row["loss_ns"]:
+                tally.losses_ns.add(row["loss_ns"])
         runs = pa.concat_tables([earlier, counted] if lead_ns else [counted]).filter(pc.field("first") != NO_RUN)
         columns = (runs[column].to_pylist() for column in ("ticker", "period_seconds", *Run._fields))
         for ticker, period, *run in zip(*columns, strict=True):
@@ -142,6 +163,16 @@ def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries
     for (ticker, _), tally in tables.tallies(kind.storage.table, since_ns, _LEAD_NS).items():
         claims = spans_of_rows(spans[ticker], gaps[ticker])
         known = tuple(intersect(Range(since_ns, 2**63 - 1), proved(joined(tally.runs), claims)))
+        if doubted := [part for part in known if part.end_ns in tally.losses_ns]:
+            withdrawn = _withdrawn(tables, kind, ticker, doubted)
+            known = tuple(left for part in known for left in subtract(part, withdrawn))
         span = Range(tally.first_ns, tally.last_ns + 1) if tally.rows else Range(since_ns, since_ns)
         if tally.rows or known:
             yield StoredSeries(ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known)
+
+
+def _withdrawn(tables: _Tables, kind: Kind, ticker: str, doubted: Sequence[Range]) -> list[Range]:
+    """Return the quiet time that a lost update withdraws from a book, which row numbers alone do not show."""
+    with storage_errors(f"reading market.{kind.storage.table}"):
+        snapshot = SeriesSnapshot(open_table(tables.catalog, kind.storage.table), kind.storage)
+    return withdrawn_of(lambda within, columns: snapshot.page(ticker, within, _PAGE_ROWS, columns), doubted)

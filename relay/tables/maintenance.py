@@ -1,4 +1,4 @@
-"""The maintenance job's interface to the tables: compaction, snapshot expiry and orphan removal."""
+"""The maintenance job's interface to the tables: compaction, tidying, snapshot expiry and orphan removal."""
 
 from __future__ import annotations
 
@@ -11,11 +11,20 @@ from functools import partial
 
 from relay.errors import SettingsError
 from relay.tables.catalog import TableSettings, open_catalog, open_table, storage_errors
-from relay.tables.compaction import COMPACTED_TABLES, Compacted, CompactionRules, compact, groups_of, small_files
+from relay.tables.compaction import (
+    COMPACTED_TABLES,
+    Compacted,
+    CompactionRules,
+    Window,
+    compact,
+    groups_of,
+    small_files,
+)
 from relay.tables.dead_files import DeadFiles
 from relay.tables.expiry import expirable_snapshots, expire_snapshots
 from relay.tables.orphans import find_orphans, remove_orphans
-from relay.tables.schema import TABLE_COLUMNS
+from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
+from relay.tables.tidying import merge_coverage, merge_spans, tidy_manifests
 
 __all__ = [
     "MAINTAINED_TABLES",
@@ -72,6 +81,8 @@ class TableMaintenance:
     def __init__(self, settings: TableSettings) -> None:
         self._catalog = open_catalog(settings)
         self._seen: dict[str, str] = {}
+        self._settled = defaultdict[str, set[Window]](set)
+        self._spans_merged_on: int | None = None
         self._dead = defaultdict[str, DeadFiles](DeadFiles)
 
     def compact(
@@ -87,10 +98,33 @@ class TableMaintenance:
         seen = f"{self._head(name)} {closed_before_ns // (86_400 * 10**9)} {now_ns // (3_600 * 10**9)}"
         if self._seen.get(name) == seen:
             return Compacted()
-        done = compact(self._catalog, name, rules, closed_before_ns=closed_before_ns, stopping=stopping, now_ns=now_ns)
+        done = compact(
+            self._catalog,
+            name,
+            rules,
+            closed_before_ns=closed_before_ns,
+            stopping=stopping,
+            now_ns=now_ns,
+            settled=self._settled[name],
+        )
         if not done.commits and not stopping.is_set():
             self._seen[name] = seen
         return done
+
+    def merge_evidence(self, name: str, *, now_ns: int, stopping: threading.Event) -> int:
+        """Merge rows of coverage, or once a day of spans; return by how many rows the table has shrunk."""
+        if name == COVERAGE_TABLE:
+            return merge_coverage(self._catalog, now_ns=now_ns, stopping=stopping)
+        day = now_ns // (86_400 * 10**9)
+        if name != SPANS_TABLE or self._spans_merged_on == day:
+            return 0
+        saved = merge_spans(self._catalog, now_ns=now_ns)
+        self._spans_merged_on = day
+        return saved
+
+    def tidy_manifests(self, name: str, *, closed_before_ns: int, stopping: threading.Event) -> int:
+        """See :func:`relay.tables.tidying.tidy_manifests`."""
+        return tidy_manifests(self._catalog, name, closed_before_ns=closed_before_ns, stopping=stopping)
 
     def expire(
         self, name: str, *, older_than: datetime, count_max: int, at_least: int = 1, now: datetime | None = None

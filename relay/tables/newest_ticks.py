@@ -11,18 +11,28 @@ from pyiceberg.types import LongType
 
 from relay.tables.catalog import storage_errors
 from relay.tables.filters import stored_time
+from relay.tables.manifests import Calendar
+from relay.tables.scan_cache import head_manifests, plan_files
 
 __all__ = ["newest_live_ns", "newest_ticks"]
 
+_DAY_NS = 86_400 * 10**9
 _LOGGED = parse("log_partition >= 0")
 
 
 def newest_live_ns(table: Table) -> int:
     """Return the time of the newest trade that came through the event log, from the files' statistics; 0 if none."""
     field = table.schema().find_field("time_ns").field_id
+    calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+    newest_ns = 0
     with storage_errors("reading market.ticks"):
-        bounds = [task.file.upper_bounds.get(field) for task in table.scan(_LOGGED).plan_files()]
-    return max((int(from_bytes(LongType(), bound)) for bound in bounds if bound is not None), default=0)
+        ends = {one: calendars[one.partition_spec_id].units_of(one).stop * _DAY_NS for one in head_manifests(table)}
+        for manifest in sorted(ends, key=ends.__getitem__, reverse=True):
+            if ends[manifest] <= newest_ns:
+                break
+            bounds = [task.file.upper_bounds.get(field) for task in plan_files(table.scan(_LOGGED), [manifest])]
+            newest_ns = max([newest_ns, *(int(from_bytes(LongType(), one)) for one in bounds if one is not None)])
+    return newest_ns
 
 
 def newest_ticks(table: Table, *, since_ns: int) -> dict[str, tuple[int, int]]:

@@ -26,6 +26,7 @@ _SMALL_BYTES = 512 << 10
 """Transferring this much takes about as long as one more round trip."""
 _KEPT_BYTES_MAX = 32 << 20
 _HANDLE_BYTES = 4 << 10
+_TABLE_PREFIXES = ("market-relay.", "write.", "commit.")
 
 
 class _Store:
@@ -93,9 +94,6 @@ class ObjectStoreIO(SyncedFileIO):
         return _store(os.getpid(), scheme, host, self._access), path
 
 
-_TABLE_PREFIXES = ("market-relay.", "write.", "commit.")
-
-
 class _Object(PyArrowFile):
     def __init__(self, location: str, store: _Store, path: str) -> None:
         super().__init__(location, path, store.files)
@@ -109,7 +107,7 @@ class _Object(PyArrowFile):
         content = self._store.kept(self._path)
         if content is None:
             content = super().open()
-            if content.size() <= _SMALL_BYTES or not self._path.endswith((".parquet", ".arrow")):
+            if content.size() <= _SMALL_BYTES or not self._path.endswith(".parquet"):
                 content = content.read()
             self._store.keep(self._path, content)
         return pa.BufferReader(content) if isinstance(content, bytes) else pa.PythonFile(_Ranges(content), "r")

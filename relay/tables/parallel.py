@@ -20,9 +20,9 @@ __all__ = ["REQUESTS_MAX", "in_parallel", "prefetch", "read_each"]
 T = TypeVar("T")
 R = TypeVar("R")
 REQUESTS_MAX = 64
-"""At once, for one call."""
+"""How many files a caller should ask for at once."""
 _PREFETCHED_MAX = 1_000
-_DEPTH_MAX = 3
+_DEPTH_MAX = 4
 _THREAD = threading.local()
 
 
@@ -55,4 +55,4 @@ def prefetch(io: FileIO, locations: Sequence[str]) -> None:
 @cache
 def _pool(_process: int, depth: int) -> ThreadPoolExecutor:
     """A task that waited for tasks of its own pool could block it, so each level of nesting has one."""
-    return ThreadPoolExecutor(REQUESTS_MAX, "store", setattr, (_THREAD, "depth", depth + 1))
+    return ThreadPoolExecutor(2 * REQUESTS_MAX, "store", setattr, (_THREAD, "depth", depth + 1))

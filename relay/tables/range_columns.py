@@ -13,7 +13,7 @@ __all__ = ["flat_ranges", "joined_ranges", "lies_in"]
 
 def flat_ranges(rows: pa.Table, column: str, others: Sequence[str]) -> pa.Table:
     """Return a row for each range of a list column that is not empty, with other columns of its row."""
-    lists = rows[column].combine_chunks()
+    lists = rows[column].combine_chunks() if len(rows) else pa.array([], rows[column].type)
     ranges = pc.list_flatten(lists)
     # A null cell may still have room for values, so the owners are counted from the lengths.
     owners = np.repeat(np.arange(len(rows)), pc.list_value_length(lists).fill_null(0).to_numpy())

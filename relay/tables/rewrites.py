@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import uuid
 from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import NamedTuple
 
 import pyarrow as pa
 from pyiceberg.expressions import BooleanExpression
@@ -17,12 +18,27 @@ from relay.tables.catalog import TableSettings, ensure_tables, existing_table, o
 from relay.tables.file_changes import FileChange, FilesGoneError
 from relay.tables.file_rewrites import rewritten
 from relay.tables.scan_cache import plan_files
+from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE
 from relay.tables.transaction import commit
 
-__all__ = ["TableRewriter"]
+__all__ = ["Removal", "TableRewriter"]
 
 _TRIES = 20
 _FILES_PER_COMMIT = 100
+
+
+class Removal(NamedTuple):
+    """What goes from one table.
+
+    Attributes:
+        matching: selects the files that may hold such rows.
+        keep: returns what stays of a file's rows.
+        is_gone: whether a file is dropped unread.
+    """
+
+    matching: BooleanExpression
+    keep: Callable[[pa.Table], pa.Table]
+    is_gone: Callable[[DataFile], bool] = lambda _: False
 
 
 class TableRewriter:
@@ -37,20 +53,15 @@ class TableRewriter:
         """Close the catalog's connections."""
         self._catalog.close()
 
-    def _rewrite(
-        self,
-        name: str,
-        matching: BooleanExpression,
-        keep: Callable[[pa.Table], pa.Table],
-        *,
-        is_gone: Callable[[DataFile], bool] = lambda _: False,
-        is_due: Callable[[Table], bool] = lambda _: True,
-    ) -> None:
-        """Replace each matching file by what ``keep`` leaves of it. One that ``is_gone`` is dropped unread.
+    def _remove(self, removals: Mapping[str, Removal], *, is_due: Callable[[Table], bool] = lambda _: True) -> None:
+        """Remove rows, by table. Nothing is committed to a version of a table for which ``is_due`` is False."""
+        # The evidence goes first: rows without it are only unproved, but evidence without rows is false.
+        for name in sorted(removals, key=lambda name: name not in (COVERAGE_TABLE, SPANS_TABLE)):
+            self._rewrite(name, removals[name], is_due)
 
-        Files are rewritten before their commit starts, which otherwise could never win against a busy job.
-        Nothing is committed to a version of the table for which ``is_due`` is False.
-        """
+    def _rewrite(self, name: str, removal: Removal, is_due: Callable[[Table], bool]) -> None:
+        """Files are rewritten before their commit starts, which would otherwise hold up a busy job."""
+        matching, keep, is_gone = removal
         for _ in range(_TRIES):
             with storage_errors(f"removing rows from market.{name}"):
                 table = self._table(name)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterator
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import NamedTuple
 
 from cachetools import LRUCache, cached
@@ -15,7 +15,9 @@ from pyiceberg.types import StringType
 
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX, INT64_MIN
-from relay.tables.scan_cache import checked_entries, manifests_of
+from relay.tables.manifests import Calendar
+from relay.tables.parallel import in_parallel
+from relay.tables.scan_cache import checked_entries, head_manifests
 
 __all__ = ["IndexedFile", "indexed_files"]
 
@@ -47,14 +49,10 @@ class IndexedFile(NamedTuple):
 
 def indexed_files(table: Table, ticker: str | None, within: Range) -> list[IndexedFile]:
     """Return the files that may hold rows of a range, and of a ticker or any, ascending by their first time."""
-    snapshot = table.current_snapshot()
-    return sorted(
-        file
-        for manifest in (manifests_of(snapshot, table.io) if snapshot and within else ())
-        if manifest.content == ManifestContent.DATA and _touches(table, manifest, within)
-        for file in _files(table, manifest)
-        if file.may_hold(ticker, within)
-    )
+    head = head_manifests(table) if within else ()
+    manifests = [one for one in head if one.content == ManifestContent.DATA and _touches(table, one, within)]
+    listed = in_parallel(partial(_files, table), manifests, location=table.location())
+    return sorted(file for files in listed for file in files if file.may_hold(ticker, within))
 
 
 @lru_cache(4_096)
@@ -70,11 +68,13 @@ def _partitions(table: Table, manifest: ManifestFile, column: str, kind: type) -
 
 
 def _touches(table: Table, manifest: ManifestFile, within: Range) -> bool:
-    for place in _partitions(table, manifest, "time", DayTransform) if manifest.partitions else ():
-        days = (manifest.partitions or [])[place]
-        first, last = _integer(days.lower_bound, INT64_MIN), _integer(days.upper_bound, INT64_MAX)
-        return first * _DAY_NS < within.end_ns and (last + 1) * _DAY_NS > within.start_ns
-    return True
+    calendar = Calendar.of(
+        next(spec for spec in table.metadata.partition_specs if spec.spec_id == manifest.partition_spec_id)
+    )
+    if not isinstance(calendar.transform, DayTransform):
+        return True
+    days = calendar.units_of(manifest)
+    return days.start * _DAY_NS < within.end_ns and days.stop * _DAY_NS > within.start_ns
 
 
 @cached(

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import cached_property
-from itertools import islice
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cached_property, partial
+from itertools import accumulate, islice
 from typing import TypeVar
 
 import pyarrow as pa
@@ -14,12 +14,13 @@ from pyiceberg.expressions import AlwaysTrue
 from pyiceberg.io.pyarrow import ArrowScan
 from pyiceberg.manifest import ManifestContent
 from pyiceberg.table import FileScanTask, Table
-from pyiceberg.utils.concurrent import ExecutorFactory
 
 from relay.protocol.evidence import REACH_NS, Run, joined, runs_of, unnumbered_in
 from relay.protocol.kinds.storage import Storage
 from relay.protocol.ranges import Range, union
 from relay.tables.catalog import storage_errors
+from relay.tables.files import is_local
+from relay.tables.parallel import REQUESTS_MAX, in_parallel, read_each
 from relay.tables.row_groups import RowGroup, row_groups
 from relay.tables.scan_cache import manifests_of
 from relay.tables.schema import fitted
@@ -30,7 +31,8 @@ __all__ = ["SeriesSnapshot"]
 T = TypeVar("T")
 _NEIGHBORS = 16
 """More than one, because trade times can be slightly out of the order of their ids."""
-_GROUPS_AT_ONCE = 32
+_GROUPS_AT_ONCE = 64
+_ROWS_AHEAD = 8_000_000
 
 
 class SeriesSnapshot:
@@ -76,7 +78,9 @@ class SeriesSnapshot:
             groups = self.groups(ticker, within)
             while some := list(islice(groups, _GROUPS_AT_ONCE)):
                 runs += [group.run for group in some if group.run and _is_inside(group, within)]
-                for found, count in _each(measure, [one for one in some if not (one.run and _is_inside(one, within))]):
+                for found, count in self._each(
+                    measure, [one for one in some if not (one.run and _is_inside(one, within))]
+                ):
                     runs += found
                     unnumbered += count
         return joined(runs), unnumbered
@@ -87,6 +91,18 @@ class SeriesSnapshot:
         after = Range(within.end_ns, min(2**63 - 1, within.end_ns + REACH_NS))
         with storage_errors(self._what):
             return pa.concat_tables([self._nearest(ticker, before, -1), self._nearest(ticker, after, 1)])
+
+    def prepare(self, ticker: str, within: Range) -> None:
+        """Open at once the first files of a range in an object store, and those next to it."""
+        if self._table is None:
+            return
+        around = Range(max(0, within.start_ns - REACH_NS), min(2**63 - 1, within.end_ns + REACH_NS))
+        with storage_errors(self._what):
+            files = indexed_files(self._table, ticker, around)
+            before = sorted((one for one in files if one.last_ns < within.start_ns), key=lambda one: one.last_ns)
+            inside = [one for one in files if one.may_hold(None, within)]
+            after = [one for one in files if one.first_ns >= within.end_ns]
+            self._open(self._table, [*before[-1:], *inside[: _at_once(inside)], *after[:1]])
 
     def having_rows(self, wanted: Sequence[tuple[str, Range]]) -> set[tuple[str, Range]]:
         """Return the tickers and ranges that hold a row. A file is opened only while it can answer an open one."""
@@ -100,17 +116,25 @@ class SeriesSnapshot:
                         waiting -= self._held_by(self._groups_of(self._table, file), asked)
         return set(wanted) - waiting
 
-    def groups(self, ticker: str | None, within: Range, sign: int = 1) -> Iterator[RowGroup]:
+    def groups(
+        self, ticker: str | None, within: Range, sign: int = 1, *, is_searching: bool = False
+    ) -> Iterator[RowGroup]:
         """Yield the row groups that may hold rows, by first time, or for ``sign`` -1 back from the last.
 
-        A file is opened when its turn comes.
+        A local file is opened when its turn comes. In an object store many are opened at once; with
+        ``is_searching`` one at first, then twice as many each time.
         """
         if self._table is None:
             return
         waiting: list[tuple[int, str, int, RowGroup]] = []
-        for file in sorted(indexed_files(self._table, ticker, within), key=lambda file: _distance(file, sign)):
+        files = sorted(indexed_files(self._table, ticker, within), key=lambda file: _distance(file, sign))
+        opened = 0
+        for place, file in enumerate(files):
             while waiting and waiting[0][0] <= _distance(file, sign):
                 yield heapq.heappop(waiting)[-1]
+            if place == opened:
+                opened += _at_once(files[place : place + (max(1, place) if is_searching else REQUESTS_MAX)])
+                self._open(self._table, files[place:opened])
             for group in self._groups_of(self._table, file):
                 if _may_hold(group, ticker, within):
                     heapq.heappush(waiting, (_distance(group, sign), group.path, group.index, group))
@@ -131,6 +155,13 @@ class SeriesSnapshot:
             start, end = times.searchsorted([within.start_ns, min(within.end_ns, 2**63 - 1)]).tolist()
             return rows.slice(start, end - start)
         return rows.filter((times >= within.start_ns) & (times < within.end_ns))
+
+    def _open(self, table: Table, files: Sequence[IndexedFile]) -> None:
+        if not is_local(table.location()):
+            in_parallel(partial(self._groups_of, table), files, location=table.location())
+
+    def _each(self, function: Callable[[RowGroup], T], groups: Sequence[RowGroup]) -> list[T]:
+        return read_each(function, groups, location=groups[0].path) if groups else []
 
     def _held_by(self, groups: Sequence[RowGroup], asked: Sequence[tuple[str, Range]]) -> set[tuple[str, Range]]:
         held: set[tuple[str, Range]] = set()
@@ -186,7 +217,7 @@ class SeriesSnapshot:
         def key_at(rows: pa.Table, index: int) -> tuple[int, ...]:
             return tuple(rows[name][index].as_py() for name in key)
 
-        if len(parts := list(filter(len, _each(read, groups)))) <= 1:
+        if len(parts := list(filter(len, self._each(read, groups)))) <= 1:
             return parts[0] if parts else columns.empty_table()
         clusters: list[list[pa.Table]] = []
         reach: tuple[int, ...] = ()
@@ -201,7 +232,7 @@ class SeriesSnapshot:
         columns = self._storage.number_columns
         order = [(name, "ascending" if sign > 0 else "descending") for name in reversed(columns.names)]
         best = columns.empty_table()
-        for group in self.groups(ticker, window, sign):
+        for group in self.groups(ticker, window, sign, is_searching=True):
             if len(best) and _distance(group, sign) > sign * best["time_ns"][0].as_py():
                 break
             rows = self.rows_of(group, ticker, window, columns)
@@ -211,8 +242,10 @@ class SeriesSnapshot:
         return best
 
 
-def _each(function: Callable[[RowGroup], T], groups: Sequence[RowGroup]) -> Iterable[T]:
-    return ExecutorFactory.get_or_create().map(function, groups) if len(groups) > 1 else map(function, groups)
+def _at_once(files: Sequence[IndexedFile]) -> int:
+    """Return how many of the next files to open together. The footers of large ones would crowd the cache."""
+    totals = accumulate(file.rows for file in files[:REQUESTS_MAX])
+    return max(1, sum(total <= _ROWS_AHEAD for total in totals))
 
 
 def _distance(bounds: IndexedFile | RowGroup, sign: int) -> int:

@@ -18,7 +18,7 @@ from relay.tables.catalog import storage_errors
 from relay.tables.deleted import uncovered
 from relay.tables.filters import tickers_filter
 from relay.tables.imported import MARK_PREFIX, MARKED_TABLES, ImportMark, import_marks
-from relay.tables.rewrites import TableRewriter
+from relay.tables.rewrites import Removal, TableRewriter
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SPANS_TABLE, TICKS_TABLE
 
 __all__ = ["SimulatedRows"]
@@ -43,10 +43,8 @@ class SimulatedRows(TableRewriter):
     def unmark(self, tickers: Iterable[str]) -> None:
         """Let the jobs store these tickers again, because the log carries real data of them."""
         names = {MARK_PREFIX + ticker for ticker in tickers}
-        for table in map(self._table, sorted(MARKED_TABLES, key=OHLC_TABLE.__eq__)):
-            if found := names & table.properties.keys():
-                with storage_errors("removing the marks of imported tickers"), table.transaction() as change:
-                    change.remove_properties(*found)
+        for name in sorted(MARKED_TABLES, key=OHLC_TABLE.__eq__):
+            self._commit(name, unset=names, is_due=lambda table: not names.isdisjoint(table.properties))
 
     def imported(self) -> dict[str, ImportMark]:
         """Return marks for the tickers that have imported rows, found from the rows."""
@@ -72,13 +70,11 @@ class SimulatedRows(TableRewriter):
 
     def remove(self, ticker: str) -> None:
         """Remove every row of a marked ticker that was not imported. Can be repeated after an interruption."""
-        # Coverage goes first, because covered implies visible.
-        keep = partial(_real, COVERAGE_TABLE, ticker, self._simulated_times(ticker))
-        self._rewrite(COVERAGE_TABLE, tickers_filter([ticker]), keep)
-        for name in MARKED_TABLES:
-            if name != COVERAGE_TABLE:
-                matching = tickers_filter([ticker]) if name == SPANS_TABLE else _logged(ticker)
-                self._rewrite(name, matching, partial(_real, name, ticker, {}))
+        own = tickers_filter([ticker])
+        removals = {name: Removal(_logged(ticker), partial(_real, name, ticker, {})) for name in MARKED_TABLES}
+        removals[COVERAGE_TABLE] = Removal(own, partial(_real, COVERAGE_TABLE, ticker, self._simulated_times(ticker)))
+        removals[SPANS_TABLE] = Removal(own, partial(_real, SPANS_TABLE, ticker, {}))
+        self._remove(removals)
 
     def _simulated_times(self, ticker: str) -> dict[int, IntervalSet]:
         """An import of 0.2.0 covered the simulated bars that it left in place; without them that time is unknown."""

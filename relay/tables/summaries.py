@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 from pyiceberg.manifest import DataFile
 
 from relay.protocol import sources
+from relay.protocol.books.validity import shows_loss
 from relay.protocol.periods import NANOSECONDS
 from relay.tables.schema import SERIES_TABLES
 
@@ -33,15 +34,17 @@ SUMMARY_COLUMNS = pa.schema(
         ("ticker", pa.string()),
         ("source", pa.string()),
         *((name, pa.int64()) for name in ("period_seconds", "rows", "size_bytes", "min_ns", "max_ns")),
-        *((name, pa.int64()) for name in ("first", "last", "first_ns", "last_ns")),
+        *((name, pa.int64()) for name in ("first", "last", "first_ns", "last_ns", "loss_ns")),
     ]
 )
 """One row for each run of consecutive numbers, and one for the rows outside of runs, whose ``first`` is ``NO_RUN``.
 
 ``min_ns`` and ``max_ns`` bound the times; ``first_ns`` and ``last_ns`` are those of the run's ends. Among bars, a run
-is a stretch of complete bars that were built from ticks, and ``market.coverage`` vouches for the others.
+is a stretch of complete bars that were built from ticks, and ``market.coverage`` vouches for the others. ``loss_ns``
+is the latest time at which a book's row says that an update was lost, or 0.
 """
 _DAY_NS = 86_400 * NANOSECONDS
+_BOOK_COLUMNS = {"reason", "bid_prices"}
 _RUNS_MAX = 2_000
 """In a file, beyond one for each ticker and day."""
 
@@ -59,7 +62,8 @@ def source_columns(names: Sequence[str]) -> tuple[str, ...]:
     numbers = [one.number for one in SERIES_TABLES.values() if one.number in names]
     if not numbers or "time_ns" not in names:
         return ()
-    return "ticker", numbers[0], "time_ns", "log_partition", "imported_from", "fetched_from"
+    reason = ["reason"] if set(names) >= _BOOK_COLUMNS else []
+    return "ticker", numbers[0], "time_ns", "log_partition", "imported_from", "fetched_from", *reason
 
 
 def summarize(rows: pa.Table, size_bytes: int, *, cut_ns: int = 0) -> pa.Table:
@@ -83,7 +87,7 @@ def summarize(rows: pa.Table, size_bytes: int, *, cut_ns: int = 0) -> pa.Table:
     # An import makes up negative numbers for trades without ids, and those prove nothing.
     numbers = np.maximum(numbers, NO_RUN)
     ones = np.ones(len(rows), np.int64)
-    columns = [periods, ones, ones, times, times, numbers, numbers, times, times]
+    columns = [periods, ones, ones, times, times, numbers, numbers, times, times, _losses(rows, times)]
     found = _joined(_encoded(rows["ticker"]), _sources(rows), columns, 2 * (times // _DAY_NS) + (times >= cut_ns))
     sizes = np.diff(np.cumsum(found["rows"].to_numpy()) * size_bytes // len(rows), prepend=0)
     return found.set_column(SUMMARY_COLUMNS.get_field_index("size_bytes"), "size_bytes", pa.array(sizes))
@@ -103,6 +107,13 @@ def is_too_scattered(summary: pa.Table) -> bool:
         return False
     days = summary.select(["ticker", "period_seconds"]).append_column("day", pc.divide(summary["min_ns"], _DAY_NS))
     return len(summary) > _RUNS_MAX + len(days.group_by(days.column_names).aggregate([]))
+
+
+def _losses(rows: pa.Table, times: np.ndarray) -> np.ndarray:
+    if "reason" not in rows.column_names:
+        return np.zeros(len(rows), np.int64)
+    reasons = pa.array(filter(shows_loss, pc.unique(rows["reason"]).drop_null().to_pylist()), rows["reason"].type)
+    return np.where(pc.is_in(rows["reason"], reasons).to_numpy(), times, 0)
 
 
 def _encoded(texts: pa.ChunkedArray) -> pa.DictionaryArray:
@@ -135,7 +146,7 @@ def _joined(
         order = np.lexsort(keys[::-1])
         keys = [key[order] for key in keys]
         columns = [column[order] for column in columns]
-    periods, rows, sizes, min_ns, max_ns, firsts, lasts, first_ns, last_ns = columns
+    periods, rows, sizes, min_ns, max_ns, firsts, lasts, first_ns, last_ns, loss_ns = columns
     is_joined = (firsts[1:] - 1 <= lasts[:-1]) & (lasts[1:] >= lasts[:-1])
     for key in (*keys[:-1], firsts == NO_RUN):
         is_joined &= key[1:] == key[:-1]
@@ -153,6 +164,7 @@ def _joined(
         lasts[ends],
         first_ns[starts],
         last_ns[ends],
+        np.maximum.reduceat(loss_ns, starts),
     ]
     return pa.table(joined, schema=SUMMARY_COLUMNS)
 

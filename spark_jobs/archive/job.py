@@ -43,7 +43,7 @@ class ArchiveJob(StreamJob[ArchiveParameters, ArchiveResult]):
         spec = StreamSpec(
             name,
             (context.topic(self._kinds[0].log_topic),),
-            trigger_ms=context.settings.ticks_trigger_seconds * 1_000,
+            trigger_ms=context.settings.archive_seconds() * 1_000,
             batch_records_max=context.settings.ticks_per_batch_max,
             driver_records_max=records_max,
             driver_ticks_max=ticks_max,

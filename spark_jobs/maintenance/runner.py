@@ -1,4 +1,4 @@
-"""One maintenance run: for each table compaction, then expiry, then orphan removal.
+"""One maintenance run: for each table merging of evidence, compaction and manifests, then expiry and orphan removal.
 
 In this order each step leaves work to the next one only: compaction leaves snapshots with the old files, expiry leaves
 files that no snapshot names. A step that loses a race against a writer is retried in a later run.
@@ -82,7 +82,9 @@ class MaintenanceRunner:
         started = time.monotonic_ns()
         is_whole = self._delete()
         steps: dict[str, Callable[[str, MaintenanceWork], None]] = {
+            "evidence": partial(self._merge_evidence, stopping=stopping),
             "compaction": partial(self._compact, stopping=stopping),
+            "manifests": partial(self._tidy_manifests, stopping=stopping),
             "expiry": self._expire,
             "orphans": self._remove_orphans,
         }
@@ -141,6 +143,18 @@ class MaintenanceRunner:
             _LOG.warning("maintenance_failed", step="retention", error_code=error.code, error=str(error)[:500])
             return False
         return True
+
+    def _merge_evidence(self, name: str, work: MaintenanceWork, *, stopping: threading.Event) -> None:
+        if not work.is_compacting:
+            return
+        now_ns = int(self._now().timestamp()) * NANOSECONDS
+        if saved := self._opened().merge_evidence(name, now_ns=now_ns, stopping=stopping):
+            _LOG.info("evidence_merged", table=name, rows_saved=saved)
+
+    def _tidy_manifests(self, name: str, _work: MaintenanceWork, *, stopping: threading.Event) -> None:
+        closed_before_ns = self._closed_before_ns(self._now())
+        if replaced := self._opened().tidy_manifests(name, closed_before_ns=closed_before_ns, stopping=stopping):
+            _LOG.info("manifests_rewritten", table=name, count=replaced)
 
     def _compact(self, name: str, work: MaintenanceWork, *, stopping: threading.Event) -> None:
         if not work.is_compacting:

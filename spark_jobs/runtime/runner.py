@@ -35,6 +35,7 @@ __all__ = ["StreamRunner"]
 
 _LOG = structlog.get_logger(__name__)
 _PATIENT_MS = 2_000
+_RARE_COMMITS_MS = 20_000
 _PASS_RECORDS_MIN, _PASS_RECORDS_MAX = 100, 5_000
 
 OpenBatch = Callable[[Mapping[str, Mapping[int, int]]], SparkBatch]
@@ -87,8 +88,12 @@ class StreamRunner:
 
     @property
     def has_backlog(self) -> bool:
-        """Whether the last micro-batch has left records."""
-        return any(reader.pending for reader in self._inputs)
+        """Whether the last micro-batch has left records that should not wait for the next trigger."""
+        pending = sum(reader.pending for reader in self._inputs)
+        if self._spec.trigger_ms >= _RARE_COMMITS_MS and self.progress is not None:
+            # What arrives while Spark plans a micro-batch is not worth a second commit.
+            return pending > self.progress.rows // 10
+        return pending > 0
 
     @property
     def lag(self) -> dict[str, int]:

@@ -20,6 +20,9 @@ from relay.tables import TableSettings
 
 __all__ = ["JobSettings"]
 
+_OBJECT_STORE_SECONDS = 25
+"""With the commit itself, rows are readable within 30 s, and well within the manager's ``archive_lag_seconds``."""
+
 
 class JobSettings(LogClientSettings):
     """The jobs' settings: TOML table ``[job]``, environment ``RELAY_JOB_…``."""
@@ -94,7 +97,11 @@ class JobSettings(LogClientSettings):
         5_000, ge=1, le=1_000_000, description="this many buffered bars are committed without waiting"
     )
     ticks_trigger_seconds: int = Field(
-        5, ge=1, le=600, description="how long ticks are collected for one commit; fewer commits make fewer files"
+        5,
+        ge=1,
+        le=600,
+        description="how long live data is collected for one commit; "
+        "unset: 25 in an object store, where requests cost money",
     )
     ticks_per_batch_max: int = Field(
         30_000,
@@ -188,6 +195,12 @@ class JobSettings(LogClientSettings):
             else replace(one, updates_retention=is_set)
             for one in topics
         ]
+
+    def archive_seconds(self) -> int:
+        """Return the time between two commits of an archive."""
+        is_chosen = "ticks_trigger_seconds" in self.model_fields_set
+        is_local = self.warehouse.startswith("file:") or "://" not in self.warehouse
+        return self.ticks_trigger_seconds if is_chosen or is_local else _OBJECT_STORE_SECONDS
 
     def tables(self) -> TableSettings:
         """Return where the tables are."""

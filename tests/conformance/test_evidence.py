@@ -45,6 +45,9 @@ class MemoryTables:
     def snapshot(self, kind):
         return None
 
+    def prepare(self, kind, ticker, *, within):
+        pass
+
     def read_gaps_of(self, tickers):
         return self.gaps
 

@@ -105,6 +105,9 @@ class RemoteTables(TableReader):
     def snapshot(self, kind: Kind) -> None:
         """A reader keeps no version of a table for its clients."""
 
+    def prepare(self, kind: Kind, ticker: str, *, within: Range) -> None:
+        """A reader does so by itself."""
+
     def read_page(self, kind: Kind, ticker: str, *, within: Range, rows: int) -> tuple[pa.Table, int]:
         bounds: dict[str, Any] = {"start": max(0, within.start_ns), "end": max(0, within.end_ns)}
         request = ReadRequest(kind="RECORDS", ticker=ticker, data_kind=kind.name, page_rows=rows, **bounds)

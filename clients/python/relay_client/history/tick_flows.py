@@ -204,6 +204,8 @@ def _claims(
     """Read spans and gaps; return for each ticker the :func:`measure` that still needs its runs."""
     import pyarrow.compute as pc
 
+    if len(tickers) == 1:
+        tables.prepare(kind, tickers[0], within=span)
     all_spans = tables.read_spans_of(kind, tickers, within=span)
     all_gaps = tables.read_gaps_of(tickers) if kind is TICK else GAP.storage.columns.empty_table()
     found: dict[str, Callable[..., Completeness]] = {}

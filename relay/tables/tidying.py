@@ -1,0 +1,194 @@
+"""Keeps what describes the rows from growing with time: merges evidence, and groups and completes manifests.
+
+Each step is one swap of files or manifests. A step that another writer has overtaken waits for the next run.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyiceberg.catalog import Catalog
+from pyiceberg.expressions.parser import parse
+from pyiceberg.manifest import DataFile, ManifestContent, ManifestFile
+from pyiceberg.table import FileScanTask, Table
+
+from relay.protocol.kinds.registry import KINDS
+from relay.protocol.periods import NANOSECONDS
+from relay.tables.catalog import DamagedTableError, open_table, storage_errors
+from relay.tables.coverage import MERGED_JOB
+from relay.tables.data_files import write_files
+from relay.tables.evidence_merges import merged_coverage, merged_spans
+from relay.tables.file_changes import FULL_ENTRIES, FileChange, FilesGoneError
+from relay.tables.file_rewrites import file_rows
+from relay.tables.manifests import Calendar, file_name, live_count, named, summaries_in, totals_in
+from relay.tables.offsets import carried_offsets
+from relay.tables.parallel import prefetch
+from relay.tables.scan_cache import files_in, head_manifests
+from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, SPANS_TABLE
+from relay.tables.summaries import NO_RUN, SUMMARY_COLUMNS, source_columns
+from relay.tables.summary_reads import Question, read_summaries, summary_of
+from relay.tables.transaction import commit
+
+__all__ = ["merge_coverage", "merge_spans", "tidy_manifests"]
+
+_LOG = logging.getLogger(__name__)
+_LOG.addHandler(logging.NullHandler())
+_JOB_NS = 6 * 3_600 * NANOSECONDS
+"""A job that has stored nothing for so long has ended. One that has not would only fetch its range again."""
+_OPEN_SPANS_NS = 2 * 86_400 * NANOSECONDS
+_WORTH_A_COMMIT = 100
+"""Rows that a merge saves."""
+_ROWS_AT_ONCE = 500_000
+
+
+def merge_coverage(catalog: Catalog, *, now_ns: int, stopping: threading.Event) -> int:
+    """Merge the coverage of ended jobs; return by how many rows the table has shrunk."""
+    with storage_errors("merging market.coverage"):
+        if (table := open_table(catalog, COVERAGE_TABLE)) is None:
+            return 0
+        recent = table.scan(parse(f"fetched_at_ns >= {now_ns - _JOB_NS} AND job_id != '{MERGED_JOB}'"), ("job_id",))
+        running = pc.unique(recent.to_arrow()["job_id"]).cast(pa.string())
+        periods = defaultdict[str, list[FileScanTask]](list)
+        for task in files_in(table):
+            periods[repr(task.file.partition)].append(task)
+        saved = 0
+        for tasks in periods.values():
+            count = sum(task.file.record_count for task in tasks)
+            if count < _WORTH_A_COMMIT:
+                continue
+            rows = COVERAGE_COLUMNS.empty_table()
+            for some in _in_parts(tasks):
+                if stopping.is_set():
+                    return saved
+                rows = merged_coverage(pa.concat_tables([rows, file_rows(table, some)]), running)
+            if count - len(rows) >= _WORTH_A_COMMIT:
+                # Apart, because the manager's look-up of running jobs can then leave out all the others.
+                is_recent = pc.is_in(rows["job_id"], running)
+                parts = (rows.filter(mask).sort_by("ticker") for mask in (is_recent, pc.invert(is_recent)))
+                new = [file for part in parts for file in write_files(table.metadata, part, table.io)]
+                if _swap(catalog, table, tasks, new):
+                    saved += count - len(rows)
+    return saved
+
+
+def merge_spans(catalog: Catalog, *, now_ns: int) -> int:
+    """Merge the spans of past days; return by how many rows the table has shrunk."""
+    with storage_errors("merging market.spans"):
+        table = open_table(catalog, SPANS_TABLE)
+        if table is None or not (tasks := files_in(table)):
+            return 0
+        prefetch(table.io, [task.file.file_path for task in tasks])
+        parts = [file_rows(table, [task]) for task in tasks]
+        rows = pa.concat_tables(parts)
+        is_gone, joined = merged_spans(rows, _runs(catalog), before_ns=now_ns - _OPEN_SPANS_NS)
+        if not is_gone.any():
+            return 0
+        places = np.repeat(np.arange(len(tasks)), [len(part) for part in parts])
+        changed = np.unique(places[is_gone])
+        left = pa.concat_tables([rows.filter(np.isin(places, changed) & ~is_gone), joined])
+        new = write_files(table.metadata, left.sort_by("ticker"), table.io)
+        is_committed = _swap(catalog, table, [tasks[place] for place in changed], new)
+    return int(is_gone.sum()) - len(joined) if is_committed else 0
+
+
+def _runs(catalog: Catalog) -> pa.Table:
+    parts = []
+    for kind in KINDS.values():
+        if kind.storage.number:
+            totals = SUMMARY_COLUMNS.empty_table()
+            # The spans of a damaged table stay.
+            with suppress(DamagedTableError):
+                if (table := open_table(catalog, kind.storage.table)) is not None:
+                    totals, _ = summary_of(table, Question(None, lambda rows: rows, 0, 0))
+            runs = totals.filter(pc.field("first") != NO_RUN)
+            parts.append(runs.append_column("kind", pa.repeat(kind.name, len(runs))))
+    return pa.concat_tables(parts)
+
+
+def _in_parts(tasks: Sequence[FileScanTask]) -> Iterator[list[FileScanTask]]:
+    part: list[FileScanTask] = []
+    count = 0
+    for task in tasks:
+        if part and count + task.file.record_count > _ROWS_AT_ONCE:
+            yield part
+            part = []
+            count = 0
+        part.append(task)
+        count += task.file.record_count
+    yield part
+
+
+def _swap(catalog: Catalog, table: Table, old: Sequence[FileScanTask], new: Sequence[DataFile]) -> bool:
+    if _is_committed(catalog, table, FileChange(new, (task.file for task in old))):
+        return True
+    for file in new:
+        with suppress(OSError):
+            table.io.delete(file.file_path)
+    return False
+
+
+def _is_committed(catalog: Catalog, table: Table, change: FileChange) -> bool:
+    try:
+        commit(catalog, table.name()[-1], lambda head: change.commit(head, carried_offsets(head)))
+    except FilesGoneError as error:
+        _LOG.info("tidying_overtaken table=%s error=%s", table.name()[-1], error)
+        return False
+    return True
+
+
+def tidy_manifests(catalog: Catalog, name: str, *, closed_before_ns: int, stopping: threading.Event) -> int:
+    """Give each past window one manifest, and each file its summary; return how many manifests were replaced."""
+    replaced = 0
+    with storage_errors(f"tidying the manifests of market.{name}"):
+        table = open_table(catalog, name)
+        if table is None or any(one.content != ManifestContent.DATA for one in head_manifests(table)):
+            return 0
+        calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+        for manifest in filter(live_count, head_manifests(table)):
+            if stopping.is_set():
+                return replaced
+            summaries = _missing_summaries(table, manifest)
+            if summaries or calendars[manifest.partition_spec_id].window_of(manifest) is None:
+                change = FileChange(keeps_rows=True, regrouped=[manifest], summaries=summaries)
+                replaced += _is_committed(catalog, table, change)
+        table.refresh()
+        if scattered := _of_past_windows(head_manifests(table), calendars, closed_before_ns):
+            is_committed = _is_committed(catalog, table, FileChange(keeps_rows=True, regrouped=scattered))
+            replaced += len(scattered) if is_committed else 0
+    return replaced
+
+
+def _missing_summaries(table: Table, manifest: ManifestFile) -> list[pa.Table]:
+    if not source_columns(table.schema().column_names) or totals_in(manifest, table.io) is not None:
+        return []
+    known = set(pc.unique(summaries_in(manifest, table.io)["file"]).to_pylist())
+    tasks = [task for task in files_in(table, [manifest]) if file_name(task.file) not in known]
+    prefetch(table.io, [task.file.file_path for task in tasks])
+    found = []
+    for task in tasks:
+        try:
+            found += [named(summary, task.file) for summary in read_summaries(table, [task]) if len(summary)]
+        except (pa.ArrowInvalid, FileNotFoundError) as error:
+            # One damaged file must not keep all others without a summary.
+            _LOG.error("file_not_summarized file=%s error=%s", task.file.file_path, str(error)[:500])
+    return found
+
+
+def _of_past_windows(
+    manifests: Sequence[ManifestFile], calendars: dict[int, Calendar], closed_before_ns: int
+) -> list[ManifestFile]:
+    windows = defaultdict[tuple[int, int], list[ManifestFile]](list)
+    for manifest in manifests:
+        calendar = calendars[manifest.partition_spec_id]
+        window = calendar.window_of(manifest)
+        is_past = calendar.place is not None and window is not None and calendar.end_ns(window) <= closed_before_ns
+        if is_past and 0 < live_count(manifest) < FULL_ENTRIES:
+            windows[manifest.partition_spec_id, window or 0].append(manifest)
+    return [manifest for alike in windows.values() if len(alike) > 1 for manifest in alike]
