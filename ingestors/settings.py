@@ -15,7 +15,7 @@ from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.registry import definition_of
 from ingestors.exchanges.settings import ExchangeConfig
 from ingestors.released import EXCHANGE_SETTINGS, with_released_settings
-from relay.config.exchanges import PUBLIC_DATA, registered_exchanges
+from relay.config.exchanges import PUBLIC_DATA, ExchangeName, registered_exchanges
 from relay.config.forms import BootstrapServers, Endpoints, TopicPrefix
 from relay.config.known import nearest
 from relay.config.log_client import LogClientSettings
@@ -26,7 +26,6 @@ from relay.protocol.tickers import BUILT_IN_EXCHANGES
 
 __all__ = ["ExchangeName", "IngestorSettings", "SettlingSeconds", "SlotCount"]
 
-ExchangeName = Annotated[str, Field(pattern=r"^[A-Z0-9_]{1,32}$")]
 SettlingSeconds = Annotated[int, Field(ge=0, le=86_400)]
 SlotCount = Annotated[int, Field(ge=0, le=10_000)]
 
@@ -79,9 +78,9 @@ class IngestorSettings(_Base):
     """How long a trade may be missing from the REST trade pages, by exchange. Default: 60."""
 
     realtime_slots: dict[ExchangeName, SlotCount] = Field(default_factory=dict)
-    """Concurrent live tickers, by exchange; each takes a slot, and they share connections."""
+    """Concurrent feeds, by exchange. Each kind of a ticker is one feed; they share connections."""
     other_realtime_slots: SlotCount = 200
-    """Concurrent live tickers for an exchange that ``realtime_slots`` does not name."""
+    """Concurrent feeds for an exchange that ``realtime_slots`` does not name."""
     relay_endpoints: tuple[str, ...] = ("tcp://127.0.0.1:5556",)
     """Fast-path endpoints of the gateways; each gets every tick."""
     fast_path_queue_max: int = Field(default=100_000, ge=1, le=10_000_000)
@@ -220,5 +219,5 @@ class IngestorSettings(_Base):
         )
 
     def realtime_slots_of(self, exchange: str) -> int:
-        """Return how many tickers of an exchange may be live at once."""
+        """Return how many feeds of an exchange may be live at once."""
         return self.realtime_slots.get(exchange, self.other_realtime_slots)

@@ -123,10 +123,12 @@ def _require_market_topic(caller: Caller, topic: str) -> None:
 
 def _authorize_recording(caller: Caller, message: recording_pb2.RecordingRequest) -> None:
     entry, is_adding = message.recording, message.action == message.ADD
-    entry.owner_mark = caller.user.mark if is_adding or Role.ADMIN not in caller.user.roles else ""
+    manages_all = caller.has_any((Role.ADMIN, Role.PROXY))
+    entry.owner_mark = caller.user.mark if is_adding or not manages_all else ""
     if not is_adding:
         return
-    entry.notify_user = caller.name
+    if not (entry.notify_user and (Role.PROXY in caller.user.roles or caller.may_notify(entry.notify_user))):
+        entry.notify_user = caller.name
     if entry.kinds or not entry.periods:
         caller.require(Role.SUBSCRIBE)
     if entry.periods or entry.since:

@@ -65,6 +65,7 @@ class Limits(BaseModel, frozen=True, extra="forbid"):
     running: PositiveInt = 32
     rows_per_day: PositiveInt = 50_000_000
     live_tickers: PositiveInt = 500
+    feeds: PositiveInt = 10_000
     subscriptions: PositiveInt = 20_000
     triggers: PositiveInt = 1_000
     connections: PositiveInt = 16

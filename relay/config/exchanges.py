@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cache
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
+
+from pydantic import StringConstraints
 
 from relay.plugins import with_plugins
 
-__all__ = ["PUBLIC_DATA", "RELEASED_PUBLIC_DATA", "PublicData", "registered_exchanges"]
+__all__ = ["PUBLIC_DATA", "RELEASED_PUBLIC_DATA", "ExchangeName", "PublicData", "registered_exchanges"]
+
+ExchangeName = Annotated[str, StringConstraints(to_upper=True, pattern=r"^[A-Za-z0-9_]{1,32}$")]
+"""An exchange in a setting, in any letter case."""
 
 _EXCHANGES = {
     "BINANCE": "ingestors.exchanges.binance",

@@ -14,7 +14,7 @@ from relay.access.table import CLIENT_ROLES, AccessTable, Caller, Role
 from relay.errors import AccessError, RetryableError
 from relay.gateway.engine.commands import Command
 from relay.gateway.engine.router import GatewayEngine
-from relay.gateway.engine.subscribers import Subscriber
+from relay.gateway.engine.subscribers import Holders, Subscriber
 from relay.gateway.settings import GatewaySettings
 from relay.gateway.subscription_queue import is_stray
 from relay.observability import Counters
@@ -48,13 +48,18 @@ class Admission:
         self._rates: dict[str, RequestRate] = {}
         self._subscribers: dict[Connection, Subscriber] = {}
         self._tickers: defaultdict[str, Counter[str]] = defaultdict(Counter)
+        self._holders = Holders()
         self._is_misaligned = self._checks_ingestors = False
         self._table: AccessTable | None = None
 
-    def poll(self) -> bool:
-        """Release what closed connections held; return whether an ingestor has a ticker list."""
+    def release_closed(self) -> list[Command]:
+        """Release what closed connections held."""
         for connection in [one for one in self._subscribers if not one.is_open]:
             self._subscribers.pop(connection).close()
+        return self._holders.take_changes()
+
+    def checks_ingestors(self) -> bool:
+        """Return whether an ingestor has a ticker list."""
         if (table := self._authenticator.table) is not self._table:
             self._table = table
             self._checks_ingestors = any(Role.INGEST in u.roles and "*" not in u.tickers for u in table.users.values())
@@ -132,8 +137,11 @@ class Admission:
         self, xpub: Socket, received: Received, caller: Caller, connection: Connection, handle: Handler
     ) -> Iterator[Command]:
         if connection not in self._subscribers:
-            self.poll()
-            self._subscribers[connection] = Subscriber(self._tickers[caller.user.mark])
+            yield from self.release_closed()
+            # The web server subscribes for many users at once.
+            mark = "" if Role.PROXY in caller.user.roles else caller.user.mark
+            holds = partial(self._holders.count, mark)
+            self._subscribers[connection] = Subscriber(self._tickers[caller.user.mark], holds)
         subscriber, frame = self._subscribers[connection], received.frames[0]
         if frame[0] == 0:
             if subscriber.unsubscribe(frame[1:]):
@@ -141,7 +149,10 @@ class Admission:
         elif error := subscriber.subscribe(caller, frame[1:]):
             self._refuse(xpub, received, error)
         else:
+            # First, so that the manager never sees the demand without its holder.
+            yield from self._holders.take_changes()
             yield from handle(received.frames)
+        yield from self._holders.take_changes()
         yield from subscriber.take_notices()
         if subscriber.is_hoarding(caller):
             self._suspend(xpub, received, "kept subscribing far above the limit subscriptions")

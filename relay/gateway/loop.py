@@ -263,7 +263,10 @@ class GatewayLoop:
 
     def _fast_path_turn(self) -> Callable[[int], tuple[int, int]]:
         """The forwarder does not see senders, so it is bypassed while some ingestor has a ticker list."""
-        if self._admission is not None and self._admission.poll():
+        if self._admission is None:
+            return self._fast_forwarder.turn
+        self._execute(self._admission.release_closed())
+        if self._admission.checks_ingestors():
             return partial(self._forward_checked, self._admission)
         return self._fast_forwarder.turn
 
@@ -384,8 +387,9 @@ class GatewayLoop:
                     self._canary.ask()
                 case Broadcast(topic, on, is_sbe):
                     self._switch(topic, on=on, is_sbe=is_sbe)
-                case Upstream(topic, on):
-                    for socket in (self.published, self.fast_path):
+                case Upstream(topic, on, is_for_manager):
+                    sockets = (self.published,) if is_for_manager else (self.published, self.fast_path)
+                    for socket in sockets:
                         (subscribe if on else unsubscribe)(socket, topic)
 
     def _send_to_manager(self, frames: Sequence[bytes], otherwise: Command) -> None:

@@ -55,6 +55,10 @@ class Publisher:
         """How many periods are subscribed over the bound, by ticker."""
         return self._demand.refused
 
+    def holders_of(self, feed: str) -> set[str]:
+        """Return the marks of the users who subscribe to a feed."""
+        return self._demand.holders_of(feed)
+
     def take_demand_change(self) -> bool:
         """Return whether the wanted tickers have changed since the last call."""
         changed, self._has_demand_changed = self._has_demand_changed, False

@@ -19,6 +19,7 @@ from relay.manager.engine.commands import Command, EndJob, PublishOutcome, SendR
 from relay.manager.engine.demand import PeriodGrace
 from relay.manager.engine.driver_leases import DriverLeases
 from relay.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
+from relay.manager.engine.feed_shares import ANONYMOUS, FeedShares
 from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Route
 from relay.manager.engine.realtime import RealtimeTable
@@ -185,7 +186,8 @@ class ManagerService:
         self._recordings = recordings = RecordingList(state.recordings, exchanges=self._exchanges, quotas=self._quotas)
         self._configured = recordings.configure([one.message() for one in self._settings.recordings], now_ns=now_ns)
         self._realtime.is_recorded = recordings.names_feed
-        self._realtime.why_barred = self._imported.reason
+        self._shares = shares = FeedShares()
+        self._realtime.why_barred = lambda feed: self._imported.reason(feed) or shares.reasons.get(feed, "")
         self._recorder = Recorder(
             recordings,
             Backfill(self._table, self._quotas, _new_job_id),
@@ -282,7 +284,20 @@ class ManagerService:
         self._execute([PublishOutcome(outcome) for outcome in due], now_ns=now_ns)
 
     def _demand(self) -> frozenset[str]:
-        """Return the tickers that are wanted live: by subscribers, triggers or recordings."""
+        """Return the feeds that are to run: those of subscribers, triggers and recordings, within their shares."""
+        wanted = self._wanted()
+        if not self._quotas.table.users:
+            return wanted
+        holders: dict[str, set[str]] = {feed: set() for feed in wanted}
+        for feed in self._publisher.demand & wanted:
+            holders[feed] |= self._publisher.holders_of(feed) or {ANONYMOUS}
+        for feed, mark in (*self._triggers.holdings(), *self._recordings.holdings()):
+            if feed in holders:
+                holders[feed].add(mark)
+        slots = self._broker.slots.counts(work_pb2.WorkerReady.REALTIME)
+        return self._shares.admit(holders, table=self._quotas.table, slots=slots, is_running=self._realtime.is_running)
+
+    def _wanted(self) -> frozenset[str]:
         return self._imported.allowed(self._publisher.demand | self._triggers.tickers | self._recordings.feeds)
 
     def on_lookups(self, *, now_ns: int) -> None:
@@ -357,6 +372,9 @@ class ManagerService:
             report_refused_periods(self._counters, self._publisher.periods_refused)
             for ticker in self._realtime.unserved():
                 self._publisher.heartbeat_down(ticker, reason=self._realtime.failure_of(ticker), now_ns=now_ns)
+            for feed, reason in self._shares.reasons.items():
+                if not self._realtime.is_running(feed):
+                    self._publisher.heartbeat_down(feed, reason=reason, now_ns=now_ns)
             for ticker in self._imported.tickers & (self._publisher.demand | self._triggers.tickers):
                 self._publisher.heartbeat_down(ticker, reason=IMPORTED_REASON, now_ns=now_ns)
             for name, count in self._gauges():
@@ -375,7 +393,7 @@ class ManagerService:
     def _gauges(self) -> list[tuple[str, int]]:
         return [
             *engine_gauges(self._table, self._broker, self._realtime, self._recorder),
-            ("manager.realtime.wanted", len(self._demand())),
+            ("manager.realtime.wanted", len(self._wanted())),
             ("manager.triggers.active", len(self._triggers)),
             ("manager.triggers.unpublished", self._control.pending_count),
             ("manager.periods.unpublished", self._control.refused_count),

@@ -8,6 +8,7 @@ from typing import Annotated, ClassVar, Literal, Self
 from pydantic import Field, field_validator, model_validator
 from pydantic_settings import SettingsConfigDict
 
+from relay.config.exchanges import ExchangeName
 from relay.config.forms import BootstrapServers, Endpoint, TopicPrefix
 from relay.config.log_client import LogClientSettings
 from relay.config.recordings import RecordingSetting
@@ -83,7 +84,7 @@ class ManagerSettings(LogClientSettings):
     topic_prefix: TopicPrefix = ""
     """Prefix of all event-log topics; the same for every process."""
 
-    exchanges: frozenset[str] = frozenset(BUILT_IN_EXCHANGES)
+    exchanges: frozenset[ExchangeName] = frozenset(BUILT_IN_EXCHANGES)
     """Exchanges that are accepted before any ingestor has offered a slot for them."""
     lease_seconds: Seconds = 15
     """Time without a heartbeat until a job moves to another slot; ingestors send one every 5 s."""

@@ -36,6 +36,7 @@ __all__ = [
     "feed_type_id",
     "has_sbe_form",
     "heartbeat_topic",
+    "holder_topic",
     "is_broadcast_topic",
     "is_refused_subscription",
     "is_unstamped",
@@ -43,6 +44,8 @@ __all__ = [
     "is_whole_in_sbe",
     "market_topic",
     "outcome_topic",
+    "parse_demand",
+    "parse_holder_topic",
     "parse_market_topic",
     "probe_topic",
     "request_topic",
@@ -76,7 +79,9 @@ _PROBE = b"PROBE:"
 _OUTCOME = b"OUTCOME:"
 RING_TOPIC = b"RING:"
 """What a relay subscribes at publishers to be written into its memory (0013); no client may."""
-_INTERNAL = (_OUTCOME, RING_TOPIC)
+_HOLDER = b"HOLDER:"
+_INTERNAL = (_OUTCOME, RING_TOPIC, _HOLDER)
+_DEMAND_KINDS = frozenset({*KINDS, "ohlc", "depth"})
 _NO_FIRST_BYTES = b"\xff@"
 _PRIVATE = (_RESPONSE, _HISTORY_READY, _CEP, _PROBE)
 NOTIFICATION_PREFIXES = (_RESPONSE, _HISTORY_READY, _CEP, METADATA_UPDATE, MANAGER_HEARTBEAT)
@@ -260,6 +265,31 @@ def wanted_topic(subscription: bytes) -> bytes:
     """Return the topic that a subscription demands: without ``@`` or ``@@``."""
     prefix = SBE_DEMAND_PREFIX if subscription.startswith(SBE_DEMAND_PREFIX) else DEMAND_PREFIX
     return subscription.removeprefix(prefix)
+
+
+def parse_demand(topic: bytes) -> MarketTopic | None:
+    """Return the market topic of a subscription that keeps a feed running. Prefixes and private topics do not."""
+    if b"|" not in topic:
+        return None
+    try:
+        parsed = parse_market_topic(topic.decode())
+    except (PeerError, UnicodeDecodeError):
+        return None
+    # Only the form that publishers use: an alias would be a demand that nobody can serve.
+    return parsed if parsed.kind in _DEMAND_KINDS and str(parsed).encode() == topic else None
+
+
+def holder_topic(mark: str, feed: str) -> bytes:
+    """Return what a gateway subscribes at the manager while a user subscribes to a feed."""
+    return _HOLDER + f"{mark}:{feed}".encode()
+
+
+def parse_holder_topic(topic: bytes) -> tuple[str, str] | None:
+    """Return the mark and the feed of such a topic; None for any other."""
+    if not topic.startswith(_HOLDER):
+        return None
+    mark, _, feed = topic.removeprefix(_HOLDER).decode(errors="replace").partition(":")
+    return mark, feed
 
 
 def is_refused_subscription(topic: bytes) -> bool:

@@ -4,23 +4,22 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import Annotated, ClassVar, Literal, Self
+from typing import ClassVar, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 from pydantic_settings import SettingsConfigDict
 
 from relay.config import ApplicationSettings
-from relay.config.exchanges import registered_exchanges
+from relay.config.exchanges import ExchangeName, registered_exchanges
 from relay.config.known import nearest
 from relay.config.recordings import RecordingSetting
 from relay.config.retention import RetentionDays
 from relay.files.options import ReadOptions
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
-from relay.tables.settings import TableSettings
+from relay.tables.settings import TableSettings, folder_tables
 
 __all__ = ["Ports", "UpSettings"]
 
-ExchangeName = Annotated[str, Field(pattern=r"^[A-Z0-9_]{1,32}$")]
 JobName = Literal["history", "ticks", "bars", "triggers"]
 
 
@@ -104,8 +103,7 @@ class UpSettings(ApplicationSettings):
 
     def tables(self) -> TableSettings:
         """Return where the tables are."""
-        lake = self.data_folder.resolve() / "lake"
-        return TableSettings(f"sqlite:///{lake}/catalog.db", f"file://{lake}/warehouse")
+        return folder_tables(self.data_folder.resolve() / "lake")
 
     @model_validator(mode="after")
     def _check_exchanges(self) -> Self:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from relay.errors import SettingsError
 
-__all__ = ["TableSettings", "catalog_timeout_s", "check_address"]
+__all__ = ["TableSettings", "catalog_timeout_s", "check_address", "folder_tables"]
 
 _TIMEOUT = "timeout-seconds"
 
@@ -27,6 +28,11 @@ class TableSettings:
     warehouse: str
     catalog_name: str = "lake"
     properties: Mapping[str, str] = field(default_factory=dict)
+
+
+def folder_tables(lake: Path) -> TableSettings:
+    """Return the tables in the ``lake`` of a data folder or a backup."""
+    return TableSettings(f"sqlite:///{lake}/catalog.db", f"file://{lake}/warehouse")
 
 
 def check_address(catalog_uri: str) -> str:

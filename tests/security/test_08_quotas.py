@@ -13,7 +13,7 @@ from relay.access.table import LOCAL, Limits
 from relay.errors import AccessError, RetryableError
 from relay.protocol.envelope import decode, encode
 from relay.protocol.registry import Channel
-from relay.protocol.v1 import request_pb2, trigger_pb2
+from relay.protocol.v1 import recording_pb2, request_pb2, trigger_pb2, work_pb2
 from relay_client import when
 from tests.support.keyed_relay import BTC, ETH, submission
 from tests.support.processes import wait_until
@@ -119,3 +119,67 @@ def test_the_sdk_is_not_suspended_for_a_large_batch(relay):
         with suppress(RetryableError):
             call.future.result()
     assert client.triggers.list() == []
+
+
+def offer_slots(relay, exchange, count):
+    """Return an ingestor's socket that has offered so many live slots."""
+    ingestor = relay.socket(zmq.DEALER, "work", relay.keys.part("ingestor"))
+    for slot in range(count):
+        offer = work_pb2.WorkerReady(
+            ingestor_id=exchange.lower(),
+            ingestor_epoch=1,
+            slot_id=slot,
+            offer_sequence=1,
+            exchange=exchange,
+            slot_type=work_pb2.WorkerReady.REALTIME,
+        )
+        ingestor.send_multipart(encode(offer))
+    return ingestor
+
+
+def next_feed(ingestor):
+    while True:
+        message = decode(ingestor.recv_multipart(), Channel.WORK_TO_INGESTOR).message
+        if isinstance(message, work_pb2.DataRequest):
+            return message.ticker
+
+
+def reason_down(subscriber, about):
+    while True:
+        message = decode(subscriber.recv_multipart()[1:], Channel.MARKET_DATA).message
+        if about in getattr(message, "reason", ""):
+            return message.reason
+
+
+def test_one_user_among_several_leaves_slots_for_a_colleague(relay):
+    greedy, colleague = relay.user(), relay.user()
+    ingestor = offer_slots(relay, "SHARED", 8)
+    topics = [f"C{n}/USD.SHARED|{kind}" for n in range(10) for kind in ("tick", "heartbeat")]
+    subscriber, refused = relay.subscribe(greedy, *topics)
+    assert not refused
+    assert len({next_feed(ingestor) for _ in range(6)}) == 6
+    assert "the 2 that are free are kept" in reason_down(subscriber, f"{greedy.user} has 6 of the 8 slots")
+    relay.subscribe(colleague, "OWN/USD.SHARED|tick")
+    assert next_feed(ingestor) == "OWN/USD.SHARED"
+
+
+def test_the_limit_of_feeds_counts_each_kind_over_subscriptions_and_recordings(relay):
+    key = relay.user(limits={"feeds": 2})
+    ingestor = offer_slots(relay, "COUNTED", 8)
+    first, _ = relay.subscribe(key, "A/USD.COUNTED|tick", "A/USD.COUNTED|ohlc:60", "A/USD.COUNTED|quote")
+    assert [next_feed(ingestor), next_feed(ingestor)] == ["A/USD.COUNTED"] * 2
+    recording = recording_pb2.Recording(name="B/USD.COUNTED", kinds=["tick"])
+    relay.ask(key, recording_pb2.RecordingRequest(action=recording_pb2.RecordingRequest.ADD, recording=recording))
+
+    def problems():
+        [state] = relay.ask(key, recording_pb2.RecordingRequest()).states
+        return [one.reason for one in state.problems]
+
+    wait_until(lambda: any(f"relay keys limit {key.user} feeds=4" in one for one in problems()), what="the reason")
+    first.close()
+    assert next_feed(ingestor) == "B/USD.COUNTED"
+
+
+def test_no_client_can_subscribe_in_the_name_of_another(relay):
+    key, other = relay.user(), relay.user()
+    assert relay.subscribe(key, f"HOLDER:{other.mark}:{BTC}")[1]

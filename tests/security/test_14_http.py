@@ -11,6 +11,7 @@ from playwright.sync_api import expect
 from websockets.exceptions import ConnectionClosedError, InvalidStatus
 
 from relay.config.descriptors import allow_descriptors
+from relay.protocol.v1 import recording_pb2
 from tests.support.keyed_relay import BTC, ETH
 from tests.support.keys import ROOT_PASSWORD
 from tests.support.web import chromium, stream, web_server
@@ -191,3 +192,15 @@ def test_the_page_names_its_user_and_asks_for_nothing_that_is_denied(web, new_us
             with page.expect_response(asked):
                 page.goto(f"{web.base_url}/{view}")
     assert denied == []
+
+
+def test_the_page_shows_an_administrator_every_recording_and_tells_them_of_stalls(web, root, relay):
+    key = relay.user()
+    relay.client(key).recordings.add(BTC)
+    web.post("/api/recordings", json={"name": ETH}, headers=root).raise_for_status()
+    assert {one["name"] for one in web.get("/api/recordings", headers=root).json()} >= {BTC, ETH}
+    states = relay.ask(relay.keys.part("web"), recording_pb2.RecordingRequest()).states
+    assert {(one.recording.name, one.recording.notify_user) for one in states} >= {(BTC, key.user), (ETH, "root")}
+    for name in (BTC, ETH):
+        assert web.delete("/api/recordings", params={"name": name}, headers=root).status_code == 204
+    assert not relay.client(key).recordings.list()

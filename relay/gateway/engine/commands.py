@@ -31,10 +31,11 @@ class Publish:
 
 @dataclass(frozen=True, slots=True)
 class Upstream:
-    """Subscribe (or unsubscribe) a topic at the publishers."""
+    """Subscribe (or unsubscribe) a topic at the publishers, or only at the manager."""
 
     topic: bytes
     on: bool
+    is_for_manager: bool = False
 
 
 @dataclass(frozen=True, slots=True)

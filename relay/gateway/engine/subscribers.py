@@ -3,20 +3,48 @@
 from __future__ import annotations
 
 from collections import Counter, deque
+from collections.abc import Callable
 
 from relay.access.policy import authorize_subscription
 from relay.access.table import Caller
 from relay.errors import AccessError
-from relay.gateway.engine.commands import Command, Publish
+from relay.gateway.engine.commands import Command, Publish, Upstream
 from relay.protocol.envelope import encode
-from relay.protocol.topics import is_refused_subscription
+from relay.protocol.topics import holder_topic, is_refused_subscription, parse_demand, wanted_topic
 from relay.protocol.v1 import request_pb2
 
-__all__ = ["Subscriber"]
+__all__ = ["Holders", "Subscriber"]
 
 _NOTICES_MAX = 1_000
 _REFUSED_BYTES_MAX = 512 * 1024
 _TOPIC_BYTES_MEAN = 64
+
+
+class Holders:
+    """Which user subscribes to which feed. The manager needs that to share the slots."""
+
+    def __init__(self) -> None:
+        self._counts: Counter[bytes] = Counter()
+        self._changes: list[Command] = []
+
+    def count(self, mark: str, subscription: bytes, step: int) -> None:
+        """Count a subscription (+1) or its end (-1). Without a mark, it has no holder."""
+        demand = parse_demand(wanted_topic(subscription))
+        if demand is None or not mark:
+            return
+        topic = holder_topic(mark, demand.feed)
+        was_held = topic in self._counts
+        self._counts[topic] += step
+        if not self._counts[topic]:
+            del self._counts[topic]
+        if was_held != (topic in self._counts):
+            self._changes.append(Upstream(topic, on=not was_held, is_for_manager=True))
+
+    def take_changes(self) -> list[Command]:
+        """Return what the manager has not been told yet."""
+        changes = self._changes
+        self._changes = []
+        return changes
 
 
 class Subscriber:
@@ -24,10 +52,12 @@ class Subscriber:
 
     Args:
         tickers: subscriptions by live ticker, shared by all connections of the user.
+        holds: counts a market subscription, or its end, for the user.
     """
 
-    def __init__(self, tickers: Counter[str]) -> None:
+    def __init__(self, tickers: Counter[str], holds: Callable[[bytes, int], None]) -> None:
         self._tickers = tickers
+        self._holds = holds
         self._held: dict[bytes, str] = {}
         self._refused: set[bytes] = set()
         self._bytes = 0
@@ -49,6 +79,7 @@ class Subscriber:
         self._refused.discard(topic)
         if ticker:
             self._tickers[ticker] += 1
+            self._holds(topic, 1)
         if topic.startswith(b"RESPONSE:"):
             self._response_topic = topic
         return None
@@ -60,6 +91,7 @@ class Subscriber:
             self._refused.discard(topic)
             self._bytes -= len(topic)
         if ticker:
+            self._holds(topic, -1)
             self._tickers[ticker] -= 1
             if not self._tickers[ticker]:
                 del self._tickers[ticker]

@@ -5,14 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from itertools import islice
 
-from relay.errors import PeerError
-from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import WANTED_PERIODS_MAX
-from relay.protocol.topics import MarketTopic, parse_market_topic
+from relay.protocol.topics import parse_demand, parse_holder_topic
 
 __all__ = ["DemandTracker", "PeriodGrace"]
-
-_WANTED_KINDS = frozenset({*KINDS, "ohlc", "depth"})
 
 
 class DemandTracker:
@@ -28,6 +24,7 @@ class DemandTracker:
         self._periods_max = periods_max
         self._topics: dict[str, set[bytes]] = {}
         self._periods: dict[str, dict[int, None]] = {}
+        self._holders: dict[str, set[str]] = {}
 
     @property
     def feeds(self) -> frozenset[str]:
@@ -46,9 +43,15 @@ class DemandTracker:
             t: len(asked) - self._periods_max for t, asked in self._periods.items() if len(asked) > self._periods_max
         }
 
+    def holders_of(self, feed: str) -> set[str]:
+        """Return the marks of the users who subscribe to a feed, as far as gateways with keys name them."""
+        return self._holders.get(feed, set())
+
     def changed(self, topic: bytes, *, on: bool) -> bool:
-        """Take a subscription or its end; return whether the set of wanted feeds has changed."""
-        parsed = _parsed(topic)
+        """Take a subscription or its end; return whether the wanted feeds, or their holders, have changed."""
+        if holder := parse_holder_topic(topic):
+            return self._holder_changed(*holder, on=on)
+        parsed = parse_demand(topic)
         if parsed is None:
             return False
         # Bars are made from ticks, whose feed has the name of its ticker.
@@ -67,6 +70,16 @@ class DemandTracker:
                 if not self._periods[feed]:
                     del self._periods[feed]
         return before != (feed in self._topics)
+
+    def _holder_changed(self, mark: str, feed: str, *, on: bool) -> bool:
+        marks = self._holders.setdefault(feed, set())
+        if on:
+            marks.add(mark)
+        else:
+            marks.discard(mark)
+        if not marks:
+            del self._holders[feed]
+        return feed in self._topics
 
 
 class PeriodGrace:
@@ -90,14 +103,3 @@ class PeriodGrace:
             if seen:
                 self._seen_ns[ticker] = seen
         return {ticker: frozenset(seen) for ticker, seen in self._seen_ns.items()}
-
-
-def _parsed(topic: bytes) -> MarketTopic | None:
-    if b"|" not in topic:
-        return None
-    try:
-        parsed = parse_market_topic(topic.decode())
-    except (PeerError, UnicodeDecodeError):
-        return None
-    # Only the form that publishers use: an alias would be a demand that nobody can serve.
-    return parsed if parsed.kind in _WANTED_KINDS and str(parsed).encode() == topic else None

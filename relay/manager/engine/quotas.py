@@ -70,6 +70,11 @@ class Quotas:
             raise self._refusal(owner, "live_tickers", "cancel triggers on other tickers")
 
     @property
+    def table(self) -> AccessTable:
+        """The access table in force; without keys it is empty."""
+        return self._table()
+
+    @property
     def former_marks(self) -> frozenset[str]:
         """Marks of removed users."""
         return self._table().former_marks

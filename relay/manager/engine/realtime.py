@@ -91,9 +91,13 @@ class RealtimeTable:
         """Return whether a job is one of these."""
         return job_id in self._jobs
 
+    def is_running(self, feed: str) -> bool:
+        """Return whether a feed has a slot."""
+        return self._state_of(feed) is _State.RUNNING
+
     def unserved(self) -> list[str]:
         """Return the wanted feeds that no ingestor works on now."""
-        return [t for t in sorted(self._wanted) if self._state_of(t) is not _State.RUNNING]
+        return [t for t in sorted(self._wanted) if not self.is_running(t)]
 
     def failure_of(self, feed: str) -> str:
         """Return why a feed's last attempt failed; empty if it did not."""

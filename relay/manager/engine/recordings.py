@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
 from relay.access.table import Caller, Role
 from relay.errors import PeerError
 from relay.manager.engine.commands import Command, DropRecording, SaveRecording
+from relay.manager.engine.feed_shares import has_share, is_within_share
 from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.requests import ADD_EXCHANGE
 from relay.protocol.codes import ErrorCode
@@ -106,7 +107,7 @@ class RecordingList:
                 code=ErrorCode.UNKNOWN_EXCHANGE,
             )
         if _key(new) not in self.entries:
-            self._check_room(new.name)
+            self._check_room(new)
         entry = self.entries[_key(new)] = self._merged(new)
         return entry, _saved(entry)
 
@@ -126,6 +127,12 @@ class RecordingList:
         """Return entries ascending by name; an empty argument matches all."""
         entries = (self.entries[key] for key in sorted(self.entries))
         return [e for e in entries if name in ("", e.recording.name) and owner_mark in ("", e.recording.owner_mark)]
+
+    def holdings(self) -> Iterator[tuple[str, str]]:
+        """Yield each feed of each entry, with the mark of the entry's owner."""
+        for entry in self.entries.values():
+            for feed in entry.feeds:
+                yield feed, entry.recording.owner_mark
 
     def exchanges_of(self, name: str) -> list[str]:
         """Return the known exchanges that a ticker or pattern can match."""
@@ -178,13 +185,24 @@ class RecordingList:
             new.added_at = old.added_at
         return Entry(new)
 
-    def _check_room(self, name: str) -> None:
-        patterns = sum("*" in entry.recording.name for entry in self.entries.values()) if "*" in name else 0
-        if len(self.entries) >= ENTRIES_MAX or patterns >= _PATTERNS_MAX:
+    def _check_room(self, new: Recording) -> None:
+        recordings = [entry.recording for entry in self.entries.values()]
+        patterns = [one for one in recordings if "*" in one.name] if "*" in new.name else []
+        if len(recordings) >= ENTRIES_MAX or len(patterns) >= _PATTERNS_MAX:
             raise PeerError(
                 f"expected at most {ENTRIES_MAX} recordings, {_PATTERNS_MAX} of them patterns; remove or combine some",
                 code=ErrorCode.QUOTA,
             )
+        if not has_share(self._quotas.table, new.owner_mark):
+            return
+        for what, present, room in (("recordings", recordings, ENTRIES_MAX), ("patterns", patterns, _PATTERNS_MAX)):
+            held = sum(one.owner_mark == new.owner_mark for one in present)
+            if not is_within_share(held, free=room - len(present)):
+                raise PeerError(
+                    f"you have {held} of the server's {room} {what}, and the rest is kept for other users; "
+                    "remove or combine some",
+                    code=ErrorCode.QUOTA,
+                )
 
 
 def _skip_unserved(entry: Entry, matching: list[str], markets: ActiveMarkets) -> tuple[list[str], str]:

@@ -21,6 +21,7 @@ not: the worker itself has said that this offer is used up, so a late repeat of 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import Enum
@@ -113,6 +114,11 @@ class SlotBoard:
     def get(self, key: SlotKey) -> Slot | None:
         """Return a slot by name."""
         return self._slots.get(key)
+
+    def counts(self, slot_type: int) -> Counter[str]:
+        """Return how many slots of a type each exchange has, in any state."""
+        offers = (slot.assignment for slot in self._slots.values())
+        return Counter(offer.exchange for offer in offers if offer.slot_type == slot_type)
 
     def put(self, slot: Slot) -> None:
         """Set a slot."""

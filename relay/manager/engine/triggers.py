@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import heapq
 from bisect import bisect_right, insort
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from itertools import islice, takewhile
 
@@ -107,6 +107,12 @@ class TriggerRegistry:
         if self._tickers is None:
             self._tickers = frozenset(self._users)
         return self._tickers
+
+    def holdings(self) -> Iterator[tuple[str, str]]:
+        """Yield each feed of each active trigger, with the mark of the trigger's owner."""
+        for trigger_id, trigger in self._active.items():
+            for feed in trigger.tickers:
+                yield feed, mark_of(trigger_id)
 
     def take_demand_change(self) -> bool:
         """Return whether the tickers may have changed since the last call."""

@@ -26,6 +26,7 @@ class Recordings:
         kinds: Names = (),
         bars: Periods = (),
         since: TimeLike | None = None,
+        notify_user: str | None = None,
         timeout: float | None = None,
     ) -> Recording:
         """Start a recording, or extend your recording of that name. With neither kinds nor bars it records trades.
@@ -35,11 +36,16 @@ class Recordings:
             kinds: data kinds to record live, such as ``"tick"``.
             bars: periods to fetch from the exchange, such as ``["1m", "1d"]``.
             since: fetch trades and those bars back to this time.
+            notify_user: who gets its stall events. With keys it is you, unless this is one of your recipients.
 
         Raises:
             PeerError: UNKNOWN_SYMBOL or UNKNOWN_EXCHANGE.
         """
-        return run(flows.add(self._context, ticker, kinds=kinds, bars=bars, since=since, timeout_s=timeout))
+        return run(
+            flows.add(
+                self._context, ticker, kinds=kinds, bars=bars, since=since, notify_user=notify_user, timeout_s=timeout
+            )
+        )
 
     def remove(self, ticker: str, *, timeout: float | None = None) -> bool:
         """Stop the recording of that name, keeping its data; return False if there is none."""
@@ -70,10 +76,15 @@ class AsyncRecordings:
         kinds: Names = (),
         bars: Periods = (),
         since: TimeLike | None = None,
+        notify_user: str | None = None,
         timeout: float | None = None,
     ) -> Recording:
         """See :meth:`Recordings.add`."""
-        return await run_async(flows.add(self._context, ticker, kinds=kinds, bars=bars, since=since, timeout_s=timeout))
+        return await run_async(
+            flows.add(
+                self._context, ticker, kinds=kinds, bars=bars, since=since, notify_user=notify_user, timeout_s=timeout
+            )
+        )
 
     async def remove(self, ticker: str, *, timeout: float | None = None) -> bool:
         """See :meth:`Recordings.remove`."""

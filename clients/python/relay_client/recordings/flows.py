@@ -46,7 +46,14 @@ _FETCHING_NS = 1_800 * NANOSECONDS
 
 
 def add(
-    context: ClientContext, ticker: str, *, kinds: Names, bars: Periods, since: TimeLike | None, timeout_s: float | None
+    context: ClientContext,
+    ticker: str,
+    *,
+    kinds: Names,
+    bars: Periods,
+    since: TimeLike | None,
+    notify_user: str | None,
+    timeout_s: float | None,
 ) -> Flow[Recording]:
     """Add an entry after checking that it names a listed market."""
     context.session.check_usable()
@@ -55,7 +62,7 @@ def add(
         kinds=[checked_kind(kind).name for kind in _listed("kinds", kinds)],
         periods=map(checked_period, _listed("bars", bars)),
         since=0 if since is None else parse_time_ns(since, what="since"),
-        notify_user=user_of(context),
+        notify_user=user_of(context, notify_user),
     )
     try:
         entry = checked_recording(entry, now_ns=time.time_ns())

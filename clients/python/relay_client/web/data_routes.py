@@ -109,7 +109,7 @@ def data_routes(client: AsyncClient) -> APIRouter:
     # Recordings made here belong to the web server's key, so a user's own limits would not apply to them.
     @router.get("/recordings")
     async def list_recordings() -> list[RecordingSummary]:
-        """The standing recordings. With keys, this needs the role `admin`, and so do changes."""
+        """The standing recordings of all users. With keys, this needs the role `admin`, and so do changes."""
         require(Role.ADMIN)
         return [
             RecordingSummary(
@@ -125,9 +125,11 @@ def data_routes(client: AsyncClient) -> APIRouter:
     @router.post("/recordings", status_code=204)
     async def add_recording(recording: NewRecording) -> None:
         """Start a recording, or extend the one of that name."""
-        require(Role.ADMIN)
+        caller = require(Role.ADMIN)
         with parameter("name"):
-            await client.recordings.add(recording.name, kinds=recording.kinds, bars=recording.bars)
+            await client.recordings.add(
+                recording.name, kinds=recording.kinds, bars=recording.bars, notify_user=caller.name
+            )
 
     @router.delete("/recordings", status_code=204)
     async def remove_recording(name: _Name) -> None:

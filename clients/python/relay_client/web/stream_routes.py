@@ -11,6 +11,7 @@ from fastapi import APIRouter, Query, WebSocket, WebSocketDisconnect
 
 from relay.access.policy import authorize_subscription
 from relay.access.table import Caller, Role
+from relay.protocol.topics import parse_demand, split_feed
 from relay_client.live.options import topics_of
 from relay_client.web.hub import Hub
 from relay_client.web.logins import Logins
@@ -29,7 +30,7 @@ _POLICY_VIOLATION = 1008
 
 def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
     router = APIRouter(tags=["markets"])
-    tickers_by_user: defaultdict[str, list[set[str]]] = defaultdict(list)
+    feeds_by_user: defaultdict[str, list[set[str]]] = defaultdict(list)
 
     @router.get("/stream", status_code=101)
     async def stream(topic: Annotated[list[str], Query(max_length=_TOPICS_MAX)]) -> None:
@@ -54,7 +55,7 @@ def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
             return now is not None and (now.user.roles, now.user.tickers) == (caller.user.roles, caller.user.tickers)
 
         caller, topics = require(Role.SUBSCRIBE), _checked(socket.query_params.getlist("topic"))
-        with _counted(caller, topics, tickers_by_user[caller.name]), hub.subscribed(topics, deliver):
+        with _counted(caller, topics, feeds_by_user[caller.name]), hub.subscribed(topics, deliver):
             await socket.accept()
             sender = asyncio.create_task(_send(socket, outbox, ready, is_admitted))
             try:
@@ -68,17 +69,22 @@ def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
 
 @contextmanager
 def _counted(caller: Caller, topics: list[str], held: list[set[str]]) -> Iterator[None]:
-    """Admit a WebSocket, given the tickers of each one that the user already has."""
-    tickers = {authorize_subscription(caller, topic.encode()) for topic in topics} - {""}
+    """Admit a WebSocket, given the feeds of each one that the user already has."""
+    for topic in topics:
+        authorize_subscription(caller, topic.encode())
+    feeds = {demand.feed for topic in topics if (demand := parse_demand(topic.encode()))}
+    all_feeds = feeds.union(*held)
     if len(held) >= caller.user.limits.connections:
         raise caller.over_limit("connections", "close a tab")
-    if len(tickers.union(*held)) > caller.user.limits.live_tickers:
+    if len({split_feed(feed)[0] for feed in all_feeds}) > caller.user.limits.live_tickers:
         raise caller.over_limit("live_tickers", "follow fewer tickers")
-    held.append(tickers)
+    if len(all_feeds) > caller.user.limits.feeds:
+        raise caller.over_limit("feeds", "follow fewer topics")
+    held.append(feeds)
     try:
         yield
     finally:
-        held.remove(tickers)
+        held.remove(feeds)
 
 
 def _checked(topics: list[str]) -> list[str]:

@@ -1,0 +1,125 @@
+"""Which wanted feeds may have a slot, so that one user cannot take all of them. No I/O.
+
+A user gets another slot of an exchange while they hold fewer than three times as many as are free. So the first user
+can take three quarters, the next one three quarters of the rest, and so on. A feed that is admitted is not pushed out
+by a later one: its recording would get a hole.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping
+from functools import cache, partial
+
+from relay.access.table import AccessTable, Caller, Role
+from relay.protocol.topics import split_feed
+
+__all__ = ["ANONYMOUS", "FeedShares", "has_share", "is_within_share"]
+
+ANONYMOUS = "-"
+"""In place of a mark: the subscribers whom no gateway names. Those of the web page have one share together."""
+_HELD_PER_FREE = 3
+_FIRST_USER = "root"
+_PART_ROLES = (Role.INGEST, Role.GATEWAY, Role.JOB, Role.PROXY)
+
+
+def has_share(table: AccessTable, mark: str) -> bool:
+    """Return whether a mark gets only a share: that of an ordinary user who has colleagues."""
+    callers = [Caller(name, user) for name, user in table.users.items()]
+    if sum(map(_is_colleague, callers)) < 2:
+        return False
+    ordinary = {caller.user.mark for caller in callers if not caller.has_any((Role.ADMIN, *_PART_ROLES))}
+    return mark == ANONYMOUS or mark in ordinary
+
+
+def is_within_share(held: int, *, free: int) -> bool:
+    """Return whether somebody who holds so many may take one more."""
+    return held < _HELD_PER_FREE * free
+
+
+class FeedShares:
+    """Remembers the order in which feeds were admitted.
+
+    Attributes:
+        reasons: why each feed that was left out is waiting.
+    """
+
+    def __init__(self) -> None:
+        self._admitted: dict[str, None] = {}
+        self.reasons: dict[str, str] = {}
+
+    def admit(
+        self,
+        holders: Mapping[str, Collection[str]],
+        *,
+        table: AccessTable,
+        slots: Mapping[str, int],
+        is_running: Callable[[str], bool],
+    ) -> frozenset[str]:
+        """Return the feeds that may run.
+
+        Args:
+            holders: by wanted feed, the marks of those who want it. A mark of no user has no limit.
+            slots: the live slots of each exchange, busy or free.
+            is_running: after a restart of the manager, the feeds that have a slot keep it.
+        """
+        earlier = [feed for feed in self._admitted if feed in holders]
+        new = sorted(holders.keys() - self._admitted.keys(), key=lambda feed: (not is_running(feed), feed))
+        tally = _Tally(table, slots)
+        self._admitted = {}
+        self.reasons = {}
+        for feed in (*earlier, *new):
+            if reason := tally.take(feed, holders[feed]):
+                self.reasons[feed] = reason
+            else:
+                self._admitted[feed] = None
+        return frozenset(self._admitted)
+
+
+class _Tally:
+    def __init__(self, table: AccessTable, slots: Mapping[str, int]) -> None:
+        self._users = {user.mark: Caller(name, user) for name, user in table.users.items()}
+        self._has_share = cache(partial(has_share, table))
+        self._slots = slots
+        self._taken: Counter[str] = Counter()
+        self._held: Counter[str] = Counter()
+        self._held_by_exchange: Counter[tuple[str, str]] = Counter()
+
+    def take(self, feed: str, marks: Collection[str]) -> str:
+        """Charge a feed to the first of its holders who has room; if none has, return why the first has not."""
+        exchange = split_feed(feed)[0].rpartition(".")[2]
+        # A feed that the operator wants anyway costs no user anything.
+        ordered = sorted(marks, key=lambda mark: (self._has_share(mark), mark))
+        refusals = [self._refusal(mark, exchange) for mark in ordered]
+        if all(refusals):
+            return refusals[0]
+        mark = ordered[refusals.index("")]
+        self._taken[exchange] += 1
+        self._held[mark] += 1
+        self._held_by_exchange[mark, exchange] += 1
+        return ""
+
+    def _refusal(self, mark: str, exchange: str) -> str:
+        user = self._users.get(mark)
+        if user is not None and self._held[mark] >= user.user.limits.feeds:
+            return str(user.over_limit("feeds", "stop some subscriptions, triggers or recordings"))
+        if not self._has_share(mark):
+            return ""
+        slots = self._slots.get(exchange, 0)
+        held = self._held_by_exchange[mark, exchange]
+        free = slots - self._taken[exchange]
+        if is_within_share(held, free=free):
+            return ""
+        if free <= 0:
+            return "waiting for a slot; start an ingestor for this exchange, or raise its realtime_slots"
+        name = "the web page" if user is None else user.name
+        return (
+            f"waiting for a slot: {name} has {held} of the {slots} slots of {exchange}, and the {free} that are free "
+            "are kept for other users; stop some feeds, or ask an operator to raise the ingestor's realtime_slots"
+        )
+
+
+def _is_colleague(caller: Caller) -> bool:
+    """Every table has root and the parts, so they do not make a team."""
+    wants_feeds = caller.has_any((Role.SUBSCRIBE, Role.TRIGGERS))
+    return wants_feeds and caller.name != _FIRST_USER and not caller.has_any(_PART_ROLES)

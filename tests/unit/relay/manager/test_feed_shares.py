@@ -1,0 +1,68 @@
+"""One user among several cannot take every slot."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from relay.access.table import CLIENT_ROLES, AccessTable, Role, User
+from relay.manager.engine.feed_shares import ANONYMOUS, FeedShares
+
+ANN, BOB, ROOT = "a" * 15, "b" * 15, "c" * 15
+SOLO = {"root": User(mark=ROOT, roles=(*CLIENT_ROLES, Role.ADMIN)), "ann": User(mark=ANN, roles=CLIENT_ROLES)}
+TEAM = SOLO | {"bob": User(mark=BOB, roles=CLIENT_ROLES)}
+
+
+def feeds(mark, count, exchange="BINANCE"):
+    return {f"{mark[:1].upper()}{number:03}/USDT.{exchange}": {mark} for number in range(count)}
+
+
+def admit(shares, holders, *, users=TEAM, slots=200, running=()):
+    table = AccessTable(users=users)
+    return shares.admit(holders, table=table, slots={"BINANCE": slots, "OKX": slots}, is_running=running.__contains__)
+
+
+def test_each_user_leaves_a_quarter_of_what_was_free():
+    shares = FeedShares()
+    first = admit(shares, feeds(ANN, 500))
+    assert len(first) == 150
+    both = admit(shares, feeds(ANN, 500) | feeds(BOB, 500))
+    assert len(both - first) == 38
+    assert "ann has 150 of the 200 slots of BINANCE" in shares.reasons["A499/USDT.BINANCE"]
+
+
+def test_each_exchange_is_shared_by_itself():
+    assert len(admit(FeedShares(), feeds(ANN, 500) | feeds(ANN, 500, "OKX"))) == 300
+
+
+def test_a_user_without_colleagues_an_administrator_and_the_settings_are_not_held_back():
+    assert len(admit(FeedShares(), feeds(ANN, 500), users=SOLO)) == 500
+    assert len(admit(FeedShares(), feeds(ROOT, 500))) == 500
+    assert len(admit(FeedShares(), feeds("settings", 500))) == 500
+
+
+def test_a_user_cannot_take_the_rest_through_the_page():
+    assert len(admit(FeedShares(), feeds(ANN, 500) | feeds(ANONYMOUS, 500))) == 188
+
+
+def test_a_feed_that_the_operator_records_costs_a_subscriber_nothing():
+    recorded = {feed: {ANN, "settings"} for feed in feeds(ROOT, 100)}
+    assert len(admit(FeedShares(), recorded | feeds(ANN, 10))) == 110
+
+
+def test_after_a_restart_the_running_feeds_keep_their_slots():
+    wanted = feeds(ANN, 500)
+    running = set(sorted(wanted)[-150:])
+    assert admit(FeedShares(), wanted, running=running) == running
+
+
+@given(st.lists(st.tuples(st.sampled_from([ANN, BOB, ROOT, ANONYMOUS]), st.integers(0, 30)), max_size=12))
+def test_a_feed_that_is_still_wanted_is_never_pushed_out(changes):
+    shares = FeedShares()
+    counts = {}
+    before = frozenset()
+    for mark, count in changes:
+        counts[mark] = count
+        holders = {feed: marks for one, number in counts.items() for feed, marks in feeds(one, number).items()}
+        now = admit(shares, holders, slots=20)
+        assert before & holders.keys() <= now
+        assert now | shares.reasons.keys() == holders.keys()
+        before = now
