@@ -1,18 +1,31 @@
-"""Starts a data folder that has lost its event log, as every backup has."""
+"""Restores a backup: on a server, or by starting it as a data folder. Neither has the backup's event log."""
 
 from __future__ import annotations
 
+import filecmp
+import os
+import shutil
+import sqlite3
 import time
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
+from pathlib import Path
 
+from relay.access.folder import KeysFolder
+from relay.errors import SettingsError, StorageError
 from relay.manager.engine.commands import SaveRealtime
 from relay.manager.store_sqlite import SqliteJobStore
+from relay.supervisor.backup import Server, job_tables
+from relay.supervisor.data_folder import read_state
 from relay.supervisor.event_log import has_event_log
 from relay.supervisor.settings import UpSettings
+from relay.tables.folder_source import FolderSource
+from relay.tables.settings import TableSettings
 
-__all__ = ["resume_from_tables"]
+__all__ = ["restore_server", "resume_from_tables"]
+
+_MODEL_FILE = "market-model"
 
 
 def resume_from_tables(settings: UpSettings, *, report: Callable[[str], None]) -> None:
@@ -24,12 +37,135 @@ def resume_from_tables(settings: UpSettings, *, report: Callable[[str], None]) -
     path = settings.data_folder / "manager" / "jobs.sqlite"
     if has_event_log(settings) or not path.exists():
         return
+    count = _set_feeds_back(path, settings.tables())
+    if count:
+        report(f"the folder has no event log; feeds that fetch again what was only there: {count}")
+
+
+def restore_server(
+    backup: Path, folder: Path, server: Server, *, replace_tables: bool, report: Callable[[str], None]
+) -> None:
+    """Put a backup's tables, job table and keys on a server whose parts are stopped. It can be repeated.
+
+    Args:
+        backup: a backup, or a stopped data folder.
+        folder: holds the server's small files, as a data folder does.
+
+    Raises:
+        SettingsError: something is running, the prices are of another source, or the server has rows.
+        StorageError, RetryableError: the backup is damaged, or the storage cannot be written.
+    """
+    from relay.tables.upload import upload_tables
+
+    _check_backup(backup, server)
+    _check_stopped(folder)
+    copied = upload_tables(backup / "lake", server.tables, replace=replace_tables)
+    report(f"restored the tables in {server.tables.warehouse}; copied {copied / 1e6:,.1f} MB")
+    try:
+        _restore_job_table(backup, folder, server.tables, report)
+        _restore_keys(backup, server, report)
+        if server.keys is not None:
+            KeysFolder(server.keys).audit.record("backup_restored", who=f"shell:{os.getuid()}", detail=str(backup))
+        if (backup / _MODEL_FILE).exists() and (folder / "ingestor").is_dir():
+            shutil.copyfile(backup / _MODEL_FILE, folder / "ingestor" / _MODEL_FILE)
+    except (OSError, sqlite3.Error) as error:
+        raise StorageError(f"cannot restore the job table or the keys: {error}; try again with --replace") from error
+
+
+def _check_backup(backup: Path, server: Server) -> None:
+    if not (backup / "lake" / "catalog.db").is_file():
+        raise SettingsError(f"expected a backup with lake/catalog.db at {backup}, found none; check the folder's name")
+    if read_state(backup) is not None:
+        raise SettingsError(f"relay up is running in {backup}; restore a backup of it, or stop it first")
+    if any(backup.glob("manager*/jobs.raft")):
+        raise SettingsError(
+            f"expected a job table in {backup}, found the Raft logs of a stopped cluster; start it with `relay up`, "
+            "and restore a backup that is made while it runs"
+        )
+    found = FolderSource.read(backup)
+    if found.kind and (found.kind == "live") == server.is_simulated:
+        raise SettingsError(
+            f"expected a backup of {server.source} data, but {backup} holds {found} data, and invented prices would "
+            "be served as real; restore it on a platform of its own kind"
+        )
+
+
+def _check_stopped(folder: Path) -> None:
+    """A manager holds its job table exclusively."""
+    for path in job_tables(folder):
+        try:
+            with closing(sqlite3.connect(path, timeout=0)) as table:
+                table.execute("PRAGMA schema_version")
+        except sqlite3.DatabaseError as error:
+            if "locked" in str(error):
+                raise SettingsError(
+                    f"expected a stopped platform, but a manager is using {path}; stop all parts except the catalog "
+                    "and the object store (docker compose down)"
+                ) from None
+
+
+def _restore_job_table(backup: Path, folder: Path, tables: TableSettings, report: Callable[[str], None]) -> None:
+    """The job table that was there calls requests done whose rows may be gone now, so it is set aside in any case."""
+    suffix = f".old-{time.time_ns() // 10**9}"
+    for pattern in ("jobs.sqlite", "jobs.sqlite-wal", "jobs.raft", "jobs.replica", "jobs.replica-wal"):
+        for path in folder.glob(f"manager*/{pattern}"):
+            path.rename(path.with_name(path.name + suffix))
+    saved = backup / "manager" / "jobs.sqlite"
+    if not saved.exists():
+        report("the backup has no job table; add recordings and triggers again")
+        return
+    draft = folder / "manager" / "jobs.restored"
+    draft.parent.mkdir(parents=True, exist_ok=True)
+    draft.unlink(missing_ok=True)
+    with closing(sqlite3.connect(saved)) as source, closing(sqlite3.connect(draft)) as copy:
+        source.backup(copy)
+    count = _set_feeds_back(draft, tables)
+    draft.replace(draft.with_name("jobs.sqlite"))
+    report(f"restored recordings and triggers; feeds that fetch again what the tables lack: {count}")
+
+
+def _restore_keys(backup: Path, server: Server, report: Callable[[str], None]) -> None:
+    saved = KeysFolder(backup / "keys")
+    if not saved.table_path.exists():
+        return
+    if server.keys is None:
+        report("the backup has keys, but this server uses none; they were not restored")
+        return
+    present = KeysFolder(server.keys)
+    own_key = present.part_key_path("gateway")
+    # The server's own table is newer: the backup's would let in keys that were revoked since.
+    if present.table_path.exists() and own_key.exists() and filecmp.cmp(own_key, saved.part_key_path("gateway")):
+        report("kept the server's keys, which are those of the backup or newer")
+        return
+    # Without its table the folder counts as empty, so an interrupted copy is done again.
+    present.table_path.unlink(missing_ok=True)
+    for path in own_key.parent.glob("*.key"):
+        path.unlink()
+    later = shutil.ignore_patterns(saved.table_path.name, "audit")
+    shutil.copytree(saved.path, present.path, dirs_exist_ok=True, ignore=later)
+    _restore_audit(saved.path / "audit", present.path / "audit")
+    shutil.copy2(saved.table_path, present.table_path)
+    report("restored the keys")
+
+
+def _restore_audit(saved: Path, folder: Path) -> None:
+    """The lines of a log form one chain, so those of the replaced keys move to a folder of their own."""
+    aside = folder / f"old-{time.time_ns() // 10**9}"
+    for path in list(folder.glob("*.jsonl")):
+        aside.mkdir(exist_ok=True)
+        path.rename(aside / path.name)
+    if saved.is_dir():
+        shutil.copytree(saved, folder, dirs_exist_ok=True)
+
+
+def _set_feeds_back(path: Path, settings: TableSettings) -> int:
+    """Return how many feeds now resume from an earlier trade."""
     # Imported late: PyIceberg would add a second to every start.
     from relay.tables.reader import open_tables
     from relay.tables.resume_points import resume_point
 
     changes = []
-    with closing(SqliteJobStore(path)) as store, closing(open_tables(settings.tables())) as tables:
+    with closing(SqliteJobStore(path)) as store, closing(open_tables(settings)) as tables:
         for job in store.load().realtime:
             if not job.resume_after:
                 continue
@@ -38,5 +174,4 @@ def resume_from_tables(settings: UpSettings, *, report: Callable[[str], None]) -
             if point is not None:
                 changes.append(SaveRealtime(replace(job, resume_after=str(point[0]), resume_after_ns=point[1])))
         store.commit(changes)
-    if changes:
-        report(f"the folder has no event log; feeds that fetch again what was only there: {len(changes)}")
+    return len(changes)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from typing import cast
 
 import pyarrow as pa
 from pyiceberg.catalog import Catalog, load_catalog
@@ -43,14 +44,17 @@ from relay.tables.schema import (
     TICK_BARS_TABLE,
 )
 from relay.tables.settings import TableSettings, check_address
+from relay.tables.versions import stored_versions, table_location
 
 __all__ = [
     "TICKER_BUCKETS",
     "DamagedTableError",
     "TableSettings",
+    "check_catalog_name",
     "ensure_tables",
     "existing_table",
     "open_catalog",
+    "open_sql_catalog",
     "open_table",
     "storage_errors",
     "ticker_bucket",
@@ -103,13 +107,29 @@ def _file_access(warehouse: str) -> dict[str, str]:
     return {}
 
 
+@contextmanager
+def open_sql_catalog(settings: TableSettings, *, what: str) -> Iterator[SqlCatalog]:
+    """Open a catalog whose rows are to be read or written directly.
+
+    Raises:
+        SettingsError: it is a REST catalog.
+        RetryableError: the catalog does not answer.
+    """
+    if check_address(settings.catalog_uri) != "sql":
+        raise SettingsError(
+            f"expected an SQLite or PostgreSQL catalog to {what}, got a REST catalog; use its own tools"
+        )
+    with open_catalog(settings) as catalog:
+        yield cast("SqlCatalog", catalog)
+
+
 def ensure_tables(catalog: Catalog) -> None:
     """Create the namespace and the tables that are missing, and give older tables the columns that were added since.
 
     Raises:
-        SettingsError: the catalog holds our tables under another catalog name.
+        SettingsError: the catalog holds our tables under another catalog name, or has lost a table.
     """
-    _check_name(catalog)
+    check_catalog_name(catalog)
     with suppress(NamespaceAlreadyExistsError, IntegrityError):
         catalog.create_namespace(NAMESPACE)
     if isinstance(catalog, SqlCatalog):
@@ -121,6 +141,7 @@ def ensure_tables(catalog: Catalog) -> None:
         with suppress(TableAlreadyExistsError, CommitFailedException, DamagedTableError):
             table = open_table(catalog, name)
             if table is None:
+                _check_not_lost(catalog, name)
                 _create(catalog, name, columns)
             else:
                 _add_missing_columns(table, columns)
@@ -130,8 +151,8 @@ def ensure_tables(catalog: Catalog) -> None:
                 _add_shared_spec(table or existing_table(catalog, name))
 
 
-def _check_name(catalog: Catalog) -> None:
-    """An SQL catalog keeps each table under the catalog's name: with another name it looks empty, forever."""
+def check_catalog_name(catalog: Catalog) -> None:
+    """Refuse a wrong name. An SQL catalog keeps each table under it, and with another one looks empty forever."""
     if not isinstance(catalog, SqlCatalog):
         return
     with Session(catalog.engine) as session:
@@ -143,6 +164,20 @@ def _check_name(catalog: Catalog) -> None:
         raise SettingsError(
             f"expected catalog_name {' or '.join(sorted(names))}, under which the catalog holds the tables, got "
             f"{catalog.name}; give every part the same catalog_name"
+        )
+
+
+def _check_not_lost(catalog: Catalog, name: str) -> None:
+    """A new table in the folder of a lost one would hide its rows, and maintenance would delete them as orphans."""
+    if not isinstance(catalog, SqlCatalog):
+        return
+    location = table_location(catalog.properties["warehouse"], name)
+    # Version 0 is all that an interrupted creation leaves. Another process may have got further since we looked.
+    has_commits = any(version.number > 0 for version in stored_versions(location, catalog.properties))
+    if has_commits and not catalog.table_exists((NAMESPACE, name)):
+        raise SettingsError(
+            f"expected the catalog to name the table in {location}, but it does not; check catalog_uri, or if the "
+            "catalog was lost, run `relay data rebuild-catalog`"
         )
 
 
@@ -215,7 +250,8 @@ def open_table(catalog: Catalog | None, name: str) -> Table | None:
     except DAMAGE as error:
         raise DamagedTableError(
             f"table {NAMESPACE}.{name} cannot be opened, its metadata file is missing or damaged "
-            f"({' '.join(str(error).split())[:300]}); restore the table's folder from a backup"
+            f"({' '.join(str(error).split())[:300]}); run `relay data rebuild-catalog` if the catalog is outdated, "
+            "or restore the table's folder from a backup"
         ) from error
 
 

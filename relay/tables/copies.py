@@ -1,4 +1,4 @@
-"""Copies local tables as they are at one moment, while jobs and maintenance go on.
+"""Copies tables into a folder as they are at one moment, while jobs and maintenance go on.
 
 A table's files never change, and their names are never used again. So a file that the target has is not copied twice.
 """
@@ -7,50 +7,85 @@ from __future__ import annotations
 
 import json
 import shutil
-import sqlite3
 from collections.abc import Callable
-from contextlib import closing, suppress
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
+from pyiceberg.catalog.sql import IcebergTables as CatalogRow
+from pyiceberg.io import load_file_io
 from pyiceberg.table.metadata import TableMetadataUtil
 
-from relay.errors import RetryableError, StorageError
-from relay.tables.files import plain_path, sync_path
-from relay.tables.recovery import files_of
+from relay.errors import RetryableError, SettingsError, StorageError
+from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
+from relay.tables.files import is_local, plain_path, sync_path
+from relay.tables.recovery import catalog_rows, files_of, set_tables
 from relay.tables.schema import NAMESPACE, OHLC_TABLE
+from relay.tables.settings import TableSettings, folder_tables
 
-__all__ = ["TableCopy", "tables_id"]
+__all__ = ["FILES_AT_ONCE", "TableCopy", "current_only", "folder_heads"]
 
+FILES_AT_ONCE = 8
 _TRIES = 10
 _CATALOG = "catalog.db"
+_BLOCK_BYTES = 8 * 2**20
+_T = TypeVar("_T")
+
+
+@dataclass(frozen=True, slots=True)
+class _Head:
+    """A table's current version: its row in the catalog, and its metadata file."""
+
+    row: CatalogRow
+    location: str
+    metadata: dict[str, Any]
+
+    @property
+    def folder(self) -> str:
+        return self.location.rsplit("/", 2)[0]
 
 
 class TableCopy:
-    """Copies a folder with ``catalog.db`` and its warehouse: of each table only the current snapshot.
+    """Copies an SQL catalog and its warehouse to ``catalog.db`` and ``warehouse``: of each table the current snapshot.
 
     The copy names the original's paths until :func:`~relay.tables.relocation.relocate_tables` has run on it.
     """
 
-    def __init__(self, lake: Path, target: Path) -> None:
-        self._lake = lake
+    def __init__(self, source: TableSettings, target: Path) -> None:
+        self._source = source
+        self._io = load_file_io(dict(source.properties), source.warehouse)
         self._target = target
         self._draft = target / f"{_CATALOG}.part"
         self._added: list[Path] = []
-        self._added_bytes = 0
+        self._added_sizes: list[int] = []
+
+    def tables_id(self) -> str:
+        """Return what tells the original tables from others. Copies and moves keep it.
+
+        Raises:
+            SettingsError: the catalog has no tables.
+        """
+        for head in self._retried(self._heads):
+            if (head.row.table_namespace, head.row.table_name) == (NAMESPACE, OHLC_TABLE):
+                return str(head.metadata["table-uuid"])
+        raise SettingsError(
+            f"expected tables in the catalog of {self._source.warehouse}, but it has no tables; check catalog_uri"
+        )
 
     def make(self) -> int:
         """Copy what the target lacks, then replace its catalog; return the bytes that were copied.
 
         Raises:
-            RetryableError: files kept disappearing.
+            RetryableError: files kept disappearing, or the catalog does not answer.
             StorageError: a file of the original is damaged.
-            OSError: the disk. After any failure the target is as it was.
+            OSError: the disk or the object store. After any failure the target is as it was.
         """
         self._target.mkdir(parents=True, exist_ok=True)
         try:
-            named = self._copy_one_moment()
+            named = self._retried(self._copy_one_moment)
             folders = {folder for file in named for folder in file.parents if folder.is_relative_to(self._target)}
             for path in (self._draft, *folders):
                 sync_path(path)
@@ -61,46 +96,75 @@ class TableCopy:
         self._draft.replace(self._target / _CATALOG)
         sync_path(self._target)
         self._remove_others({*named, *folders, self._target / _CATALOG})
-        return self._added_bytes + (self._target / _CATALOG).stat().st_size
+        return sum(self._added_sizes) + (self._target / _CATALOG).stat().st_size
 
-    def _copy_one_moment(self) -> set[Path]:
+    def _retried(self, read: Callable[[], _T]) -> _T:
         """Each try has less to copy than the one before, so maintenance soon cannot get in between."""
         for _ in range(_TRIES):
             try:
-                return self._copy_files(self._copy_catalog())
+                return read()
             except FileNotFoundError as error:
-                missing = error.filename
+                missing = error.filename or error
             except ValueError as error:
-                raise StorageError(f"a table in {self._lake} is damaged: {error}") from error
+                raise StorageError(f"a table in {self._source.warehouse} is damaged: {error}") from error
         raise RetryableError(f"the tables name a file that is not there: {missing}; try again, or see `relay status`")
 
-    def _copy_catalog(self) -> list[Path]:
-        """Return the metadata file of each table."""
-        for path in self._target.glob(f"{self._draft.name}*"):
-            path.unlink()
-        with closing(sqlite3.connect(self._lake / _CATALOG)) as live, closing(sqlite3.connect(self._draft)) as copy:
-            # One transaction for all tables: coverage is committed after its rows, so it never gets ahead of them.
-            live.backup(copy)
-            return [_head(self._lake, path) for (path,) in copy.execute("SELECT metadata_location FROM iceberg_tables")]
+    def _heads(self) -> list[_Head]:
+        """Evidence is committed after its rows, so at one moment it is never ahead of them."""
+        with open_sql_catalog(self._source, what="back up") as catalog, storage_errors("reading the catalog"):
+            check_catalog_name(catalog)
+            rows = catalog_rows(catalog)
+        # All are read at once, because a busy table keeps its metadata files for half a minute only.
+        with ThreadPoolExecutor(FILES_AT_ONCE) as pool:
+            return list(pool.map(self._head, rows))
 
-    def _copy_files(self, heads: list[Path]) -> set[Path]:
-        # All are read first, because a busy table keeps its metadata files for half a minute only.
-        tables = {head: _current_only(json.loads(head.read_bytes())) for head in heads}
-        named = set()
-        for head, metadata in tables.items():
-            text = json.dumps(metadata).encode()
-            named.add(self._add(head, len(text), partial(Path.write_bytes, data=text)))
-            parsed = TableMetadataUtil.parse_obj(metadata)
-            for file, recorded_size in files_of(parsed, newest_only=False, folder=head.parents[1]):
-                size = file.stat().st_size
-                if recorded_size not in (None, size):
-                    raise ValueError(f"expected {recorded_size:,} bytes in {file}, found {size:,}")
-                named.add(self._add(file, size, partial(shutil.copyfile, file)))
+    def _head(self, row: CatalogRow) -> _Head:
+        location = str(row.metadata_location)
+        if is_local(self._source.warehouse):
+            location = str(_in_warehouse(Path(plain_path(self._source.warehouse)), location))
+        with self._io.new_input(location).open() as file:
+            return _Head(row, location, current_only(file.read()))
+
+    def _copy_one_moment(self) -> set[Path]:
+        heads = self._heads()
+        # Manifests come first: they expire sooner than data files.
+        named: set[Path] = set()
+        data_files = [file for head in heads for file in self._copy_metadata(head, named)]
+        with ThreadPoolExecutor(FILES_AT_ONCE) as pool:
+            named.update(pool.map(lambda file: self._copy(*file), data_files))
+        self._write_catalog(heads)
         return named
 
-    def _add(self, file: Path, size: int, write: Callable[[Path], object]) -> Path:
+    def _copy_metadata(self, head: _Head, named: set[Path]) -> list[tuple[str, Path, int]]:
+        """Add the copied files to ``named``; return location, place in the target and size of each data file."""
+        path = _in_warehouse(self._target / "warehouse", head.location)
+        folder = path.parents[1]
+        text = json.dumps(head.metadata).encode()
+        named.add(self._add(path, len(text), partial(Path.write_bytes, data=text)))
+        data_files = []
+        for file, size in files_of(TableMetadataUtil.parse_obj(head.metadata), newest_only=False, folder=folder):
+            location = f"{head.folder}/{file.relative_to(folder)}"
+            if size is None:
+                named.add(self._copy(location, file, len(self._io.new_input(location))))
+            else:
+                data_files.append((location, file, size))
+        return data_files
+
+    def _copy(self, location: str, path: Path, size: int) -> Path:
+        if is_local(location):
+            # Costs no request, so damage is noticed also where the target has the file already.
+            _check_size(location, size, Path(location).stat().st_size)
+            return self._add(path, size, partial(shutil.copyfile, Path(location)))
+        return self._add(path, size, partial(self._download, location, size))
+
+    def _download(self, location: str, size: int, path: Path) -> None:
+        with self._io.new_input(location).open(seekable=False) as source, path.open("wb") as output:
+            while block := source.read(_BLOCK_BYTES):
+                output.write(block)
+        _check_size(location, size, path.stat().st_size)
+
+    def _add(self, path: Path, size: int, write: Callable[[Path], object]) -> Path:
         """Return a file's place in the target, where it is whole and on the disk."""
-        path = self._target / file.relative_to(self._lake)
         with suppress(FileNotFoundError):
             if path.stat().st_size == size:
                 return path
@@ -112,8 +176,17 @@ class TableCopy:
         if not path.exists():
             self._added.append(path)
         part.replace(path)
-        self._added_bytes += size
+        self._added_sizes.append(size)
         return path
+
+    def _write_catalog(self, heads: list[_Head]) -> None:
+        for path in self._target.glob(f"{self._draft.name}*"):
+            path.unlink()
+        draft = TableSettings(f"sqlite:///{self._draft}", folder_tables(self._target).warehouse)
+        with open_sql_catalog(draft, what="back up to") as catalog:
+            for namespace in {head.row.table_namespace for head in heads}:
+                rows = [head.row for head in heads if head.row.table_namespace == namespace]
+                set_tables(catalog, namespace, {row.table_name: str(row.metadata_location) for row in rows})
 
     def _remove_others(self, kept: set[Path]) -> None:
         for path in sorted(self._target.rglob("*"), reverse=True):
@@ -125,21 +198,16 @@ class TableCopy:
                 path.unlink()
 
 
-def tables_id(lake: Path) -> str:
-    """Return what tells these tables from others. Copies and moves keep it."""
-    query = "SELECT metadata_location FROM iceberg_tables WHERE table_namespace = ? AND table_name = ?"
-    with closing(sqlite3.connect(lake / _CATALOG)) as catalog:
-        found = catalog.execute(query, (NAMESPACE, OHLC_TABLE)).fetchone()
-    return json.loads(_head(lake, found[0]).read_bytes())["table-uuid"] if found else ""
+def folder_heads(lake: Path) -> list[Path]:
+    """Return the metadata file of each of our tables in a folder with ``catalog.db``."""
+    with open_sql_catalog(folder_tables(lake), what="read") as catalog:
+        rows = [row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE]
+    return [_in_warehouse(lake / "warehouse", str(row.metadata_location)) for row in rows]
 
 
-def _head(lake: Path, location: str) -> Path:
-    """Return a table's metadata file in a folder. In one that is itself a copy, the catalog names the original's."""
-    path = Path(plain_path(location))
-    return path if path.is_relative_to(lake) else lake.joinpath(*path.parts[-5:])  # warehouse/namespace/table/…
-
-
-def _current_only(metadata: dict[str, Any]) -> dict[str, Any]:
+def current_only(text: bytes) -> dict[str, Any]:
+    """Return a table's metadata without its earlier snapshots and versions."""
+    metadata: dict[str, Any] = json.loads(text)
     current = metadata.get("current-snapshot-id")
     return metadata | {
         "snapshots": [one for one in metadata.get("snapshots", ()) if one["snapshot-id"] == current],
@@ -147,3 +215,14 @@ def _current_only(metadata: dict[str, Any]) -> dict[str, Any]:
         "snapshot-log": [],
         "metadata-log": [],
     }
+
+
+def _in_warehouse(warehouse: Path, location: str) -> Path:
+    """Return a metadata file's place in a folder. In one that is a copy, the catalog names the original's."""
+    path = Path(plain_path(location))
+    return path if path.is_relative_to(warehouse) else warehouse.joinpath(*path.parts[-4:])  # namespace/table/…
+
+
+def _check_size(location: str, expected: int, found: int) -> None:
+    if found != expected:
+        raise ValueError(f"expected {expected:,} bytes in {location}, found {found:,}")

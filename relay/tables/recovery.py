@@ -8,24 +8,27 @@ from __future__ import annotations
 import logging
 import re
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
-from pyiceberg.exceptions import ValidationError
+from pyiceberg.exceptions import NamespaceAlreadyExistsError, ValidationError
 from pyiceberg.manifest import read_manifest_list
 from pyiceberg.serializers import FromInputFile
 from pyiceberg.table import Table
 from pyiceberg.table.metadata import TableMetadata
-from sqlalchemy import select, update
+from sqlalchemy import delete, insert, select, update
 from sqlalchemy.orm import Session
 
 from relay.tables.files import SyncedFileIO, is_local, plain_path, sync_path
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE
+from relay.tables.versions import version_number
 
 __all__ = [
     "DAMAGE",
+    "catalog_rows",
     "check_avro",
     "earlier_versions",
     "files_of",
@@ -34,6 +37,7 @@ __all__ = [
     "local_tables",
     "point_to",
     "roll_back",
+    "set_tables",
     "sync_newest_commit",
 ]
 
@@ -46,11 +50,26 @@ _AVRO_MAGIC = b"Obj\x01"
 _AVRO_SYNC_BYTES = 16
 
 
+def catalog_rows(catalog: SqlCatalog) -> list[CatalogRow]:
+    """Return the catalog's row of each table. One query reads them, so they are of one moment."""
+    with Session(catalog.engine) as session:
+        return list(session.scalars(select(CatalogRow).where(CatalogRow.catalog_name == catalog.name)))
+
+
 def local_tables(catalog: SqlCatalog) -> list[CatalogRow]:
     """Return the catalog's rows of the tables on this machine's file system."""
-    with Session(catalog.engine) as session:
-        rows = session.scalars(select(CatalogRow).where(CatalogRow.catalog_name == catalog.name))
-        return [row for row in rows if _ABSOLUTE.match(row.metadata_location or "")]
+    return [row for row in catalog_rows(catalog) if _ABSOLUTE.match(row.metadata_location or "")]
+
+
+def set_tables(catalog: SqlCatalog, namespace: str, locations: Mapping[str, str]) -> None:
+    """Make a namespace hold exactly these tables, each given with its metadata file, in one transaction."""
+    with suppress(NamespaceAlreadyExistsError):
+        catalog.create_namespace(namespace)
+    place = {"catalog_name": catalog.name, "table_namespace": namespace}
+    with catalog.engine.begin() as connection:
+        connection.execute(delete(CatalogRow).filter_by(**place))
+        for name, location in locations.items():
+            connection.execute(insert(CatalogRow).values(**place, table_name=name, metadata_location=location))
 
 
 def roll_back(catalog: SqlCatalog, row: CatalogRow) -> None:
@@ -61,7 +80,7 @@ def roll_back(catalog: SqlCatalog, row: CatalogRow) -> None:
     intact = next(filter(is_intact, earlier_versions(row, head.parent)), None)
     if intact is None or (row.table_name == OHLC_TABLE and not _uncover(catalog, _metadata(intact).last_updated_ms)):
         return
-    if point_to(catalog, row, intact):
+    if point_to(catalog, row, f"file://{intact}"):
         _LOG.error("table_rolled_back table=%s damaged=%s current=%s", row.table_name, head, intact)
 
 
@@ -73,25 +92,25 @@ def _uncover(catalog: SqlCatalog, after_ms: int) -> bool:
             for version in filter(is_intact, (head, *earlier_versions(row, head.parent))):
                 metadata = _metadata(version)
                 if metadata.last_updated_ms <= after_ms or not metadata.snapshots:
-                    return version == head or point_to(catalog, row, version)
+                    return version == head or point_to(catalog, row, f"file://{version}")
     return False
 
 
 def earlier_versions(row: CatalogRow, folder: Path) -> list[Path]:
     """Return the metadata files in a folder that precede a table's current one, newest first."""
-    current = _version(Path(str(row.metadata_location)))
+    current = version_number(str(row.metadata_location))
     previous = Path(row.previous_metadata_location or "").name
     # A commit that lost a race leaves a file with the winner's number.
-    found = [path for path in folder.glob("*.metadata.json") if 0 <= _version(path) < current]
-    return sorted(found, key=lambda path: (_version(path), path.name == previous), reverse=True)
+    found = [path for path in folder.glob("*.metadata.json") if 0 <= version_number(path.name) < current]
+    return sorted(found, key=lambda path: (version_number(path.name), path.name == previous), reverse=True)
 
 
-def point_to(catalog: SqlCatalog, row: CatalogRow, metadata: Path) -> bool:
+def point_to(catalog: SqlCatalog, row: CatalogRow, metadata_location: str) -> bool:
     """Make a metadata file a table's current one; return False if another process has committed meanwhile."""
     change = (
         update(CatalogRow)
         .where(CatalogRow.catalog_name == catalog.name, CatalogRow.metadata_location == row.metadata_location)
-        .values(metadata_location=f"file://{metadata}", previous_metadata_location=None)
+        .values(metadata_location=metadata_location, previous_metadata_location=None)
     )
     with catalog.engine.begin() as connection:
         return bool(connection.execute(change).rowcount)
@@ -169,8 +188,3 @@ def _metadata(path: Path) -> TableMetadata:
 
 def _path(location: str) -> Path:
     return Path(SyncedFileIO.parse_location(location)[2])
-
-
-def _version(path: Path) -> int:
-    number = path.name.partition("-")[0]
-    return int(number) if number.isdigit() else -1

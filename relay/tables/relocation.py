@@ -10,21 +10,24 @@ import json
 import uuid
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 from pyiceberg.avro.file import AvroFile, AvroOutputFile
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
+from pyiceberg.io import FileIO
 from pyiceberg.typedef import Record
 from pyiceberg.types import StructType
 
 from relay.errors import StorageError
 from relay.tables.catalog import open_catalog, storage_errors
 from relay.tables.files import SyncedFileIO, plain_path
-from relay.tables.recovery import DAMAGE, check_avro, is_intact, local_tables, point_to
+from relay.tables.recovery import DAMAGE, catalog_rows, check_avro, is_intact, local_tables, point_to
 from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings
+from relay.tables.versions import version_number
 
-__all__ = ["relocate_tables"]
+__all__ = ["MetadataRewriter", "relocate_tables"]
 
 _POSITION_DELETES = 1
 
@@ -40,73 +43,95 @@ def relocate_tables(settings: TableSettings) -> None:
     with open_catalog(settings) as catalog, storage_errors("relocating the tables"):
         if not isinstance(catalog, SqlCatalog):
             return
-        for row in local_tables(catalog):
+        on_this_machine = {(row.table_namespace, row.table_name) for row in local_tables(catalog)}
+        for row in catalog_rows(catalog):
             old = Path(plain_path(str(row.metadata_location)))
             head = warehouse.joinpath(*old.parts[-4:])  # namespace/table/metadata/file
-            if head != old and (row.table_namespace == NAMESPACE or head.exists()):
+            is_ours = row.table_namespace == NAMESPACE and (NAMESPACE, row.table_name) in on_this_machine
+            if head != old and (is_ours or head.exists()):
                 point_to(catalog, row, _relocated(row, head))
 
 
-def _relocated(row: CatalogRow, head: Path) -> Path:
+def _relocated(row: CatalogRow, head: Path) -> str:
     try:
-        return _MetadataRewriter(head).rewrite()
+        rewriter = MetadataRewriter(head, json.loads(head.read_bytes()), f"file://{head.parents[1]}", SyncedFileIO())
+        rewriter.write_manifests()
+        location = rewriter.write_metadata()
+        if not is_intact(Path(plain_path(location))):
+            Path(plain_path(location)).unlink()
+            raise ValueError("a data file is missing or truncated")
     except DAMAGE as error:
         raise StorageError(
             f"table {row.table_namespace}.{row.table_name} is incomplete in {head.parent.parent}: {error}; "
             "copy the whole data folder again while the platform is stopped"
         ) from error
+    return location
 
 
-class _MetadataRewriter:
-    """Rewrites one metadata file with the manifest lists and manifests that it names."""
+class MetadataRewriter:
+    """Writes a table's metadata, manifest lists and manifests again, so that they name another location.
 
-    def __init__(self, path: Path) -> None:
-        self._path, self._io = path, SyncedFileIO()
-        self._metadata = json.loads(path.read_bytes())
-        self._old, self._new = Path(plain_path(self._metadata["location"])), path.parent.parent
-        self._rewritten: dict[str, Path] = {}
+    Args:
+        head: the metadata file, in a local copy of the table's folder.
+        metadata: its content, which is changed.
+        location: where the table is to be. The data files are not copied there.
+        io: writes to that location.
+    """
 
-    def rewrite(self) -> Path:
+    def __init__(self, head: Path, metadata: dict[str, Any], location: str, io: FileIO) -> None:
+        self._head = head
+        self._metadata = metadata
+        self._old = Path(plain_path(metadata["location"]))
+        self._location = location
+        self._io = io
+        self._rewritten: dict[str, tuple[str, int]] = {}
+
+    def write_manifests(self) -> None:
+        """Write the manifest list of each snapshot, and the manifests that it names."""
+        for snapshot in self._metadata.get("snapshots", ()):
+            snapshot["manifest-list"], _ = self._avro(snapshot["manifest-list"], self._move_manifest)
+
+    def write_metadata(self, *, above: int = 0) -> str:
+        """Write the metadata file, with a number above the original's and the given one; return its location."""
         metadata = self._metadata
-        metadata["location"] = f"file://{self._new}"
+        metadata["location"] = self._location
         # Commits delete the oldest files of this list, which are those of the old location.
         metadata["metadata-log"] = []
-        for snapshot in metadata.get("snapshots", ()):
-            snapshot["manifest-list"] = f"file://{self._avro(snapshot['manifest-list'], self._move_manifest)}"
         for statistics in (*metadata.get("statistics", ()), *metadata.get("partition-statistics", ())):
-            statistics["statistics-path"] = f"file://{self._moved(statistics['statistics-path'])}"
-        number = int(self._path.name.partition("-")[0]) + 1
-        target = self._path.with_name(f"{number:05}-{uuid.uuid4()}.metadata.json")
-        with self._io.new_output(str(target)).create() as output:
+            statistics["statistics-path"] = self._moved(statistics["statistics-path"])
+        number = max(version_number(self._head.name), above) + 1
+        target = f"{self._location}/metadata/{number:05}-{uuid.uuid4()}.metadata.json"
+        with self._io.new_output(target).create(overwrite=True) as output:
             output.write(json.dumps(metadata).encode())
-        if not is_intact(target):
-            target.unlink()
-            raise ValueError("a data file is missing or truncated")
         return target
 
-    def _moved(self, location: str) -> Path:
-        return self._new / Path(plain_path(location)).relative_to(self._old)
+    def _relative(self, location: str) -> Path:
+        return Path(plain_path(location)).relative_to(self._old)
 
-    def _avro(self, location: str, move: Callable[[Record, StructType], None]) -> Path:
-        """Copy an Avro file in its own schema, so that fields which only Spark writes are kept."""
+    def _moved(self, location: str) -> str:
+        return f"{self._location}/{self._relative(location)}"
+
+    def _avro(self, location: str, move: Callable[[Record, StructType], None]) -> tuple[str, int]:
+        """Copy an Avro file in its own schema, which keeps fields that only Spark writes; return place and size."""
         if location not in self._rewritten:
-            check_avro(self._moved(location))
-            with AvroFile[Record](self._io.new_input(str(self._moved(location)))) as source:
+            path = self._head.parents[1] / self._relative(location)
+            check_avro(path)
+            with AvroFile[Record](SyncedFileIO().new_input(str(path))) as source:
                 records, schema, header = list(source), source.schema, source.header.meta
             for record in records:
                 move(record, schema.as_struct())
-            target = self._path.with_name(f"{uuid.uuid4()}.avro")
+            target = f"{self._location}/metadata/{uuid.uuid4()}.avro"
             name = json.loads(header["avro.schema"])["name"]
-            with AvroOutputFile[Record](self._io.new_output(str(target)), schema, name, metadata=header) as output:
+            with AvroOutputFile[Record](self._io.new_output(target), schema, name, metadata=header) as output:
                 if records:
                     output.write_block(records)
-            self._rewritten[location] = target
+            self._rewritten[location] = target, len(self._io.new_input(target))
         return self._rewritten[location]
 
     def _move_manifest(self, manifest: Record, fields: StructType) -> None:
-        target = self._avro(manifest[_index(fields, "manifest_path")], self._move_entry)
-        manifest[_index(fields, "manifest_path")] = f"file://{target}"
-        manifest[_index(fields, "manifest_length")] = target.stat().st_size
+        target, size = self._avro(manifest[_index(fields, "manifest_path")], self._move_entry)
+        manifest[_index(fields, "manifest_path")] = target
+        manifest[_index(fields, "manifest_length")] = size
 
     def _move_entry(self, entry: Record, fields: StructType) -> None:
         file, file_fields = entry[_index(fields, "data_file")], fields.fields[_index(fields, "data_file")].field_type
@@ -114,11 +139,12 @@ class _MetadataRewriter:
             raise ValueError("a manifest has no data_file record")
         if file_fields.field_by_name("content") and file[_index(file_fields, "content")] == _POSITION_DELETES:
             raise StorageError(
-                f"the table in {self._new} has position delete files, which name data files by absolute path; run "
-                "Iceberg's rewrite_data_files and expire_snapshots at the old location, then copy the folder again"
+                f"the table in {self._head.parents[1]} has position delete files, which name data files by absolute "
+                "path; run Iceberg's rewrite_data_files and expire_snapshots at the old location, then copy the "
+                "folder again"
             )
         path = _index(file_fields, "file_path")
-        file[path] = f"file://{self._moved(file[path])}"
+        file[path] = self._moved(file[path])
 
 
 def _index(fields: StructType, name: str) -> int:

@@ -70,7 +70,7 @@ def test_an_interrupted_relocation_is_finished_even_after_another_move(old: Path
     def interrupted(catalog, row, metadata):
         if row.table_name == "ticks":
             raise KeyboardInterrupt
-        return point_to(catalog, row, metadata)
+        return point_to(catalog, row, f"file://{metadata}")
 
     with monkeypatch.context() as patch:
         patch.setattr(relocation, "point_to", interrupted)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -32,6 +33,7 @@ def write(settings: TableSettings, *minutes: int) -> None:
 def forget(folder: Path) -> None:
     for path in folder.glob("catalog.db*"):
         path.unlink()
+    shutil.rmtree(folder / "warehouse")
 
 
 def test_a_reader_sees_what_is_written_into_a_new_catalog_after_the_old_one_was_deleted(settings, tmp_path):
