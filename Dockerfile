@@ -1,4 +1,4 @@
-# Two images out of one file: `platform` (gateway, manager, ingestor, simulated exchange) and `spark` (history and tick archive).
+# Two images out of one file: `platform` (gateway, manager, ingestor, simulated exchange) and `spark` (the jobs, and all commands).
 # The base needs Python 3.11 with venv, nothing else; package indexes and certificates are whatever it is set up for.
 ARG BASE_IMAGE=python:3.11.16-slim-bookworm
 
@@ -15,11 +15,14 @@ RUN python3 -m compileall -q -x '/(tests?|site-packages)/' "$(python3 -c 'import
 ENV PATH=/opt/relay/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 WORKDIR /var/lib/relay
 
-FROM ${BASE_IMAGE} AS tools
+FROM ${BASE_IMAGE} AS installer
 ENV UV_LINK_MODE=copy UV_NO_CACHE=1 PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 RUN python3 -m venv /build/tools && /build/tools/bin/pip install -q uv==0.13.9
 WORKDIR /build/source
-COPY pyproject.toml requirements.lock ./
+COPY requirements.lock ./
+
+FROM installer AS tools
+COPY pyproject.toml ./
 COPY clients/python/pyproject.toml clients/python/pyproject.toml
 COPY docker/pinned.py docker/install.sh docker/
 RUN sh docker/install.sh /build/tools build
@@ -30,19 +33,19 @@ RUN /build/tools/bin/python -m hatchling build -t wheel -d /build/wheels \
  && cd clients/python && /build/tools/bin/python -m hatchling build -t wheel -d /build/wheels
 
 # The accelerator, by the compiler of the base's own distribution: no further image is needed. It must be Rust 1.88 or later.
-FROM tools AS accelerator
+FROM installer AS accelerator
 RUN apt-get update -qq \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends rustc-web cargo-web gcc libc6-dev >/dev/null \
  && rm -rf /var/lib/apt/lists/* \
  && { command -v cargo >/dev/null || ln -s "$(command -v cargo-web)" /usr/local/bin/cargo; }
-COPY accelerator/pyproject.toml accelerator/
-RUN sh docker/install.sh /build/tools accelerator
+RUN grep -o '^maturin==[^ ]*' requirements.lock | /build/tools/bin/uv pip install -q --python /build/tools/bin/python \
+    --require-hashes --constraint requirements.lock --requirement -
 COPY accelerator accelerator
 RUN cd accelerator && MATURIN_NO_INSTALL_RUST=1 PATH=/build/tools/bin:$PATH \
     maturin build -q --release --locked --compatibility linux --out /build/wheels
 
 FROM tools AS platform-environment
-RUN python3 -m venv --without-pip /opt/relay && sh docker/install.sh /opt/relay ingestors simulation manager client web
+RUN python3 -m venv --without-pip /opt/relay && sh docker/install.sh /opt/relay ingestors simulation manager ccxt client web
 COPY --from=wheels /build/wheels /build/wheels
 COPY --from=accelerator /build/wheels /build/wheels
 RUN /build/tools/bin/uv pip install -q --python /opt/relay/bin/python --no-deps --compile-bytecode /build/wheels/*.whl
@@ -53,11 +56,10 @@ USER 10001:10001
 ENTRYPOINT ["relay"]
 
 FROM tools AS spark-environment
-RUN python3 -m venv --without-pip /opt/relay && sh docker/install.sh /opt/relay spark java
+RUN python3 -m venv --without-pip /opt/relay && sh docker/install.sh /opt/relay spark java ingestors ccxt client duckdb
 COPY --from=wheels /build/wheels /build/wheels
 COPY --from=accelerator /build/wheels /build/wheels
-RUN /build/tools/bin/uv pip install -q --python /opt/relay/bin/python --no-deps --compile-bytecode \
-    /build/wheels/market_relay-*.whl /build/wheels/relay_accel-*.whl
+RUN /build/tools/bin/uv pip install -q --python /opt/relay/bin/python --no-deps --compile-bytecode /build/wheels/*.whl
 COPY docker/jars.py docker/
 # The Java is found where it will be at run time; the resolver's own cache stays behind in this stage.
 RUN RELAY_CACHE=/opt/relay-cache /opt/relay/bin/python docker/jars.py /opt/jars spark s3 \

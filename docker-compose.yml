@@ -63,8 +63,10 @@ x-ingestor: &ingestor
     RELAY_INGESTOR_RELAY_ENDPOINTS: '["tcp://gateway:5556"]'
     RELAY_INGESTOR_SPILL_PATH: /var/lib/relay/ingestor/spill
     TICK_RECORDS: ${TICK_RECORDS:-}
-    # Passed on only if it is set.
+    RELAY_INGESTOR_EXCHANGES: ${EXCHANGES:-BINANCE,KRAKEN,COINBASE}
+    # Passed on only if they are set.
     RELAY_INGESTOR_PUBLIC_DATA:
+    RELAY_INGESTOR_OTHER_REALTIME_SLOTS:
     # 96 MiB for each exchange, within the memory limit below.
     RELAY_INGESTOR_SOCKET_BACKLOG_BYTES_MAX: "100663296"
     RELAY_INGESTOR_STATUS_ADDRESS: 0.0.0.0
@@ -75,7 +77,7 @@ x-ingestor: &ingestor
     test: [CMD, healthy, "http://127.0.0.1:9567/health"]
   deploy:
     resources:
-      limits: {cpus: "2", memory: 512M}
+      limits: {cpus: "2", memory: "${INGESTOR_MEMORY:-1G}"}
 
 services:
   kafka:
@@ -233,7 +235,7 @@ services:
       RELAY_JOB_LOG_BOOTSTRAP_SERVERS: kafka:9092
       # Without a value, it is passed on only if .env sets it.
       RELAY_JOB_KEEP_DAYS:
-      RELAY_JOB_CATALOG_URI: postgresql+psycopg2://relay:${CATALOG_PASSWORD:-local-only-catalog}@catalog:5432/lake
+      RELAY_JOB_CATALOG_URI: &writer-catalog postgresql+psycopg2://relay:${CATALOG_PASSWORD:-local-only-catalog}@catalog:5432/lake
       RELAY_JOB_CATALOG_PROPERTIES: *catalog-properties
       RELAY_JOB_WAREHOUSE: s3://lake/warehouse
       RELAY_JOB_MANAGER_NOTIFICATION_ENDPOINT: tcp://manager:5561
@@ -257,6 +259,60 @@ services:
       resources:
         limits: {cpus: "2", memory: 2G}
 
+  files:
+    # Runs before each command. Lets the commands' user write ./files, which stays yours; only root can do that.
+    <<: *platform
+    profiles: [commands]
+    restart: "no"
+    user: "0:0"
+    cap_add: [CHOWN, FOWNER]
+    entrypoint: [sh, -c, "chgrp 10001 /files && chmod g+rwx /files"]
+    volumes: ["./files:/files"]
+    network_mode: none
+    healthcheck: {disable: true}
+    deploy:
+      resources:
+        limits: {cpus: "1", memory: 64M}
+
+  commands:
+    # Any command, with the writer's rights and in the folder ./files: docker compose run --rm commands data list
+    <<: *spark
+    profiles: [commands]
+    restart: "no"
+    command: [--help]
+    working_dir: /files
+    environment:
+      RELAY_JOB_MASTER: local[2]
+      RELAY_JOB_LOG_BOOTSTRAP_SERVERS: kafka:9092
+      RELAY_JOB_KEEP_DAYS:
+      RELAY_JOB_CATALOG_URI: *writer-catalog
+      RELAY_JOB_CATALOG_PROPERTIES: *catalog-properties
+      RELAY_JOB_WAREHOUSE: s3://lake/warehouse
+      RELAY_JOB_MANAGER_NOTIFICATION_ENDPOINT: tcp://manager:5561
+      RELAY_JOB_MANAGER_REQUEST_ENDPOINT: tcp://manager:5560
+      RELAY_JOB_CHECKPOINT_FOLDER: /var/lib/relay/history/checkpoints
+      RELAY_JOB_JARS_FOLDER: /opt/jars
+      RELAY_CLIENT_HOST: gateway
+      RELAY_CLIENT_READER_ENDPOINT: tcp://reader:5562
+      # For backups: where the job table is, and whether the prices are real.
+      RELAY_UP_DATA_FOLDER: /var/lib/relay
+      RELAY_GATEWAY_SIMULATED: ${SIMULATED:-true}
+    volumes:
+      - ./files:/files
+      - history:/var/lib/relay/history
+      - manager:/var/lib/relay/manager
+      - ingestor:/var/lib/relay/ingestor
+    networks: [inside]
+    depends_on:
+      # Not the jobs: restoring and rebuilding the catalog must work while they cannot start.
+      files: {condition: service_completed_successfully}
+      catalog: {condition: service_healthy}
+      objects: {condition: service_healthy}
+    healthcheck: {disable: true}
+    deploy:
+      resources:
+        limits: {cpus: "2", memory: "${COMMANDS_MEMORY:-4G}"}
+
   manager:
     <<: *platform
     command: [manager]
@@ -268,6 +324,7 @@ services:
       RELAY_MANAGER_TRUSTED_NETWORK: "true"
       RELAY_MANAGER_STATUS_ADDRESS: 0.0.0.0
       RELAY_MANAGER_LOG_BOOTSTRAP_SERVERS: kafka:9092
+      RELAY_MANAGER_EXCHANGES: ${EXCHANGES:-BINANCE,KRAKEN,COINBASE}
       RELAY_MANAGER_RECORDINGS: "${RELAY_MANAGER_RECORDINGS:-[]}"
       RELAY_MANAGER_STORE_PATH: /var/lib/relay/manager/jobs.sqlite
       RELAY_MANAGER_CATALOG_URI: postgresql+psycopg2://reader:${CATALOG_READER_PASSWORD:-local-only-reader}@catalog:5432/lake

@@ -38,9 +38,13 @@ services:
       RELAY_GATEWAY_MANAGER_REQUEST_ENDPOINT: &requests tcp://manager:5560,tcp://manager-2:5560,tcp://manager-3:5560
 
   history:
-    environment:
+    environment: &jobs
       RELAY_JOB_MANAGER_NOTIFICATION_ENDPOINT: tcp://manager:5561,tcp://manager-2:5561,tcp://manager-3:5561
       RELAY_JOB_MANAGER_REQUEST_ENDPOINT: *requests
+
+  commands:
+    environment: *jobs
+    volumes: ["manager-2:/var/lib/relay/manager-2", "manager-3:/var/lib/relay/manager-3"]
 
   web:
     environment:

@@ -74,6 +74,14 @@ services:
     <<: *keyed
     volumes: [*table, *audit, "key-job:/var/lib/relay/keys/parts:ro"]
 
+  # An administrator: it audits deletions, and backs up and restores all keys.
+  commands:
+    <<: *keyed
+    environment:
+      <<: *environment
+      RELAY_CLIENT_KEY: /var/lib/relay/keys/parts/commands.key
+    volumes: ["keys:/var/lib/relay/keys", *audit, "key-all:/var/lib/relay/keys/parts"]
+
   ingestor:
     <<: *keyed
     volumes: [*table, *audit, "key-ingestor:/var/lib/relay/keys/parts:ro"]

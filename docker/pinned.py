@@ -23,8 +23,8 @@ def pinned(extras: Iterable[str], *, root: Path = _ROOT) -> list[str]:
     """Return ``name[extras]==version ; marker`` of every direct requirement of the library and its extras.
 
     Args:
-        extras: of ``market-relay``; ``client`` and ``web`` add what the SDK needs, ``build`` what makes wheels, and
-            ``accelerator`` what makes that of the accelerator, where it is there.
+        extras: of ``market-relay``; ``client``, ``web`` and ``duckdb`` add what the SDK needs, and ``build`` what
+            makes wheels.
         root: folder with ``pyproject.toml`` and ``requirements.lock``.
 
     Raises:
@@ -33,14 +33,12 @@ def pinned(extras: Iterable[str], *, root: Path = _ROOT) -> list[str]:
     library = tomllib.loads((root / "pyproject.toml").read_text())
     project = library["project"]
     client = tomllib.loads((root / "clients" / "python" / "pyproject.toml").read_text())["project"]
-    path = root / "accelerator" / "pyproject.toml"
-    accelerator = tomllib.loads(path.read_text()) if path.exists() else {}
     groups: dict[str, list[str]] = {
         **project["optional-dependencies"],
         "client": client["dependencies"],
         "web": client["optional-dependencies"]["web"],
+        "duckdb": client["optional-dependencies"]["duckdb"],
         "build": library["build-system"]["requires"],
-        "accelerator": accelerator["build-system"]["requires"] if accelerator else [],
     }
     locked: dict[str, list[str]] = {}
     for name, rest in _LOCKED.findall((root / "requirements.lock").read_text()):

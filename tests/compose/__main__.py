@@ -1,4 +1,4 @@
-"""``python -m tests.compose``: builds the images, and runs the default project, the cluster and the server.
+"""``python -m tests.compose``: builds the images, and runs the default project, the cluster, and a server with keys.
 
 Prints its figures as JSON. It uses the engine that answers; ``--own-engine`` brings one up and ends it again.
 """
@@ -9,6 +9,7 @@ import json
 import os
 import secrets
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -22,6 +23,7 @@ import pytest
 
 from relay.errors import RelayError
 from relay_client import Client, History, RequestStatus, Tick
+from tests.compose import team
 from tests.compose.engine import BASE_IMAGE, engine_answers, make_base_image, own_engine
 from tests.compose.shell import Shell
 from tests.compose.stack import Stack
@@ -59,7 +61,9 @@ with Client(host="gateway") as client, client.subscribe({_TICKER!r}) as subscrip
     help="What is fetched, built and logged; kept, so that the next run is quick.",
 )
 @click.option("--output", type=click.Path(path_type=Path), help="Also write the figures here.")
-@click.option("--only", type=click.Choice(["default", "cluster", "server"]), multiple=True, help="Run this scenario.")
+@click.option(
+    "--only", type=click.Choice(["default", "cluster", "server", "team"]), multiple=True, help="Run this scenario."
+)
 def main(*, own_engine: bool, offline: bool, folder: Path, output: Path | None, only: tuple[str, ...]) -> None:
     """Run the platform in containers and check that its data outlives them.
 
@@ -119,7 +123,7 @@ def _project(shell: Shell, files: tuple[str, ...], **variables: str) -> Iterator
         raise
     finally:
         _say("down, with the volumes")
-        platform.compose("down", "--volumes", "--remove-orphans")
+        platform.compose("--profile", "*", "down", "--volumes", "--remove-orphans")
     assert not platform.containers(), "down left containers"
     assert not platform.volumes(), "down --volumes left volumes"
 
@@ -170,7 +174,16 @@ def _server(shell: Shell, files: tuple[str, ...], folder: Path, _figures: dict[s
         _live_ticks(platform)
 
 
-_SCENARIOS = {"default": _default, "cluster": _cluster, "server": _server}
+def _team(shell: Shell, files: tuple[str, ...], folder: Path, _figures: dict[str, Any]) -> None:
+    files = (*files, "docker/compose.server.yml", "tests/compose/on-loopback.yml", "tests/compose/own-files.yml")
+    # A new folder each time: what the commands leave there belongs to their user.
+    own = Path(tempfile.mkdtemp(prefix="team-", dir=folder.resolve())) / "files"
+    own.mkdir()
+    with _project(shell, files, FILES=str(own), **team.VARIABLES) as platform:
+        team.check_team(platform, own, _say)
+
+
+_SCENARIOS = {"default": _default, "cluster": _cluster, "server": _server, "team": _team}
 
 
 def _live_ticks(platform: Stack) -> None:

@@ -30,7 +30,7 @@ from tests.support.stand_in import in_loop, refusing, stand_in
 
 ROOT = Path(__file__).resolve().parents[3]
 SECRETS = ("CATALOG_PASSWORD", "CATALOG_READER_PASSWORD", "S3_ACCESS_KEY", "S3_SECRET_KEY", "S3_READER_SECRET_KEY")
-ONE_SHOT = ("bucket", "reader-account")
+ONE_SHOT = ("bucket", "reader-account", "files", "commands")
 CLUSTER = ("spark-master", "spark-worker")
 OURS = (
     *ONE_SHOT,
@@ -75,7 +75,7 @@ def compose_works() -> bool:
 def test_every_service_is_pinned_limited_restarted_and_never_root(name, service):
     tag = service["image"].partition(":")[2]
     assert re.match(r"v?\d+\.\d+(\.\d+)?", tag), f"expected a pinned version, got {service['image']}"
-    assert str(service["user"]).split(":")[0] not in ("0", "root")
+    assert str(service["user"]).split(":")[0] not in ("0", "root") or name == "files"
     assert re.fullmatch(r"\d+[MG]", service["deploy"]["resources"]["limits"]["memory"])
     assert service["restart"] == ("no" if name in ONE_SHOT else "unless-stopped")
     assert service["logging"]["options"]["max-size"]
@@ -90,7 +90,7 @@ def test_every_service_has_a_health_check_and_waits_for_the_health_of_others(nam
         for needed, how in other.get("depends_on", {}).items()
         if how["condition"] == "service_completed_successfully"
     }
-    assert service["healthcheck"].get("test") or name in ends_by_itself
+    assert service["healthcheck"].get("test") or name in (*ends_by_itself, "commands")
     for needed, how in service.get("depends_on", {}).items():
         expected = "service_completed_successfully" if needed in ends_by_itself else "service_healthy"
         assert how["condition"] == expected
@@ -101,7 +101,43 @@ def test_our_containers_have_no_rights_that_they_do_not_need(name):
     service = compose()["services"][name]
     assert service["cap_drop"] == ["ALL"]
     assert service["security_opt"] == ["no-new-privileges:true"]
-    assert service.get("read_only", False) or name in ("history", *CLUSTER)
+    assert service.get("read_only", False) or name in ("history", "commands", *CLUSTER)
+    assert "cap_add" not in service or name == "files"
+
+
+def test_the_one_container_of_root_only_opens_the_folder_for_files():
+    service = compose()["services"]["files"]
+    assert service["volumes"] == ["./files:/files"]
+    assert service["network_mode"] == "none"
+    assert service["cap_add"] == ["CHOWN", "FOWNER"]
+
+
+def test_commands_run_without_the_jobs_and_with_their_tables():
+    services = compose()["services"]
+    assert set(services["commands"]["depends_on"]) == {"files", "catalog", "objects"}
+    assert services["commands"]["image"] == services["history"]["image"]
+    for name in ("CATALOG_URI", "CATALOG_PROPERTIES", "WAREHOUSE", "KEEP_DAYS"):
+        variable = f"RELAY_JOB_{name}"
+        assert services["commands"]["environment"][variable] == services["history"]["environment"][variable]
+
+
+def test_the_image_of_the_commands_has_the_sdk_and_both_images_have_ccxt():
+    stages = re.split(r"^FROM ", (ROOT / "Dockerfile").read_text(), flags=re.MULTILINE)
+    pinned = runpy.run_path(str(ROOT / "docker" / "pinned.py"))["pinned"]
+    for image, needed in {"platform": {"ccxt"}, "spark": {"ccxt", "duckdb", "pyspark", "picows"}}.items():
+        [stage] = [one for one in stages if one.startswith(f"tools AS {image}-environment")]
+        extras = re.search(r"install\.sh /opt/relay (.+)", stage)[1].split()
+        assert needed <= {re.match(r"[\w-]+", line)[0] for line in pinned(extras)}
+        assert "/build/wheels/*.whl" in stage
+
+
+def test_the_exchanges_are_chosen_by_one_variable(monkeypatch):
+    services = compose(EXCHANGES="OKX, bybit,KUCOIN")["services"]
+    environment = {k: v for k, v in os.environ.items() if not k.startswith("RELAY_")}
+    for service, model in (("ingestor-live", IngestorSettings), ("manager", ManagerSettings)):
+        given = {name: value for name, value in services[service]["environment"].items() if value is not None}
+        monkeypatch.setattr(os, "environ", environment | given)
+        assert set(load_settings(model).exchanges) == {"OKX", "BYBIT", "KUCOIN"}
 
 
 @pytest.mark.parametrize(("name", "service"), services())
@@ -132,7 +168,7 @@ def test_the_default_is_the_simulated_exchange_and_live_is_a_project_of_its_own(
     by_profile = {name: s.get("profiles") for name, s in compose()["services"].items() if s.get("profiles")}
     assert by_profile == {"simulation": ["simulated"], "ingestor": ["simulated"], "ingestor-live": ["live"]} | {
         name: ["cluster"] for name in CLUSTER
-    }
+    } | {"commands": ["commands"], "files": ["commands"]}
     assert "COMPOSE_PROFILES=simulated\n" in (ROOT / ".env").read_text()
     live = (ROOT / "docker" / "live.env").read_text()
     assert "COMPOSE_PROFILES=live\n" in live
@@ -150,6 +186,8 @@ def test_the_default_is_the_simulated_exchange_and_live_is_a_project_of_its_own(
         ("ingestor", IngestorSettings),
         ("ingestor-live", IngestorSettings),
         ("reader", ReaderSettings),
+        ("commands", JobSettings),
+        ("commands", ClientSettings),
         ("web", WebSettings),
         ("web", ClientSettings),
     ],
