@@ -13,6 +13,8 @@ import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Mapping
+from contextlib import closing
+from functools import partial
 from itertools import cycle, islice
 from pathlib import Path
 from typing import Any
@@ -29,7 +31,8 @@ from relay.tables import TableSettings
 from relay.tables.bulk import BulkWriter
 from relay.tables.schema import TICKS_TABLE
 from relay_client import Client
-from spark_jobs.imports.series import StagedSeries
+from spark_jobs.imports.intake import Intake
+from spark_jobs.imports.job import ImportRequest, store_staged
 
 __all__ = ["run"]
 
@@ -104,10 +107,10 @@ def _text(report: Report, book: Levels, deltas: list[Levels], rounds: int) -> No
 def _store(folder: Path, book: Levels, texts: list[bytes]) -> TableSettings:
     folder.mkdir()
     where = TableSettings(f"sqlite:///{folder}/catalog.db", f"file://{folder}/warehouse")
-    staged = StagedSeries(TICKER, BOOK, folder / "staged")
-    by_relay(book, texts, staged.add)()
-    staged.flush()
-    staged.store(BulkWriter(where), replace=False)
+    with closing(Intake(BulkWriter(where))) as intake:
+        for _ in intake.each_capture([folder / "book"]):
+            by_relay(book, texts, partial(intake.on_row, TICKER, BOOK.name))()
+        store_staged(intake.series, ImportRequest([], None), where)
     return where
 
 

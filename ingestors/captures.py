@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gzip
 import re
 import zlib
 from collections import OrderedDict
@@ -22,6 +21,7 @@ from ingestors.exchanges.trade_parsing import BAD, UNREADABLE
 from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
 from relay.files.captures import CapturedTick, CaptureOptions, CaptureSink, exchange_of
+from relay.files.content import FileContent
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.contracts import AmountUnit
 from relay.protocol.kinds.registry import BOOK, KINDS, QUOTE
@@ -48,13 +48,15 @@ def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureS
         try:
             for number, line in enumerate(_lines(path), 1):  # noqa: B007 - for the error
                 reader.take(line)
+        except SettingsError as error:
+            raise SettingsError(f"{path}: {error}") from error
         except (OSError, EOFError, zlib.error, *UNREADABLE, *BAD, LookupError, TypeError, AttributeError) as error:
             raise SettingsError(f"expected a capture, but {path} cannot be read at line {number}: {error}") from error
         reader.end_connection()
 
 
 def _lines(path: Path) -> Iterator[bytes]:
-    with gzip.open(path) as file:
+    with FileContent(path).open() as file:
         while line := file.readline(_LINE_BYTES_MAX):
             if len(line) == _LINE_BYTES_MAX:
                 raise ValueError(f"expected lines below {_LINE_BYTES_MAX} bytes")
@@ -131,7 +133,8 @@ class _Reader:
                         continue
                     numbers = from_scaled(one.price, one.price_decimals), from_scaled(one.amount, one.amount_decimals)
                     number = one.number if connection.has_trade_ids and not one.native_id else None
-                    self._on_tick(connection, event.ticker, CapturedTick(number, one.time_ns, *numbers, one.taker_buy))
+                    tick = CapturedTick(number, one.time_ns, *numbers, one.taker_buy, None, one.native_id)
+                    self._on_tick(connection, event.ticker, tick)
             case Messages():
                 self._on_messages(connection, kind, event)
             case BadTrade(ticker, text):

@@ -12,9 +12,10 @@ __all__ = ["MOVED", "alias_modules"]
 
 _FILE_MODULES = (
     "bad_rows captures clock_changes columns containers content contracts conversion day_numbers delimited documents "
-    "layouts numbers options parquet reader rows sides source tardis_books times units workbooks"
+    "layouts numbers options parquet reader rows sides source times units workbooks"
 )
-MOVED = {"recordings": "files"} | {f"recordings.{name}": f"files.{name}" for name in _FILE_MODULES.split()}
+MOVED = {"recordings": "files", "recordings.tardis_books": "files.books"}
+MOVED |= {f"recordings.{name}": f"files.{name}" for name in _FILE_MODULES.split()}
 """The released paths below ``relay``."""
 
 
@@ -35,8 +36,8 @@ class _MovedModules:
         sys.modules[module.__name__] = importlib.import_module(self._moved[module.__name__])
 
 
-def alias_modules(package: str, moved: Mapping[str, str]) -> None:
-    """Make each key of ``moved`` import its value. Both are module paths relative to ``package``."""
-    paths = {f"{package}.{released}": f"{package}.{current}" for released, current in moved.items()}
+def alias_modules(package: str, moved: Mapping[str, str], *, into: str = "") -> None:
+    """Make each key of ``moved`` import its value. They are module paths below ``package`` and ``into``."""
+    paths = {f"{package}.{released}": f"{into or package}.{current}" for released, current in moved.items()}
     # First, or the modules of a moved package would be found through its path and loaded a second time.
     sys.meta_path.insert(0, _MovedModules(paths))

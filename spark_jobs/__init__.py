@@ -1,1 +1,5 @@
 """The Spark jobs: streams from the event log into the tables, batch jobs, imports and maintenance."""
+
+from relay.released import alias_modules
+
+alias_modules(__name__, {"imports.staging": "files.staging"}, into="relay")

@@ -6,14 +6,17 @@ A line is ``<url> <-> <time>`` (connected), ``<url> <- <time>: <sent>``, ``<url>
 
 from __future__ import annotations
 
-import gzip
 import re
+import zipfile
 import zlib
 from collections.abc import Callable, Iterable
 from decimal import Decimal
 from importlib.metadata import entry_points
 from pathlib import Path
 from typing import NamedTuple, Protocol
+
+from relay.errors import SettingsError
+from relay.files.content import FileContent
 
 __all__ = [
     "CaptureOptions",
@@ -25,6 +28,8 @@ __all__ = [
     "is_capture",
     "read_captures",
 ]
+
+_FIRST_LINE = re.compile(rb"\S+://\S+ (<-|->|<->) |[\d.]{9,}: |configuration: ")
 
 
 class CaptureOptions(NamedTuple):
@@ -49,6 +54,8 @@ class CapturedTick(NamedTuple):
     amount: Decimal
     taker_buy: bool
     quote_amount: Decimal | None = None
+    exchange_trade_id: str = ""
+    is_block: bool | None = None
 
 
 class CaptureSink(Protocol):
@@ -68,16 +75,13 @@ ReadCapture = Callable[[Iterable[Path], CaptureOptions, CaptureSink], None]
 
 
 def is_capture(path: Path) -> bool:
-    """Return whether a file is a capture: gzip, and not a compressed table."""
-    if path.suffix != ".gz":
-        return False
+    """Return whether a file is a capture, plain or compressed."""
     try:
-        with gzip.open(path) as lines:
-            return re.match(rb"\S+://\S+ (<-|->|<->) |[\d.]+: |configuration: ", lines.readline(65_536)) is not None
+        return _FIRST_LINE.match(FileContent(path).head) is not None
     except FileNotFoundError:
         # Loading it reports the missing file, which helps more than a request for --ticker.
-        return True
-    except (OSError, EOFError, zlib.error):
+        return path.suffix == ".gz"
+    except (OSError, EOFError, zlib.error, zipfile.BadZipFile, SettingsError):
         return False
 
 

@@ -8,11 +8,21 @@ from dataclasses import dataclass, replace
 
 from relay.errors import SettingsError
 from relay.files.day_numbers import is_day_number
+from relay.files.forms import KindForm
 from relay.files.layouts import ALIASES, LAYOUTS, REQUIRED, ROLES, SIDES, Layout, normal_name
 from relay.files.options import ReadOptions
 from relay.protocol.tickers import Ticker
 
-__all__ = ["ColumnPlan", "candidate_plans"]
+__all__ = [
+    "ColumnPlan",
+    "Sample",
+    "candidate_plans",
+    "listed",
+    "named_layout",
+    "parse_roles",
+    "roles_by_name",
+    "usual_roles",
+]
 
 _CLOCK = re.compile(r"\d\d?:\d\d.*|\d{1,6}|0[.,]\d+")
 _LIKE_A_TIME = re.compile(r"\d{8,}.*|\w+[-/. ]\w+[-/., ]+\d.*")
@@ -23,6 +33,11 @@ _AMOUNTS = frozenset({"amount", "size", "qty", "quantity", "volume", "vol", "hom
 _MARKET_PARTS = frozenset(
     {"exchange", "venue", "asset", "coin", "base", "quote", "currency", "currencypair", "contract"}
 )
+_OF_EXPORTS = ("received_ns", "backfill", "sequence")
+_EXPORTS = ({"ticker", "tradenumber", "timens", "receivedns"}, {"ticker", "periodseconds", "start", "isfinal"})
+_NOT_OF_PRICES = frozenset(
+    {"volume", "quote_volume", "buy_volume", "sell_volume", "buy_quote_volume", "trades", "vwap"}
+)
 _Roles = dict[str, int | None]
 """Position by role; None for a role that the user has turned off."""
 Sample = Sequence[Sequence[str]]
@@ -31,23 +46,66 @@ Sample = Sequence[Sequence[str]]
 
 @dataclass(frozen=True, slots=True)
 class ColumnPlan:
-    """One way to read a file: ``kind`` is ``bars`` or ``trades``."""
+    """One way to read a file: ``kind`` is ``bars``, ``trades`` or the name of another data kind.
+
+    Attributes:
+        stated: the roles that the user has given a column or turned off.
+        form: of another data kind. Its candles are read as ``bars``.
+        is_export: the file has the columns of our own export, so its values are as they were stored.
+        zone: of times that name none, if the layout shows it.
+    """
 
     layout: str
     kind: str
     positions: dict[str, int]
     stated: frozenset[str] = frozenset()
-    """The roles that the user has given a column or turned off."""
+    form: KindForm | None = None
+    is_export: bool = False
+    zone: str = ""
+
+    @property
+    def data_kind(self) -> str:
+        """What the file holds: ``bars``, ``trades`` or the name of another kind."""
+        return self.kind if self.form is None else self.form.kind.name
 
 
 def candidate_plans(
-    header: Sequence[str] | None, sample: Sample, ticker: Ticker, options: ReadOptions, note: Callable[[str], None]
+    header: Sequence[str] | None,
+    sample: Sample,
+    ticker: Ticker,
+    options: ReadOptions,
+    note: Callable[[str], None],
+    *,
+    priced: bool = False,
 ) -> list[ColumnPlan]:
-    """Return the ways to read a file. There are several only without a header; the values then decide."""
+    """Return the ways to read bars or trades. There are several only without a header; the values then decide.
+
+    Args:
+        priced: of candles, only the prices are wanted.
+    """
     names = header or [f"column {at + 1}" for at in range(len(sample))]
-    given = _parse(options.columns, names) if options.columns else {}
+    given = parse_roles(options.columns, names) if options.columns else {}
+    if priced:
+        given |= dict.fromkeys(_NOT_OF_PRICES)
     plans = _plans(header, names, sample, ticker, options, given, note)
-    return [replace(plan, stated=frozenset(given)) for plan in plans]
+    is_export = any(set(map(normal_name, names)) >= own for own in _EXPORTS)
+    return [replace(plan, stated=frozenset(given), is_export=is_export) for plan in plans]
+
+
+def usual_roles(
+    header: Sequence[str] | None, sample: Sample, ticker: Ticker, options: ReadOptions
+) -> tuple[str, dict[str, int]]:
+    """Return whether the columns are those of ``bars``, of ``trades`` or of neither, and their positions by role."""
+    names = header or [f"column {at + 1}" for at in range(len(sample))]
+    roles = parse_roles(options.columns, names) if options.columns else {}
+    layout = named_layout(options.layout) if options.layout else None
+    if layout is not None:
+        roles = parse_roles(layout.roles, names, layout.optional) | roles
+    if header is not None and (not options.columns or "=" in options.columns):
+        roles = roles_by_name(header, sample, ticker, roles)
+    if roles.get("open") is None and "volume" in roles:
+        roles = {"amount": roles["volume"]} | roles
+    return _kind(roles), {role: at for role, at in roles.items() if at is not None}
 
 
 def _plans(
@@ -59,19 +117,19 @@ def _plans(
     given: _Roles,
     note: Callable[[str], None],
 ) -> list[ColumnPlan]:
-    layout = _named(options.layout) if options.layout else None
+    layout = named_layout(options.layout) if options.layout else None
     if options.columns and "=" not in options.columns:
         return [_plan("given", given, names)]
     if layout is not None and "=" not in layout.roles:
-        return [_plan(layout.name, _with(_parse(layout.roles, names, layout.optional), given), names)]
+        return [_plan(layout.name, _with(parse_roles(layout.roles, names, layout.optional), given), names)]
     if header is None:
         plans = [_plan(name, _with(roles, given), names) for name, roles in _fitting(names, sample)]
         is_whole = _kind(given) == "trades" or (_kind(given) and given.keys() & {"volume", "quote_volume"})
         return [_plan("given", given, names)] if is_whole else plans
     layout = layout or _recognized(header, sample, ticker, given, note)
     if layout is not None:
-        given = {r: at for r, at in _parse(layout.roles, names).items() if at not in given.values()} | given
-    roles = _by_name(header, sample, ticker, given)
+        given = {r: at for r, at in parse_roles(layout.roles, names).items() if at not in given.values()} | given
+    roles = roles_by_name(header, sample, ticker, given)
     plan = _plan(layout.name if layout else "header", roles, names)
     _check_unambiguous(plan, header, sample, given)
     return [plan]
@@ -82,14 +140,18 @@ def _with(roles: _Roles, given: _Roles) -> _Roles:
     return {role: at for role, at in roles.items() if role != "volume" or at not in given.values()} | given
 
 
-def _named(name: str) -> Layout:
+def named_layout(name: str) -> Layout:
+    """Return the layout that ``--layout`` names."""
     for layout in LAYOUTS:
         if layout.name == name.lower():
             return layout
     raise SettingsError(f"expected --layout out of {', '.join(layout.name for layout in LAYOUTS)}, got {name!r}")
 
 
-def _parse(text: str, names: Sequence[str], optional: int = 0) -> _Roles:
+def parse_roles(
+    text: str, names: Sequence[str], optional: int = 0, *, role_of: Callable[[str], str] | None = None
+) -> _Roles:
+    """Return the positions that ``--columns`` or a layout gives. ``role_of`` knows the roles of another kind."""
     items = [item.strip() for item in text.split(",")]
     roles: _Roles
     if "=" in text:
@@ -99,8 +161,8 @@ def _parse(text: str, names: Sequence[str], optional: int = 0) -> _Roles:
         roles = {role.lower(): at for at, role in enumerate(items[: len(names)])}
     else:
         raise SettingsError(f"expected {len(items)} columns ({text}), found {len(names)}; write - for one to ignore")
-    roles = {_role(role): at for role, at in roles.items() if role not in ("-", "")}
-    return dict.fromkeys(SIDES) | roles if roles.keys() & SIDES.keys() else roles
+    roles = {(role_of or _role)(role): at for role, at in roles.items() if role not in ("-", "")}
+    return dict.fromkeys(SIDES) | roles if role_of is None and roles.keys() & SIDES.keys() else roles
 
 
 def _role(name: str) -> str:
@@ -118,7 +180,7 @@ def _position(name: str, names: Sequence[str]) -> int | None:
             return known.index(key(name))
     if name.isdecimal() and 1 <= int(name) <= len(names):
         return int(name) - 1
-    raise SettingsError(f"expected a column named {name!r}, found {_listed(names)}")
+    raise SettingsError(f"expected a column named {name!r}, found {listed(names)}")
 
 
 def _fitting(names: Sequence[str], sample: Sample) -> list[tuple[str, _Roles]]:
@@ -128,9 +190,11 @@ def _fitting(names: Sequence[str], sample: Sample) -> list[tuple[str, _Roles]]:
     for start, end in dict.fromkeys([(0, len(names)), (skip, len(names) - (not sample[-1]))]):
         for layout in LAYOUTS:
             width = layout.roles.count(",") + 1
-            if "=" not in layout.roles and width - layout.optional <= end - start <= width:
+            if not layout.kind and "=" not in layout.roles and width - layout.optional <= end - start <= width:
                 roles = {
-                    r: at + start for r, at in _parse(layout.roles, names[start:end], width).items() if at is not None
+                    r: at + start
+                    for r, at in parse_roles(layout.roles, names[start:end], width).items()
+                    if at is not None
                 }
                 digits = {len(re.split("[.,]", cell)[0]) for cell in sample[roles["time"]]}
                 if not layout.time_digits or digits <= set(layout.time_digits):
@@ -146,7 +210,9 @@ def _recognized(
     def has(name: str) -> bool:
         return name in header if len(name) == 1 else normal_name(name) in normal
 
-    layouts = (one for one in LAYOUTS if "=" in one.roles and all(map(has, re.findall(r"=(\w+)", one.roles))))
+    layouts = (
+        one for one in LAYOUTS if not one.kind and "=" in one.roles and all(map(has, re.findall(r"=(\w+)", one.roles)))
+    )
     layout = next(layouts, None)
     if layout is None or "maker_side" not in layout.roles or given.keys() & SIDES.keys():
         return layout
@@ -161,7 +227,8 @@ def _recognized(
     return None
 
 
-def _by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: _Roles) -> _Roles:
+def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: _Roles) -> _Roles:
+    """Return the roles of bars and trades that a header has."""
     free = {normal_name(name): at for at, name in reversed(list(enumerate(header))) if at not in given.values()}
     clocks = {at for at in free.values() if sample[at] and all(map(_CLOCK.fullmatch, sample[at]))}
     dates = [free[name] for name in ("date", "datum", "day", *ALIASES["time"]) if name in free]
@@ -181,6 +248,10 @@ def _by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: _Role
         if role == "is_final":
             # Other files use these names for a time or a number.
             found = [at for at in found if at == free.get("isfinal") or _are_flags(sample[at])]
+        if role in _OF_EXPORTS and not free.keys() >= _EXPORTS[0]:
+            found = []
+        if role == "is_block":
+            found = [at for at in found if not sample[at] or _are_flags(sample[at])]
         if found:
             roles[role] = found[0]
     # pandas leaves its index unnamed, and other programs put the time first under any name.
@@ -225,8 +296,8 @@ def _plan(layout: str, roles: _Roles, names: Sequence[str]) -> ColumnPlan:
     if not kind or (kind == "trades" and all(roles.get(role) is not None for role in ("open", "high", "low"))):
         raise SettingsError(
             "expected columns of candles (time, open, high, low, close, volume) or of trades (time, price, amount); "
-            f"found {_listed(names)}, and none for {_lacking(roles)}. "
-            "Name them with --columns, such as --columns time=Day,close=Price"
+            f"found {listed(names)}, and none for {_lacking(roles)}. "
+            "Name them with --columns, such as --columns time=Day,close=Price; for other data, pass --kind"
         )
     positions = {role: at for role, at in roles.items() if at is not None and role in ROLES[kind]}
     for extra in [role for role in SIDES if role in positions][1:]:
@@ -243,7 +314,7 @@ def _check_unambiguous(plan: ColumnPlan, header: Sequence[str], sample: Sample, 
             raise SettingsError(f"expected one column {header[at]!r}, found several; pass --columns {role}=POSITION")
     if plan.kind == "bars" and not (plan.positions.keys() | given.keys()) & {"volume", "quote_volume"} and unused:
         raise SettingsError(
-            f"expected a column of volumes, found only {_listed([header[at] for at in unused])}; "
+            f"expected a column of volumes, found only {listed([header[at] for at in unused])}; "
             "pass --columns volume=NAME, or --columns volume=none for bars without a volume"
         )
     if "volume" in plan.positions and "volume" not in given:
@@ -271,7 +342,7 @@ def _check_trades(
             )
         if name in _MARKET_PARTS and "symbol" not in given and len(set(sample[at])) > len(set(_symbols(plan, sample))):
             raise SettingsError(
-                f"expected trades of one market, found {_listed(sorted(set(sample[at])))} in {header[at]!r}; "
+                f"expected trades of one market, found {listed(sorted(set(sample[at])))} in {header[at]!r}; "
                 f"pass --columns symbol={header[at]} and choose one with --symbol"
             )
     if not (plan.positions.keys() | given.keys()) & SIDES.keys():
@@ -295,5 +366,6 @@ def _digits(cells: Sequence[str]) -> list[str]:
     return [cell.rstrip("0").rstrip(".") if "." in cell else cell for cell in cells]
 
 
-def _listed(names: Sequence[str]) -> str:
+def listed(names: Sequence[str]) -> str:
+    """Return a file's texts for a message."""
     return ", ".join(repr(name[:40])[1:-1] for name in names[:30])

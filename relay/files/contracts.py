@@ -2,24 +2,40 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Callable, Sequence
+from decimal import Decimal
+
+import pyarrow as pa
+import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.files.columns import ColumnPlan
 from relay.files.layouts import normal_name
-from relay.protocol.tickers import Ticker
+from relay.protocol.kinds.form import Columns
+from relay.protocol.tickers import ASSET_ALIASES, Ticker
 from relay.protocol.venues import AGGREGATE_MARK, EXCHANGES_WITH_VENUES, market_of_venue
 
 __all__ = [
-    "TARDIS_HEAD",
+    "TARDIS_NAMES",
+    "adjusted",
     "check_market",
     "check_tardis_market",
     "counts_contracts",
     "has_other_ids",
     "has_own_size",
+    "is_alike",
+    "is_row_count",
+    "without_contract_word",
 ]
 
-TARDIS_HEAD = ["exchange", "symbol", "timestamp", "local_timestamp"]
+TARDIS_NAMES = frozenset({"exchange", "symbol", "timestamp", "localtimestamp"})
+_RELABELLED_NS = 1_782_345_600 * 10**9
+"""From 25 June 2026 on, a row of Binance's USD-M metrics holds the state five minutes after its label. Those of COIN-M
+always did (binance/binance-public-data#491)."""
+_METRICS_NS = 300 * 10**9
+_ALL_LIQUIDATIONS_NS = 1_740_528_000 * 10**9
+"""Tardis reads Bybit's complete channel from 26 February 2025 on (tardis-node, mappers/index.ts)."""
 _SPOT_WIDTHS = {"binance-trades": 7, "binance-aggtrades": 8}
 """Of archives without a header. Those of futures lack the last column."""
 _SINGLE = ["id", "price", "qty", "quote_qty", "time", "is_buyer_maker"]
@@ -56,10 +72,19 @@ def check_market(
         symbol, layout: as the user states them.
     """
     header = [name.lower() for name in header]
-    names, is_tardis = set(header), set(header) >= set(TARDIS_HEAD)
+    names = set(header)
+    normal = [normal_name(name) for name in header]
+    is_tardis = set(normal) >= TARDIS_NAMES
+    if plan.form is not None and plan.form.kind.of_contracts and not ticker.settle:
+        raise SettingsError(
+            f"expected a contract such as {ticker.symbol}:{ticker.quote}.{ticker.exchange} for {plan.form.form.noun}, "
+            f"got {ticker}; correct --ticker, or pass --kind"
+        )
     if is_tardis:
-        venue, first = (next(iter(sample[header.index(name)]), "") for name in TARDIS_HEAD[:2])
+        venue, first = (next(iter(sample[normal.index(name)]), "") for name in ("exchange", "symbol"))
         check_tardis_market(venue.lower(), symbol or first, ticker)
+    if plan.form is not None:
+        return
     if ticker.exchange == "BYBIT" and not ticker.settle and "trdmatchid" in names:
         raise SettingsError(_is_of_contracts(ticker))
     if ticker.exchange != "BINANCE":
@@ -96,9 +121,67 @@ def has_other_ids(ticker: Ticker, header: Sequence[str], position: int, *, is_st
 
     Deribit's feed has ``trade_seq``. Its ``trade_id``, which Tardis keeps, is shared by all markets of a currency.
     """
+    if header and normal_name(header[position]) == "tradenumber":
+        return False
     if ticker.exchange == "DERIBIT" and header and not is_stated:
-        return set(map(str.lower, header)) >= set(TARDIS_HEAD) or normal_name(header[position]) == "tradeid"
+        return set(map(normal_name, header)) >= TARDIS_NAMES or normal_name(header[position]) == "tradeid"
     return ticker.exchange in ("BYBIT", "HYPERLIQUID")
+
+
+def is_row_count(ticker: Ticker, ids: Sequence[str]) -> bool:
+    """Return whether ids only count a file's rows, as in Bybit's spot archive. Its own have 19 digits."""
+    return ticker.exchange == "BYBIT" and all(cell.isdecimal() and len(cell) < 12 for cell in ids)
+
+
+def without_contract_word(symbol: str, ticker: Ticker) -> str:
+    """Return a perpetual's symbol without the word by which some exchanges call it one."""
+    if not ticker.settle or "-" in ticker.settle:
+        return symbol
+    return re.sub(r"[-_ ](swap|perp|perpetual)$", "", symbol, flags=re.IGNORECASE)
+
+
+def is_alike(symbol: str, ticker: Ticker) -> bool:
+    """Return whether a symbol may be that of a ticker. Some, such as ``BTC-PERPETUAL``, name no quote asset."""
+    symbol = symbol.upper()
+    bases = [ticker.base, *(old for old, new in ASSET_ALIASES.items() if new == ticker.base)]
+    rests = [symbol.replace(base, "", 1) for base in bases if base in symbol]
+    if rests and (dollars := re.search("USD[TC]?", rests[0])):
+        return dollars[0] in ticker.quote and ticker.quote in rests[0]
+    return bool(rests) and (ticker.quote in rests[0] or symbol.startswith(tuple(bases)))
+
+
+def adjusted(plan: ColumnPlan, ticker: Ticker, note: Callable[[str], None], rows: Columns) -> Columns:
+    """Return the values of a kind's roles as the exchange's feed gives them, where a source is known to differ."""
+    if plan.layout == "binance-metrics":
+        return _metrics(ticker, note, rows)
+    if "exchange" not in rows:
+        return rows
+    venues = pc.ascii_lower(rows["exchange"]).fill_null("")
+    has_both_sides = pc.is_in(venues, pa.array(["bybit", "hyperliquid"]))
+    if "open_interest" in rows and pc.any(has_both_sides).as_py():
+        note("this exchange counts the open interest of both sides, so it is halved")
+        interest = rows["open_interest"]
+        half = pc.round(pc.multiply(interest.cast(pa.decimal256(38, 18)), Decimal("0.5")), 18).cast(interest.type)
+        rows = rows | {"open_interest": pc.if_else(has_both_sides, half, interest)}
+    if plan.form is not None and "is_sample" in plan.form.roles and "is_sample" not in rows:
+        is_old_bybit = pc.and_(pc.equal(venues, "bybit"), pc.less(rows["time"], _ALL_LIQUIDATIONS_NS))
+        rows = rows | {"is_sample": pc.or_(pc.match_substring_regex(venues, "^(binance|okex)"), is_old_bybit)}
+    return rows
+
+
+def _metrics(ticker: Ticker, note: Callable[[str], None], rows: Columns) -> Columns:
+    times = rows["time"]
+    is_inverse = ticker.settle_asset == ticker.base
+    # The file of the day before ends with a row of midnight that is labelled in the old way.
+    is_old_file = (
+        pc.any(pc.less(times, _RELABELLED_NS)).as_py() and pc.all(pc.less_equal(times, _RELABELLED_NS)).as_py()
+    )
+    is_early = pc.or_(pc.and_(pc.greater_equal(times, _RELABELLED_NS), not is_old_file), is_inverse)
+    if pc.any(is_early).as_py():
+        note("these rows hold the state five minutes after their label, and are stored at that time")
+    rows = rows | {"time": pc.if_else(is_early, pc.add(times, _METRICS_NS), times)}
+    # The value of a COIN-M contract is in the base asset.
+    return {name: values for name, values in rows.items() if not (is_inverse and name == "quote_amount")}
 
 
 def has_own_size(ticker: Ticker) -> bool:

@@ -20,10 +20,11 @@ from relay.files.sides import without_signs
 from relay.files.source import BadCellError
 from relay.files.times import TimeParser
 
-__all__ = ["FAULT", "PARTIAL_BARS", "PARTIAL_TRADES", "Batch", "Converter", "is_text"]
+__all__ = ["FAULT", "PARTIAL_BARS", "PARTIAL_TRADES", "ZERO_TRADES", "Batch", "Converter", "is_text", "refuse_nulls"]
 
 PARTIAL_BARS = "bars with an empty price or volume"
 PARTIAL_TRADES = "trades with an empty price or amount"
+ZERO_TRADES = "trades with the amount 0"
 FAULT = "fault"
 """The role of the column that says why a row has no cells."""
 _Columns = dict[str, pa.Array]
@@ -36,6 +37,7 @@ class Batch:
     columns: _Columns
     skipped: Counter[str] = field(default_factory=Counter)
     bad: BadRows = field(default_factory=BadRows)
+    bad_numbers: list[int] = field(default_factory=list)
 
     def skip(self, mask: pa.Array, reason: str) -> None:
         """Leave rows out that are of no use."""
@@ -50,6 +52,7 @@ class Batch:
         numbers = self.columns["order"]
         first = [(numbers[at].as_py(), f"row {numbers[at]}{place}{describe(at)}") for at in indexes[:LISTED_MAX]]
         self.bad.add(len(indexes), first, () if times is None else times.take(indexes).to_pylist())
+        self.bad_numbers += numbers.take(indexes).to_pylist()
         is_kept = np.ones(len(numbers), bool)
         is_kept[list(indexes)] = False
         self._keep(pa.array(is_kept))
@@ -66,6 +69,7 @@ class Converter:
         names: the file's column of each role.
         side_words: the values of the side's column that mean the taker bought, and sold.
         is_signed: sales have negative amounts. ``sign_gives_side`` if nothing else tells the side.
+        keeps_empty: a bar without a volume and a trade with the amount 0 are meant so.
     """
 
     kind: str
@@ -76,6 +80,7 @@ class Converter:
     side_words: tuple[Sequence[str], Sequence[str]] = ((), ())
     is_signed: bool = False
     sign_gives_side: bool = False
+    keeps_empty: bool = False
 
     def convert(self, batch: Batch) -> Batch:
         """Turn the batch's cells into values.
@@ -88,17 +93,20 @@ class Converter:
         for role in sorted(roles):
             self._step(batch, role, partial(self._column, role))
         batch.columns = {"taker_buy" if role in SIDES else role: one for role, one in batch.columns.items()}
-        needed = [*REQUIRED[self.kind][1:], *(roles & {"volume"})]
+        needed = [*REQUIRED[self.kind][1:], *(() if self.keeps_empty else roles & {"volume"})]
         if self.kind == "bars":
             batch.skip(_is_partial_bar(batch.columns, needed), PARTIAL_BARS)
         else:
             batch.skip(pc.xor(batch.columns["price"].is_null(), batch.columns["amount"].is_null()), PARTIAL_TRADES)
         batch.skip(any_of(batch.columns[name].is_null() for name in needed), "rows without values")
         for role in sorted(batch.columns.keys() & {"time", "id"}):
-            self._step(batch, role, partial(_refuse_nulls, role))
+            self._step(batch, role, partial(refuse_nulls, role))
         if self.is_signed:
             batch.columns = without_signs(batch.columns, gives_side=self.sign_gives_side)
         self._step(batch, "", lambda rows: check_rows(self.kind, rows))
+        if self.kind == "trades" and not self.keeps_empty:
+            # No exchange matches nothing, so the file has lost the amount.
+            batch.skip(pc.equal(pc.sign(batch.columns["amount"]), 0), ZERO_TRADES)
         return batch
 
     def parse_times(self, batch: Batch) -> None:
@@ -126,9 +134,11 @@ class Converter:
         text = cells[role]
         if role in SIDES:
             return to_flags(text, *self.side_words, f"; --buy or another role ({', '.join(SIDES)}) may fit")
-        if role in ("is_final", "incomplete", "is_provisional"):
+        if role in ("is_final", "incomplete", "is_provisional", "is_block", "backfill"):
             return to_flags(text, *SIDES["taker_buy"])
-        if role in ("id", "trades", "period_seconds", "price_decimals", "amount_decimals"):
+        if role == "exchange_trade_id":
+            return cleaned(text)
+        if role in ("id", "received_ns", "sequence", "trades", "period_seconds", "price_decimals", "amount_decimals"):
             return to_integers(text, self.mark)
         if (decimals := cells.get(f"{role}_decimals")) is not None:
             text = pc.binary_join_element_wise(cleaned(text), cleaned(decimals), "e-")
@@ -146,7 +156,8 @@ def is_text(cells: pa.Array) -> bool:
     return cells.type in (pa.string(), pa.large_string())
 
 
-def _refuse_nulls(role: str, rows: _Columns) -> None:
+def refuse_nulls(role: str, rows: _Columns) -> None:
+    """Raise for the rows without a value in a role."""
     refuse(rows[role].is_null(), rows[role], "a value")
 
 

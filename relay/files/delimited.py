@@ -13,30 +13,38 @@ import pyarrow.csv as arrow_csv
 
 from relay.errors import SettingsError
 from relay.files.content import FileContent
+from relay.files.forms import LIST_NAMES
 from relay.files.layouts import count_known
-from relay.files.source import LINE_BYTES_MAX, RawTable, check_width
+from relay.files.source import LINE_BYTES_MAX, NoRowsError, RawTable, check_width
 
 __all__ = ["check_lines", "delimited_table"]
 
 _SEPARATORS = {"\t": "tab", ";": "semicolon", "|": "bar", ",": "comma", " ": "space"}
 """A comma may be a decimal mark and a space part of a time, so they count only if the others do not fit."""
 _SNIFFED_LINES = 200
+_LIST_LINE_BYTES_MAX = 4 * LINE_BYTES_MAX
+"""An exported book has up to 3,000 levels in a line."""
 _BLOCK_BYTES = 4 * 2**20
-_NUMBER = re.compile(r"\s*[-+$€£]?\s*[.,]?\d[\d\s.,:/'+\-TZeE]*")
+_NUMBER = re.compile(r"\s*[-+$€£]?\s*[.,]?\d[\d\s.,:/'+\-TZeE]*%?")
 
 
 def delimited_table(content: FileContent) -> RawTable:
     """Return the table of a delimited text file."""
     lines = re.split(r"\r\n?|\n", content.head.decode(content.encoding, "ignore"))[:_SNIFFED_LINES]
-    check_lines("\n".join(lines).encode())
+    limit = (
+        _LIST_LINE_BYTES_MAX
+        if LIST_NAMES.intersection(re.findall(r"\w+", lines[0][:LINE_BYTES_MAX]))
+        else LINE_BYTES_MAX
+    )
+    check_lines("\n".join(lines).encode(), limit)
     if any("\0" in line for line in lines):
         raise SettingsError(
             "expected CSV, TSV, JSON, Parquet, Feather or .xlsx (plain, gzip or zip), found other binary data; "
             "save an .xls workbook as .xlsx"
         )
-    separator = _separator(lines)
+    separator, least = _separator(lines)
     rows = [_split(line, separator) for line in lines]
-    header_at, first = _find_start(rows)
+    header_at, first = _find_start(rows, least)
     width = check_width(len(rows[first]))
     header = None if header_at is None else _header(rows[header_at], width)
     # yfinance names the market in a row between header and data.
@@ -44,7 +52,7 @@ def delimited_table(content: FileContent) -> RawTable:
     facts = {"symbol": named[0]} if named else {}
 
     def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
-        for block in _blocks(content, skip_lines=first):
+        for block in _blocks(content, skip_lines=first, limit=limit):
             table = _parse(block, separator, width, positions)
             yield from (batch.columns for batch in table.to_batches() if len(batch))
 
@@ -52,17 +60,20 @@ def delimited_table(content: FileContent) -> RawTable:
     return RawTable(container, header, width, batches, lambda: content.fraction_read, facts, has_faults=True)
 
 
-def check_lines(block: bytes) -> None:
+def check_lines(block: bytes, limit: int = LINE_BYTES_MAX) -> None:
     """Refuse a line over the limit, without splitting the block."""
     start = 0
-    while len(block) - start > LINE_BYTES_MAX:
-        end = start + LINE_BYTES_MAX + 1
+    while len(block) - start > limit:
+        end = start + limit + 1
         start = block.rfind(b"\n", start, end) + 1 or block.rfind(b"\r", start, end) + 1
         if not start:
-            raise SettingsError(f"expected lines of at most {LINE_BYTES_MAX} bytes, found a longer one")
+            raise SettingsError(f"expected lines of at most {limit} bytes, found a longer one")
 
 
 def _split(line: str, separator: str) -> list[str]:
+    # The csv module refuses longer cells, and a wrong separator makes one of a whole line.
+    if len(line) > csv.field_size_limit() and separator not in line:
+        return [line]
     return [cell.strip() for cell in next(csv.reader([line], delimiter=separator), [])]
 
 
@@ -70,25 +81,32 @@ def _numbers_in(row: Sequence[str]) -> int:
     return sum(bool(_NUMBER.fullmatch(cell)) for cell in row)
 
 
-def _separator(lines: Sequence[str]) -> str:
+def _separator(lines: Sequence[str]) -> tuple[str, int]:
+    """Return it, and how many numbers show a row of data: three, or two where a time has a single value."""
     declared = re.match(r'"?sep=(.)', lines[0], re.IGNORECASE)
-    if declared and declared[1] in _SEPARATORS:
-        return declared[1]
-    counts = {one: sum(_numbers_in(_split(line, one)) >= 3 for line in lines) for one in _SEPARATORS}
-    most = max(counts.values())
-    return next(one for one, count in counts.items() if 2 * count > most) if most else ","
+    separators = [declared[1]] if declared and declared[1] in _SEPARATORS else list(_SEPARATORS)
+    numbers = {one: [_numbers_in(_split(line, one)) for line in lines] for one in separators}
+    rows = {least: {one: sum(count >= least for count in numbers[one]) for one in separators} for least in (3, 2)}
+    # Spaces and decimal commas cut a narrow table into more numbers than it has, but not its header into names.
+    named = [one for one in separators if any(count_known(_split(line, one)) >= 2 for line in lines[:20])]
+    is_narrow = bool(named) and 2 * rows[3][named[0]] < rows[2][named[0]]
+    if is_narrow:
+        return named[0], 2
+    most = max(rows[3].values())
+    fallback = separators[0] if len(separators) == 1 else ","
+    return next((one for one, count in rows[3].items() if 2 * count > most), fallback), 3
 
 
-def _find_start(rows: Sequence[Sequence[str]]) -> tuple[int | None, int]:
+def _find_start(rows: Sequence[Sequence[str]], least: int) -> tuple[int | None, int]:
     """Return the positions of the header, if there is one, and of the first row of data."""
-    numeric = [at for at, row in enumerate(rows) if _numbers_in(row) >= 3]
-    named = next((at for at, row in enumerate(rows) if count_known(row) >= 3 and not _numbers_in(row)), 0)
+    numeric = [at for at, row in enumerate(rows) if _numbers_in(row) >= least]
+    named = next((at for at, row in enumerate(rows) if count_known(row) >= least and not _numbers_in(row)), 0)
     # A title may hold numbers, such as a range of dates, but fewer cells than the header below it.
     titles = {at for at in numeric if at < named and sum(map(bool, rows[at])) < count_known(rows[named])}
     data = next((at for at in numeric if at not in titles), len(rows))
     known = [(count_known(row), at) for at, row in enumerate(rows[:data])]
     count, header_at = max(known, default=(0, 0))
-    if count < 3:
+    if count < least:
         # No usual names: a row of words that is as wide as the data is a header, anything else a title.
         words = [at for at, row in enumerate(rows[:data]) if sum(map(bool, row)) > 1 and not _numbers_in(row)]
         header_at = next((at for at in reversed(words) if data == len(rows) or len(rows[at]) == len(rows[data])), -1)
@@ -96,7 +114,9 @@ def _find_start(rows: Sequence[Sequence[str]]) -> tuple[int | None, int]:
     if first is None:
         first = next((at for at in range(header_at + 1, len(rows)) if _numbers_in(rows[at])), None)
     if first is None:
-        raise SettingsError("expected a file of trades or candles, found no rows with numbers")
+        is_empty = count >= least and not any(map(any, rows[header_at + 1 :]))
+        error = NoRowsError if is_empty else SettingsError
+        raise error("expected a file of trades or candles, found no rows with numbers")
     if header_at < 0 and [cell for cell in rows[first] if cell][:3] == ["0", "1", "2"] and first + 1 < len(rows):
         # pandas numbers the columns of a frame without names.
         first += 1
@@ -112,7 +132,7 @@ def _header(names: Sequence[str], width: int) -> tuple[str, ...]:
     return (*names, "\0")[:width]
 
 
-def _blocks(content: FileContent, *, skip_lines: int) -> Iterator[bytes]:
+def _blocks(content: FileContent, *, skip_lines: int, limit: int) -> Iterator[bytes]:
     """Yield whole lines as UTF-8."""
     with content.open() as stream:
         text = None if content.encoding == "utf-8-sig" else io.TextIOWrapper(stream, content.encoding, newline="")
@@ -121,7 +141,7 @@ def _blocks(content: FileContent, *, skip_lines: int) -> Iterator[bytes]:
             block = rest + chunk
             if skip_lines:
                 block, skip_lines = re.split(rb"\r\n?|\n", block, maxsplit=skip_lines)[-1], 0
-            check_lines(block)
+            check_lines(block, limit)
             end = block.rfind(b"\n") + 1 or block.rfind(b"\r") + 1
             rest = block[end:]
             if end:

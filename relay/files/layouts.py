@@ -7,6 +7,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from relay.files.forms import FORM_NAMES, plain_name
+
 __all__ = ["ALIASES", "LAYOUTS", "REQUIRED", "ROLES", "SIDES", "Layout", "count_known", "normal_name"]
 
 _ALIASES = {
@@ -25,6 +27,11 @@ _ALIASES = {
     "buyer_maker": "isbuyermaker buyermaker buyerismaker wasthebuyerthemaker m",
     "price_decimals": "pricedecimals",
     "amount_decimals": "amountdecimals",
+    "exchange_trade_id": "exchangetradeid trdmatchid execid",
+    "is_block": "isblock isblocktrade blocktrade",
+    "received_ns": "receivedns",
+    "backfill": "backfill",
+    "sequence": "sequence",
     "open": "open openprice priceopen o",
     "high": "high highprice pricehigh h",
     "low": "low lowprice pricelow l",
@@ -60,6 +67,7 @@ SIDES: Final = {
 }
 """For each role that gives the side: the values that mean the taker bought, and those that mean the taker sold."""
 _KNOWN = frozenset(name for names in ALIASES.values() for name in names)
+_ALL_KNOWN = _KNOWN | FORM_NAMES
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,12 +78,16 @@ class Layout:
         roles: of each column in order, ``-`` for one that is ignored; or ``role=name`` pairs for a file with a header.
         optional: how many trailing columns may be absent.
         time_digits: of its integer times, where the source always uses one unit.
+        kind: the data kind, unless it is bars or trades. Without a header, the file's name must show it too.
+        zone: of its times that name none.
     """
 
     name: str
     roles: str
     optional: int = 0
     time_digits: tuple[int, ...] = ()
+    kind: str = ""
+    zone: str = ""
 
 
 _SECONDS, _FINER = (9, 10), (12, 13, 15, 16)
@@ -96,16 +108,20 @@ LAYOUTS: Final = (
     Layout("binance-stream-trades", "id=t,time=T,price=p,amount=q,buyer_maker=m"),
     Layout("coinbase-trades", "id=trade_id,time=time,price=price,amount=size,maker_side=side"),
     Layout("tardis-trades", "symbol=symbol,time=timestamp,-=local_timestamp,side=side,price=price,amount=amount"),
+    Layout("binance-bookticker", "sequence,bid_price,bid_amount,ask_price,ask_amount,time,-", kind="quote"),
+    Layout("binance-fundingrate", "time,interval_hours,rate", kind="funding"),
+    Layout("freqtrade-funding", "time,rate,-,-,-,-", kind="funding"),
+    Layout("binance-metrics", "time=create_time,amount=sum_open_interest", kind="openinterest", zone="UTC"),
 )
 
 
 def normal_name(name: str) -> str:
     """Drop case, punctuation, and a trailing zone or unit: ``Open Time (UTC)`` becomes ``opentime``."""
-    plain = re.sub(r"[\W_]", "", name.lower())
+    plain = plain_name(name)
     short = re.sub(r"(utc|gmt|ms|us|ns|sec|seconds)$", "", plain)
     return short if plain not in _KNOWN and len(short) > 1 and short in ALIASES["time"] else plain
 
 
 def count_known(names: Iterable[str]) -> int:
     """Return how many of a row's cells are usual column names."""
-    return len({normal_name(name) for name in names} & _KNOWN)
+    return len({normal_name(name) for name in names} & _ALL_KNOWN)

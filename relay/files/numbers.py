@@ -11,8 +11,21 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.files.source import BadCellError
+from relay.protocol.scaled import plain_text
 
-__all__ = ["NUMBER", "cleaned", "decimal_mark", "expanded", "refuse", "to_flags", "to_integers", "to_numbers"]
+__all__ = [
+    "NUMBER",
+    "cleaned",
+    "decimal_mark",
+    "expanded",
+    "refuse",
+    "to_digits",
+    "to_flags",
+    "to_integers",
+    "to_lists",
+    "to_numbers",
+    "to_rates",
+]
 
 NUMBER = pa.decimal128(38, 18)
 _MISSING = pa.array(["", "nan", "null", "none", "na", "n/a", "#n/a", "nat", "<na>", "-", "\\n"])
@@ -22,6 +35,7 @@ _SAFE = r"^[-+]?(\d{0,18}(\.\d{0,18})?|\d(\.\d{0,8})?[eE][-+]?0?\d)$"
 _AMBIGUOUS = re.compile(r"[1-9]\d{0,2}[.,]\d{3}")
 _STEP, _WIDE = Decimal("1e-18"), Context(prec=60)
 _DOUBLE_DIGITS = 15
+_RATE_MIN = Decimal("1e-30")
 _FULL_WIDTH = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}
 """East Asian keyboards type these for ASCII's digits and letters."""
 
@@ -100,6 +114,51 @@ def to_numbers(cells: pa.Array, mark: str) -> tuple[pa.Array, int]:
     numbers = pc.replace_with_mask(numbers, is_other, pa.array([number for number, _ in fitted], NUMBER))
     refuse(pc.and_(is_other, numbers.is_null()), text, "at most 20 digits before and 18 after the decimal mark")
     return numbers, sum(is_rounded for _, is_rounded in fitted)
+
+
+def to_digits(cells: pa.Array, mark: str) -> pa.Array:
+    """Return numbers of zero or more as plain text, which a book's parser reads faster than decimals."""
+    text = cells.cast(pa.string())
+    is_text = cells.type in (pa.string(), pa.large_string())
+    is_plain = pc.match_substring_regex(text, r"^\d{1,18}$" if mark == "," and is_text else r"^\d{1,18}(\.\d{1,18})?$")
+    if pa.types.is_decimal(cells.type):
+        is_plain = pc.is_null(text)
+    is_other = pc.invert(is_plain).fill_null(False)
+    if not pc.any(is_other).as_py():
+        return text
+    numbers, _ = to_numbers(pc.if_else(is_other, cells, None), mark)
+    refuse(pc.less(pc.sign(numbers), 0), cells, "a number of zero or more")
+    texts = [None if number is None else plain_text(number) for number in numbers.filter(is_other).to_pylist()]
+    return pc.replace_with_mask(text, is_other, pa.array(texts, pa.string()))
+
+
+def to_rates(cells: pa.Array, mark: str, *, is_percent: bool) -> pa.Array:
+    """Return fractions as exact text. ``0.01%`` is a percentage, also if the column's name does not say so."""
+    text = cleaned(cells)
+    percents = pc.or_(pc.ends_with(text, "%"), is_percent).to_pylist()
+    plain = _normalized(
+        pc.utf8_rtrim(text, "% \u00a0"), mark if cells.type in (pa.string(), pa.large_string()) else "."
+    )
+    rates = [
+        None if cell is None else Decimal(cell).scaleb(-2 if has_sign else 0, _WIDE)
+        for cell, has_sign in zip(plain.to_pylist(), percents, strict=True)
+    ]
+    is_bad = [rate is not None and bool(rate) and not _RATE_MIN <= abs(rate) < 1 for rate in rates]
+    refuse(pa.array(is_bad, pa.bool_()), cells, "a rate between -1 and 1")
+    return pa.array([None if rate is None else plain_text(rate or Decimal(0)) for rate in rates], pa.string())
+
+
+def to_lists(cells: pa.Array) -> pa.Array:
+    """Return lists of integers, which text has as ``[1, 2]``."""
+    lists = pa.list_(pa.int64())
+    if pa.types.is_list(cells.type) or pa.types.is_large_list(cells.type):
+        return cells.cast(lists)
+    text = cleaned(cells)
+    refuse(pc.invert(pc.match_substring_regex(text, r"^\[(\d{1,18}(, ?\d{1,18})*)?\]$")), text, "a list of integers")
+    inner = pc.replace_substring(pc.utf8_trim(text, "[]"), " ", "")
+    is_empty = pc.equal(inner, "")
+    values = pc.split_pattern(pc.if_else(is_empty, "0", inner), ",").cast(lists)
+    return pc.if_else(is_empty, pa.scalar([], lists), values)
 
 
 def to_integers(cells: pa.Array, mark: str) -> pa.Array:

@@ -23,6 +23,7 @@ _HELP = {
     "volume_unit": "What a volume or amount counts: base, quote, or a contract's size such as 0.01BTC or 100USD.",
     "buy": "The value of the side column that means a purchase, such as 2; or positive, for signed amounts.",
     "sheet": "The sheet of a workbook that has several.",
+    "kind": "What the file holds, if its columns and name do not show it: ohlc, tick, quote, book, funding, mark, …",
 }
 
 
@@ -41,6 +42,7 @@ class ReadOptions:
     volume_unit: str = ""
     buy: str = ""
     sheet: str = ""
+    kind: str = ""
 
     @classmethod
     def take(cls, arguments: dict[str, Any]) -> ReadOptions:

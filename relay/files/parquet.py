@@ -9,6 +9,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
 from relay.files.content import RATIO_MAX
+from relay.files.forms import LIST_NAMES
 from relay.files.source import BATCH_ROWS
 
 __all__ = ["parquet_batches", "shortened"]
@@ -17,13 +18,15 @@ _CELL_BYTES_MAX = 100
 """No time, number or market name is longer."""
 _CELLS_AT_ONCE = 2**20
 _BYTES_AT_ONCE = 128 * 2**20
+_LEVELS_MAX = 3_000
+"""In one row of an exported book."""
 _PROSE_BYTES = 1_024
 _DELTA_ENCODINGS = {"DELTA_BYTE_ARRAY", "DELTA_LENGTH_BYTE_ARRAY"}
 _TEXTS = (pa.string(), pa.large_string(), pa.string_view(), pa.binary(), pa.large_binary(), pa.binary_view())
 
 
 def parquet_batches(file: pa.NativeFile, names: Sequence[str]) -> Iterator[tuple[pa.RecordBatch, float]]:
-    """Yield the named columns, and how much of the file is done. Lists and prose hold no market data and are null."""
+    """Yield the named columns, and how much of the file is done. Prose, and lists other than levels, are null."""
     metadata, done = pq.read_metadata(file), 0
     for index in range(metadata.num_row_groups):
         group = metadata.row_group(index)
@@ -46,6 +49,13 @@ def parquet_batches(file: pa.NativeFile, names: Sequence[str]) -> Iterator[tuple
             elif "DELTA_BYTE_ARRAY" in chunk.encodings:
                 # Each value can repeat the one before at no cost, and be as long as the whole chunk.
                 rows = min(rows, max(16, share // max(1, size)))
+        for at in range(group.num_columns):
+            chunk = group.column(at)
+            name = chunk.path_in_schema.partition(".")[0]
+            is_levels = name in LIST_NAMES and name in names and chunk.physical_type == "INT64"
+            if is_levels and chunk.num_values <= _LEVELS_MAX * group.num_rows:
+                chunks[name] = chunk
+                rows = min(rows, _CELLS_AT_ONCE // _LEVELS_MAX)
         parquet = pq.ParquetFile(
             file, metadata=metadata, read_dictionary=dictionaries, buffer_size=2**20, pre_buffer=False
         )
@@ -55,7 +65,12 @@ def parquet_batches(file: pa.NativeFile, names: Sequence[str]) -> Iterator[tuple
             columns = [shortened(batch[name]) if name in chunks else pa.nulls(len(batch)) for name in names]
             pending.append(pa.record_batch(columns, names=list(names)))
             done, left = done + len(batch), left - len(batch)
-            if left <= 0 or rows * len(pending) * len(names) >= _CELLS_AT_ONCE or rows * len(pending) >= BATCH_ROWS:
+            if (
+                left <= 0
+                or rows * len(pending) * len(names) >= _CELLS_AT_ONCE
+                or rows * len(pending) >= BATCH_ROWS
+                or sum(one.nbytes for one in pending) >= _BYTES_AT_ONCE // 8
+            ):
                 yield pa.concat_batches(pending), done / metadata.num_rows
                 pending = []
 

@@ -1,4 +1,4 @@
-"""One file of bars or trades as checked Arrow batches."""
+"""One file of any data kind as checked Arrow batches."""
 
 from __future__ import annotations
 
@@ -18,13 +18,15 @@ import pyarrow.compute as pc
 from relay.errors import PeerError, SettingsError
 from relay.files.bad_rows import BAD_ROWS, BadRows, BadRowsError
 from relay.files.clock_changes import Turns, find_turns
-from relay.files.columns import ColumnPlan, candidate_plans
+from relay.files.columns import ColumnPlan, listed
 from relay.files.containers import open_raw_table
-from relay.files.contracts import check_market, has_other_ids
+from relay.files.contracts import adjusted, check_market, has_other_ids, is_alike, is_row_count, without_contract_word
 from relay.files.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
+from relay.files.detection import detect, doubt
 from relay.files.layouts import REQUIRED, SIDES
 from relay.files.numbers import cleaned, decimal_mark
 from relay.files.options import ReadOptions
+from relay.files.records import RecordConverter
 from relay.files.rows import (
     ROW_COLUMNS,
     any_of,
@@ -37,9 +39,10 @@ from relay.files.rows import (
     usual_period,
 )
 from relay.files.sides import POSITIVE, side_words
-from relay.files.source import DAMAGE
+from relay.files.source import DAMAGE, NoRowsError
 from relay.files.times import TimeParser, check_zone, find_clock_digits, find_date_order
 from relay.files.units import VolumeUnit, is_all_zero
+from relay.protocol.kinds.form import Cell
 from relay.protocol.market_names import is_name_of
 from relay.protocol.periods import NANOSECONDS, parse_period
 from relay.protocol.tickers import Ticker
@@ -50,6 +53,7 @@ DUPLICATES = "duplicate rows"
 _SAMPLE_ROWS = 500
 _THREADS = 2
 _GATE_COLUMNS = {"time": 0, "id": 1, "price": 2, "amount": 3, "side": 4}
+_NUMBER_CELLS = (Cell.NUMBER, Cell.SIGNED, Cell.DIGITS, Cell.RATE)
 _MARKS = {"": "", "point": ".", ".": ".", "comma": ",", ",": ","}
 
 
@@ -61,6 +65,8 @@ class MarketFile:
         notes: assumptions that the user should see.
         skipped: rows that were left out, by reason; complete once the file has been read.
         bad_rows: those that ``skip_bad_rows`` has left out.
+        ends_with_bad_row: one of them follows the last row so far.
+        is_descending: the newest rows come first.
     """
 
     def __init__(
@@ -73,6 +79,8 @@ class MarketFile:
         self._distances: Counter[int] = Counter()
         self._periods: set[int] = set()
         self._markets: dict[str, bool] = {}
+        self._alike = ""
+        self.ends_with_bad_row = False
         with self._errors():
             self._open()
 
@@ -90,12 +98,18 @@ class MarketFile:
         return next(iter(stated), None) or usual_period(self._distances)
 
     def batches(self) -> Iterator[pa.Table]:
-        """Yield the rows in the file's order, in :data:`~relay.files.rows.ROW_COLUMNS`; memory stays bounded."""
+        """Yield the rows in the file's order; memory stays bounded.
+
+        Bars and trades have :data:`~relay.files.rows.ROW_COLUMNS`. Other kinds have those of their
+        :class:`~relay.files.records.RecordConverter`, and ``is_after_bad``.
+        """
         count, last = 0, pa.array([], pa.int64())
         with self._errors():
             for rows, batch in self._converted():
                 self.skipped += batch.skipped
                 self.bad_rows.add(batch.bad.count, batch.bad.first, batch.bad.times_ns)
+                if self._has_form:
+                    rows = self._beside_bad_rows(rows, batch)  # noqa: PLW2901
                 if len(rows):
                     count += len(rows)
                     if self.plan.kind == "bars":
@@ -112,6 +126,11 @@ class MarketFile:
 
     def read(self) -> pa.Table:
         """Return all rows, bars by time and trades by id, without duplicates."""
+        if self.plan.form is not None:
+            raise SettingsError(
+                f"{self.path}: expected a file of trades or candles, found {self.plan.form.form.noun}; store it with "
+                "relay import, or pass --kind"
+            )
         rows = pa.concat_tables(self.batches())
         with self._errors():
             if self.plan.kind == "bars":
@@ -122,6 +141,20 @@ class MarketFile:
                 raise clash_error(clashes, len(unique))
         self.skipped += Counter({DUPLICATES: len(rows) - len(unique)})
         return unique
+
+    @property
+    def _has_form(self) -> bool:
+        return self.plan.kind not in ROW_COLUMNS
+
+    def _beside_bad_rows(self, rows: pa.Table, batch: Batch) -> pa.Table:
+        before = np.searchsorted(np.sort(batch.bad_numbers), np.abs(rows["order"].to_numpy()))
+        is_after = np.diff(before, prepend=0) > 0
+        if len(rows):
+            is_after[0] |= self.ends_with_bad_row
+            self.ends_with_bad_row = bool(before[-1] < len(batch.bad_numbers))
+        elif batch.bad_numbers:
+            self.ends_with_bad_row = True
+        return rows.append_column("is_after_bad", pa.array(is_after))
 
     def _open(self) -> None:
         options = self._options
@@ -135,25 +168,37 @@ class MarketFile:
         self.source = open_raw_table(self.path, options.sheet)
         head = next(self.source.batches(range(self.source.width)), None)
         if head is None:
-            raise SettingsError("expected a file of trades or candles, found no rows")
+            raise NoRowsError("expected a file of trades or candles, found no rows")
         sample = [_texts(cells[:_SAMPLE_ROWS], self._name(at)) for at, cells in enumerate(head)]
-        plans = candidate_plans(self.source.header, sample, self._ticker, options, self._note)
-        if self.source.header is None and not options.layout and [plan.layout for plan in plans] != ["given"]:
+        plans = detect(self.path, self.source.header, sample, self._ticker, options, self._note)
+        is_certain = len(plans) == 1 and (plans[0].layout == "given" or plans[0].kind not in ROW_COLUMNS)
+        if self.source.header is None and not options.layout and not is_certain:
             plans = [self._only_fitting(plans, head, sample)]
         first = self._try(plans[0], head, sample)
         times = first.columns["time"]
         if first.bad.count and not len(times) and len(head[0]) <= _SAMPLE_ROWS:
             raise first.bad.error(0)
-        self._is_descending = len(times) > 1 and times[0].as_py() > times[-1].as_py()
-        self._drop_zero_columns(first.columns)
+        self.is_descending = len(times) > 1 and times[0].as_py() > times[-1].as_py()
+        if self.plan.form is None and not self.plan.is_export:
+            self._drop_zero_columns(first.columns)
         self._end_period = self._period_of_ends(head) if self.plan.kind == "bars" else 0
-        is_yahoo = "symbol" in self.source.facts and "text" in self.source.container
         header = list(self.source.header or ())
         check_market(header, sample, self.plan, self._ticker, symbol=options.symbol, layout=options.layout)
-        self._unit = VolumeUnit(self.plan, header, self._ticker, options.volume_unit, self._note, is_yahoo=is_yahoo)
-        self._unit.apply(first.columns)
+        self._unit = None
+        if self.plan.form is None:
+            is_yahoo = "symbol" in self.source.facts and "text" in self.source.container
+            self._unit = VolumeUnit(self.plan, header, self._ticker, options.volume_unit, self._note, is_yahoo=is_yahoo)
+            self._unit.apply(first.columns)
+        elif not options.kind and not self.plan.is_export:
+            self._check_density(times)
         if "symbol" in self.source.facts:
             self._check_markets({self.source.facts["symbol"]: self._is_wanted(self.source.facts["symbol"])})
+
+    def _check_density(self, times: pa.Array) -> None:
+        one = self.plan.form
+        usual_seconds = usual_period(distances(times))
+        if one is not None and usual_seconds and usual_seconds * NANOSECONDS < one.form.distance_ns:
+            raise doubt(one.form.noun, f"a row every {usual_seconds} s", one.form.if_denser, one.kind.name)
 
     def _only_fitting(self, plans: list[ColumnPlan], head: list[pa.Array], sample: list[list[str]]) -> ColumnPlan:
         fitting, errors, notes = [], [], dict(self.notes)
@@ -178,15 +223,12 @@ class MarketFile:
     def _try(self, plan: ColumnPlan, head: list[pa.Array], sample: list[list[str]]) -> Batch:
         """Adopt a plan and convert the first rows by it."""
         positions, options = dict(plan.positions), self._options
-        if "id" in positions and not any(
-            cell.lstrip("-").replace(",", "").replace(".", "").isdecimal() for cell in sample[positions["id"]]
-        ):
-            self._note(f"column {self._name(positions.pop('id'))!r} holds no numbers, so it is not used as trade id")
-        header, is_stated = self.source.header or (), "id" in plan.stated
-        if "id" in positions and has_other_ids(self._ticker, header, positions["id"], is_stated=is_stated):
-            self._note(f"column {self._name(positions.pop('id'))!r} is not used: this exchange's ids do not count up")
+        if "id" in positions:
+            self._check_ids(positions, sample[positions["id"]], is_stated="id" in plan.stated)
         self.plan = replace(plan, positions=positions)
-        numbers = (head[positions[role]] for role in (*REQUIRED[plan.kind][1:], "volume") if role in positions)
+        if plan.form is not None and "symbol" in positions:
+            self._find_alike(sample[positions["symbol"]])
+        numbers = (head[positions[role]] for role in self._number_roles() if role in positions)
         cells = (
             cell
             for column in numbers
@@ -199,7 +241,11 @@ class MarketFile:
             cells, may_group_by_point=any(name in self.source.container for name in ("semicolon", "tab"))
         )
         name = self._name(positions.get("clock", positions["time"])).lower()
-        zone = self._zone or ("UTC" if ("utc" in name or "gmt" in name) and not any(map(str.isdigit, name)) else "")
+        zone = (
+            self._zone
+            or plan.zone
+            or ("UTC" if ("utc" in name or "gmt" in name) and not any(map(str.isdigit, name)) else "")
+        )
 
         @cache
         def date_order() -> str:
@@ -215,10 +261,38 @@ class MarketFile:
             has_day_numbers=has_day_numbers,
         )
         turns = cache(lambda: self._turns(parser("UTC"), zone))
-        self._converter = Converter(plan.kind, self.columns, parser(zone, turns=turns), mark, self._note)
+        common = plan.kind, self.columns, parser(zone, turns=turns), mark, self._note
+        self._converter = Converter(*common, keeps_empty=plan.is_export)
+        if plan.form is not None and self._has_form:
+            adjust = partial(adjusted, plan, self._ticker, self._note)
+            self._converter = RecordConverter(*common, form=plan.form, adjust=adjust)
         if plan.kind == "trades":
             self._find_sides(sample)
         return self._converter.convert(self._batch({r: head[at][:_SAMPLE_ROWS] for r, at in positions.items()}, 0))
+
+    def _check_ids(self, positions: dict[str, int], ids: list[str], *, is_stated: bool) -> None:
+        """Ids that cannot number the trades are kept as the exchange's own."""
+        at = positions["id"]
+        if not any(cell.lstrip("-").replace(",", "").replace(".", "").isdecimal() for cell in ids):
+            self._note(f"column {self._name(at)!r} holds no numbers, so it is not used as trade id")
+        elif has_other_ids(self._ticker, self.source.header or (), at, is_stated=is_stated):
+            self._note(f"column {self._name(at)!r} is not used: this exchange's ids do not count up")
+        else:
+            return
+        del positions["id"]
+        if ids and not is_row_count(self._ticker, ids):
+            positions.setdefault("exchange_trade_id", at)
+
+    def _find_alike(self, symbols: list[str]) -> None:
+        """The only market of a file need not be spelled like the ticker."""
+        if len(set(symbols)) == 1 and not self._is_wanted(symbols[0]) and is_alike(symbols[0], self._ticker):
+            self._alike = symbols[0]
+
+    def _number_roles(self) -> list[str]:
+        one = self.plan.form
+        if one is None or not self._has_form:
+            return [*REQUIRED[self.plan.kind][1:], "volume"]
+        return [name for name, role in one.roles.items() if role.cell in _NUMBER_CELLS]
 
     def _find_sides(self, sample: list[list[str]]) -> None:
         plan, converter, buy = self.plan, self._converter, self._options.buy
@@ -229,6 +303,8 @@ class MarketFile:
             cells = (batch.columns[role] for batch in self._batches())
             converter.side_words = side_words(role, cells, buy, self._note, is_gate=is_gate)
         amounts = sample[plan.positions["amount"]]
+        if self._options.volume_unit and is_all_zero(batch.columns["amount"] for batch in self._batches()):
+            converter.keeps_empty = True
         # A few negative amounts among many are bad rows, not sales.
         converter.is_signed = buy.lower() == POSITIVE or 10 * sum(cell[0] == "-" for cell in amounts) > len(amounts)
         converter.sign_gives_side = converter.is_signed and role is None and "side" not in plan.stated
@@ -251,7 +327,7 @@ class MarketFile:
         if is_bars and "volume" not in first:
             self._note("the bars have no volume in the base asset, so it is stored as null")
         for role in sorted(first.keys() & {"volume", "quote_volume", "trades", "amount", "quote_amount"}):
-            is_unused = role != "volume" and first[role].null_count == len(first[role])
+            is_unused = role not in ("volume", "amount") and first[role].null_count == len(first[role])
             if self._options.volume_unit or is_unused or (len(first[role]) and not is_all_zero([first[role]])):
                 continue
             if is_bars and all(batch.columns["high"].equals(batch.columns["low"]) for batch in self._batches()):
@@ -291,7 +367,7 @@ class MarketFile:
 
     def _batch(self, cells: dict[str, pa.Array], rows_before: int) -> Batch:
         batch = Batch(cells | {"order": pa.array(np.arange(rows_before + 1, rows_before + 1 + len(cells["time"])))})
-        first = REQUIRED[self.plan.kind][1]
+        first = next((role for role in self._number_roles() if role in cells), "time")
         if self.source.header and is_text(cells[first]):
             batch.skip(pc.equal(cells[first], self.columns[first]), "repeated headers")
         if "symbol" in cells:
@@ -310,10 +386,15 @@ class MarketFile:
                 yield pending.popleft().result()
 
     def _table(self, batch: Batch) -> tuple[pa.Table, Batch]:
-        rows = self._unit.apply(self._converter.convert(batch).columns)
-        columns, count = ROW_COLUMNS[self.plan.kind], len(rows["time"])
-        if self._is_descending:
+        rows = self._converter.convert(batch).columns
+        if self._unit is not None:
+            rows = self._unit.apply(rows)
+        if self.is_descending:
             rows["order"] = pc.negate(rows["order"])
+        if self._has_form:
+            return pa.table(rows), batch
+        columns = ROW_COLUMNS[self.plan.kind]
+        count = len(rows["time"])
         if period := self._end_period:
             rows["time"] = bar_starts(rows["time"], period)
             batch.bad.times_ns = bar_starts(pa.array(batch.bad.times_ns, pa.int64()), period).to_pylist()
@@ -329,7 +410,9 @@ class MarketFile:
 
     def _is_wanted(self, market: str) -> bool:
         symbol = self._options.symbol
-        return market.casefold() == symbol.casefold() if symbol else is_name_of(market, self._ticker)
+        if symbol:
+            return market.casefold() == symbol.casefold()
+        return market == self._alike or is_name_of(without_contract_word(market, self._ticker), self._ticker)
 
     def _is_other_market(self, cells: pa.Array) -> pa.Array:
         encoded = cells.cast(pa.string()).dictionary_encode()
@@ -342,10 +425,11 @@ class MarketFile:
 
     def _check_markets(self, markets: dict[str, bool]) -> None:
         matches = {name.casefold() for name, is_wanted in markets.items() if is_wanted}
-        if markets and len(matches) != 1:
+        is_guess_among_many = bool(self._alike) and not self._options.symbol and len(markets) > 1
+        if (markets and len(matches) != 1) or is_guess_among_many:
             raise SettingsError(
                 f"expected one symbol that means {self._options.symbol or self._ticker}, found "
-                f"{[name[:40] for name in markets][:10]}; correct --ticker, or choose one with --symbol"
+                f"{listed(list(markets)[:10])}; correct --ticker, or choose one with --symbol"
             )
 
     def _name(self, position: int) -> str:
@@ -358,8 +442,8 @@ class MarketFile:
     def _errors(self) -> Iterator[None]:
         try:
             yield
-        except BadRowsError as error:
-            raise BadRowsError(f"{self.path}: {error}") from error
+        except (BadRowsError, NoRowsError) as error:
+            raise type(error)(f"{self.path}: {error}") from error
         except (SettingsError, PeerError) as error:
             raise SettingsError(f"{self.path}: {error}") from error
         except DAMAGE as error:

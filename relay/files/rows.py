@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable
 from decimal import Decimal
 from functools import reduce
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 import pyarrow as pa
@@ -17,18 +17,24 @@ from relay.errors import SettingsError
 from relay.files.bad_rows import LISTED_MAX, BadRowsError, listing
 from relay.files.numbers import NUMBER
 from relay.files.source import BadCellError
-from relay.protocol.periods import NANOSECONDS
+from relay.protocol.periods import NANOSECONDS, format_period, origin_seconds
 from relay.protocol.times import format_ns
 
 __all__ = [
+    "OFF_GRID",
+    "OTHER_GRID",
     "ROW_COLUMNS",
+    "UNFINISHED",
     "any_of",
     "bar_starts",
     "check_rows",
     "clash_error",
     "clash_lines",
     "distances",
+    "grid_offsets",
+    "is_mostly_on_grid",
     "made_up_ids",
+    "off_grid_error",
     "unique_bars",
     "unique_trades",
     "usual_period",
@@ -47,9 +53,16 @@ ROW_COLUMNS: Final = {
         {"time": _INT, "id": _INT}
         | dict.fromkeys(("price", "amount", "quote_amount"), NUMBER)
         | {"taker_buy": _FLAG, "order": _INT}
+        | {"exchange_trade_id": pa.string(), "is_block": _FLAG}
+        | {"received_ns": _INT, "backfill": _FLAG, "sequence": _INT}
     ),
 }
 """``time`` is in nanoseconds. ``order`` rises from the file's oldest row to its newest. Absent values are null."""
+OFF_GRID: Final = "bars off the grid"
+UNFINISHED: Final = "bars that were unfinished or unsettled"
+OTHER_GRID: Final = (
+    "check --period and --timezone; months and days of other zones cannot be stored, but their shorter bars can"
+)
 _ZERO = pa.scalar(Decimal(0), NUMBER)
 _ID_ADVICE = "; if that column is not the exchange's trade id, pass --columns id=none"
 
@@ -102,6 +115,34 @@ def bar_starts(ends_ns: pa.Array, period_seconds: int) -> pa.Array:
     if period_seconds > 1:
         ends += (ends + 1) % math.gcd(period_seconds, 86_400) == 0
     return pa.array((ends - period_seconds) * NANOSECONDS)
+
+
+def grid_offsets(times: pa.ChunkedArray, period_seconds: int) -> Any:
+    """Return how far each time lies after the start of its period."""
+    return (times.to_numpy() - origin_seconds(period_seconds) * NANOSECONDS) % (period_seconds * NANOSECONDS)
+
+
+def is_mostly_on_grid(off_grid: int, count: int) -> bool:
+    """Return whether most bars start on the period's grid."""
+    return 2 * off_grid < count
+
+
+def off_grid_error(rows: pa.Table, period_seconds: int) -> SettingsError:
+    """Return the refusal of bars of which some do not start on the grid."""
+    offsets = grid_offsets(rows["time"], period_seconds)
+    off_grid = np.flatnonzero(offsets)
+    first = rows.slice(off_grid[0], 1).to_pylist()[0]
+    if (offsets >= (period_seconds - 1) * NANOSECONDS).all():
+        advice = "the times seem to mark the bars' ends, so pass --bar-time end"
+    elif is_mostly_on_grid(len(off_grid), len(rows)):
+        advice = "check --period and --timezone, or pass --skip-off-grid"
+    else:
+        advice = OTHER_GRID
+    return SettingsError(
+        f"{first['imported_from']}, row {abs(first['order'])}: expected bars that start on the UTC grid of "
+        f"{format_period(period_seconds)}, found {len(off_grid)} of {len(rows)} that do not, the first at "
+        f"{format_ns(first['time'])}; {advice}"
+    )
 
 
 def unique_bars(rows: pa.Table) -> tuple[pa.Table, pa.Table]:

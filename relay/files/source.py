@@ -13,7 +13,16 @@ import pyarrow as pa
 
 from relay.errors import SettingsError
 
-__all__ = ["BATCH_ROWS", "COLUMNS_MAX", "DAMAGE", "LINE_BYTES_MAX", "BadCellError", "RawTable", "check_width"]
+__all__ = [
+    "BATCH_ROWS",
+    "COLUMNS_MAX",
+    "DAMAGE",
+    "LINE_BYTES_MAX",
+    "BadCellError",
+    "NoRowsError",
+    "RawTable",
+    "check_width",
+]
 
 LINE_BYTES_MAX: Final = 64 * 1024
 COLUMNS_MAX: Final = 1_000
@@ -30,6 +39,10 @@ DAMAGE: Final = (
     zipfile.BadZipFile,
 )
 """What reading a damaged file raises."""
+
+
+class NoRowsError(SettingsError):
+    """A file has a header and nothing else, as that of a day without data."""
 
 
 class BadCellError(ValueError):

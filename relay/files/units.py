@@ -73,7 +73,7 @@ class VolumeUnit:
             SettingsError: the unit is not stated, and the values speak against the base asset.
         """
         role, quote = self._role, f"quote_{self._role}"
-        if role not in rows:
+        if role not in rows or (self._plan.is_export and not self._stated):
             return rows
         if counts_contracts(self._ticker):
             return self._as_contracts(rows)

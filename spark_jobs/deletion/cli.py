@@ -22,6 +22,7 @@ from relay.access.table import Role
 from relay.config import load_settings
 from relay.errors import AccessError, PeerError, SettingsError, StorageError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import parse_period
 from relay.protocol.recordings import BARS
 from relay.protocol.tickers import typed_ticker
@@ -165,14 +166,22 @@ def finish_deletions(settings: TableSettings) -> None:
 
 
 def undo_import(
-    file: Path, ticker: str | None, data: Path | None, config: Path | None, *, dry_run: bool, yes: bool
+    file: Path, ticker: str | None, data: Path | None, config: Path | None, *, dry_run: bool, yes: bool, kind: str = ""
 ) -> None:
-    """Delete the rows that came from files of this name. The file itself is not needed."""
+    """Delete the rows that came from files of this name. The file is needed only to undo all tickers of a capture."""
+    from relay.files.captures import is_capture
     from relay.tables.deleted import Deletion
+    from relay.tables.deletion import TableDeleter
 
     name = file.name.encode(errors="replace").decode()
-    deletion = Deletion(typed_ticker(ticker) if ticker else "", "", 0, 0, TIME_NS_MAX, time.time_ns(), name)
-    _run(_settings(data, config), deletion, dry_run=dry_run, yes=yes)
+    settings = _settings(data, config)
+    deletion = Deletion(typed_ticker(ticker) if ticker else "", kind, 0, 0, TIME_NS_MAX, time.time_ns(), name)
+    tickers = []
+    if not ticker and file.is_file() and is_capture(file):
+        with closing(TableDeleter(settings.tables())) as tables:
+            tickers = sorted({one.ticker for one in tables.plan(deletion)})
+    for one in tickers or [deletion.ticker]:
+        _run(settings, replace(deletion, ticker=one), dry_run=dry_run, yes=yes)
 
 
 def _settings(data: Path | None, config: Path | None) -> JobSettings:
@@ -202,12 +211,16 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
             text = f"nothing that matches is {what}; `relay data list` shows what is"
             if deletion.imported_from:
                 text += (
-                    ". --undo covers files of bars and trades; for captures and for files of books, quotes and other "
-                    "kinds, run `relay data delete TICKER --kind KIND --start TIME --end TIME`"
+                    ". Release 0.3.0 noted the file only of bars and trades; for its other imports, "
+                    "run `relay data delete TICKER --kind KIND --start TIME --end TIME`"
                 )
             raise PeerError(text, code=ErrorCode.NO_DATA)
         if len(tickers) > 1:
             raise SettingsError(f"files of this name were imported as {', '.join(tickers)}; choose one with --ticker")
+        # Candles of the mark price often have the file name of the market's bars.
+        kinds = sorted({one.kind for one in plan if one.kind == BARS or KINDS[one.kind].no_feed})
+        if deletion.imported_from and len(kinds) > 1:
+            raise SettingsError(f"files of this name were imported as {', '.join(kinds)}; choose one with --kind")
         deletion = replace(deletion, ticker=tickers[0])
         _show_tables(settings, [deletion])
         for one in plan:

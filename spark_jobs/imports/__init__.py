@@ -1,1 +1,1 @@
-"""``relay import``: stores files of bars or trades in the tables. See ``docs/decisions/0020``."""
+"""``relay import``: stores files of any data kind in the tables."""

@@ -5,16 +5,21 @@ from __future__ import annotations
 import json
 import signal
 from contextlib import ExitStack
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
+from relay.access.redaction import printable
 from relay.errors import PeerError, SettingsError
 from relay.files.captures import CaptureOptions, is_capture
 from relay.files.options import ReadOptions, read_options
 from relay.protocol.tickers import parse_ticker
+
+if TYPE_CHECKING:
+    from spark_jobs.imports.request import ImportRequest
 
 __all__ = ["command"]
 
@@ -27,8 +32,8 @@ _SPARK_FROM_ROWS = 1_000_000
 @click.option("--dry-run", is_flag=True, help="Check the files and show layout, range and first rows; store nothing.")
 @click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
 @click.option("--replace", is_flag=True, help="Overwrite stored rows that differ from the files.")
-@click.option("--complete", is_flag=True, help="State that no bar or trade is missing inside a file.")
-@click.option("--undo", is_flag=True, help="Delete the bars and trades that came from files of these names.")
+@click.option("--complete", is_flag=True, help="State that no row is missing inside a file.")
+@click.option("--undo", is_flag=True, help="Delete the rows that came from files of these names.")
 @click.option("--yes", is_flag=True, help="With --undo, do not ask.")
 @click.option("--skip-off-grid", is_flag=True, help="Skip bars that do not start on their period's UTC grid.")
 @click.option("--skip-bad-rows", is_flag=True, help="Skip rows that cannot be stored; their time stays uncovered.")
@@ -54,26 +59,27 @@ def command(
     yes: bool,
     **options: Any,
 ) -> None:
-    """Store files of bars, trades, books or quotes, all or nothing. The platform may be running or stopped.
+    """Store files of bars, trades or any other data kind, all or nothing. The platform may be running or stopped.
 
-    Reads CSV, TSV, JSON, JSON Lines, Parquet and Feather, also in gzip or zip, and .xlsx. Also reads Tardis's files of
-    books and quotes, and captures of exchange traffic. Importing twice changes nothing.
+    Reads CSV, TSV, JSON, JSON Lines, Parquet and Feather, also in gzip or zip, and .xlsx. Columns, values and name show
+    what a file holds. Also reads captures of exchange traffic. Importing twice changes nothing.
 
     Exit codes: 0 done, 2 a file or an option is invalid, 4 try again.
     """
-    if undo:
-        from spark_jobs.deletion.cli import undo_import
-
-        for file in files:
-            undo_import(file, ticker, data, config, dry_run=dry_run, yes=yes)
-        return
     capture = CaptureOptions(*map(options.pop, CaptureOptions._fields))
-    is_of_books = _is_of_books(files, ticker, capture)
+    reading = ReadOptions.take(options)
+    from spark_jobs.imports.request import ImportRequest
+
+    request = ImportRequest(files, None, reading, capture=capture, **options)
+    if undo:
+        _undo(request, ticker, data, config, dry_run=dry_run, yes=yes)
+        return
+    _check_captures(files, ticker, capture)
+    if yes:
+        _warn("ignored --yes, which has an effect only with --undo")
     from relay.config import load_settings
     from spark_jobs.deletion.cli import finish_deletions
-    from spark_jobs.imports.books import BooksReport, BooksRequest, import_books
-    from spark_jobs.imports.job import ImportRequest, run_import
-    from spark_jobs.imports.report import ImportReport
+    from spark_jobs.imports.job import import_files
     from spark_jobs.imports.runners import ChunkRunner, run_here, run_on_executors, spark_output_hidden
     from spark_jobs.runtime.data_folder import written_config
     from spark_jobs.runtime.settings import JobSettings
@@ -97,35 +103,46 @@ def command(
             return partial(run_on_executors, session)
 
         try:
-            tables, reading = settings.tables() if settings else None, ReadOptions.take(options)
+            tables = settings.tables() if settings else None
             if tables is not None:
                 finish_deletions(tables)
             parsed = None if ticker is None else parse_ticker(ticker)
-            report: BooksReport | ImportReport
-            if parsed is None or is_of_books:
-                report = import_books(BooksRequest(files, parsed, reading.symbol, capture, options["replace"]), tables)
-            else:
-                report = run_import(ImportRequest(files, parsed, reading, **options), tables, runner_for)
+            outcome = import_files(replace(request, ticker=parsed), tables, runner_for)
         except PeerError as error:
             raise SettingsError(str(error), code=error.code) from error
-    click.echo(json.dumps(report.as_json()) if as_json else "\n".join(report.lines()))
+    for warning in outcome.warnings:
+        _warn(warning)
+    click.echo(json.dumps(outcome.as_json()) if as_json else printable("\n".join(outcome.lines())))
 
 
-def _is_of_books(files: tuple[Path, ...], ticker: str | None, capture: CaptureOptions) -> bool:
-    """Return whether the files are captures, or Tardis's books or quotes."""
-    from relay.files.tardis_books import tardis_layout
+def _undo(
+    request: ImportRequest, ticker: str | None, data: Path | None, config: Path | None, *, dry_run: bool, yes: bool
+) -> None:
+    from relay.files.detection import stated_kind
+    from spark_jobs.deletion.cli import undo_import
+    from spark_jobs.imports.request import flags_of
 
-    kinds = {
-        "captures" if is_capture(one) and (one.exists() or not ticker) else tardis_layout(one) and "books"
-        for one in files
-    }
-    if len(kinds) > 1:
-        raise click.UsageError("import captures, Tardis's books and quotes, and other files separately")
-    if kinds == {"captures"}:
+    unused = [name for name in request.given() if name != "kind"] + (["replace"] if request.replace else [])
+    unused += [name for name, value in request.capture._asdict().items() if value is not None]
+    if unused:
+        _warn(f"ignored {flags_of(unused)}, which has no effect on --undo")
+    kind = stated_kind(request.options) if request.options.kind else ""
+    for file in request.paths:
+        undo_import(file, ticker, data, config, dry_run=dry_run, yes=yes, kind=kind)
+
+
+def _warn(text: str) -> None:
+    click.echo(f"warning: {text}", err=True)
+
+
+def _check_captures(files: tuple[Path, ...], ticker: str | None, capture: CaptureOptions) -> None:
+    are_captures = {is_capture(one) and (one.exists() or not ticker) for one in files}
+    if len(are_captures) > 1:
+        raise click.UsageError("import captures and other files separately")
+    if are_captures == {True}:
         if ticker is not None:
             raise click.UsageError("a capture names its own tickers; leave --ticker out")
     elif ticker is None:
         raise click.UsageError("Missing option '--ticker'.")
     elif capture != CaptureOptions():
         raise click.UsageError("--depth, --price-decimals and --amount-decimals are for captures")
-    return kinds != {""}

@@ -1,16 +1,15 @@
-"""An import: read and check every file, write data files by chunk, commit once."""
+"""An import of any kind: read and check every file, write data files by chunk, commit each ticker and kind once."""
 
 from __future__ import annotations
 
 import signal
-import tempfile
 import threading
 import time
 import uuid
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -18,175 +17,208 @@ from typing import Any
 import pyarrow as pa
 
 from relay.errors import RelayError, RetryableError, SettingsError
-from relay.files.bad_rows import LISTED_MAX, BadRowsError
-from relay.files.options import ReadOptions
-from relay.files.reader import PARTIAL_BARS, PARTIAL_TRADES, MarketFile
-from relay.observability.progress import progress_bar
+from relay.files.bad_rows import LISTED_MAX
+from relay.files.rows import OFF_GRID, OTHER_GRID, is_mostly_on_grid
+from relay.protocol.evidence import Span
 from relay.protocol.intervals import IntervalSet
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, check_period
+from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.periods import align_down_ns, align_up_ns, check_period
 from relay.protocol.ranges import Range, union
-from relay.protocol.settling import default_settling
-from relay.protocol.tickers import Ticker
 from relay.tables import TableSettings
-from relay.tables.bulk import BulkWriter
-from relay.tables.files import file_system
+from relay.tables.bulk import BulkWriter, DataFile, SeriesView
 from relay.tables.folder_source import FolderSource
 from relay.tables.reader import open_tables
-from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_TABLE, TICKS_TABLE
-from spark_jobs.imports.report import FileReport, ImportReport
-from spark_jobs.imports.resolve import OTHER_GRID, REPLACED, is_mostly_on_grid
+from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_TABLE
+from spark_jobs.imports.feed_runs import EQUAL, NEW, REPLACING, Extent, check_continuation, joined_extents
+from spark_jobs.imports.intake import Intake, StagedSeries
+from spark_jobs.imports.report import FileReport, ImportOutcome, ImportReport
+from spark_jobs.imports.request import ImportRequest, file_name
+from spark_jobs.imports.resolve import ADDED, REPLACED
 from spark_jobs.imports.runners import ChunkRunner, run_here
 from spark_jobs.imports.simulation import SimulatedTicker
-from spark_jobs.imports.spans import has_ids, store_spans, withdraw_spans
-from spark_jobs.imports.staging import Staging
-from spark_jobs.imports.step import EDGE_IDS, OFF_GRID, ChunkResult, ImportParameters, InputFile
+from spark_jobs.imports.spans import has_ids, store_kind_spans, store_spans, withdraw_spans
+from spark_jobs.imports.step import EDGE_IDS, ChunkResult, ImportParameters, InputFile
 
-__all__ = ["ImportRequest", "run_import"]
+__all__ = ["ImportRequest", "import_files", "run_import", "store_staged"]
 
 _TRIES = 3
 _RANGES_PER_ROW = 1_000
+RunnerFor = Callable[[int], ChunkRunner]
 
 
-@dataclass(frozen=True, slots=True)
-class ImportRequest:
-    """The arguments of ``relay import``."""
-
-    paths: Sequence[Path]
-    ticker: Ticker
-    options: ReadOptions = field(default_factory=ReadOptions)
-    replace: bool = False
-    complete: bool = False
-    skip_off_grid: bool = False
-    skip_bad_rows: bool = False
-
-
-def run_import(
-    request: ImportRequest, tables: TableSettings | None, runner_for: Callable[[int], ChunkRunner] = lambda _: run_here
-) -> ImportReport:
+def import_files(
+    request: ImportRequest, tables: TableSettings | None, runner_for: RunnerFor = lambda _: run_here
+) -> ImportOutcome:
     """Import files, or with no ``tables`` only check them. ``runner_for`` is given the number of rows.
 
     Raises:
         SettingsError: a file cannot be read, or contradicts another file or the table. Nothing is stored then.
     """
-    ticker, now_ns = str(request.ticker), time.time_ns()
-    writer = None if tables is None else BulkWriter(tables)
-    with closing(_new_staging(writer)) as staging:
-        files = _stage_all(request, staging)
-        period_seconds = _common_period(files)
-        settling_ns = default_settling(request.ticker.exchange).bars_seconds * NANOSECONDS
-        inputs = tuple(
-            InputFile(_name(path), min(path.stat().st_mtime_ns, now_ns) - settling_ns) for path in request.paths
-        )
-        parameters = ImportParameters(
-            ticker,
+    with closing(Intake(None if tables is None else BulkWriter(tables))) as intake:
+        intake.read(request)
+        run = runner_for(sum(one.staging.rows for one in intake.series))
+        reports = store_staged(intake.series, request, tables, run)
+    counts = {ticker: counted for ticker, counted in intake.counts.items() if counted}
+    return ImportOutcome(reports, counts, intake.warnings)
+
+
+def run_import(
+    request: ImportRequest, tables: TableSettings | None, runner_for: RunnerFor = lambda _: run_here
+) -> ImportReport:
+    """Return the first report of :func:`import_files`, which is the only one for files of one kind."""
+    return import_files(request, tables, runner_for).reports[0]
+
+
+def store_staged(
+    staged: Sequence[StagedSeries], request: ImportRequest, tables: TableSettings | None, run: ChunkRunner = run_here
+) -> list[ImportReport]:
+    """Write the data files of every ticker and kind. Only if none is refused, commit each."""
+    jobs = [_SeriesImport(series, request, run) for series in staged]
+    if tables is None:
+        for job in jobs:
+            job.write(None)
+        return [job.report for job in jobs]
+    writer = BulkWriter(tables)
+    _claim_simulated(jobs, tables)
+    try:
+        for job in jobs:
+            job.write(writer)
+        for job in jobs:
+            job.commit(writer, tables)
+    finally:
+        for job in jobs:
+            job.discard()
+    return [job.report for job in jobs]
+
+
+def _claim_simulated(jobs: Sequence[_SeriesImport], tables: TableSettings) -> None:
+    source = FolderSource.of(tables)
+    simulated = [job for job in jobs if source.simulates(job.report.ticker)]
+    for job in simulated:
+        # Files that would be refused must not cost a ticker its rows.
+        if not SimulatedTicker(tables, job.report.ticker, source).is_claimed:
+            job.write(None)
+    told = set()
+    for job in simulated:
+        counts = SimulatedTicker(tables, job.report.ticker, source).claim(job.report)
+        if job.report.ticker not in told:
+            job.report.simulated = counts
+        told.add(job.report.ticker)
+
+
+class _SeriesImport:
+    """The import of one ticker and kind."""
+
+    def __init__(self, series: StagedSeries, request: ImportRequest, run: ChunkRunner) -> None:
+        self._series = series
+        self._request = request
+        self._run = run
+        self._chunks = series.staging.chunks()
+        self._kind = KINDS.get(series.kind)
+        self._view: SeriesView | None = None
+        self._results: list[ChunkResult] = []
+        self._unused: list[DataFile] = []
+        period_seconds = _common_period(series.files) if series.kind == "bars" else 0
+        extents: tuple[Extent, ...] = ()
+        if self._kind is not None and not self._kind.no_feed:
+            own = (replace(file.extent, sources=(at,)) for at, file in enumerate(series.files) if file.extent)
+            extents = joined_extents(own, series.ticker, self._kind)
+        self._parameters = ImportParameters(
+            series.ticker,
+            series.kind,
             period_seconds,
-            inputs,
-            now_ns,
+            tuple(InputFile(file_name(Path(file.path)), file.settled_ns) for file in series.files),
+            time.time_ns(),
             request.replace,
             request.skip_off_grid,
             skip_bad_rows=request.skip_bad_rows,
+            extents=extents,
         )
-        run, chunks = runner_for(staging.rows), staging.chunks()
-        simulated = None
-        if tables is not None and (source := FolderSource.of(tables)).simulates(ticker):
-            taken = SimulatedTicker(tables, ticker, source)
-            # Files that would be refused must not cost the ticker its rows.
-            if not taken.is_claimed and (refusal := _refusal(run(parameters, chunks))):
-                raise refusal
-            simulated = taken.claim(ImportReport(ticker, period_seconds, files, is_dry_run=False))
-        for _ in range(_TRIES):
-            view = (
-                writer.view(OHLC_TABLE if period_seconds else TICKS_TABLE, ticker, period_seconds) if writer else None
-            )
-            results = run(replace(parameters, view=view), chunks)
-            written = [file for result in results for file in result.files]
-            error = _refusal(results)
-            report = ImportReport(ticker, period_seconds, files, is_dry_run=writer is None, simulated=simulated)
-            if error is None:
-                _summarize(report, results, is_complete=request.complete)
-                if writer is None or tables is None or view is None:
-                    return report
-                replaced = union(result.span for result in results if result.is_rewrite)
-                if replaced and not period_seconds:
-                    withdraw_spans(writer, ticker, files)
-                replacing = [_name(path) for path in request.paths if report.counts[REPLACED]]
-                with _uninterrupted():
-                    if not written or writer.commit(
-                        view, written, read=union(staging.spans), replaced=replaced, replacing=replacing
-                    ):
-                        _cover(writer, tables, report, now_ns)
-                        if not period_seconds:
-                            store_spans(writer, ticker, files, results, is_complete=request.complete)
-                        return report
-            if view is not None:
-                view.discard(written)
-            if error is not None:
-                raise error
-    raise RetryableError(
-        f"the platform keeps writing {ticker} in the files' range; nothing was imported, try again later"
-    )
+        self.report = ImportReport(series.ticker, period_seconds, series.files, is_dry_run=True)
 
+    def write(self, writer: BulkWriter | None) -> None:
+        """Compare the rows with the table and write data files, or without a writer only check them."""
+        parameters = self._parameters
+        if writer is not None:
+            table = OHLC_TABLE if parameters.period_seconds else (self._kind or TICK).storage.table
+            self._view = writer.view(table, parameters.ticker, parameters.period_seconds)
+        self._results = self._run(replace(parameters, view=self._view), self._chunks)
+        self._unused = [file for result in self._results for file in result.files]
+        if (error := _refusal(self._results)) is not None:
+            raise error
+        self.report.is_dry_run = writer is None
+        _summarize(self.report, self._results, is_complete=self._request.complete)
+        self.report.outcomes = {extent: _outcome(extent, self._results) for extent in parameters.extents}
+        for extent, outcome in self.report.outcomes.items():
+            if outcome != EQUAL and self._view is not None and self._kind is not None:
+                times = self._view.times_of(extent.numbers.start_ns, extent.numbers.end_ns)
+                check_continuation(extent, times, parameters.ticker, self._kind)
 
-def _name(path: Path) -> str:
-    return path.name.encode(errors="replace").decode()
-
-
-def _new_staging(writer: BulkWriter | None) -> Staging:
-    if writer is None:
-        return Staging(pa.fs.LocalFileSystem(), tempfile.mkdtemp(prefix="relay-import-"))
-    # Inside a table's folder, so that maintenance removes what a killed import leaves behind.
-    view = writer.view(TICKS_TABLE, "")
-    return Staging(*file_system(f"{view.metadata.location}/data/import-{uuid.uuid4().hex}", view.properties))
-
-
-def _stage_all(request: ImportRequest, staging: Staging) -> list[FileReport]:
-    """Read on after a file with bad rows, so that one refusal lists those of all files."""
-    files, refusals = [], []
-    for path in request.paths:
-        try:
-            files.append(_stage(path, request, staging))
-        except BadRowsError as error:
-            refusals.append(str(error))
-    if refusals:
-        raise BadRowsError("\n".join(refusals))
-    return files
-
-
-def _stage(path: Path, request: ImportRequest, staging: Staging) -> FileReport:
-    file = MarketFile(path, request.ticker, request.options, skip_bad_rows=request.skip_bad_rows)
-    report = FileReport(str(path), file.plan.kind, file.source.container, file.plan.layout, file.columns)
-
-    def watched(show: Callable[[float], None]) -> Iterator[pa.Table]:
-        for rows in file.batches():
-            report.add(rows)
-            show(file.source.fraction_read())
-            yield rows
-
-    with progress_bar(f"reading {_name(path)}") as show:
-        staging.add(watched(show))
-    partial = PARTIAL_BARS if file.plan.kind == "bars" else PARTIAL_TRADES
-    if request.complete and file.skipped[partial] and "id" not in file.columns:
-        raise SettingsError(
-            f"{path} has {file.skipped[partial]} {partial}, which --complete would record as periods without "
-            "trades; fill them in, or leave out --complete"
+    def commit(self, writer: BulkWriter, tables: TableSettings) -> None:
+        """Make the written files visible. They are written again if the platform has changed their range."""
+        for attempt in range(_TRIES):
+            if attempt:
+                self.discard()
+                self.write(writer)
+            with _uninterrupted():
+                if self._commit_rows(writer):
+                    self._vouch(writer, tables)
+                    return
+        raise RetryableError(
+            f"the platform keeps writing {self.report.ticker} in the files' range; its {self.report.files[0].noun} "
+            "were not imported, try again later"
         )
-    bad, is_bars = file.bad_rows, file.plan.kind == "bars"
-    if request.complete and bad.count and (len(bad.times_ns) < bad.count if is_bars else "id" not in file.columns):
-        raise SettingsError(
-            f"{path} has {bad.count} bad rows, so it is not complete, and their place is unknown; leave out --complete"
-        )
-    report.bad_rows = bad
-    report.period_seconds, report.skipped = file.period_seconds, file.skipped
-    report.notes[:0] = file.notes
-    return report
+
+    def discard(self) -> None:
+        """Delete the data files that were not committed."""
+        if self._view is not None:
+            self._view.discard(self._unused)
+        self._unused = []
+
+    def _commit_rows(self, writer: BulkWriter) -> bool:
+        written = self._unused
+        if self._view is None or not written:
+            return True
+        replaced = union(result.span for result in self._results if result.is_rewrite)
+        if replaced and self._series.kind == "trades":
+            withdraw_spans(writer, self.report.ticker, self.report.files)
+        replacing = [one.name for one in self._parameters.inputs if self.report.counts[REPLACED]]
+        # A commit that raises may still have happened, and its files must then stay.
+        self._unused = []
+        read = union(self._series.staging.spans)
+        is_committed = writer.commit(self._view, written, read=read, replaced=replaced, replacing=replacing)
+        if not is_committed:
+            self._unused = written
+        return is_committed
+
+    def _vouch(self, writer: BulkWriter, tables: TableSettings) -> None:
+        report = self.report
+        if report.period_seconds:
+            _cover(writer, tables, report, self._parameters.now_ns)
+        elif self._kind is None:
+            store_spans(writer, report.ticker, report.files, self._results, is_complete=self._request.complete)
+        elif report.counts[ADDED] or report.counts[REPLACED] or self._request.complete:
+            unsettled = [span for result in self._results for span in result.unsettled]
+            spans = [
+                one for file in report.files for one in _spans_of(file, unsettled, has_feed=not self._kind.no_feed)
+            ]
+            store_kind_spans(writer, report.ticker, self._kind.name, spans)
+
+
+def _spans_of(file: FileReport, unsettled: Sequence[Range], *, has_feed: bool) -> list[tuple[FileReport, Span]]:
+    """A feed's numbers prove its time, so its span only names the source."""
+    if has_feed and file.extent is not None:
+        span, numbers = file.extent.span, file.extent.numbers
+        return [(file, Span(span.start_ns, span.end_ns, numbers.start_ns, numbers.end_ns - 1))]
+    return [(file, Span(span.start_ns, span.end_ns)) for span in _without(file.proved, unsettled)]
+
+
+def _outcome(extent: Extent, results: Sequence[ChunkResult]) -> str:
+    found = {result.outcomes.get(extent) for result in results}
+    return next(outcome for outcome in (REPLACING, NEW, EQUAL) if outcome in found)
 
 
 def _common_period(files: Sequence[FileReport]) -> int:
-    """Return the period of the bars, or 0 for trades."""
-    if len({file.kind for file in files}) > 1:
-        raise SettingsError("expected only bars or only trades, found both; import them separately")
-    if files[0].kind == "trades":
-        return 0
     periods = {file.period_seconds: file.path for file in files if file.period_seconds}
     if len(periods) != 1:
         found = ", ".join(f"{seconds} s in {path}" for seconds, path in periods.items()) or "single bars"
@@ -241,8 +273,14 @@ def _summarize(report: ImportReport, results: Sequence[ChunkResult], *, is_compl
             unsettled += [Range(align_down_ns(time, period), align_up_ns(time + 1, period)) for time in times]
         report.covered = _without(present, unsettled)
         report.gap_count = len(_without(wholes, report.covered))
-    else:
+    elif report.files[0].kind == "trades":
         report.is_unproved = not is_complete and not has_ids(results)
+    elif KINDS[report.files[0].kind].no_feed:
+        report.is_unproved = not is_complete and any(
+            _without([Range(file.first_ns, file.last_ns)], file.proved)
+            for file in report.files
+            if not file.period_seconds
+        )
 
 
 def _without(ranges: Sequence[Range], others: Sequence[Range]) -> list[Range]:
@@ -284,7 +322,7 @@ def _cover(writer: BulkWriter, tables: TableSettings, report: ImportReport, now_
 
 @contextmanager
 def _uninterrupted() -> Iterator[None]:
-    """Bars and their coverage are two commits, which Ctrl-C must not separate."""
+    """Rows and their evidence are two commits, which Ctrl-C must not separate."""
     numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
     handlers = {number: signal.signal(number, signal.SIG_IGN) for number in numbers}
     try:

@@ -11,15 +11,31 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.files.bad_rows import BadRows
+from relay.protocol.kinds.form import forms_of
+from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.periods import format_period
 from relay.protocol.ranges import Range
+from relay.protocol.recordings import BARS
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import TIME_NS_MAX, format_ns
+from spark_jobs.imports.feed_runs import Extent, extent_of
 from spark_jobs.imports.resolve import ADDED, KEPT
 
-__all__ = ["FileReport", "ImportReport", "SimulatedCounts"]
+__all__ = ["CAPTURE", "FileReport", "ImportOutcome", "ImportReport", "SimulatedCounts"]
 
+CAPTURE = "capture"
 _FIRST_ROWS = 5
+_COLUMNS_SHOWN = 20
+_NOT_SHOWN = {"order", "is_unfinished", "ticker", "number", "time_ns", "log_partition", "log_offset"}
+_SHOWN_IF_SET = {
+    "exchange_trade_id",
+    "is_block",
+    "received_ns",
+    "backfill",
+    "sequence",
+    "imported_from",
+    "fetched_from",
+}
 _ABSENT = {
     "id": "trades have no id and get negative numbers derived from their times",
     "taker_buy": "trades without a side are stored with taker_buy null; --columns names a side column",
@@ -28,7 +44,14 @@ _ABSENT = {
 
 @dataclass(slots=True)
 class FileReport:
-    """What was detected in one file."""
+    """What was detected in one file, or in the part of a capture that has one ticker and kind.
+
+    Attributes:
+        kind: ``bars``, ``trades`` or the name of another kind.
+        settled_ns: up to when the exchange had settled its bars when the file was last written.
+        extent: of rows in a table's columns.
+        proved: of a kind without a feed, the time of which the file has every row.
+    """
 
     path: str
     kind: str
@@ -43,10 +66,20 @@ class FileReport:
     skipped: Counter[str] = field(default_factory=Counter)
     notes: list[str] = field(default_factory=list)
     bad_rows: BadRows = field(default_factory=BadRows)
+    settled_ns: int = 0
+    extent: Extent | None = None
+    proved: list[Range] = field(default_factory=list)
+
+    @property
+    def noun(self) -> str:
+        """What its rows are."""
+        return forms_of(KINDS[self.kind])[-1].noun if self.kind in KINDS else self.kind
 
     def add(self, rows: pa.Table) -> None:
         """Take a batch of the reader into account."""
-        times = pc.min_max(rows["time"]).as_py()
+        if self.kind in KINDS:
+            self.extent = extent_of(rows) if self.extent is None else self.extent.widened(extent_of(rows))
+        times = pc.min_max(rows["time_ns" if self.kind in KINDS else "time"]).as_py()
         self.rows += len(rows)
         self.first_ns, self.last_ns = min(self.first_ns, times["min"]), max(self.last_ns, times["max"])
         self.first_rows += map(_shown, rows.slice(0, _FIRST_ROWS - len(self.first_rows)).to_pylist())
@@ -64,13 +97,13 @@ class FileReport:
     def lines(self, *, with_rows: bool) -> list[str]:
         """Return it for people."""
         lines = [
-            f"{self.path}: {self.rows} {self.kind} from {format_ns(self.first_ns)} to {format_ns(self.last_ns)}",
+            f"{self.path}: {self.rows} {self.noun} from {format_ns(self.first_ns)} to {format_ns(self.last_ns)}",
             f"  layout   {self.layout} ({self.container})",
-            "  columns  " + ", ".join(f"{role}={name!r}" for role, name in self.columns.items()),
+            "  columns  " + ", ".join(f"{role}={name!r}" for role, name in list(self.columns.items())[:_COLUMNS_SHOWN]),
             *(f"  note     {note}" for note in self.notes),
         ]
-        names = [name for name in self.first_rows[0] if any(row[name] is not None for row in self.first_rows)]
-        table = [names, *([str(row[name]) for name in names] for row in self.first_rows)] if with_rows else []
+        names = [name for name in self.first_rows[0] if any(row.get(name) is not None for row in self.first_rows)]
+        table = [names, *([str(row.get(name)) for name in names] for row in self.first_rows)] if with_rows else []
         widths = [max(map(len, column)) for column in zip(*table, strict=True)]
         return lines + ["    " + "  ".join(map(str.rjust, row, widths)) for row in table]
 
@@ -95,7 +128,12 @@ class SimulatedCounts:
 
 @dataclass(slots=True)
 class ImportReport:
-    """The whole import; ``gap_count`` counts the ranges inside the files that did not become covered."""
+    """What became of one ticker and kind.
+
+    Attributes:
+        gap_count: the ranges inside the files that did not become covered.
+        outcomes: of a feed's rows, for each file or group of overlapping files: "new", "equal" or "replaced".
+    """
 
     ticker: str
     period_seconds: int
@@ -108,6 +146,24 @@ class ImportReport:
     gap_count: int = 0
     is_unproved: bool = False
     simulated: SimulatedCounts | None = None
+    outcomes: dict[Extent, str] = field(default_factory=dict)
+
+    def series(self) -> list[dict[str, Any]]:
+        """Return a summary for each file of a feed's rows, and one of all files for other kinds."""
+        counts = ", ".join(f"{count:,} {name}" for name, count in self.counts.items() if count)
+        groups = [([self.files[at] for at in extent.sources], outcome) for extent, outcome in self.outcomes.items()]
+        kind = self.files[0].kind
+        return [
+            {
+                "ticker": self.ticker,
+                "kind": {"bars": BARS, "trades": TICK.name}.get(kind, kind),
+                "rows": sum(file.rows for file in files),
+                "first": format_ns(min(file.first_ns for file in files)),
+                "last": format_ns(max(file.last_ns for file in files)),
+                "outcome": "checked" if self.is_dry_run and self.outcomes else outcome,
+            }
+            for files, outcome in groups or [(self.files, counts)]
+        ]
 
     def as_json(self) -> dict[str, Any]:
         """Return it for programs."""
@@ -127,10 +183,17 @@ class ImportReport:
 
     def lines(self) -> list[str]:
         """Return it for people."""
+        summaries = [
+            "{ticker} {kind}: {rows:,} rows from {first} to {last}, {outcome}".format_map(one) for one in self.series()
+        ]
+        if self.files[0].layout == CAPTURE:
+            return summaries + ([self.simulated.line(self.ticker)] if self.simulated else [])
         lines = [line for file in self.files for line in file.lines(with_rows=self.is_dry_run)]
         lines += [f"skipped {count} {reason}" for reason, count in self.skipped.items()]
         lines += [f"  {line}" for line in self.bad_rows]
-        what = f"{format_period(self.period_seconds)} bars" if self.period_seconds else "trades"
+        if self.outcomes:
+            lines += summaries
+        what = f"{format_period(self.period_seconds)} bars" if self.period_seconds else self.files[0].noun
         if self.is_dry_run:
             lines.append(f"dry run: {self.counts[ADDED]} {what} of {self.ticker} can be imported; nothing was stored")
         else:
@@ -138,7 +201,12 @@ class ImportReport:
             lines.append(
                 f"{what} of {self.ticker}: {counts}" + ("; --replace overwrites them" if self.counts[KEPT] else "")
             )
-        if self.is_unproved:
+        if self.is_unproved and self.files[0].kind != "trades":
+            lines.append(
+                f"nothing in the files proves that no {what} are missing, so not all of their time counts as covered; "
+                "if each file has all from its first to its last, pass --complete"
+            )
+        elif self.is_unproved:
             lines.append(
                 "the trades have no ids, so nothing proves that none is missing and their time counts as not covered; "
                 "if each file has every trade from its first to its last, pass --complete"
@@ -154,10 +222,51 @@ class ImportReport:
         return lines
 
 
+@dataclass(slots=True)
+class ImportOutcome:
+    """The whole import.
+
+    Attributes:
+        counts: by ticker, what happened while books and feeds were followed. What no adapter reads has no ticker.
+    """
+
+    reports: list[ImportReport]
+    counts: dict[str, Counter[str]]
+    warnings: list[str]
+
+    def as_json(self) -> dict[str, Any]:
+        """Return it for programs. The fields of an only report are also at the top."""
+        reports = [one.as_json() for one in self.reports]
+        series = sorted(
+            (row for one in self.reports for row in one.series()), key=lambda row: (row["ticker"], row["kind"])
+        )
+        head = reports[0] if len(reports) == 1 else {"dry_run": self.reports[0].is_dry_run, "reports": reports}
+        return head | {"series": series, "counts": self.counts, "warnings": self.warnings}
+
+    def lines(self) -> list[str]:
+        """Return it for people."""
+        lines = [line for one in self.reports for line in one.lines()]
+        for ticker, counts in self.counts.items():
+            lines.append(f"{ticker or 'not read'}: " + "; ".join(f"{name}: {n:,}" for name, n in counts.items()))
+        if self._is_of_captures and self.reports[0].is_dry_run:
+            lines.append("Dry run: nothing was stored.")
+        return lines
+
+    @property
+    def _is_of_captures(self) -> bool:
+        return self.reports[0].files[0].layout == CAPTURE
+
+
 def _shown(row: dict[str, Any]) -> dict[str, Any]:
     values = {
-        name: plain_text(v) if isinstance(v, Decimal) else v
-        for name, v in row.items()
-        if name not in ("order", "is_unfinished")
+        name: _cell(value)
+        for name, value in row.items()
+        if name not in _NOT_SHOWN and (value or name not in _SHOWN_IF_SET)
     }
-    return values | {"time": format_ns(row["time"])}
+    return values | {"time": format_ns(row.get("time_ns", row["time"]))}
+
+
+def _cell(value: object) -> object:
+    if isinstance(value, list):
+        return f"({len(value)})"
+    return plain_text(value) if isinstance(value, Decimal) else value

@@ -11,8 +11,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.files.rows import any_of
-from relay.protocol.periods import NANOSECONDS, format_period, origin_seconds
+from relay.files.rows import any_of, grid_offsets, off_grid_error
+from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
 from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask
@@ -21,20 +21,19 @@ from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICKS_COLUMNS, fitted
 __all__ = [
     "ADDED",
     "KEPT",
-    "OTHER_GRID",
+    "REPLACED",
+    "UNCHANGED",
     "Resolution",
     "as_bars",
     "as_ticks",
     "bar_spans",
-    "is_mostly_on_grid",
+    "differing_rows",
     "resolve_bars",
+    "resolve_rows",
     "resolve_ticks",
 ]
 
 ADDED, UNCHANGED, REPLACED, KEPT = "added", "already stored", "replaced", "differ from stored rows, which were kept"
-OTHER_GRID = (
-    "check --period and --timezone; months and days of other zones cannot be stored, but their shorter bars can"
-)
 _SAME_TRADE_NS = 60 * NANOSECONDS
 """A file, a socket and a REST page round the time of one trade differently."""
 
@@ -54,28 +53,10 @@ class Resolution:
     unsettled: list[Range] = field(default_factory=list)
 
 
-def is_mostly_on_grid(off_grid: int, count: int) -> bool:
-    """Return whether the bars off the grid are strays. Otherwise those on it are there by chance."""
-    return 2 * off_grid < count
-
-
 def as_bars(rows: pa.Table, *, ticker: str, period_seconds: int, now_ns: int) -> pa.Table:
     """Return the reader's bars in the columns of ``market.ohlc``."""
-    times = rows["time"].to_numpy()
-    offsets = (times - origin_seconds(period_seconds) * NANOSECONDS) % (period_seconds * NANOSECONDS)
-    if len(off_grid := np.flatnonzero(offsets)):
-        first = rows.slice(off_grid[0], 1).to_pylist()[0]
-        if (offsets >= (period_seconds - 1) * NANOSECONDS).all():
-            advice = "the times seem to mark the bars' ends, so pass --bar-time end"
-        elif is_mostly_on_grid(len(off_grid), len(times)):
-            advice = "check --period and --timezone, or pass --skip-off-grid"
-        else:
-            advice = OTHER_GRID
-        raise SettingsError(
-            f"{first['imported_from']}, row {abs(first['order'])}: expected bars that start on the UTC grid of "
-            f"{format_period(period_seconds)}, found {len(off_grid)} of {len(times)} that do not, the first at "
-            f"{format_ns(first['time'])}; {advice}"
-        )
+    if grid_offsets(rows["time"], period_seconds).any():
+        raise off_grid_error(rows, period_seconds)
     wide = pa.decimal256(38, 18)
     sold = pc.subtract(rows["volume"].cast(wide), rows["buy_volume"].cast(wide)).cast(rows["volume"].type)
     columns = {name: rows[name] for name in (*BAR_NUMBERS, "imported_from")} | {"start": _stored_time(rows)}
@@ -87,9 +68,20 @@ def as_bars(rows: pa.Table, *, ticker: str, period_seconds: int, now_ns: int) ->
 
 def as_ticks(rows: pa.Table, *, ticker: str) -> pa.Table:
     """Return the reader's trades in the columns of ``market.ticks``."""
-    columns = {name: rows[name] for name in ("price", "amount", "quote_amount", "taker_buy", "imported_from")}
+    names = (
+        "price",
+        "amount",
+        "quote_amount",
+        "taker_buy",
+        "sequence",
+        "imported_from",
+        "exchange_trade_id",
+        "is_block",
+    )
+    columns = {name: rows[name] for name in names}
+    columns |= {"backfill": rows["backfill"].fill_null(False), "received_ns": rows["received_ns"].fill_null(0)}
     columns |= {"trade_number": rows["id"], "time": _stored_time(rows), "time_ns": rows["time"]}
-    return _table(columns, {"ticker": ticker, "backfill": False, "received_ns": 0}, TICKS_COLUMNS)
+    return _table(columns, {"ticker": ticker}, TICKS_COLUMNS)
 
 
 def bar_spans(starts_ns: pa.ChunkedArray, period_seconds: int) -> list[Range]:
@@ -142,6 +134,25 @@ def resolve_ticks(new: pa.Table, stored: pa.Table, span: Range, *, replace: bool
         )
     yields = pc.and_(pc.and_(pc.or_(differs, is_foreign), is_inside), replace)
     return _resolved(new, stored, "trade_number", differs=differs, yields=yields, is_inside=is_inside)
+
+
+def resolve_rows(new: pa.Table, stored: pa.Table, span: Range, *, replace: bool) -> Resolution:
+    """Stored rows of a kind without a feed stay, unless ``replace`` is set. Both have the column ``identity``.
+
+    Args:
+        stored: the rows in ``span`` and near it.
+    """
+    differs = differing_rows(new.take(pc.index_in(stored["identity"], new["identity"])), stored)
+    is_inside = pc.and_(pc.greater_equal(stored["time_ns"], span.start_ns), pc.less(stored["time_ns"], span.end_ns))
+    yields = pc.and_(pc.and_(differs, is_inside), replace)
+    found = _resolved(new, stored, "identity", differs=differs, yields=yields, is_inside=is_inside)
+    return Resolution(found.rows.drop_columns("identity").sort_by("number"), found.is_rewrite, found.counts)
+
+
+def differing_rows(rows: pa.Table, others: pa.Table) -> pa.ChunkedArray:
+    """Return where two tables of one kind state different values. What only one of them has is no difference."""
+    names = [column.name for column in rows.schema if pa.types.is_decimal(column.type)]
+    return any_of(pc.not_equal(rows[name], others[name]) for name in ("identity", *names))
 
 
 def _is_numbered_otherwise(new: pa.Table, stored: pa.Table, *, has_twin: pa.ChunkedArray) -> pa.ChunkedArray:

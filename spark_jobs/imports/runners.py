@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from relay.errors import RelayError, RetryableError
+from relay.files.staging import Chunk
 from relay.observability.progress import progress_bar
-from spark_jobs.imports.staging import Chunk
 from spark_jobs.imports.step import ChunkResult, ImportParameters, import_step
 
 if TYPE_CHECKING:

@@ -27,8 +27,9 @@ class SimulatedTicker:
     def claim(self, report: ImportReport) -> SimulatedCounts:
         """Stop the simulation of the ticker and remove its simulated rows, unless the folder may hold real ones."""
         ticker, mark = self._ticker, self._mark or ImportMark()
-        for file in report.files if not report.period_seconds else ():
-            mark = mark.with_trades(file.first_ns, file.last_ns)
+        for file in report.files:
+            if file.kind == "trades":
+                mark = mark.with_trades(file.first_ns, file.last_ns)
         if mark != self._mark:
             self._rows.mark({ticker: mark})
         if mark.is_clean:

@@ -1,19 +1,21 @@
-"""What an import of trades vouches for (decision 0073)."""
+"""What an import vouches for (decision 0073)."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from relay.protocol.evidence import Span, SpanSource
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range, subtract, union
 from relay.tables.bulk import BulkWriter
 from relay.tables.schema import SPANS_TABLE
 from relay.tables.spans import span_row, spans_table
 from spark_jobs.imports.report import FileReport
+from spark_jobs.imports.request import file_name
 from spark_jobs.imports.step import ChunkResult
 
-__all__ = ["has_ids", "store_spans", "withdraw_spans"]
+__all__ = ["has_ids", "store_kind_spans", "store_spans", "withdraw_spans"]
 
 
 def has_ids(results: Sequence[ChunkResult]) -> bool:
@@ -35,7 +37,12 @@ def store_spans(
         spans = [(first, Span(first.first_ns, last.last_ns + 1, min(ids), max(ids)))]
     else:
         spans = [(file, Span(file.first_ns, file.last_ns + 1)) for file in files if is_complete]
-    rows = [span_row(ticker, span, source=SpanSource.IMPORT, origin=_name(file)) for file, span in spans]
+    store_kind_spans(writer, ticker, TICK.name, spans)
+
+
+def store_kind_spans(writer: BulkWriter, ticker: str, kind: str, spans: Iterable[tuple[FileReport, Span]]) -> None:
+    """Store spans, each in the name of its file."""
+    rows = [span_row(ticker, span, source=SpanSource.IMPORT, origin=_name(file), kind=kind) for file, span in spans]
     if rows:
         view = writer.view(SPANS_TABLE, ticker)
         writer.commit(view, view.write(spans_table(rows)))
@@ -55,4 +62,4 @@ def withdraw_spans(writer: BulkWriter, ticker: str, files: Sequence[FileReport])
 
 
 def _name(file: FileReport) -> str:
-    return Path(file.path).name.encode(errors="replace").decode()
+    return file_name(Path(file.path))

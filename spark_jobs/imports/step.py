@@ -3,28 +3,53 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import RelayError, SettingsError
-from relay.files.bad_rows import BAD_ROWS
+from relay.files.bad_rows import BAD_ROWS, LISTED_MAX, BadRowsError, listing
 from relay.files.reader import DUPLICATES
-from relay.files.rows import clash_error, clash_lines, made_up_ids, unique_bars, unique_trades
-from relay.protocol.periods import NANOSECONDS, origin_seconds
+from relay.files.rows import (
+    OFF_GRID,
+    UNFINISHED,
+    clash_error,
+    clash_lines,
+    grid_offsets,
+    made_up_ids,
+    unique_bars,
+    unique_trades,
+)
+from relay.files.staging import Chunk
+from relay.protocol.kinds.form import forms_of
+from relay.protocol.kinds.registry import KINDS
+from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
 from relay.tables.bulk import DataFile, SeriesView
 from relay.tables.schema import OHLC_COLUMNS, TICKS_COLUMNS
-from spark_jobs.imports.resolve import Resolution, as_bars, as_ticks, bar_spans, resolve_bars, resolve_ticks
-from spark_jobs.imports.staging import Chunk
+from spark_jobs.imports.feed_runs import Extent, resolve_runs
+from spark_jobs.imports.resolve import (
+    Resolution,
+    as_bars,
+    as_ticks,
+    bar_spans,
+    differing_rows,
+    resolve_bars,
+    resolve_rows,
+    resolve_ticks,
+)
 
-__all__ = ["EDGE_IDS", "OFF_GRID", "ChunkResult", "ImportParameters", "InputFile", "import_step"]
+__all__ = ["EDGE_IDS", "ChunkResult", "ImportParameters", "InputFile", "import_step"]
 
 EDGE_IDS = 200
 """How far trade ids may be out of order between neighboring chunks."""
-OFF_GRID = "bars off the grid"
+_NEAR_NS = 60 * NANOSECONDS
+"""Two sources may give one record times that differ by this much."""
+_PAGE_ROWS = 16_384
 _CLOCK_SLACK_NS = 300 * NANOSECONDS
 
 
@@ -38,9 +63,10 @@ class InputFile:
 
 @dataclass(frozen=True, slots=True)
 class ImportParameters:
-    """What all chunks share. ``period_seconds`` is 0 for trades; ``view`` is None in a dry run."""
+    """What all chunks share. ``period_seconds`` is 0 unless ``kind`` is ``bars``; ``view`` is None in a dry run."""
 
     ticker: str
+    kind: str
     period_seconds: int
     inputs: tuple[InputFile, ...]
     now_ns: int
@@ -48,6 +74,7 @@ class ImportParameters:
     skip_off_grid: bool
     view: SeriesView | None = None
     skip_bad_rows: bool = False
+    extents: tuple[Extent, ...] = ()
 
 
 @dataclass(slots=True)
@@ -57,6 +84,7 @@ class ChunkResult:
     Attributes:
         present, unsettled: ranges with a finished bar, and ranges that must not become covered.
         edge_ids: the lowest and highest trade ids, ascending.
+        outcomes: of a feed's rows, what became of each file's.
         error: returned, not raised, so that Spark does not retry the task and bury the message.
     """
 
@@ -69,6 +97,7 @@ class ChunkResult:
     unsettled: list[Range] = field(default_factory=list)
     edge_ids: list[int] = field(default_factory=list)
     bad_rows: list[str] = field(default_factory=list)
+    outcomes: dict[Extent, str] = field(default_factory=dict)
     error: RelayError | None = None
 
 
@@ -76,8 +105,8 @@ def import_step(parameters: ImportParameters, chunk: Chunk) -> ChunkResult:
     """Write the data files of a chunk."""
     result = ChunkResult(chunk.span)
     try:
-        parts = [_labelled(parameters, source, rows) for source, rows in chunk.read().items()]
-        resolution = (_bars if parameters.period_seconds else _ticks)(parameters, pa.concat_tables(parts), result)
+        parts = {source: _labelled(parameters, source, rows, chunk.key) for source, rows in chunk.read().items()}
+        resolution = _resolution(parameters, parts, result)
         result.is_rewrite, result.counts = resolution.is_rewrite, resolution.counts
         result.unsettled += resolution.unsettled
         result.files = parameters.view.write(resolution.rows) if parameters.view else []
@@ -86,17 +115,34 @@ def import_step(parameters: ImportParameters, chunk: Chunk) -> ChunkResult:
     return result
 
 
-def _labelled(parameters: ImportParameters, source: int, rows: pa.Table) -> pa.Table:
+def _resolution(parameters: ImportParameters, parts: dict[int, pa.Table], result: ChunkResult) -> Resolution:
+    if parameters.extents:
+        return _feed_rows(parameters, parts, result)
+    rows = pa.concat_tables(parts.values())
+    if parameters.kind == "bars":
+        return _bars(parameters, rows, result)
+    if parameters.kind != "trades":
+        return _timed_rows(parameters, rows, result)
+    has_ids = {pc.min(one["id"]).as_py() >= 0 for one in parts.values() if len(one)}
+    if len(has_ids) > 1:
+        raise SettingsError("expected ids in all files of one time or in none; import them one by one")
+    return _ticks(parameters, rows, result)
+
+
+def _labelled(parameters: ImportParameters, source: int, rows: pa.Table, key: str) -> pa.Table:
     file = parameters.inputs[source]
-    if (last_ns := pc.max(rows["time"]).as_py() or 0) > parameters.now_ns + _CLOCK_SLACK_NS:
+    if (last_ns := pc.max(rows[key]).as_py() or 0) > parameters.now_ns + _CLOCK_SLACK_NS:
         raise SettingsError(f"{file.name}: expected times in the past, found {format_ns(last_ns)}; check --timezone")
+    names = pa.repeat(file.name, len(rows))
+    if parameters.kind in KINDS:
+        return rows.set_column(rows.schema.get_field_index("imported_from"), "imported_from", names)
     if parameters.period_seconds:
         is_young = pc.greater(rows["time"], file.settled_ns - parameters.period_seconds * NANOSECONDS)
         at = rows.schema.get_field_index("is_unfinished")
         rows = rows.set_column(at, "is_unfinished", pc.or_(rows["is_unfinished"], is_young))
     elif rows["id"].null_count:
         rows = made_up_ids(rows)
-    return rows.append_column("imported_from", pa.repeat(file.name, len(rows)))
+    return rows.append_column("imported_from", names)
 
 
 def _leave_out(
@@ -112,12 +158,12 @@ def _bars(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> 
     period = parameters.period_seconds
     unique, clashes = unique_bars(rows)
     _leave_out(parameters, rows, unique, clashes, result)
-    is_off_grid = (unique["time"].to_numpy() - origin_seconds(period) * NANOSECONDS) % (period * NANOSECONDS) != 0
+    is_off_grid = grid_offsets(unique["time"], period) != 0
     is_off_grid = pa.array(is_off_grid & parameters.skip_off_grid)
     is_left_out = pc.or_(unique["is_unfinished"], is_off_grid)
     finished = unique.filter(pc.invert(is_left_out))
     result.skipped[OFF_GRID] = is_off_grid.true_count
-    result.skipped["bars that were unfinished or unsettled"] = len(unique) - len(finished) - is_off_grid.true_count
+    result.skipped[UNFINISHED] = len(unique) - len(finished) - is_off_grid.true_count
     result.present = bar_spans(finished["time"], period)
     result.unsettled = bar_spans(unique["time"].filter(is_left_out), period) + bar_spans(
         pc.unique(clashes["time"]), period
@@ -133,11 +179,61 @@ def _ticks(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) ->
     if not len(unique):
         return Resolution(TICKS_COLUMNS.empty_table(), False, Counter())
     ids = result.edge_ids = sorted({*unique["id"][:EDGE_IDS].to_pylist(), *unique["id"][-EDGE_IDS:].to_pylist()})
-    if ids[0] < 0 <= ids[-1]:
-        raise SettingsError("expected ids in all files of one time or in none; import them one by one")
     stored = (
         parameters.view.read(result.span, or_numbers=(ids[0], ids[-1]))
         if parameters.view
         else TICKS_COLUMNS.empty_table()
     )
     return resolve_ticks(as_ticks(unique, ticker=parameters.ticker), stored, result.span, replace=parameters.replace)
+
+
+def _feed_rows(parameters: ImportParameters, parts: dict[int, pa.Table], result: ChunkResult) -> Resolution:
+    def stored() -> Iterator[pa.Table]:
+        if parameters.view is None:
+            return
+        snapshot = parameters.view.snapshot()
+        left = result.span
+        while left:
+            rows, end_ns = snapshot.page(parameters.ticker, left, _PAGE_ROWS)
+            left = Range(end_ns, left.end_ns)
+            yield rows
+
+    storage = KINDS[parameters.kind].storage
+    parts = {source: rows.cast(storage.columns) for source, rows in parts.items()}
+    start_ns, end_ns = result.span.start_ns, result.span.end_ns
+    extents = [one for one in parameters.extents if one.span.start_ns < end_ns and start_ns < one.span.end_ns]
+    what = f"{storage.table} of {parameters.ticker}"
+    resolution, result.outcomes = resolve_runs(parts, extents, stored, what=what, replace=parameters.replace)
+    return resolution
+
+
+def _timed_rows(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> Resolution:
+    """Rows of a kind without a feed, each of which its time identifies."""
+    kind = KINDS[parameters.kind]
+    identity = forms_of(kind)[0].identity
+
+    def identified(table: pa.Table) -> pa.Table:
+        keys = table["number"] if identity is None else pa.array(identity(table), pa.int64())
+        return table.append_column("identity", keys)
+
+    rows = identified(rows.cast(kind.storage.columns)).sort_by("identity")
+    firsts = rows.take(pc.index_in(rows["identity"], rows["identity"].combine_chunks()))
+    doubtful = rows["identity"].filter(differing_rows(rows, firsts)).combine_chunks()
+    is_clash = np.array(pc.is_in(rows["identity"], doubtful))
+    is_first = np.diff(rows["identity"].to_numpy(), prepend=2**63 - 1) != 0
+    unique = rows.filter(is_first & ~is_clash)
+    clashes = rows.filter(is_clash)
+    result.bad_rows = [
+        f"{row['imported_from']}: expected one row at {format_ns(row['time_ns'])}, found it twice with other values"
+        for row in clashes[:LISTED_MAX].to_pylist()
+    ]
+    if len(clashes) and not parameters.skip_bad_rows:
+        raise BadRowsError(listing(result.bad_rows, len(clashes), len(unique)))
+    result.skipped += Counter({DUPLICATES: len(rows) - len(unique) - len(clashes), BAD_ROWS: len(clashes)})
+    # Nothing is known between the neighbors of a row that is left out.
+    edges = np.array([result.span.start_ns - 1, *np.sort(unique["time_ns"].to_numpy()), result.span.end_ns])
+    for at in np.unique(np.searchsorted(edges, clashes["time_ns"].to_numpy())).tolist():
+        result.unsettled.append(Range(int(edges[at - 1]) + 1, int(edges[at])))
+    near = Range(result.span.start_ns - _NEAR_NS, result.span.end_ns + _NEAR_NS)
+    stored = parameters.view.read(near) if parameters.view else kind.storage.columns.empty_table()
+    return resolve_rows(unique, identified(stored), result.span, replace=parameters.replace)

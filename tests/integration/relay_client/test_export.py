@@ -13,6 +13,7 @@ import pytest
 
 from relay.errors import PeerError, SettingsError
 from relay.files.reader import MarketFile
+from relay.protocol.ranges import describe
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client import AsyncClient
@@ -230,3 +231,17 @@ def test_tickers_that_freqtrade_names_alike_are_refused(world, tmp_path):
     result = relay(world, "export", *tickers, "--format", "freqtrade", "--output", str(tmp_path))
     assert result.returncode == 2
     assert "different folders" in result.stderr
+
+
+def test_a_strict_export_of_a_whole_series_misses_what_the_inventory_misses(world, tmp_path):
+    header = "exchange,symbol,timestamp,local_timestamp,ask_amount,ask_price,bid_price,bid_amount\n"
+    for ticker, seconds, holes in (("XRP/USDT.BINANCE", (0, 1, 2), 0), ("ADA/USDT.BINANCE", (0, 1, 60, 61), 1)):
+        times = [(T + second) * 10**6 for second in seconds]
+        rows = "".join(f"binance,{ticker[:3]}USDT,{at},{at},1,2,1,1\n" for at in times)
+        (tmp_path / "quotes.csv").write_text(header + rows)
+        run_import(ImportRequest([tmp_path / "quotes.csv"], parse_ticker(ticker)), world.tables)
+        with world.client() as client:
+            [series] = client.inventory(ticker, kind="quote")
+        result = relay(world, "export", ticker, "--kind", "quote", "--strict", "--output", str(tmp_path / "q.parquet"))
+        assert (len(series.missing), result.returncode) == (holes, 5 * holes)
+        assert result.stderr.partition("; missing ")[2].strip() == describe(series.missing)

@@ -12,6 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from relay.errors import SettingsError
+from relay.files import staging
 from relay.files.options import ReadOptions
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
@@ -20,7 +21,6 @@ from relay.tables.reader import open_tables
 from relay.tables.writer import open_writable_tables
 from relay_client import StoredTicks
 from relay_client.history.tick_flows import read_measured
-from spark_jobs.imports import staging
 from spark_jobs.imports.cli import command
 from spark_jobs.imports.job import ImportRequest, run_import
 from spark_jobs.imports.runners import run_here, run_on_executors, spark_output_hidden

@@ -9,7 +9,7 @@ import pytest
 import tomlkit
 from click.testing import CliRunner
 
-from relay.errors import PeerError, SettingsError
+from relay.errors import SettingsError
 from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
@@ -276,10 +276,8 @@ def delete(lake, group, *arguments):
     return CliRunner().invoke(group, arguments, catch_exceptions=False)
 
 
-def test_a_deleted_update_leaves_a_gap_up_to_the_next_whole_book_and_undo_points_to_it(lake):
+def test_a_deleted_update_leaves_a_gap_up_to_the_next_whole_book(lake):
     lake.increments(ROWS)
-    with pytest.raises(PeerError, match="relay data delete"):
-        delete(lake, command, "--undo", "book.csv")
     start, end = (format_ns((T0_US + at * 10**6) * 1_000) for at in (2, 3))
     assert delete(lake, delete_command, BTC, "--kind", "book", "--start", start, "--end", end).exit_code == 0
     assert lake.bids(1, 1.5, 2, 5, 8.5) == [[10], None, None, None, [7.5]]
@@ -288,12 +286,12 @@ def test_a_deleted_update_leaves_a_gap_up_to_the_next_whole_book_and_undo_points
 @pytest.mark.parametrize(
     ("last", "symbol", "cause"),
     [
-        ((21, 21, "false,bid,x,1"), "BTCUSDT", "after the local_timestamp"),
-        ((21, 21, "false,up,1,1"), "BTCUSDT", "known side"),
+        ((21, 21, "false,bid,x,1"), "BTCUSDT", "row 11, column 'price'"),
+        ((21, 21, "false,up,1,1"), "BTCUSDT", "ask or bid"),
         ((21, 21, "maybe,bid,1,1"), "BTCUSDT", "maybe"),
         ((10, 10, "false,bid,1,1"), "BTCUSDT", "in the order of local_timestamp"),
         ((21, 21, "false,bid"), "BTCUSDT", "columns"),
-        ((10**10, 21, "false,bid,1,1"), "BTCUSDT", "1985 to 2100"),
+        ((10**10, 21, "false,bid,1,1"), "BTCUSDT", "1985 and 2100"),
         (ROWS[-1], "ETHUSDT", "--symbol"),
     ],
 )

@@ -11,7 +11,6 @@ from relay.errors import SettingsError
 from relay.files.contracts import check_tardis_market
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
-from relay.files.tardis_books import tardis_layout
 from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION, TICK
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.venues import venue_of
@@ -62,16 +61,17 @@ def test_a_day_without_liquidations_is_passed_over(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("name", "layout"),
+    ("name", "kind"),
     [
-        ("liquidations/2025/06/15/BTCUSDT.csv", "liquidations"),
-        ("trades/binance-futures_liquidations_BTCUSDT.csv", "liquidations"),
-        ("liquidation-study/binance-futures_trades_BTCUSDT.csv", ""),
-        ("liquidation-study/june/BTCUSDT.csv", ""),
+        ("liquidations/2025/06/15/BTCUSDT.csv", "liquidation"),
+        ("trades/binance-futures_liquidations_BTCUSDT.csv", "liquidation"),
+        ("liquidation-study/binance-futures_trades_BTCUSDT.csv", "trades"),
+        ("liquidation-study/june/BTCUSDT.csv", "trades"),
     ],
 )
-def test_the_nearest_name_tells_liquidations_from_trades(tmp_path, name, layout):
-    assert tardis_layout(saved(tmp_path / name, tardis(FUTURES, ",sell,100,2"))) == layout
+def test_the_nearest_name_tells_liquidations_from_trades(tmp_path, name, kind):
+    path = saved(tmp_path / name, tardis(FUTURES, ",sell,100,2"))
+    assert MarketFile(path, parse_ticker(PERPETUAL)).plan.data_kind == kind
 
 
 @pytest.mark.parametrize(

@@ -157,14 +157,14 @@ def _write(
 ) -> None:
     from relay.protocol.venues import venue_of
     from relay_client.common.files import write_batches
-    from relay_client.export.layouts import freqtrade_path, freqtrade_rows, with_unit
+    from relay_client.export.layouts import freqtrade_path, freqtrade_rows, with_kind, with_unit
     from relay_client.export.tardis import tardis_batches
 
     names_units = any(topic.ticker.settle and _has_amounts(source.schema) for topic, source in sources.items())
 
     def batches() -> Iterator[pa.RecordBatch]:
         for topic, source in sources.items():
-            parts = iter(source)
+            parts = with_kind(source, topic.kind)
             if form == "tardis":
                 parts = _update_batches(client, topic, source.span) if topic.kind == "book" else parts
                 symbol = _native_symbol(client, topic, timeout)

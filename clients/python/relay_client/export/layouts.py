@@ -11,10 +11,11 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.protocol.contracts import BASE_UNIT, AmountUnit
+from relay.protocol.kinds.registry import KINDS
 from relay.protocol.topics import MarketTopic
 from relay_client.common.decimals import as_floats
 
-__all__ = ["check_kind", "check_names", "freqtrade_path", "freqtrade_rows", "with_unit"]
+__all__ = ["check_kind", "check_names", "freqtrade_path", "freqtrade_rows", "with_kind", "with_unit"]
 
 _KINDS = {"freqtrade": ("ohlc", "tick"), "tardis": ("tick", "quote", "book")}
 _TIMEFRAMES = (("w", 604_800), ("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
@@ -38,6 +39,13 @@ def check_names(topics: Iterable[MarketTopic]) -> None:
                 f"expected a file name for each ticker, but freqtrade calls both {owners[path].ticker} and "
                 f"{topic.ticker} {path.name}; export them into different folders"
             )
+
+
+def with_kind(batches: Iterable[pa.RecordBatch], kind: str) -> Iterator[pa.RecordBatch]:
+    """Yield rows with the column ``kind`` if another kind has the same columns, so that an import can tell."""
+    alike = [one for one in KINDS.values() if kind in KINDS and one.storage.columns == KINDS[kind].storage.columns]
+    for rows in batches:
+        yield rows.append_column("kind", pa.repeat(kind, len(rows))) if len(alike) > 1 else rows
 
 
 def with_unit(batches: Iterable[pa.RecordBatch], unit: AmountUnit | None) -> Iterator[pa.RecordBatch]:

@@ -53,8 +53,11 @@ def _times(rows: pa.RecordBatch) -> dict[str, pa.Array]:
 
 def _trades(rows: pa.RecordBatch, mark: str) -> dict[str, pa.Array]:
     ids = pc.if_else(pc.less(rows["trade_number"], 0), None, rows["trade_number"]).cast(pa.string())
+    ids = pc.binary_join_element_wise(mark, ids, "")
+    if "exchange_trade_id" in rows.schema.names:
+        ids = pc.coalesce(rows["exchange_trade_id"], ids)
     return _times(rows) | {
-        "id": pc.binary_join_element_wise(mark, ids, ""),
+        "id": ids,
         "side": pc.if_else(rows["taker_buy"], "buy", "sell").fill_null("unknown"),
         "price": rows["price"],
         "amount": rows["amount"],

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
@@ -15,10 +14,12 @@ from pyarrow.fs import FileSystem
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, union
 
-__all__ = ["CHUNK_ROWS", "Chunk", "Run", "Staging"]
+__all__ = ["CHUNK_BYTES", "CHUNK_ROWS", "Chunk", "Run", "Staging"]
 
 CHUNK_ROWS = 200_000
 """Rows in a run and, about, in a chunk. This bounds the memory of an import."""
+CHUNK_BYTES = 64 * 2**20
+"""The same bound, for wide rows such as those of books."""
 _SAMPLES_PER_CHUNK = 50
 
 
@@ -38,10 +39,11 @@ class Chunk:
     files: FileSystem
     runs: tuple[Run, ...]
     span: Range
+    key: str = "time"
 
     def read(self) -> dict[int, pa.Table]:
         """Return the rows by input file."""
-        within = [("time", ">=", self.span.start_ns), ("time", "<", self.span.end_ns)]
+        within = [(self.key, ">=", self.span.start_ns), (self.key, "<", self.span.end_ns)]
         parts: dict[int, list[pa.Table]] = {}
         for run in self.runs:
             rows = pq.read_table(run.path, filesystem=self.files, filters=within, partitioning=None)
@@ -50,31 +52,45 @@ class Chunk:
 
 
 class Staging:
-    """A folder that the executors can read, too.
+    """A folder that the executors can read, too. ``key`` is the column of times.
 
     Attributes:
         spans: of each input file, widened to whole seconds because a stored tick's time may be finer than the file's.
     """
 
-    def __init__(self, files: FileSystem, folder: str) -> None:
-        self._files, self._folder = files, folder
+    def __init__(self, files: FileSystem, folder: str, key: str = "time") -> None:
+        self._files = files
+        self._folder = folder
+        self._key = key
         self._runs: list[Run] = []
         self._samples: list[int] = []
+        self._pending: list[pa.Table] = []
+        self._pending_rows = 0
+        self.pending_bytes = 0
         self.spans: list[Range] = []
         self.rows = 0
         files.create_dir(folder)
 
-    def add(self, batches: Iterable[pa.Table]) -> None:
-        """Stage the rows of the next input file."""
-        first_run, pending = len(self._runs), []
-        for batch in batches:
-            pending.append(batch)
-            if sum(map(len, pending)) >= CHUNK_ROWS:
-                self._write(pa.concat_tables(pending))
-                pending.clear()
-        if pending:
-            self._write(pa.concat_tables(pending))
-        spans = union(run.span for run in self._runs[first_run:])
+    def append(self, rows: pa.Table) -> None:
+        """Stage rows of the current input file."""
+        self._pending.append(rows)
+        self._pending_rows += len(rows)
+        self.pending_bytes += rows.nbytes
+        if self._pending_rows >= CHUNK_ROWS or self.pending_bytes >= CHUNK_BYTES:
+            self.flush()
+
+    def flush(self) -> None:
+        """Write the rows that wait in memory."""
+        if self._pending_rows:
+            self._write(pa.concat_tables(self._pending))
+        self._pending = []
+        self._pending_rows = 0
+        self.pending_bytes = 0
+
+    def end_file(self) -> None:
+        """End the current input file, which must have had a row."""
+        self.flush()
+        spans = union(run.span for run in self._runs if run.source == len(self.spans))
         self.spans.append(Range(_second(spans[0].start_ns), _second(spans[-1].end_ns - 1) + NANOSECONDS))
 
     def chunks(self) -> list[Chunk]:
@@ -85,7 +101,7 @@ class Staging:
             inside = cuts[bisect_right(cuts, span.start_ns) : bisect_left(cuts, span.end_ns)]
             for start, end in pairwise([span.start_ns, *inside, span.end_ns]):
                 runs = tuple(run for run in self._runs if run.span.start_ns < end and start < run.span.end_ns)
-                chunks.append(Chunk(self._files, runs, Range(start, end)))
+                chunks.append(Chunk(self._files, runs, Range(start, end), self._key))
         return chunks
 
     def close(self) -> None:
@@ -94,9 +110,12 @@ class Staging:
             self._files.delete_dir(self._folder)
 
     def _write(self, rows: pa.Table) -> None:
-        rows, path = rows.sort_by("time"), f"{self._folder}/{len(self._runs)}.parquet"
-        step, times = max(1, CHUNK_ROWS // _SAMPLES_PER_CHUNK), rows["time"].to_numpy()
-        pq.write_table(rows, path, 4 * step, filesystem=self._files, use_dictionary=False, write_statistics=["time"])
+        rows = rows.sort_by(self._key)
+        path = f"{self._folder}/{len(self._runs)}.parquet"
+        chunk_rows = min(CHUNK_ROWS, CHUNK_BYTES * len(rows) // rows.nbytes)
+        step = max(1, chunk_rows // _SAMPLES_PER_CHUNK)
+        times = rows[self._key].to_numpy()
+        pq.write_table(rows, path, 4 * step, filesystem=self._files, use_dictionary=False, write_statistics=[self._key])
         self._runs.append(Run(path, len(self.spans), Range(int(times[0]), int(times[-1]) + 1)))
         self._samples += times[::step].tolist()
         self.rows += len(rows)

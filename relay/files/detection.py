@@ -1,0 +1,284 @@
+"""Decides what kind of data a file holds, from its columns, its first values and its name."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from relay.errors import SettingsError
+from relay.files.columns import ColumnPlan, Sample, candidate_plans, listed, named_layout, usual_roles
+from relay.files.contracts import TARDIS_NAMES
+from relay.files.form_columns import form_plan, form_roles, takes_columns
+from relay.files.forms import FORMS, KindForm, plain_name
+from relay.files.layouts import SIDES, normal_name
+from relay.files.options import ReadOptions
+from relay.protocol.kinds.registry import BOOK, TICK
+from relay.protocol.recordings import BARS
+from relay.protocol.tickers import Ticker
+
+__all__ = ["detect", "doubt", "named_kind", "stated_kind"]
+
+_BAR_OR_TRADE = {BARS: "bars", TICK.name: "trades"}
+_SPELLINGS = {"bars": BARS, "candles": BARS, "trades": TICK.name, "trade": TICK.name}
+_SPELLINGS |= {plain_name(one.kind.storage.table): one.kind.name for one in FORMS}
+_CANDLE_KINDS = [one.kind.name for one in FORMS if one.form.is_candles]
+_ZERO = re.compile(r"[-+]?[0.,]+([eE].*)?")
+_BIDS = ("bid", "b", "bids")
+_ASKS = ("ask", "a", "asks")
+
+
+def stated_kind(options: ReadOptions) -> str:
+    """Return the kind that the user has stated, or empty text."""
+    if not options.kind:
+        return named_layout(options.layout).kind if options.layout else ""
+    kinds = dict.fromkeys([*_BAR_OR_TRADE, *(one.kind.name for one in FORMS)])
+    kind = _SPELLINGS.get(plain_name(options.kind), options.kind.lower())
+    if kind not in kinds:
+        raise SettingsError(f"expected --kind out of {', '.join(kinds)}, got {options.kind!r:.80}")
+    return kind
+
+
+def named_kind(path: Path, ticker: Ticker, *, is_tardis: bool = False) -> str:
+    """Return the kind that a file's name or the nearest folder shows, or empty text.
+
+    Users name folders after their work or themselves, so only those that sources create count. Tardis's
+    liquidations and trades differ in nothing else, so for them any name of the file's own folder does.
+    """
+    parts = [part.lower() for part in reversed(path.absolute().parts)]
+    # An asset may be called INDEX or BOOK.
+    parts[0] = re.sub(rf"^{re.escape(ticker.base.lower())}(?![a-z])", "", parts[0])
+    for level, part in enumerate(parts):
+        is_near = level == 0 or (level == 1 and is_tardis)
+        for one in FORMS:
+            if is_near and one.form.names and re.search(one.form.names, part):
+                return one.kind.name
+            if one.form.folders and re.fullmatch(one.form.folders, part):
+                return one.kind.name
+        if "trades" in part:
+            break
+    return ""
+
+
+def doubt(expected: str, found: str, likely: str, otherwise: str) -> SettingsError:
+    """Return the refusal of a file whose evidence contradicts itself."""
+    return SettingsError(
+        f"expected {expected}, found {found}, so it probably holds the kind {likely}; pass --kind "
+        f"{likely.split(maxsplit=1)[0]}, or --kind {otherwise} if it does not"
+    )
+
+
+def detect(
+    path: Path,
+    header: Sequence[str] | None,
+    sample: Sample,
+    ticker: Ticker,
+    options: ReadOptions,
+    note: Callable[[str], None],
+) -> list[ColumnPlan]:
+    """Return the ways to read a file, all of one kind. There are several only without a header.
+
+    Raises:
+        SettingsError: the evidence is contrary, or columns are lacking.
+    """
+    return _Detector(path, header, sample, ticker, options, note).plans()
+
+
+class _Detector:
+    def __init__(
+        self,
+        path: Path,
+        header: Sequence[str] | None,
+        sample: Sample,
+        ticker: Ticker,
+        options: ReadOptions,
+        note: Callable[[str], None],
+    ) -> None:
+        self._path = path
+        self._header = header
+        self._sample = sample
+        self._ticker = ticker
+        self._options = options
+        self._note = note
+        self._names = [normal_name(name) for name in header or ()]
+        self._named = self._kind_in_cells() or named_kind(path, ticker, is_tardis=set(self._names) >= TARDIS_NAMES)
+
+    def plans(self) -> list[ColumnPlan]:
+        stated = stated_kind(self._options)
+        if stated in _BAR_OR_TRADE:
+            return self._usual_plans(_BAR_OR_TRADE[stated])
+        if stated:
+            return self._of_kind(stated)
+        if self._header is None:
+            return self._without_header()
+        usual = self._usual_kind()
+        if usual == "bars":
+            return self._of_candles()
+        if usual == "trades":
+            return self._of_trades()
+        return self._of_other_columns()
+
+    def _kind_in_cells(self) -> str:
+        """Our exports name their kind in a column where another kind has the same columns."""
+        values = set(self._sample[self._names.index("kind")]) if "kind" in self._names else set()
+        return next((one.kind.name for one in FORMS if values == {one.kind.name}), "")
+
+    def _usual_kind(self) -> str:
+        try:
+            return usual_roles(self._header, self._sample, self._ticker, self._options)[0]
+        except SettingsError:
+            # --columns has a role of another kind, or is wrong, which the chosen kind will report.
+            return ""
+
+    def _usual_plans(self, wanted: str = "") -> list[ColumnPlan]:
+        plans = candidate_plans(self._header, self._sample, self._ticker, self._options, self._note)
+        fitting = [plan for plan in plans if wanted in ("", plan.kind)]
+        if plans and not fitting:
+            raise SettingsError(
+                f"expected columns of {wanted}, found those of {plans[0].kind}; correct --kind, or pass --columns"
+            )
+        return fitting
+
+    def _of_kind(self, kind: str) -> list[ColumnPlan]:
+        forms = [one for one in FORMS if one.kind.name == kind]
+        if forms[0].form.is_candles:
+            plans = candidate_plans(self._header, self._sample, self._ticker, self._options, self._note, priced=True)
+            if any(plan.kind == "bars" for plan in plans):
+                return [replace(plan, form=forms[0]) for plan in plans if plan.kind == "bars"]
+            raise SettingsError(f"expected {forms[0].form.noun}, found no columns of candles; pass --columns")
+        forms = [one for one in forms if takes_columns(one, self._options)] or forms
+        return [self._plan(max(forms, key=lambda one: (self._fits(one), self._score(one))))]
+
+    def _plan(self, one: KindForm) -> ColumnPlan:
+        return form_plan(one, self._header, self._sample, self._ticker, self._options)
+
+    def _found(self, one: KindForm) -> dict[str, int]:
+        with suppress(SettingsError):
+            return form_roles(one, self._header, self._sample, self._ticker, self._options)[1]
+        return {}
+
+    def _fits(self, one: KindForm) -> bool:
+        found = self._found(one)
+        has_values = any(role.name in found for role in one.form.roles)
+        return has_values and all(role in found for role in one.needed)
+
+    def _score(self, one: KindForm) -> int:
+        """Return how many of the file's columns a form explains. A time that it has no name for counts for none."""
+        found = self._found(one)
+        has_own_time = "time" in found and bool(self._names) and self._names[found["time"]] in one.form.time_aliases
+        return sum(role.name in found for role in one.form.roles) + int(has_own_time)
+
+    def _is_marked(self, one: KindForm) -> bool:
+        return not one.marks.isdisjoint(self._names)
+
+    def _without_header(self) -> list[ColumnPlan]:
+        for one in FORMS:
+            is_given = bool(self._options.columns) and not self._usual_kind() and takes_columns(one, self._options)
+            is_meant = is_given or (one.kind.name == self._named and not one.form.role_in_open)
+            if is_meant and self._fits(one):
+                return [self._plan(one)]
+        plans = self._usual_plans()
+        candles = [plan for plan in plans if plan.kind == "bars"]
+        if candles and self._are_other_candles(candles[0].positions):
+            return self._of_kind(self._named)
+        named = next((one for one in FORMS if one.kind.name == self._named and not one.form.is_candles), None)
+        if named is None or candles or self._options.layout or self._options.columns:
+            return plans
+        if self._fits(named):
+            return [self._plan(named)]
+        raise doubt("a header or a known layout", f"neither, and a name of {named.form.noun}", self._named, TICK.name)
+
+    def _of_candles(self) -> list[ColumnPlan]:
+        _, roles = usual_roles(self._header, self._sample, self._ticker, self._options)
+        return self._of_kind(self._named) if self._are_other_candles(roles) else self._usual_plans()
+
+    def _are_other_candles(self, roles: dict[str, int]) -> bool:
+        """Return whether candles are of the kind that their name shows, and not the market's bars."""
+        has_volume = any(not self._is_zero(roles[role]) for role in ("volume", "quote_volume") if role in roles)
+        named = next((one for one in FORMS if one.kind.name == self._named), None)
+        if has_volume:
+            if named is not None and named.form.is_candles and self._ticker.settle:
+                raise doubt(f"{named.form.noun}, as the name says", "volumes", BARS, self._named)
+            return False
+        if re.search("premium_?index", "/".join(self._path.absolute().parts[-4:]).lower()):
+            raise SettingsError(
+                "expected prices, found the name of a premium index, for which there is no data kind; pass --kind "
+                f"{BARS} if these are the market's bars"
+            )
+        closes = self._sample[roles["close"]]
+        is_hollow = self._is_zero(roles["close"]) or closes == self._sample[roles["open"]]
+        if named is not None and (named.form.is_candles or (named.form.role_in_open and is_hollow)):
+            return True
+        if named is not None and named.kind.of_contracts:
+            raise doubt("bars of trades", f"no volume, and a name of {named.form.noun}", self._named, BARS)
+        in_open = next((one for one in FORMS if one.form.role_in_open), None)
+        if in_open is not None and closes and self._is_zero(roles["close"]) and not self._is_zero(roles["open"]):
+            raise doubt("bars of trades", "values only in the column of the open", in_open.kind.name, BARS)
+        has_count = "trades" in roles and not self._is_zero(roles["trades"])
+        if self._ticker.settle and has_count and "volume" in roles and self._sample[roles["volume"]]:
+            raise doubt("bars of trades", "counts of trades but no volume", " or ".join(_CANDLE_KINDS), BARS)
+        return False
+
+    def _is_zero(self, position: int) -> bool:
+        return all(map(_ZERO.fullmatch, self._sample[position]))
+
+    def _of_trades(self) -> list[ColumnPlan]:
+        """Several kinds have a time, a price and an amount."""
+        _, roles = usual_roles(self._header, self._sample, self._ticker, self._options)
+        taken = {self._names[roles[role]] for role in ("price", "amount")}
+        for one in FORMS:
+            found = self._found(one)
+            is_alike = found.get("price") == roles["price"]
+            is_named = one.kind.name == self._named
+            if is_alike and (self._is_marked(one) or is_named) and self._fits(one):
+                return [self._plan(one)]
+            if marks := [name for name in self._names if name in one.marks and (is_alike or name in taken)]:
+                column = (self._header or ())[self._names.index(marks[0])]
+                raise doubt("trades", f"the column {column!r:.40}", one.kind.name, TICK.name)
+            if (
+                is_named
+                and "id" not in roles
+                and "trades" not in self._path.name.lower()
+                and (is_alike or self._fits(one))
+            ):
+                raise doubt("trades", f"no trade ids, and a name of {one.form.noun}", one.kind.name, TICK.name)
+        if "id" not in roles and self._are_levels(roles):
+            raise doubt("trades", "bids and asks that rest side by side", BOOK.name, TICK.name)
+        return self._usual_plans()
+
+    def _are_levels(self, roles: dict[str, int]) -> bool:
+        """Some sources call a taker's purchase a bid. Its price is then the higher one, and no amount is zero."""
+        side = next((roles[role] for role in SIDES if role in roles), None)
+        sides = [] if side is None else [cell.lower() for cell in self._sample[side]]
+        if not sides or not set(sides) <= {*_BIDS, *_ASKS} or set(sides) == {"b"}:
+            return False
+        times, prices, amounts = (self._sample[roles[role]] for role in ("time", "price", "amount"))
+        if any(map(_ZERO.fullmatch, amounts)) or (len(sides) >= 5 and len(set(times)) == 1):
+            return True
+        moments: defaultdict[str, tuple[list[float], list[float]]] = defaultdict(lambda: ([], []))
+        with suppress(ValueError):
+            for time, word, price in zip(times, sides, prices, strict=True):
+                moments[time][word in _ASKS].append(float(price.replace(",", ".")))
+        is_resting = [max(bids) < min(asks) for bids, asks in moments.values() if bids and asks]
+        return 2 * sum(is_resting) > len(moments) > 0
+
+    def _of_other_columns(self) -> list[ColumnPlan]:
+        is_export = {"timens", "number"} <= set(self._names)
+        forms = [one for one in FORMS if not one.form.is_candles and takes_columns(one, self._options)]
+        shown = [one for one in forms if self._is_marked(one) or one.kind.name == self._named]
+        is_given = bool(self._options.columns) and not takes_columns(None, self._options)
+        fitting = [one for one in (forms if is_export or is_given else shown) if self._fits(one)]
+        if fitting:
+            # A name outweighs one column.
+            scores = [
+                self._score(one) + 1.5 * (one.kind.name == self._named) + 0.25 * self._is_marked(one) for one in fitting
+            ]
+            best = [one for one, score in zip(fitting, scores, strict=True) if score == max(scores)]
+            if best[0].kind != best[-1].kind:
+                raise doubt("columns of one kind", listed(self._header or ()), best[0].kind.name, best[-1].kind.name)
+            return [self._plan(best[0])]
+        marked = [one for one in (forms if is_given else shown) if is_given or self._is_marked(one)]
+        return [self._plan(max(marked, key=self._score))] if marked else self._usual_plans()

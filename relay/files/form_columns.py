@@ -1,0 +1,140 @@
+"""Finds the role of each column for the kinds other than bars and trades."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+from relay.errors import SettingsError
+from relay.files.columns import ColumnPlan, Sample, listed, named_layout, parse_roles, roles_by_name
+from relay.files.contracts import TARDIS_NAMES
+from relay.files.forms import TIME_ALIASES, KindForm, plain_name
+from relay.files.layouts import ALIASES, LAYOUTS, Layout, normal_name
+from relay.files.options import ReadOptions
+from relay.protocol.tickers import Ticker
+
+__all__ = ["form_plan", "form_roles", "takes_columns"]
+
+_SHARED = ("time", "clock", "symbol")
+_CANDLE = {"open", "high", "low", "close"}
+
+
+def takes_columns(one: KindForm | None, options: ReadOptions) -> bool:
+    """Return whether a form, or with None bars or trades, has every role in ``--columns``."""
+    known = {name: (name, *names) for name, names in ALIASES.items() if one is None or name in _SHARED}
+    known |= {} if one is None else one.aliases
+    names = {plain_name(name) for role, aliases in known.items() for name in (role, *aliases)}
+    return {plain_name(item.partition("=")[0]) for item in options.columns.split(",")} <= names | {""}
+
+
+def form_plan(
+    one: KindForm, header: Sequence[str] | None, sample: Sample, ticker: Ticker, options: ReadOptions
+) -> ColumnPlan:
+    """Return the way to read a file in a form.
+
+    Raises:
+        SettingsError: a column is lacking, or there are two of one name.
+    """
+    layout, positions = form_roles(one, header, sample, ticker, options)
+    names = _names(header, sample)
+    own = [role.name for role in one.form.roles]
+    lacking = [role for role in one.needed if role not in positions]
+    if lacking or positions.keys().isdisjoint(own):
+        example = (lacking or own)[0]
+        raise SettingsError(
+            f"expected columns of {one.form.noun} ({', '.join(one.needed if lacking else own)}), found "
+            f"{listed(names)}, and none for {', '.join(lacking) or 'a value'}. Name them with --columns, such as "
+            f"--columns {example}=NAME, or pass --kind if the file does not hold the kind {one.kind.name}"
+        )
+    given = _given(one, options.columns, names)
+    for role, at in positions.items():
+        if role not in given and names[at] and names.count(names[at]) > 1:
+            raise SettingsError(f"expected one column {names[at]!r}, found several; pass --columns {role}=POSITION")
+    if names[-1] == "\0" and sample[-1]:
+        raise SettingsError(f"expected {len(names) - 1} columns as in the header, but row 1 has {len(names)}")
+    return ColumnPlan(
+        layout.name,
+        one.kind.name,
+        positions,
+        frozenset(given),
+        form=one,
+        is_export="number" in positions,
+        zone=layout.zone,
+    )
+
+
+def form_roles(
+    one: KindForm, header: Sequence[str] | None, sample: Sample, ticker: Ticker, options: ReadOptions
+) -> tuple[Layout, dict[str, int]]:
+    """Return the layout, and the position of each role that a file has."""
+    names = _names(header, sample)
+    given = _given(one, options.columns, names)
+    layout = Layout("given", "")
+    roles: dict[str, int | None] = {}
+    if not options.columns or "=" in options.columns:
+        layout = _layout(one, header, len(names), options)
+        if header is not None and (not layout.roles or "=" in layout.roles):
+            roles = _by_name(one, header, sample, ticker, given)
+        elif layout.roles:
+            roles = _given(one, layout.roles, names)
+    return layout, {role: at for role, at in (roles | given).items() if at is not None}
+
+
+def _names(header: Sequence[str] | None, sample: Sample) -> Sequence[str]:
+    return header or [f"column {at + 1}" for at in range(len(sample))]
+
+
+def _given(one: KindForm, text: str, names: Sequence[str]) -> dict[str, int | None]:
+    return parse_roles(text, names, role_of=partial(_role, one)) if text else {}
+
+
+def _role(one: KindForm, name: str) -> str:
+    aliases = {role: ALIASES[role] for role in _SHARED} | one.aliases
+    role = name if name in aliases else next((r for r, known in aliases.items() if normal_name(name) in known), None)
+    if role is None:
+        raise SettingsError(f"expected a role in --columns out of {listed(list(aliases))}, got {name!r}")
+    return role
+
+
+def _layout(one: KindForm, header: Sequence[str] | None, width: int, options: ReadOptions) -> Layout:
+    if options.layout:
+        layout = named_layout(options.layout)
+        if layout.kind != one.kind.name:
+            raise SettingsError(f"expected a layout of the kind {one.kind.name}, got {layout.name}")
+        return layout
+    normal = set(map(normal_name, header or ()))
+    for layout in LAYOUTS:
+        if layout.kind != one.kind.name:
+            continue
+        if "=" in layout.roles:
+            is_fitting = all(normal_name(pair.partition("=")[2]) in normal for pair in layout.roles.split(","))
+        else:
+            is_fitting = header is None and layout.roles.count(",") + 1 == width
+        if is_fitting:
+            return layout
+    return Layout(f"tardis-{one.kind.storage.table}" if normal >= TARDIS_NAMES else "header", "")
+
+
+def _by_name(
+    one: KindForm, header: Sequence[str], sample: Sample, ticker: Ticker, given: dict[str, int | None]
+) -> dict[str, int | None]:
+    free = {normal_name(name): at for at, name in reversed(list(enumerate(header))) if at not in given.values()}
+    roles: dict[str, int | None] = {}
+    for role, aliases in one.aliases.items():
+        roles[role] = next((free[name] for name in aliases if name in free), None)
+    in_open = one.form.role_in_open
+    if in_open and roles[in_open] is None and free.keys() >= _CANDLE:
+        roles[in_open] = free["open"]
+    # Only our own exports number their rows as the table does, and only Tardis's name a venue that we know.
+    if "timens" not in free:
+        roles["number"] = None
+    if not free.keys() >= TARDIS_NAMES:
+        roles["exchange"] = None
+    shared = {role: at for role, at in given.items() if role in _SHARED}
+    has_usual_time = any(name in free for name in ALIASES["time"])
+    for name in (*one.form.time_aliases.split(), *(() if has_usual_time else TIME_ALIASES)):
+        if name in free:
+            shared.setdefault("time", free[name])
+    usual = roles_by_name(header, sample, ticker, shared)
+    taken = set(roles.values())
+    return {role: usual.get(role) for role in _SHARED if role in shared or usual.get(role) not in taken} | roles

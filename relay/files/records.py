@@ -1,0 +1,139 @@
+"""One batch of a file's cells to checked rows of a kind other than bars and trades."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.errors import PeerError
+from relay.files.conversion import Batch, Converter, is_text, refuse_nulls
+from relay.files.forms import KindForm
+from relay.files.layouts import SIDES
+from relay.files.numbers import cleaned, refuse, to_digits, to_flags, to_integers, to_lists, to_numbers, to_rates
+from relay.files.rows import any_of
+from relay.files.source import BadCellError
+from relay.protocol.kinds.form import Cell, Columns, Role, own_columns
+
+__all__ = ["RecordConverter"]
+
+_KEPT = ("time", "received", "number", "order")
+_PERCENT_WORDS = ("%", "percent", "pct")
+
+
+@dataclass(slots=True, kw_only=True)
+class RecordConverter(Converter):
+    """Gives the kind's own columns, or the roles of a book's levels, beside time, receipt, number and order.
+
+    Attributes:
+        adjust: corrects the values by role for what is known about the file's source.
+    """
+
+    form: KindForm
+    adjust: Callable[[Columns], Columns]
+
+    def convert(self, batch: Batch) -> Batch:
+        """Turn the batch's cells into values."""
+        roles = [self.form.roles[name] for name in self.form.roles if name in batch.columns]
+        self.parse_times(batch)
+        for role in roles:
+            self._step(batch, role.name, partial(self._cells, role))
+        own = [role for role in self.form.form.roles if role.name in batch.columns]
+        # A feed's row without values says that nothing is known, or has lost them.
+        shown = [role.name for role in own] + ([] if self.form.kind.no_feed else ["time"])
+        batch.skip(pc.invert(any_of(batch.columns[name].is_valid() for name in shown)), "rows without values")
+        filled = [role.name for role in own if role.is_needed and not role.may_be_empty]
+        for name in ("time", *filled, *(batch.columns.keys() & {"number"})):
+            self._step(batch, name, partial(refuse_nulls, name))
+        batch.columns = self.adjust(batch.columns)
+        if self.form.form.is_levels:
+            self._step(batch, "", _check_levels)
+            batch.columns = {name: one for name, one in batch.columns.items() if name not in ("symbol", "clock")}
+        else:
+            self._finish(batch)
+        return batch
+
+    def _cells(self, role: Role, columns: Columns) -> pa.Array:
+        cells = columns[role.name]
+        is_percent = any(word in self.names[role.name].lower() for word in _PERCENT_WORDS)
+        readers: dict[Cell, Callable[[], pa.Array]] = {
+            Cell.NUMBER: lambda: self._numbers(role, cells),
+            Cell.SIGNED: lambda: self._numbers(role, cells),
+            Cell.DIGITS: lambda: to_digits(cells, self.mark),
+            Cell.RATE: lambda: to_rates(cells, self.mark, is_percent=is_percent),
+            Cell.INTEGER: lambda: to_integers(cells, self.mark),
+            Cell.FLAG: lambda: to_flags(cells, *(role.words or SIDES["taker_buy"])),
+            Cell.TIME: lambda: self.times.parse(_without_zeros(cells), columns["order"]),
+            Cell.TEXT: lambda: _texts(cells),
+            Cell.LIST: lambda: to_lists(cells),
+        }
+        return readers[role.cell]()
+
+    def _numbers(self, role: Role, cells: pa.Array) -> pa.Array:
+        numbers, rounded = to_numbers(cells, self.mark)
+        if rounded:
+            self.note(f"binary floats in column {self.names[role.name]!r} are rounded to 18 decimals")
+        if role.cell is Cell.NUMBER:
+            refuse(pc.less(pc.sign(numbers), 0), cells, "a number of zero or more")
+        return numbers
+
+    def _finish(self, batch: Batch) -> None:
+        form = self.form.form
+        values = batch.columns if form.finish is None else form.finish(batch.columns)
+        count = len(values["time"])
+        batch.columns = {name: values[name] for name in _KEPT if name in values}
+        for column in own_columns(self.form.kind):
+            batch.columns[column.name] = values.get(column.name, pa.nulls(count, column.type))
+        self._step(batch, "", self._check_messages)
+
+    def _check_messages(self, columns: Columns) -> None:
+        """A stored row is read as the kind's message, so it must come back from one unchanged."""
+        kind, suspects = self.form.kind, self.form.form.suspects
+        rows = pa.table({column.name: columns[column.name] for column in own_columns(kind)})
+        indexes = range(len(rows)) if suspects is None else pc.indices_nonzero(suspects(columns)).to_pylist()
+        faults = {}
+        for start in range(0, len(indexes), 1_024):
+            part = list(indexes[start : start + 1_024])
+            for index, row in zip(part, rows.take(part).to_pylist(), strict=True):
+                if fault := self._fault_of(row):
+                    faults[index] = fault
+        if faults:
+            raise BadCellError(list(faults), faults.__getitem__)
+
+    def _fault_of(self, row: dict[str, Any]) -> str:
+        storage = self.form.kind.storage
+        try:
+            again = storage.to_row(self.form.kind.message(**storage.to_fields(row)))
+        except (ValueError, TypeError, ArithmeticError, PeerError) as error:
+            return f"expected values that fit {self.form.form.noun}: {error!s:.200}"
+        lost = [name for name, value in row.items() if (again.get(name) or None) != (value or None)]
+        if lost:
+            empty = ", ".join(name for name, value in row.items() if value is None and name in self.form.needed)
+            return f"expected a value in {empty} beside {lost[0]}" if empty else f"expected a valid {lost[0]}"
+        return ""
+
+
+def _check_levels(rows: Columns) -> None:
+    for name in rows:
+        other = name.removesuffix("price") + "amount"
+        if name.endswith(".price") and other in rows:
+            refuse(
+                pc.xor(rows[name].is_null(), rows[other].is_null()), rows[name], f"both {name} and {other} or neither"
+            )
+
+
+def _without_zeros(cells: pa.Array) -> pa.Array:
+    if is_text(cells):
+        return pc.if_else(pc.is_in(cells, pa.array(["0", "0.0", ""], cells.type)), None, cells)
+    is_number = pa.types.is_integer(cells.type) or pa.types.is_floating(cells.type)
+    return pc.if_else(pc.equal(cells, 0), None, cells) if is_number else cells
+
+
+def _texts(cells: pa.Array) -> pa.Array:
+    """Our CSV files put an apostrophe before text that a spreadsheet would evaluate."""
+    encoded = cells.cast(pa.string()).dictionary_encode()
+    return pc.replace_substring_regex(cleaned(encoded.dictionary), r"^'(\s*[=+\-@])", r"\1").take(encoded.indices)

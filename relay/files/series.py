@@ -1,0 +1,196 @@
+"""A file of a kind other than bars and trades as rows of the kind's table, in bounded memory."""
+
+from __future__ import annotations
+
+import tempfile
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyarrow.fs import LocalFileSystem
+
+from relay.errors import SettingsError
+from relay.files.books import BookReader
+from relay.files.forms import KindForm
+from relay.files.reader import DUPLICATES, MarketFile
+from relay.files.rows import OFF_GRID, UNFINISHED, any_of, grid_offsets, off_grid_error
+from relay.files.staging import Staging
+from relay.protocol.kinds.form import own_columns
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.storage import STORED_TIME
+from relay.protocol.periods import NANOSECONDS, check_period
+from relay.protocol.ranges import Range, union
+from relay.protocol.tickers import Ticker
+from relay.protocol.times import TIME_NS_MAX
+
+__all__ = ["SeriesOptions", "SeriesReader"]
+
+
+@dataclass(frozen=True, slots=True)
+class SeriesOptions:
+    """What the user states about a file. Candles that end after ``settled_ns`` may still have changed."""
+
+    is_complete: bool = False
+    skip_off_grid: bool = False
+    settled_ns: int = TIME_NS_MAX
+
+
+class SeriesReader:
+    """Numbers the rows of one file. Those of a feed get consecutive numbers, except where rows may be missing.
+
+    Attributes:
+        counts: what the report should say about the rows.
+        proved: of a kind without a feed, the time that the rows prove; complete once they have been read.
+    """
+
+    def __init__(self, file: MarketFile, ticker: Ticker, options: SeriesOptions) -> None:
+        if file.plan.form is None:
+            raise ValueError("bars and trades have no form")
+        self._file = file
+        self._form: KindForm = file.plan.form
+        self._ticker = ticker
+        self._options = options
+        self._last: pa.Table | None = None
+        self._number = 0
+        self.counts: Counter[str] = Counter()
+        self.proved: list[Range] = []
+
+    def tables(self, watch: Callable[[pa.Table], None] = lambda _: None) -> Iterator[pa.Table]:
+        """Yield the rows in the order of their numbers. ``watch`` is given each of the file's own batches.
+
+        Raises:
+            SettingsError: the file cannot be read.
+        """
+        batches = _watched(self._file.batches(), watch)
+        if self._form.form.is_levels:
+            yield from BookReader(self._file, self._ticker, self.counts).tables(batches)
+            return
+        kind = self._form.kind
+        for rows in self._in_order(batches):
+            table = self._by_time(rows) if kind.no_feed else self._by_feed(rows)
+            if len(table):
+                yield table
+
+    def _in_order(self, batches: Iterable[pa.Table]) -> Iterator[pa.Table]:
+        """Some archives interleave distant parts of a day. A feed's rows are taken in the order of their receipt."""
+        is_by_receipt = not self._form.kind.no_feed and not self._file.plan.is_export
+        with closing(Staging(LocalFileSystem(), tempfile.mkdtemp(prefix="relay-import-"), key="key")) as staging:
+            for rows in batches:
+                has_receipts = is_by_receipt and "received" in rows.column_names
+                keys = pc.coalesce(rows["received"], rows["time"]) if has_receipts else rows["time"]
+                staging.append(rows.append_column("key", keys))
+            staging.end_file()
+            for chunk in staging.chunks():
+                for rows in chunk.read().values():
+                    names = [name for name in ("key", "number", "sequence", "order") if name in rows.column_names]
+                    if len(rows):
+                        yield rows.sort_by([(name, "ascending") for name in names]).combine_chunks()
+
+    def _by_time(self, rows: pa.Table) -> pa.Table:
+        form = self._form.form
+        if form.is_candles:
+            rows = self._candles(rows)
+        table = _table(self._form.kind, self._ticker, rows, np.zeros(len(rows), np.int64))
+        table = table.set_column(1, table.schema.field(1), pa.array(form.number(table), pa.int64()))
+        joined = table if self._last is None else pa.concat_tables([self._last, table])
+        self._last = joined[-1:] if len(joined) else None
+        if form.proved is not None:
+            self.proved = union([*self.proved, *_ranges(*form.proved(joined, self._options.is_complete))])
+        elif self._options.is_complete and len(joined):
+            times = joined["time_ns"]
+            self.proved = union([*self.proved, Range(times[0].as_py(), times[-1].as_py() + 1)])
+        return table
+
+    def _candles(self, rows: pa.Table) -> pa.Table:
+        file = self._file
+        if file.period_seconds is None:
+            raise SettingsError(f"{file.path}: expected --period, because a single candle does not show it")
+        period = check_period(file.period_seconds)
+        is_off_grid = grid_offsets(rows["time"], period) != 0
+        if is_off_grid.any() and (not self._options.skip_off_grid or 2 * is_off_grid.sum() >= len(rows)):
+            raise off_grid_error(rows.append_column("imported_from", pa.repeat(file.path.name, len(rows))), period)
+        is_young = pc.greater(rows["time"], self._options.settled_ns - period * NANOSECONDS)
+        is_unfinished = pc.or_(rows["is_unfinished"], is_young).to_numpy() & ~is_off_grid
+        file.skipped += Counter({OFF_GRID: int(is_off_grid.sum()), UNFINISHED: int(is_unfinished.sum())})
+        kept = rows.filter(~(is_off_grid | is_unfinished))
+        return kept.append_column("period_seconds", pa.repeat(period, len(kept)))
+
+    def _by_feed(self, rows: pa.Table) -> pa.Table:
+        is_first = self._last is None
+        joined = pa.concat_tables([rows[:1] if self._last is None else self._last, rows])
+        self._last = rows[-1:]
+        is_repeat = self._repeats(joined)
+        is_repeat[0] &= not is_first
+        self._file.skipped += Counter({DUPLICATES: int(is_repeat.sum())})
+        if self._file.plan.is_export:
+            numbers = rows["number"].to_numpy()
+        else:
+            is_after_gap = self._gaps(joined)
+            is_after_gap[0] &= not is_first
+            # As a feed does, so that the numbers of two files never continue each other.
+            self._number = self._number or rows["time"][0].as_py() // 1_000
+            numbers = self._number + np.cumsum(is_after_gap.astype(np.int64) + ~is_repeat)
+            self._number = int(numbers[-1])
+        return _table(self._form.kind, self._ticker, rows.filter(~is_repeat), numbers[~is_repeat])
+
+    def _repeats(self, joined: pa.Table) -> Any:
+        """Return which rows equal the one before. Only a state says nothing new then: two events can be alike."""
+        early, late = joined[:-1], joined[1:]
+        if self._file.plan.is_export:
+            return np.array(pc.equal(early["number"], late["number"]))
+        if not self._form.kind.has_state:
+            return np.zeros(len(late), bool)
+        names = ["time", "key", *(column.name for column in own_columns(self._form.kind))]
+        masks = [pc.not_equal(early[name], late[name]) for name in names]
+        masks += [pc.xor(early[name].is_null(), late[name].is_null()) for name in names]
+        return ~np.array(any_of(masks))
+
+    def _gaps(self, joined: pa.Table) -> Any:
+        """Return which rows follow a bad row or a long silence. Files do not mark disconnections."""
+        flags = joined["is_after_bad"].to_numpy()
+        is_after_gap = (flags[:-1] if self._file.is_descending else flags[1:]).copy()
+        bad_times = np.sort(np.array(self._file.bad_rows.times_ns, np.int64))
+        is_after_gap |= np.diff(np.searchsorted(bad_times, joined["time"].to_numpy(), "right")) > 0
+        silence_ns = self._form.form.silence_ns
+        if silence_ns and not self._options.is_complete:
+            is_silent = np.diff(joined["key"].to_numpy()) > silence_ns
+            name = f"silences of over {silence_ns // NANOSECONDS} s, stored as gaps"
+            self.counts += Counter({name: int(is_silent.sum())})
+            is_after_gap |= is_silent
+        return is_after_gap
+
+
+def _watched(batches: Iterable[pa.Table], watch: Callable[[pa.Table], None]) -> Iterator[pa.Table]:
+    for rows in batches:
+        watch(rows)
+        yield rows
+
+
+def _table(kind: Kind, ticker: Ticker, rows: pa.Table, numbers: Any) -> pa.Table:
+    count = len(rows)
+    columns = {column.name: rows[column.name] for column in own_columns(kind)}
+    columns |= {
+        "ticker": pa.repeat(str(ticker), count),
+        "number": pa.array(numbers),
+        "time": pc.divide(rows["time"], 1_000).cast(STORED_TIME),
+        "time_ns": rows["time"],
+        "received_ns": rows["received"].fill_null(0) if "received" in rows.column_names else pa.repeat(0, count),
+        # These rows were never in the event log.
+        "log_partition": pa.repeat(-1, count),
+        "log_offset": pa.repeat(-1, count),
+    }
+    schema = kind.storage.columns
+    return pa.table([columns.get(one.name, pa.nulls(count)).cast(one.type) for one in schema], schema=schema)
+
+
+def _ranges(starts: Any, ends: Any) -> list[Range]:
+    """Return ascending ranges, of which those that touch are joined."""
+    if not len(starts):
+        return []
+    cuts = np.flatnonzero(starts[1:] > ends[:-1])
+    return list(map(Range, starts[np.append(0, cuts + 1)].tolist(), ends[np.append(cuts, -1)].tolist()))

@@ -1,0 +1,45 @@
+"""Order books in files: a level in each row, the best levels of a whole book in each row, or the table's own rows."""
+
+from __future__ import annotations
+
+from relay.protocol.kinds.book import KIND
+from relay.protocol.kinds.form import Cell, FileForm, Role, own_columns, stored_roles
+
+__all__ = ["FORMS", "LEVELS_IN_A_ROW"]
+
+LEVELS_IN_A_ROW = 250
+_IS_SNAPSHOT = (
+    ("true", "1", "t", "yes", "wahr", "snap", "snapshot", "partial"),
+    ("false", "0", "f", "no", "falsch", "set", "update", "delta"),
+)
+_IS_BID = (("bid", "b", "bids", "buy"), ("ask", "a", "asks", "sell", "s"))
+
+_CHANGES = FileForm(
+    "book levels",
+    (
+        Role("is_snapshot", Cell.FLAG, "updatetype", is_needed=True, words=_IS_SNAPSHOT),
+        Role("side", Cell.FLAG, is_needed=True, words=_IS_BID),
+        Role("price", Cell.DIGITS, "px", is_needed=True),
+        Role("amount", Cell.DIGITS, "qty size quantity sz volume", is_needed=True),
+        Role("sequence", Cell.INTEGER, "lastupdateid"),
+        Role("previous", Cell.INTEGER, "pu"),
+    ),
+    marks="issnapshot updatetype firstupdateid lastupdateid level depth pricelevel",
+    names=r"(?<![a-z])(depth|book|l2|lob)(?![a-z])(?!_?ticker)|order_?book|bookdepth",
+    folders=r"incremental_book_l2|bookdepth|t_depth",
+    is_levels=True,
+)
+_WHOLE = FileForm(
+    "book snapshots",
+    tuple(
+        Role(f"{side}[{at}].{what}", Cell.DIGITS, is_needed=at == 0, may_be_empty=True)
+        for at in range(LEVELS_IN_A_ROW)
+        for side in ("asks", "bids")
+        for what in ("price", "amount")
+    ),
+    marks="asks0price bids0price",
+    is_levels=True,
+)
+_STORED = FileForm("book updates", stored_roles(own_columns(KIND)), marks="bidprices askprices")
+
+FORMS = (_CHANGES, _WHOLE, _STORED)

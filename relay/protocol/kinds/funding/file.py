@@ -1,0 +1,67 @@
+"""Funding settlements in files, such as ``calc_time,funding_interval_hours,last_funding_rate``."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.kinds.form import Cell, Columns, FileForm, Role
+from relay.protocol.kinds.storage import STORED_NUMBER
+from relay.protocol.scaled import stored_number
+
+__all__ = ["FORMS"]
+
+_MINUTE_NS = 60 * 10**9
+
+
+def _finish(values: Columns) -> Columns:
+    texts = values["rate"]
+    rows = values | {"rate": pa.array(map(stored_number, texts.to_pylist()), STORED_NUMBER), "rate_text": texts}
+    if "interval_hours" in values:
+        rows["interval_seconds"] = pc.multiply(values["interval_hours"], 3_600)
+    rows["is_special"] = values.get("is_special", pa.nulls(len(texts), pa.bool_())).fill_null(False)
+    return rows
+
+
+def _identity(rows: pa.Table) -> Any:
+    """Some sources have the hour, and others the moment of the calculation, a few milliseconds later."""
+    minutes = (rows["time_ns"].to_numpy() + _MINUTE_NS // 2) // _MINUTE_NS
+    return 2 * minutes + rows["is_special"].fill_null(False).to_numpy()
+
+
+def _proved(rows: pa.Table, is_complete: bool) -> tuple[Any, Any]:
+    """A settlement that states its interval proves that none is missing since the one before."""
+    regular = rows.filter(pc.invert(rows["is_special"]))
+    times = regular["time_ns"].to_numpy()
+    intervals_ns = regular["interval_seconds"].fill_null(0).to_numpy() * 10**9
+    is_next = np.abs(np.diff(times) - intervals_ns[1:]) < _MINUTE_NS
+    is_next |= is_complete
+    return times[:-1][is_next], times[1:][is_next] + 1
+
+
+FORMS = (
+    FileForm(
+        "funding settlements",
+        (
+            Role(
+                "rate", Cell.RATE, "ratetext realizedrate realfundingrate fundingrate lastfundingrate", is_needed=True
+            ),
+            Role("interval_seconds", Cell.INTEGER),
+            Role("interval_hours", Cell.INTEGER, "fundingintervalhours"),
+            Role("is_special", Cell.FLAG),
+        ),
+        marks="fundingrate lastfundingrate realfundingrate ratetext",
+        names=r"funding|swaprate",
+        folders=r"funding[-_]?rates?|swaprates",
+        time_aliases="calctime fundingtime fundingratetimestamp settletime",
+        finish=_finish,
+        role_in_open="rate",
+        distance_ns=30 * _MINUTE_NS,
+        if_denser="derivative",
+        identity=_identity,
+        proved=_proved,
+    ),
+)

@@ -1,0 +1,261 @@
+"""Reads and checks the files of an import, and stages their rows by ticker and kind."""
+
+from __future__ import annotations
+
+import contextlib
+import tempfile
+import time
+import uuid
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pyarrow as pa
+
+from relay.errors import SettingsError
+from relay.files.bad_rows import BadRowsError
+from relay.files.captures import CapturedTick, read_captures
+from relay.files.conversion import PARTIAL_BARS, PARTIAL_TRADES, ZERO_TRADES
+from relay.files.messages import MessageRows
+from relay.files.reader import MarketFile
+from relay.files.rows import ROW_COLUMNS
+from relay.files.series import SeriesOptions, SeriesReader
+from relay.files.source import NoRowsError
+from relay.files.staging import CHUNK_BYTES, Staging
+from relay.observability.progress import progress_bar
+from relay.protocol.kinds.registry import KINDS
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.settling import default_settling
+from relay.protocol.tickers import Ticker, parse_ticker
+from relay.protocol.venues import usual_unit
+from relay.tables.bulk import BulkWriter
+from relay.tables.files import file_system
+from relay.tables.schema import TICKS_TABLE
+from spark_jobs.imports.report import CAPTURE, FileReport
+from spark_jobs.imports.request import ImportRequest, check_options, file_name, options_of
+
+__all__ = ["Intake", "StagedSeries"]
+
+_TICKS_AT_ONCE = 10_000
+
+
+@dataclass(slots=True)
+class StagedSeries:
+    """The rows of one ticker and kind, with a report for each file of the staging.
+
+    Attributes:
+        kind: ``bars`` or ``trades`` in the reader's columns, or another kind in those of its table.
+    """
+
+    ticker: str
+    kind: str
+    staging: Staging
+    files: list[FileReport] = field(default_factory=list)
+
+    def add(self, report: FileReport, rows: pa.Table) -> None:
+        """Stage rows of the current file."""
+        if not self.files or self.files[-1] is not report:
+            self.files.append(report)
+        report.add(rows)
+        self.staging.append(rows)
+
+
+class Intake:
+    """Holds what the files hold until it is closed.
+
+    Attributes:
+        counts: by ticker, what happened while books and feeds were followed.
+    """
+
+    def __init__(self, writer: BulkWriter | None) -> None:
+        if writer is None:
+            self._files = pa.fs.LocalFileSystem()
+            self._folder = tempfile.mkdtemp(prefix="relay-import-")
+        else:
+            # Inside a table's folder, so that maintenance removes what a killed import leaves behind.
+            view = writer.view(TICKS_TABLE, "")
+            folder = f"{view.metadata.location}/data/import-{uuid.uuid4().hex}"
+            self._files, self._folder = file_system(folder, view.properties)
+        self._series: dict[tuple[str, str], StagedSeries] = {}
+        self._reading: dict[tuple[str, str], FileReport] = {}
+        self._messages: dict[tuple[str, str], MessageRows] = {}
+        self._ticks: defaultdict[str, list[CapturedTick]] = defaultdict(list)
+        self._path = Path()
+        self.counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
+        self.warnings: list[str] = []
+
+    @property
+    def series(self) -> list[StagedSeries]:
+        """By ticker and kind."""
+        return [self._series[key] for key in sorted(self._series)]
+
+    def read(self, request: ImportRequest) -> None:
+        """Read all files.
+
+        Raises:
+            SettingsError: a file cannot be read, none has a row, or an option does not apply.
+        """
+        if request.ticker is None:
+            self.warnings += check_options(request, set(), "captures", was_ignored=True)
+            read_captures(self.each_capture(request.paths), request.capture, self)
+        else:
+            self._read_tables(request, request.ticker)
+        if not self._series:
+            found = "; ".join(f"{name}: {count}" for counts in self.counts.values() for name, count in counts.items())
+            detail = f" ({found})" if found else ""
+            raise SettingsError(f"expected rows to import in {request.paths[0]}, found none{detail}")
+
+    def close(self) -> None:
+        """Delete the staged rows."""
+        with contextlib.suppress(OSError):
+            self._files.delete_dir(self._folder)
+
+    def each_capture(self, paths: Iterable[Path]) -> Iterator[Path]:
+        """Yield each path once. The messages that follow it are taken as that file's."""
+        for path in {one.resolve(): one for one in paths}.values():
+            self._path = path
+            yield path
+            try:
+                for ticker, kind in list(self._messages):
+                    self._stage_messages(ticker, kind)
+                for ticker in list(self._ticks):
+                    self._stage_ticks(ticker)
+            except ValueError as error:
+                raise SettingsError(f"{path}: {error}; nothing was stored") from error
+            for key in self._reading:
+                self._series[key].staging.end_file()
+            self._reading = {}
+
+    def on_row(self, ticker: str, kind: str, body: bytes) -> None:
+        """Take a numbered, serialized message of a capture."""
+        if (ticker, kind) not in self._messages:
+            self._messages[ticker, kind] = MessageRows(KINDS[kind])
+        messages = self._messages[ticker, kind]
+        messages.add(body)
+        if messages.is_full:
+            self._stage_messages(ticker, kind)
+
+    def on_tick(self, ticker: str, tick: CapturedTick) -> None:
+        """Take a trade of a capture."""
+        self._ticks[ticker].append(tick)
+        if len(self._ticks[ticker]) == _TICKS_AT_ONCE:
+            self._stage_ticks(ticker)
+
+    def on_count(self, ticker: str, name: str) -> None:
+        """Count something for the report."""
+        self.counts[ticker][name] += 1
+
+    def _stage_messages(self, ticker: str, kind: str) -> None:
+        self._stage_captured(ticker, kind, self._messages.pop((ticker, kind)).take())
+
+    def _stage_ticks(self, ticker: str) -> None:
+        unit = usual_unit(parse_ticker(ticker))
+        counts_quote = unit is not None and unit.is_inverse
+        before = self._reading[ticker, "trades"].rows if (ticker, "trades") in self._reading else 0
+        rows = [
+            {
+                "time": tick.time_ns,
+                "id": tick.number,
+                "price": tick.price,
+                "amount": tick.amount,
+                "quote_amount": tick.amount if counts_quote else tick.quote_amount,
+                "taker_buy": tick.taker_buy,
+                "order": order,
+                "exchange_trade_id": tick.exchange_trade_id or None,
+                "is_block": tick.is_block,
+            }
+            for order, tick in enumerate(self._ticks.pop(ticker), before + 1)
+        ]
+        self._stage_captured(ticker, "trades", pa.Table.from_pylist(rows, ROW_COLUMNS["trades"]))
+
+    def _stage_captured(self, ticker: str, kind: str, rows: pa.Table) -> None:
+        if (ticker, kind) not in self._reading:
+            self._reading[ticker, kind] = FileReport(str(self._path), kind, CAPTURE, CAPTURE, {})
+        self._series_of(ticker, kind).add(self._reading[ticker, kind], rows)
+        # A capture may hold hundreds of markets at once.
+        stagings = [one.staging for one in self._series.values()]
+        if sum(one.pending_bytes for one in stagings) > CHUNK_BYTES:
+            max(stagings, key=lambda one: one.pending_bytes).flush()
+
+    def _series_of(self, ticker: str, kind: str) -> StagedSeries:
+        if (ticker, kind) not in self._series:
+            key = "time" if kind in ROW_COLUMNS else "time_ns"
+            staging = Staging(self._files, f"{self._folder}/{len(self._series)}", key)
+            self._series[ticker, kind] = StagedSeries(ticker, kind, staging)
+        return self._series[ticker, kind]
+
+    def _read_tables(self, request: ImportRequest, ticker: Ticker) -> None:
+        """Read on after a file with bad rows, so that one refusal lists those of all files."""
+        refusals: list[str] = []
+        empty: list[NoRowsError] = []
+        effective: set[str] = set()
+        was_read_before = True
+        for path in {one.resolve(): one for one in request.paths}.values():
+            try:
+                file = MarketFile(path, ticker, request.options, skip_bad_rows=request.skip_bad_rows)
+                effective |= options_of(file.plan, file.source.container)
+                was_read_before &= file.plan.form is None or file.plan.layout.startswith("tardis")
+                self._stage_table(file, request, ticker)
+            except BadRowsError as error:
+                refusals.append(str(error))
+            except NoRowsError as error:
+                empty.append(error)
+        if refusals:
+            raise BadRowsError("\n".join(refusals))
+        if empty and not self._series:
+            raise empty[0]
+        if empty:
+            self.counts[str(ticker)]["files without rows, skipped"] += len(empty)
+        if {"bars", "trades"} <= {one.kind for one in self.series}:
+            raise SettingsError("expected only bars or only trades, found both; import them separately")
+        if self._series:
+            what = " or ".join(dict.fromkeys(one.files[0].noun for one in self.series))
+            self.warnings += check_options(request, effective, f"these files of {what}", was_ignored=was_read_before)
+
+    def _stage_table(self, file: MarketFile, request: ImportRequest, ticker: Ticker) -> None:
+        plan = file.plan
+        report = FileReport(str(file.path), plan.data_kind, file.source.container, plan.layout, file.columns)
+        settling_ns = default_settling(ticker.exchange).bars_seconds * NANOSECONDS
+        report.settled_ns = min(file.path.stat().st_mtime_ns, time.time_ns()) - settling_ns
+        reader = None
+        if plan.form is not None:
+            options = SeriesOptions(request.complete, request.skip_off_grid, report.settled_ns)
+            reader = SeriesReader(file, ticker, options)
+        with progress_bar(f"reading {file_name(file.path)}") as show:
+            for rows in (
+                file.batches() if reader is None else reader.tables(lambda _: show(file.source.fraction_read()))
+            ):
+                self._series_of(str(ticker), plan.data_kind).add(report, rows)
+                show(file.source.fraction_read())
+        if report.rows:
+            self._series_of(str(ticker), plan.data_kind).staging.end_file()
+        else:
+            self.counts[str(ticker)] += file.skipped
+        if reader is not None:
+            report.proved = reader.proved
+            self.counts[str(ticker)] += reader.counts
+        if request.complete:
+            _check_complete(file)
+        report.bad_rows = file.bad_rows
+        report.period_seconds = file.period_seconds if plan.kind == "bars" else None
+        report.skipped = file.skipped
+        report.notes[:0] = file.notes
+
+
+def _check_complete(file: MarketFile) -> None:
+    """Refuse ``--complete`` where rows were left out and nothing would show the hole."""
+    plan, bad = file.plan, file.bad_rows
+    if "id" in file.columns or (plan.form is not None and not plan.form.kind.no_feed):
+        return
+    for reason in (PARTIAL_BARS, PARTIAL_TRADES, ZERO_TRADES):
+        if file.skipped[reason]:
+            raise SettingsError(
+                f"{file.path} has {file.skipped[reason]} {reason}, which --complete would record as periods without "
+                "trades; fill them in, or leave out --complete"
+            )
+    if bad.count and (plan.data_kind != "bars" or len(bad.times_ns) < bad.count):
+        raise SettingsError(
+            f"{file.path} has {bad.count} bad rows, so it is not complete, and their place is unknown; "
+            "leave out --complete"
+        )

@@ -1,0 +1,77 @@
+"""The arguments of ``relay import``, and which of them apply to which files."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, fields
+from pathlib import Path
+
+from relay.errors import SettingsError
+from relay.files.captures import CaptureOptions
+from relay.files.columns import ColumnPlan
+from relay.files.options import ReadOptions
+from relay.protocol.tickers import Ticker
+
+__all__ = ["ImportRequest", "check_options", "file_name", "flags_of", "options_of"]
+
+_OF_EVERY_TABLE = {"timezone", "layout", "columns", "symbol", "date_order", "decimal", "kind", "skip_bad_rows"}
+_OF_CANDLES = {"period", "bar_time", "skip_off_grid"}
+
+
+@dataclass(frozen=True, slots=True)
+class ImportRequest:
+    """The arguments of ``relay import``. Captures have no ``ticker``."""
+
+    paths: Sequence[Path]
+    ticker: Ticker | None
+    options: ReadOptions = field(default_factory=ReadOptions)
+    replace: bool = False
+    complete: bool = False
+    skip_off_grid: bool = False
+    skip_bad_rows: bool = False
+    capture: CaptureOptions = field(default_factory=CaptureOptions)
+
+    def given(self) -> list[str]:
+        """Return the names of the options about reading that are set."""
+        flags = [name for name in ("complete", "skip_off_grid", "skip_bad_rows") if getattr(self, name)]
+        return [one.name for one in fields(self.options) if getattr(self.options, one.name)] + flags
+
+
+def file_name(path: Path) -> str:
+    """Return the name by which stored rows know a file."""
+    return path.name.encode(errors="replace").decode()
+
+
+def flags_of(names: Sequence[str]) -> str:
+    """Return options as the user has typed them."""
+    return ", ".join("--" + name.replace("_", "-") for name in names)
+
+
+def options_of(plan: ColumnPlan, container: str) -> set[str]:
+    """Return the options that have an effect on a file."""
+    names = set(_OF_EVERY_TABLE)
+    if "workbook" in container.lower():
+        names.add("sheet")
+    if plan.kind == "bars":
+        names |= _OF_CANDLES
+    if plan.kind == "trades":
+        names.add("buy")
+    if plan.form is None:
+        names |= {"volume_unit", "complete"}
+    elif plan.form.kind.no_feed or (plan.form.form.silence_ns and not plan.is_export):
+        names.add("complete")
+    return names
+
+
+def check_options(request: ImportRequest, effective: set[str], what: str, *, was_ignored: bool) -> list[str]:
+    """Return a warning about options without an effect, if release 0.3.0 read such files and ignored them.
+
+    Raises:
+        SettingsError: it did not.
+    """
+    unused = [name for name in request.given() if name not in effective]
+    if not unused:
+        return []
+    if was_ignored and "kind" not in request.given():
+        return [f"ignored {flags_of(unused)}, which has no effect on {what}"]
+    raise SettingsError(f"expected options that apply to {what}, got {flags_of(unused)}; leave that out")
