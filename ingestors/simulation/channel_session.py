@@ -112,14 +112,14 @@ class ChannelSession(PlainSession):
     def _trades(self, feed: MarketFeed, trades: Sequence[TradeTexts], moment: Moment) -> list[bytes]:
         """Return the messages that carry trades."""
 
-    @abstractmethod
     def _state(self, name: str, state: StateTexts) -> list[bytes]:
-        """Return the messages with mark price, funding and open interest."""
+        """Return the messages with mark price, funding and open interest, if the stand-in follows "derivative"."""
+        raise NotImplementedError
 
-    @abstractmethod
     def _book(self, name: str, sent: BookStep, view: BookStep) -> bytes:
-        """Return a snapshot or an update; ``view`` is the book after it."""
+        """Return a snapshot or an update, if the stand-in follows "book"; ``view`` is the book after it."""
+        raise NotImplementedError
 
-    @abstractmethod
     def _quote(self, name: str, best: BookStep) -> bytes:
-        """Return the message with the best levels."""
+        """Return the message with the best levels, if the stand-in follows "quote"."""
+        raise NotImplementedError

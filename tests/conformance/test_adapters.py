@@ -1,4 +1,4 @@
-"""One behaviour for every adapter of the registry, on the frames of its stand-in and on recorded ones."""
+"""One behaviour for the trades and candles of every registered adapter, on its stand-in and on recorded frames."""
 
 from __future__ import annotations
 
@@ -31,7 +31,6 @@ from tests.support.simulated import GENEROUS
 NOON = parse_iso_ns("2024-03-05T12:00:00Z")
 OTHER_APIS = {"coinbase-advanced": {"api": "advanced"}}
 """The settings that choose a stand-in which is not its exchange's default."""
-IN_MILLISECONDS = ("OKX", "BYBIT", "DERIBIT", "HYPERLIQUID")
 EVERY_API = pytest.mark.parametrize("api", stand_ins())
 
 
@@ -105,9 +104,8 @@ def trades_in(events):
     return {fields(event.ticker, trade) for event in events if isinstance(event, Trades) for trade in event.trades}
 
 
-def true_trades(ticker, source, first, last, *, is_local):
+def true_trades(ticker, source, first, last, *, is_local, unit_ns):
     """Without consecutive ids, a trade that is not numbered yet has its time as its number."""
-    unit_ns = 10**6 if ticker.endswith(IN_MILLISECONDS) or ":" in ticker else 1_000
     prices, sizes = source.listing.price_decimals, source.listing.size_decimals
     return {
         (
@@ -122,6 +120,18 @@ def true_trades(ticker, source, first, last, *, is_local):
     }
 
 
+def _unit_ns(trades):
+    """Return the unit in which an exchange sends times."""
+    return next(unit for unit in (10**9, 10**6, 1_000) if all(trade[2] % unit == 0 for trade in trades))
+
+
+async def next_frame(socket, events, wanted):
+    try:
+        return (await socket.receive_str(timeout=60)).encode()
+    except TimeoutError:
+        pytest.fail(f"expected {wanted} from the stand-in; the last events were {events[-3:]!r:.2000}")
+
+
 async def _record(api):
     """Subscribe at the stand-in, let an hour pass, and fetch the same trades and their bars by REST."""
     now = [NOON]
@@ -134,14 +144,17 @@ async def _record(api):
         last = source.trades((end := source.position_at(NOON + 60 * MINUTE_NS)) - 1, end)
         frames, events, is_local = [], [], isinstance(side.ordering, LocalNumbers)
         truth = partial(true_trades, ticker, source, last=last[0].trade_id, is_local=is_local)
-        async with http.ws_connect(config.url(side.url_setting) + path) as socket, asyncio.timeout(60):
+        async with http.ws_connect(config.url(side.url_setting) + path) as socket:
             for request in requests:
                 await socket.send_str(request.decode())
-            while not truth(last[0].trade_id) <= trades_in(events):
-                frames.append((await socket.receive_str()).encode())
+            # The last trade is known by all but its time, so that a wrong unit fails a test instead of this wait.
+            [newest] = truth(last[0].trade_id, unit_ns=1)
+            while not any(trade[1] == newest[1] and trade[3:] == newest[3:] for trade in trades_in(events)):
+                frames.append(await next_frame(socket, events, f"the trade {newest}"))
                 events += protocol.on_message(frames[-1], NOON)
                 now[0] = NOON + 60 * MINUTE_NS if Subscribed(ticker) in events else NOON
-        first = last[0].trade_id + 1 - len(trades_in(events))
+        session_trades = trades_in(events)
+        first = last[0].trade_id + 1 - len(session_trades)
         if is_local:
             filled = [fields(ticker, trade) for trade in await side.ordering.recent(market)]
             newest = await side.ordering.newest(market)
@@ -152,7 +165,7 @@ async def _record(api):
         span = Range(NOON, NOON + 30 * MINUTE_NS)
         await used.run(history_request(ticker, span))
         await used.exchange.close()
-    session = Session(side, [market], frames, truth(first))
+    session = Session(side, [market], frames, truth(first, unit_ns=_unit_ns(session_trades)))
     return session, filled, newest, span, batches(used.log)
 
 

@@ -18,9 +18,12 @@ EXEMPT = {
         "ingestors/simulation/limits.py",
         "ingestors/simulation/socket_values.py",
     ),
-    "ccxt's ids": ("relay_client/ccxt/patch.py", "ingestors/exchanges/ccxt/contracts.py"),
+    "ccxt's ids": ("relay_client/ccxt/patch.py",),
+    "limits of exchanges without an adapter": ("ingestors/exchanges/ccxt/settings.py",),
     "aliases": ("released.py",),
 }
+COMMON_WORDS = ("GATE",)
+"""Names that the code also uses as ordinary words. They count only in upper case."""
 EXAMPLE = re.compile(r"[A-Z*]\.[A-Z]+|(such as|for example|--exchange) [\w-]+")
 """A ticker, or a name that a help text gives as an example."""
 
@@ -34,6 +37,20 @@ def names_and_texts(source):
             yield from (value for _, value in ast.iter_fields(node) if isinstance(value, str))
 
 
+def is_named(exchange, text):
+    """Whether a word of the text begins with the name. `aggregate` does not name Gate."""
+    words = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", EXAMPLE.sub("", text)).lower()
+    if exchange in COMMON_WORDS:
+        return re.search(rf"\b{exchange}\b", EXAMPLE.sub("", text)) is not None
+    return re.search(rf"(?<![a-z]){exchange.lower()}", words) is not None
+
+
+def test_a_name_is_found_in_identifiers_and_not_inside_other_words():
+    assert all(is_named("OKX", text) for text in ("okx", "OkxSettings", "isOkx", "_okx_row", "OKX is down"))
+    assert not any(is_named("GATE", text) for text in ("aggregate", "gateway", "HostGate", "gate", "GATEWAY_PORT"))
+    assert is_named("GATE", "GATE")
+
+
 def test_no_exchange_is_named_outside_its_folder():
     exempt = tuple(path for paths in EXEMPT.values() for path in paths)
     found = [
@@ -43,7 +60,7 @@ def test_no_exchange_is_named_outside_its_folder():
         for text in names_and_texts(path.read_text())
         for exchange, package in registered_exchanges().items()
         if exchange.lower() in text.lower()
-        and exchange.lower() in EXAMPLE.sub("", text).lower()
+        and is_named(exchange, text)
         and not name_of(path).startswith(package.replace(".", "/") + "/")
     ]
     assert found == []
