@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -42,8 +42,9 @@ from relay.eventlog import HISTORY_TOPIC, PAST_TOPIC, SYMBOL_TOPIC, TICKER_STATS
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS, check_period
-from relay.protocol.ranges import Range, from_wire
+from relay.protocol.ranges import Range, from_wire, to_wire, union
 from relay.protocol.released import current_work
+from relay.protocol.sources import API
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import market_pb2, work_pb2
 
@@ -238,9 +239,11 @@ class JobRunner:
         files: ArchivedBars | None,
         advice: str,
     ) -> JobResult:
+        archived: list[Range] = []
         while True:
             command = commands.popleft()
             if isinstance(command, EmitBatch):
+                _name_sources(command.batch, exchange, archived)
                 await attempt.emit(command.batch)
             elif isinstance(command, Wait):
                 await self._clock.sleep_ns(command.duration_ns)
@@ -248,6 +251,7 @@ class JobRunner:
                 await attempt.settle()
                 return JobResult(command.success, command.rows, command.code, command.message)
             elif isinstance(command, FetchBars) and files and (page := await files.page(command.wanted)):
+                archived = list(union([*archived, command.wanted.window]))
                 commands.extend(engine.on_bars(page, command.wanted, self._clock.wall_ns()))
                 # No request is awaited between these pages, and this loop carries the live ticks.
                 await asyncio.sleep(0)
@@ -360,6 +364,13 @@ class JobRunner:
             quarantined=counts.quarantined,
             holes=counts.gaps,
         )
+
+
+def _name_sources(batch: market_pb2.OHLCBatch, exchange: Exchange, archived: Sequence[Range]) -> None:
+    batch.source = API
+    if archived and exchange.past and exchange.past.archive:
+        batch.archive = exchange.past.archive.source
+        batch.archived.extend(to_wire(archived))
 
 
 def _archive_advice(exchange: Exchange, params: work_pb2.HistoricalParams) -> str:

@@ -165,6 +165,7 @@ def make_trade(
     taker_buy: bool,
     received_ns: int,
     sequence: int | None = None,
+    is_block: bool | None = None,
 ) -> LiveTrade:
     """Return a trade out of an exchange's texts.
 
@@ -187,6 +188,7 @@ def make_trade(
         taker_buy,
         received_ns,
         sequence,
+        is_block=is_block,
     )
 
 
@@ -200,8 +202,13 @@ def make_unnumbered(
     taker_buy: bool,
     received_ns: int,
     sequence: int | None = None,
+    exchange_id: str | None = None,
+    is_block: bool | None = None,
 ) -> LiveTrade:
     """Return a trade whose id does not count up.
+
+    Args:
+        exchange_id: the id to store, if that is not ``native_id``; empty for none.
 
     Raises:
         ValueError: price, amount or id are invalid.
@@ -211,7 +218,8 @@ def make_unnumbered(
     price_units, price_decimals = scaled(price, scale.price_decimals)
     amount_units, amount_decimals = scaled(amount, scale.amount_decimals)
     numbers = price_units, amount_units, price_decimals, amount_decimals
-    return LiveTrade(time_ns // 1_000, time_ns, *numbers, taker_buy, received_ns, sequence, native_id)
+    ids = native_id, native_id if exchange_id is None else exchange_id
+    return LiveTrade(time_ns // 1_000, time_ns, *numbers, taker_buy, received_ns, sequence, *ids, is_block)
 
 
 def decoded_each(

@@ -204,7 +204,9 @@ class FeedRuntime(Feed):
             mark = trade.number, trade.time_ns
             if not is_backfill or trade.number == self._engine.last_number:
                 self._watermark.saw(*mark)
-            if self._batcher is None:
+            if self._batcher is None or trade.exchange_id or trade.is_block:
+                # The rows of a batch have no room for these.
+                self._flush_batcher()
                 self._log_trades(TradeRecord(VERSION_FRAME + stamped, mark, mark, trade.time_ns))
             elif full := self._batcher.add(trade, shared.stamper.sequence(topic), now_ns, is_backfill=is_backfill):
                 self._log_trades(full)

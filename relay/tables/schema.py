@@ -9,7 +9,7 @@ from __future__ import annotations
 import pyarrow as pa
 
 from relay.protocol.kinds.registry import GAP, KINDS, TICK
-from relay.protocol.kinds.storage import STORED_NUMBER, STORED_TIME, required
+from relay.protocol.kinds.storage import SOURCE_COLUMNS, STORED_NUMBER, STORED_TIME, required
 
 __all__ = [
     "COVERAGE_COLUMNS",
@@ -83,7 +83,7 @@ OHLC_COLUMNS = pa.schema(
         required("log_offset", pa.int64()),
         pa.field("is_fetched", pa.bool_()),
         pa.field("is_provisional", pa.bool_()),
-        pa.field("imported_from", pa.string()),
+        *SOURCE_COLUMNS,
     ]
 )
 """One row a bar. ``is_fetched``: it came in a batch that was fetched from the exchange, so it stands before a bar made

@@ -25,13 +25,14 @@ def bars_table(rows: Sequence[market_pb2.OHLC], **given: Any) -> pa.Table:
     Args:
         rows: at least one; their prices and volumes are checked here.
         given: the columns that come from the record, not the bar: ticker, period_seconds, start, fetched_at_ns,
-            log_partition, log_offset, is_fetched, is_provisional; one value for each row.
+            log_partition, log_offset, is_fetched, is_provisional, and perhaps fetched_from; one value for each row.
 
     Raises:
         ValueError: prices or volumes that cannot be, a number that does not fit its column, an unknown source.
         ArithmeticError, pyarrow.ArrowException: an integer that does not fit its column.
     """
     columns: dict[str, Any] = {
+        "fetched_from": pa.nulls(len(rows), pa.string()),
         **given,
         "imported_from": pa.nulls(len(rows), pa.string()),
         "volume": stored_numbers_of_text([row.volume for row in rows]),

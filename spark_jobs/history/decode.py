@@ -9,11 +9,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
 
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.ranges import from_wire, union
+from relay.protocol.sources import is_fetched_source
 from relay.protocol.v1 import market_pb2
 from relay.tables.markets import row_of_market
 from relay.tables.schema import (
@@ -104,17 +106,28 @@ def _bars(batch: market_pb2.OHLCBatch, record: RawRecord) -> pa.Table | None:
     if not rows:
         return None
     count = len(rows)
+    starts_ns = checked_starts_ns(batch, rows)
     return bars_table(
         rows,
         ticker=pa.repeat(pa.scalar(batch.ticker), count),
         period_seconds=pa.repeat(pa.scalar(batch.period_seconds, pa.int32()), count),
-        start=pa.array(checked_starts_ns(batch, rows) // 1000).cast(STORED_TIME),
+        start=pa.array(starts_ns // 1000).cast(STORED_TIME),
         fetched_at_ns=pa.repeat(pa.scalar(batch.fetched_at, pa.int64()), count),
         log_partition=pa.repeat(pa.scalar(record.partition, pa.int32()), count),
         log_offset=pa.repeat(pa.scalar(record.offset, pa.int64()), count),
         is_fetched=pa.repeat(pa.scalar(True), count),
         is_provisional=pa.repeat(pa.scalar(bool(batch.provisional)), count),
+        fetched_from=_fetched_from(batch, starts_ns),
     )
+
+
+def _fetched_from(batch: market_pb2.OHLCBatch, starts_ns: Any) -> pa.Array:
+    if not all(is_fetched_source(name) for name in (batch.source, batch.archive) if name):
+        raise ValueError(f"expected the source api or archive:NAME, got {batch.source!r:.80} and {batch.archive!r:.80}")
+    is_archived = np.zeros(len(starts_ns), np.int8)
+    for span in batch.archived:
+        is_archived[(starts_ns >= span.start) & (starts_ns < span.end)] = 1
+    return pa.array([batch.source or None, batch.archive or None], pa.string()).take(is_archived)
 
 
 def _coverage(batch: market_pb2.OHLCBatch, record: RawRecord) -> dict[str, Any]:

@@ -45,10 +45,13 @@ def trade_rows(record: RawRecord, message: market_pb2.PastRows) -> pa.Table:
     def same(value: object, kind: pa.DataType) -> pa.Array:
         return pa.repeat(pa.scalar(value, kind), count)
 
+    numbers = np.arange(message.first_number, message.first_number + count)
+    is_block = np.isin(numbers, list(message.block_numbers))
     return ticks_table(
         {
             "ticker": same(message.ticker, pa.string()),
-            "trade_number": np.arange(message.first_number, message.first_number + count),
+            "trade_number": numbers,
+            "is_block": pa.array(is_block, mask=~is_block),
             "time_ns": times,
             "price": prices,
             "price_decimals": np.full(count, message.price_decimals),

@@ -6,8 +6,10 @@ from typing import Any
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from relay.protocol.scaled import STORED_DECIMALS
+from relay.protocol.sources import API
 from relay.protocol.tick_batch import BACKFILL, TAKER_BUY
 from relay.protocol.v1 import market_pb2
 from relay.tables.schema import TICKS_COLUMNS
@@ -34,6 +36,8 @@ _TICK_NAMES = (
     "sequence",
     "log_partition",
     "log_offset",
+    "exchange_trade_id",
+    "is_block",
 )
 
 
@@ -95,6 +99,8 @@ def _tick(tick: market_pb2.Tick, record: RawRecord, number: int) -> tuple[Any, .
         tick.sequence if tick.HasField("sequence") else None,
         record.partition,
         record.offset,
+        tick.exchange_trade_id or None,
+        tick.flags.is_block_trade if tick.HasField("flags") else None,
     )
 
 
@@ -110,5 +116,9 @@ def ticks_table(values: dict[str, Any]) -> pa.Table:
     }
     count = len(times)
     absent = {field.name: pa.nulls(count, field.type) for field in TICKS_COLUMNS if field.nullable}
+    is_fetched = pa.array(values["backfill"], pa.bool_())
+    if is_fetched.true_count:
+        # A feed fills its gaps from the API.
+        absent["fetched_from"] = pc.if_else(is_fetched, API, absent["fetched_from"])
     columns = absent | values | made
     return pa.table({name: columns[name] for name in TICKS_COLUMNS.names}, schema=TICKS_COLUMNS)

@@ -62,6 +62,10 @@ class FeedRecords:
             tick.backfill = True
         if trade.sequence is not None:
             tick.sequence = trade.sequence
+        if trade.exchange_id:
+            tick.exchange_trade_id = trade.exchange_id
+        if trade.is_block is not None:
+            tick.flags.is_block_trade = trade.is_block
         return _TICK_ID + tick.SerializeToString()
 
     def gap(self, gap: EmitGap) -> bytes:

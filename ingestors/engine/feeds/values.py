@@ -51,6 +51,8 @@ class LiveTrade(msgspec.Struct, frozen=True, gc=False):
         sequence: the exchange's own sequence, when it sends one.
         native_id: the exchange's id, if its ids do not count up. Until the feed numbers such a trade, ``number`` is
             its time in microseconds.
+        exchange_id: of such a trade, the id as the exchange writes it, which ``native_id`` may extend to be unique.
+        is_block: whether it was agreed outside the book; None where the exchange does not say.
     """
 
     number: int
@@ -63,6 +65,8 @@ class LiveTrade(msgspec.Struct, frozen=True, gc=False):
     received_ns: int
     sequence: int | None = None
     native_id: str = ""
+    exchange_id: str = ""
+    is_block: bool | None = None
 
 
 class LostCause(Enum):

@@ -20,7 +20,11 @@ RECORD_TRADES_MAX = 32_000
 
 
 class TradeColumns(NamedTuple):
-    """Trades with consecutive ids from ``first`` on. Prices and amounts are scaled integers."""
+    """Trades with consecutive ids from ``first`` on. Prices and amounts are scaled integers.
+
+    Attributes:
+        blocks: the ids of block trades; it may name others too.
+    """
 
     first: int
     times: NDArray[np.int64]
@@ -29,6 +33,7 @@ class TradeColumns(NamedTuple):
     taker_buys: NDArray[np.bool_]
     price_decimals: int
     amount_decimals: int
+    blocks: Sequence[int] = ()
 
     @property
     def last(self) -> int:
@@ -39,7 +44,7 @@ class TradeColumns(NamedTuple):
         """Return the trades at the indexes [start, end)."""
         at = slice(start, end)
         columns = self.times[at], self.prices[at], self.amounts[at], self.taker_buys[at]
-        return TradeColumns(self.first + start, *columns, self.price_decimals, self.amount_decimals)
+        return TradeColumns(self.first + start, *columns, self.price_decimals, self.amount_decimals, self.blocks)
 
 
 def columns_of(trades: Sequence[LiveTrade]) -> Iterator[TradeColumns]:
@@ -52,7 +57,8 @@ def columns_of(trades: Sequence[LiveTrade]) -> Iterator[TradeColumns]:
         run = [trade for _, trade in items]
         times, prices, amounts = np.array([(t.time_ns, t.price, t.amount) for t in run], np.int64).T
         sides = np.array([trade.taker_buy for trade in run])
-        yield TradeColumns(run[0].number, times, prices, amounts, sides, price_decimals, amount_decimals)
+        blocks = [trade.number for trade in run if trade.is_block]
+        yield TradeColumns(run[0].number, times, prices, amounts, sides, price_decimals, amount_decimals, blocks)
 
 
 class TradeWalk:
@@ -128,6 +134,7 @@ class TradeWalk:
             taker_buys=trades.taker_buys.astype(np.uint8).tobytes(),
             price_decimals=trades.price_decimals,
             amount_decimals=trades.amount_decimals,
+            block_numbers=[number for number in trades.blocks if trades.first <= number <= trades.last],
         )
         if self._newest is None and self._is_unbroken:
             record.spans.add(start=self.within.start_ns, end=first_ns + 1, first_number=trades.first)

@@ -38,4 +38,5 @@ def _trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
         taker_buy=side_of(str(row["side"]), "Buy", "Sell"),
         received_ns=received_ns,
         sequence=whole(row["seq"]) if row.get("seq") else None,
+        is_block=row["isBlockTrade"] is True if "isBlockTrade" in row else None,
     )

@@ -53,6 +53,7 @@ class _Trade(msgspec.Struct, gc=False):
     v: str
     side: str = msgspec.field(name="S")
     seq: SequenceNumber | None = None
+    is_block: bool | None = msgspec.field(name="BT", default=None)
 
 
 class _Book(msgspec.Struct, gc=False):
@@ -148,6 +149,7 @@ class BybitTrades(BybitProtocol):
                 taker_buy=side_of(row.side, "Buy", "Sell"),
                 received_ns=received_ns,
                 sequence=row.seq,
+                is_block=row.is_block,
             )
             for row in _TRADES.decode(message.data)
         ]

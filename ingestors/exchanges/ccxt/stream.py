@@ -169,6 +169,7 @@ class CcxtStream:
                 amount=str(row["amount"]),
                 taker_buy=side_of(str(row["side"]), "buy", "sell"),
                 received_ns=received_ns,
+                exchange_id=str(row["id"] or ""),
             )
             seen[key := f"{trade.native_id} {trade.time_ns} {trade.price} {trade.amount}"] += 1
             trades.append(replace(trade, native_id=f"{key} {seen[key]}"))

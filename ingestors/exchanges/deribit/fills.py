@@ -52,5 +52,6 @@ def _trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
         price=str(row["price"]),
         amount=str(row["amount"]),
         taker_buy=side_of(str(row["direction"]), "buy", "sell"),
+        is_block=True if row.get("block_trade_id") else None,
         received_ns=received_ns,
     )

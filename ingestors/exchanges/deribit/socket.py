@@ -54,6 +54,7 @@ class _Trade(msgspec.Struct, gc=False):
     price: msgspec.Raw
     amount: msgspec.Raw
     direction: str
+    block_trade_id: str | int | None = None
 
 
 class _Book(msgspec.Struct, gc=False):
@@ -158,6 +159,7 @@ class DeribitTrades(DeribitProtocol):
                 price=str(row.price, "ascii"),
                 amount=str(row.amount, "ascii"),
                 taker_buy=side_of(row.direction, "buy", "sell"),
+                is_block=True if row.block_trade_id else None,
                 received_ns=received_ns,
             )
             for row in _TRADES.decode(data)

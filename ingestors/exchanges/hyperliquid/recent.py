@@ -33,5 +33,6 @@ def _trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
         price=str(row["px"]),
         amount=str(row["sz"]),
         taker_buy=side_of(str(row["side"]), "B", "A"),
+        exchange_id=str(row["tid"]),
         received_ns=received_ns,
     )

@@ -149,6 +149,7 @@ class HyperliquidTrades(HyperliquidProtocol):
                 price=row.px,
                 amount=row.sz,
                 taker_buy=side_of(row.side, "B", "A"),
+                exchange_id=str(row.tid),
                 received_ns=received_ns,
             )
             for row in rows

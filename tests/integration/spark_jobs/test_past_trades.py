@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from collections import Counter
 from contextlib import closing
 from decimal import Decimal
 
@@ -24,6 +25,7 @@ from relay.tables.deleted import Deletion
 from relay.tables.deletion import TableDeleter
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
+from spark_jobs.history.decode import _bars
 from spark_jobs.past.decode import read_fetched
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.records import RawRecord
@@ -403,6 +405,12 @@ def test_candles_of_a_month_come_from_its_file_where_it_has_every_row(damage, tm
         assert asyncio.run(used.run(history_request(TICKER, month, period_seconds=300))).success
         results.append((rows(batches(used.log)), covered(batches(used.log)), exchange.count("/api/v3/klines")))
     assert results[0][:2] == results[1][:2]
+    sources = Counter()
+    for batch in batches(used.log):
+        record = RawRecord("market-ohlc", 0, 0, TICKER.encode(), b"")
+        sources.update(_bars(batch, record)["fetched_from"].to_pylist() if batch.rows else ())
+    from_api = {"none": 0, "a hole": 1_000, "no zip": 31 * 288}[damage]
+    assert sources == Counter({"api": from_api, "archive:binance": 31 * 288 - from_api})
     assert (len(results[1][0]), results[1][1]) == (31 * 288, [month])
     assert results[1][2] == {"none": 0, "a hole": 1, "no zip": results[0][2]}[damage]
 

@@ -121,6 +121,7 @@ class BybitRest(PlainRest):
             | {
                 "side": "Buy" if one.taker_buy else "Sell",
                 "time": str(one.time_ms),
+                "isBlockTrade": False,
                 "seq": str(sequence_of(one.number)),
             }
             for one in reversed(self._trades(source, call, count))

@@ -43,7 +43,13 @@ def test_a_record_has_its_columns_as_attributes_and_a_kind_is_pickled_by_name():
 
 def test_a_message_that_fits_no_column_is_quarantined_alone(monkeypatch):
     good = {"ticker": BTC, "timestamp": T0, "number": 5, "bid": "1.5"}
-    wrong = [{"bid": "x"}, {"bid": "0." + "1" * 19}, {"number": 2**63}, {"timestamp": 5}, {"ticker": "ETH/USD.TOY"}]
+    wrong = [
+        {"bid": "x"},
+        {"bid": "0." + "1" * 19},
+        {"received_at": 2**63},
+        {"timestamp": 5},
+        {"ticker": "ETH/USD.TOY"},
+    ]
     messages = [Bid(**good), *(Bid(**good | change) for change in wrong), market_pb2.Tick(ticker=BTC)]
     # The toy kind is not in this process's registry, so its records cannot be parsed by their type id.
     monkeypatch.setattr(decode, "messages_of", lambda record: [messages[record.offset]])

@@ -1,0 +1,67 @@
+"""An exchange's own id of a trade, and its mark of a block trade, reach the table."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from ingestors.engine.feeds.records import FeedRecords
+from ingestors.engine.history.past_trades import TradeWalk, columns_of
+from ingestors.exchanges.bybit.socket import BybitTrades
+from ingestors.exchanges.deribit.socket import DeribitTrades
+from ingestors.exchanges.hyperliquid.socket import HyperliquidTrades
+from relay.protocol.ranges import Range
+from relay.protocol.v1.market_pb2 import Tick
+from spark_jobs.past.trades import trade_rows
+from spark_jobs.runtime.records import RawRecord
+from spark_jobs.ticks.decode import TickRows
+from tests.support.live import listing
+
+MS = 1_750_000_000_000
+TICKER = "A/B.X"
+RECORD = RawRecord("market-tick", 0, 0, TICKER.encode(), b"")
+
+
+def bybit():
+    row = {"T": MS, "p": "5", "v": "2", "S": "Buy"}
+    rows = [row | {"i": "a-1", "BT": False}, row | {"i": "a-2", "BT": True}]
+    return BybitTrades(), [{"topic": "publicTrade.AB", "data": rows}]
+
+
+def deribit():
+    row = {"timestamp": MS, "price": 5, "amount": 2, "direction": "buy"}
+    rows = [row | {"trade_seq": 7}, row | {"trade_seq": 8, "block_trade_id": "BLOCK-1"}]
+    return DeribitTrades(), [{"params": {"channel": "trades.AB.100ms", "data": rows}}]
+
+
+def hyperliquid():
+    row = {"coin": "AB", "time": MS, "px": "5", "sz": "2", "side": "B"}
+    return HyperliquidTrades(), [{"channel": "trades", "data": [row | {"tid": tid}]} for tid in (31, 17)]
+
+
+def trades_of(exchange):
+    protocol, messages = exchange()
+    protocol.subscribe([replace(listing(TICKER), socket_symbol="AB")])
+    events = [event for message in messages for event in protocol.on_message(json.dumps(message).encode(), MS * 10**6)]
+    return [trade for event in events for trade in getattr(event, "trades", ())]
+
+
+@pytest.mark.parametrize(
+    ("exchange", "ids", "blocks"),
+    [
+        (bybit, ["a-1", "a-2"], [False, True]),
+        (deribit, [None, None], [None, True]),
+        (hyperliquid, ["31", "17"], [None] * 2),
+    ],
+)
+def test_a_live_trade_keeps_both(exchange, ids, blocks):
+    rows = TickRows()
+    for trade in trades_of(exchange):
+        rows.add(Tick.FromString(FeedRecords(TICKER, "one", 1, 1).tick(trade, is_backfill=False)[1:]), RECORD)
+    assert (rows.table()["exchange_trade_id"].to_pylist(), rows.table()["is_block"].to_pylist()) == (ids, blocks)
+
+
+def test_a_fetched_block_trade_is_marked():
+    [run] = columns_of(trades_of(deribit))
+    [record] = TradeWalk(Range(0, 2**62), 7, 8, quiet_until_ns=0).take(run)
+    assert trade_rows(RECORD, record)["is_block"].to_pylist() == [None, True]
