@@ -21,6 +21,18 @@ class TokenBucket:
         self.take(now_ns, 0)
         return self._used <= (self.burst - tokens) * self._scale
 
+    def wait_ns(self, now_ns: int, tokens: int) -> int:
+        """Return how long it is until there are so many tokens; take none."""
+        wait_ns = self.take(now_ns, tokens)
+        if not wait_ns:
+            self._used -= tokens * self._scale
+        return wait_ns
+
+    def spend(self, now_ns: int, tokens: int) -> None:
+        """Take tokens for what has been used already, into debt if need be."""
+        self.take(now_ns, 0)
+        self._used += tokens * self._scale
+
     def take(self, now_ns: int, tokens: int = 1) -> int:
         """Take tokens and return 0, or take none and return the nanoseconds until there are enough."""
         self._used = max(0, self._used - max(0, now_ns - self._at_ns) * self.amount)

@@ -64,6 +64,7 @@ class Limits(BaseModel, frozen=True, extra="forbid"):
     request_burst: PositiveInt = 100
     running: PositiveInt = 32
     rows_per_day: PositiveInt = 50_000_000
+    trades_per_day: PositiveInt = 500_000_000
     live_tickers: PositiveInt = 500
     feeds: PositiveInt = 10_000
     subscriptions: PositiveInt = 20_000

@@ -179,6 +179,7 @@ class ManagerService:
             epoch=_new_epoch(),
             term=self._term,
             lease_ms=self._settings.lease_seconds * 1000,
+            quotas=self._quotas,
             exchanges=self._exchanges,
         )
         self._statistics.begin(self._table, self._broker)

@@ -6,6 +6,7 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from relay.access.owners import user_id
 from relay.access.table import Caller
 from relay.manager.engine.commands import Command
 from relay.manager.engine.jobs import JobTable
@@ -153,16 +154,23 @@ class Backfill:
             ticker,
             exchange,
             self._created_ns,
+            client_id="" if lack.owner is None else user_id(lack.owner.user.mark),
             period_seconds=period,
             fetch=fetch,
             not_before_ns=now_ns,
             refetch_round=1,
             data_kind="" if period else TICK.name,
         )
-        if lack.owner is not None and self._quotas.take_rows(lack.owner, job.bars, now_ns=now_ns):
-            self.failures[lack.series] = str(lack.owner.over_limit("rows_per_day", "the rest follows later"))
+        if lack.owner is not None and (limit := self._limit_reached(lack.owner, job, now_ns)):
+            self.failures[lack.series] = str(lack.owner.over_limit(limit, "the rest follows later"))
             self._over_quota.add(lack.series)
             return None
         self._over_quota.discard(lack.series)
         self._asked[lack.series] = union([*self._asked[lack.series], fetch])
         return job
+
+    def _limit_reached(self, owner: Caller, job: Job, now_ns: int) -> str:
+        """Return the name of the limit that a job has to wait for; if there is none, charge the job."""
+        if job.kind is JobKind.PAST and self._quotas.trades_refusal(owner, now_ns=now_ns):
+            return "trades_per_day"
+        return "rows_per_day" if self._quotas.take_rows(owner, job.bars, now_ns=now_ns) else ""

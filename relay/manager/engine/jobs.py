@@ -231,7 +231,7 @@ class JobTable:
         """
         counted = job.attempts_counted - (0 if is_counted else 1)
         if counted >= self._rules.attempts_max:
-            end = self.failed_for_good if is_reported else self._close
+            end = self.failed_for_good if is_reported else self.close
             text = f"{counted} attempts failed, the last one by {code}: {text}"
             return end(job, code=ErrorCode.ATTEMPTS_EXHAUSTED, text=text, now_ns=now_ns)
         delay_ns = backoff_ns(self._rules.backoff_ns, counted - 1, max_ns=self._rules.backoff_max_ns)
@@ -278,7 +278,7 @@ class JobTable:
 
     def _fetch_rest(self, job: Job, evidence: Evidence, verdict: Verdict, *, now_ns: int) -> list[Command]:
         if (refusal := self._unknown.refusal(job, evidence, now_ns=now_ns)) is not None:
-            return self._close(job, code=refusal[0], text=refusal[1], now_ns=now_ns)
+            return self.close(job, code=refusal[0], text=refusal[1], now_ns=now_ns)
         piece = beginning(job, evidence.covered)
         seen = replace(
             job, stored=evidence.covered, logged=(), resume_ns=piece.end_ns, bars_before=evidence.bars_before
@@ -304,15 +304,15 @@ class JobTable:
         for job in late:
             code = job.error_code or ErrorCode.DEADLINE
             text = job.error_message or "no progress before the deadline; submit the missing ranges again"
-            commands += self._close(job, code=code, text=text, now_ns=now_ns)
+            commands += self.close(job, code=code, text=text, now_ns=now_ns)
         return commands
 
     def refuse(self, tickers: frozenset[str], *, text: str, now_ns: int) -> list[Command]:
         """Close the jobs of tickers that must not be fetched; their requests end with what is stored."""
         refused = [job for job in self._jobs.values() if job.ticker in tickers and not job.closing] if tickers else []
-        return [c for job in refused for c in self._close(job, code=ErrorCode.NO_DATA, text=text, now_ns=now_ns)]
+        return [c for job in refused for c in self.close(job, code=ErrorCode.NO_DATA, text=text, now_ns=now_ns)]
 
-    def _close(self, job: Job, *, code: str, text: str, now_ns: int) -> list[Command]:
+    def close(self, job: Job, *, code: str, text: str, now_ns: int) -> list[Command]:
         """No more attempts; the next look at the tables says what was reached."""
         cancel = self._withdraw(job, now_ns=now_ns)
         self._leave_key(job)

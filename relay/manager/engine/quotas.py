@@ -8,8 +8,9 @@ from relay.access.owners import mark_of
 from relay.access.rates import TokenBucket
 from relay.access.table import AccessTable, Caller
 from relay.errors import AccessError, RetryableError
-from relay.manager.engine.model import HistoryRequest
+from relay.manager.engine.model import HistoryRequest, Job, JobKind
 from relay.manager.engine.requests import charged_rows
+from relay.protocol.kinds.registry import TICK
 
 __all__ = ["Quotas"]
 
@@ -29,6 +30,7 @@ class Quotas:
     ) -> None:
         self._table, self._on_refused = table, on_refused
         self._rows: dict[str, TokenBucket] = {}
+        self._trades: dict[str, TokenBucket] = {}
 
     def admit_request(self, request: HistoryRequest, running_ids: Iterable[str], *, now_ns: int) -> None:
         """Charge a new history request."""
@@ -38,6 +40,9 @@ class Quotas:
         if sum(mark_of(one) == mark for one in running_ids) >= limits.running:
             error = self._refusal(owner, "running", "wait for a history request to end")
             raise RetryableError(str(error), code=error.code)
+        if _fetches_trades(request) and (refusal := self.trades_refusal(owner, now_ns=now_ns)):
+            self._on_refused(owner, refusal)
+            raise refusal
         rows = charged_rows(request, now_ns=now_ns)
         if wait_ns := self.take_rows(owner, rows, now_ns=now_ns):
             advice = "ask for fewer rows" if rows > limits.rows_per_day else f"retry in {wait_ns // 10**9 + 1} s"
@@ -49,6 +54,33 @@ class Quotas:
         if mark not in self._rows or self._rows[mark].burst != rows_per_day:
             self._rows[mark] = TokenBucket(rows_per_day, rows_per_day, seconds=86_400)
         return self._rows[mark].take(now_ns, rows)
+
+    def charge_trades(self, job: Job, request_ids: Sequence[str], trades: int, *, now_ns: int) -> AccessError | None:
+        """Charge trades that a job has fetched; return the refusal if nobody who waits for it may have more.
+
+        How many trades a range has is known only afterwards, so a user can run into debt.
+        """
+        if not _fetches_trades(job):
+            return None
+        owners = [self._owner(private_id) for private_id in request_ids or [job.client_id]]
+        if None in owners:
+            return None
+        payers = [owner for owner in owners if owner is not None]
+        payer = next((owner for owner in payers if not self.trades_refusal(owner, now_ns=now_ns)), payers[0])
+        self._trades_of(payer).spend(now_ns, trades)
+        refusals = [self.trades_refusal(owner, now_ns=now_ns) for owner in payers]
+        return refusals[0] if all(refusals) else None
+
+    def trades_refusal(self, owner: Caller, *, now_ns: int) -> AccessError | None:
+        """Return the refusal for a user who has used up the fetched trades of a day."""
+        wait_ns = self._trades_of(owner).wait_ns(now_ns, 1)
+        return owner.over_limit("trades_per_day", f"retry in {wait_ns // 10**9 + 1} s") if wait_ns else None
+
+    def _trades_of(self, owner: Caller) -> TokenBucket:
+        limit = owner.user.limits.trades_per_day
+        if owner.user.mark not in self._trades or self._trades[owner.user.mark].burst != limit:
+            self._trades[owner.user.mark] = TokenBucket(limit, limit, seconds=86_400)
+        return self._trades[owner.user.mark]
 
     def user_with(self, mark: str) -> Caller | None:
         """Return the user who has a mark."""
@@ -86,3 +118,7 @@ class Quotas:
         error = owner.over_limit(limit, advice)
         self._on_refused(owner, error)
         return error
+
+
+def _fetches_trades(work: HistoryRequest | Job) -> bool:
+    return work.kind is JobKind.PAST and work.data_kind == TICK.name

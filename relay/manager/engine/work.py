@@ -7,11 +7,13 @@ from dataclasses import replace
 
 from google.protobuf.message import Message
 
+from relay.errors import AccessError
 from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, RememberExchange, SendWork
 from relay.manager.engine.evidence import can_pass
 from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Assignment, Job, JobKind, JobState, Route
+from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.realtime import RealtimeTable
 from relay.manager.engine.slots import offer_of
 from relay.protocol.codes import ErrorCode
@@ -54,7 +56,9 @@ class WorkEngine:
         lease_ms: int,
         exchanges: set[str],
         term: int = 0,
+        quotas: Quotas | None = None,
     ) -> None:
+        self._quotas = quotas or Quotas()
         self._term = term
         self._broker = broker
         self._table = table
@@ -145,9 +149,13 @@ class WorkEngine:
         job = self._table.jobs.get(message.job_id)
         if job is not None and self._broker.on_heartbeat(message.job_id, message.attempt, route, now_ns=now_ns):
             self._table.notices[job.job_id] = message.notice[:500]
-            return self._table.progressed(
+            commands = self._table.progressed(
                 job, rows=message.progress_rows, covered=from_wire(message.covered), now_ns=now_ns
             )
+            if refusal := self._charge(job, message.progress_rows, now_ns=now_ns):
+                progressed = self._table.jobs[job.job_id]
+                commands += self._table.close(progressed, code=ErrorCode.QUOTA, text=str(refusal), now_ns=now_ns)
+            return commands
         lease = self._broker.lease_of(job.job_id, job.attempt) if job is not None else None
         if lease is not None and lease.route == route:
             # CANCEL names the job only: it would stop the newer attempt on the same ingestor too.
@@ -161,6 +169,7 @@ class WorkEngine:
         job = self._table.jobs.get(message.job_id)
         if lease is None or job is None:
             return []
+        self._charge(job, message.rows, now_ns=now_ns)
         if message.success:
             bar = message.bar if message.HasField("bar") else None
             if job.kind is JobKind.SYMBOLS:
@@ -170,6 +179,11 @@ class WorkEngine:
         if can_pass(code):
             return self._table.try_again(job, code=code, text=message.error_message, now_ns=now_ns, is_reported=True)
         return self._table.failed_for_good(job, code=code, text=message.error_message, now_ns=now_ns)
+
+    def _charge(self, job: Job, rows: int, *, now_ns: int) -> AccessError | None:
+        """Charge what an attempt has fetched since its last report."""
+        request_ids = [request.request_id for request in self._table.requests_of(job.job_id)]
+        return self._quotas.charge_trades(job, request_ids, max(0, rows - job.progress_rows), now_ns=now_ns)
 
     def _rejected(self, message: work_pb2.WorkReject, *, now_ns: int) -> list[Command]:
         lease = self._broker.reject(message.job_id, message.attempt, now_ns=now_ns)
