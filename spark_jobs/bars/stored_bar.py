@@ -1,23 +1,21 @@
-"""Makes an exact bar from stored ticks with Arrow."""
+"""The bars job's bar of a bucket of stored ticks."""
 
 from __future__ import annotations
 
 from decimal import Context, Decimal, Inexact
-from typing import Any
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import STORED_DECIMALS
+from relay.tables.trade_sums import QUOTE_DECIMALS, trade_sums
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import GapNotice, GapStatus, MadeBar
 
 __all__ = ["QUOTE_DECIMALS", "bar_of_ticks", "gap_timeline_of", "joined_bar", "quote_units", "stored_units"]
 
-QUOTE_DECIMALS = 2 * STORED_DECIMALS
-_QUOTE_FACTOR = int("1" + STORED_DECIMALS * "0")
-_WIDE = pa.decimal256(76, STORED_DECIMALS)
 _EXACT = Context(prec=80, traps=[Inexact])
 
 
@@ -33,31 +31,29 @@ def bar_of_ticks(
     """
     if len(ticks) == 0:
         return None
-    price, amount, is_buy = ticks["price"], ticks["amount"], ticks["taker_buy"]
-    numbers = ticks["trade_number"]
-    ids = pc.min_max(numbers).as_py()
+    [sums] = trade_sums(ticks, np.zeros(1, np.int64)).to_pylist()
+    ids = pc.min_max(ticks["trade_number"]).as_py()
     lacks_ids = ids["min"] >= 0 and ids["max"] - ids["min"] >= len(ticks)
+    # A live bar's volume is buy plus sell, so it lacks imported trades that have no side.
+    lacks_sides = bool(ticks["taker_buy"].null_count)
     return MadeBar(
         ticker,
         period_seconds,
         start_ns,
         STORED_DECIMALS,
-        _units(price[0]),
-        _units(pc.max(price)),
-        _units(pc.min(price)),
-        _units(price[-1]),
+        stored_units(sums["open"]),
+        stored_units(sums["high"]),
+        stored_units(sums["low"]),
+        stored_units(sums["close"]),
         STORED_DECIMALS,
-        _units(_sum(amount.filter(is_buy))),
-        _units(_sum(amount.filter(pc.invert(is_buy)))),
+        stored_units(sums["buy_volume"]),
+        stored_units(sums["sell_volume"]),
         QUOTE_DECIMALS,
-        _quote(ticks),
-        len(ticks),
-        numbers[0].as_py(),
-        numbers[-1].as_py(),
-        # A live bar's volume is buy plus sell, so it lacks imported trades that have no side.
-        incomplete=lacks_ids
-        or bool(is_buy.null_count)
-        or gaps.is_incomplete(start_ns, start_ns + period_seconds * NANOSECONDS),
+        quote_units(sums["quote_volume"]),
+        sums["trades"],
+        sums["first_number"],
+        sums["last_number"],
+        incomplete=lacks_ids or lacks_sides or gaps.is_incomplete(start_ns, start_ns + period_seconds * NANOSECONDS),
         is_final=True,
         revision=0,
     )
@@ -98,22 +94,4 @@ def stored_units(number: Decimal | None) -> int:
 
 def quote_units(number: Decimal | None) -> int:
     """Return a stored quote amount in units of :data:`QUOTE_DECIMALS`."""
-    return stored_units(number) * _QUOTE_FACTOR
-
-
-def _quote(ticks: pa.Table) -> int:
-    """The sum of price x amount, in units of 10^-36: as sent, or multiplied where nothing was sent."""
-    sent = _units(_sum(ticks["quote_amount"])) * _QUOTE_FACTOR
-    if ticks["quote_amount"].null_count == 0:
-        return sent
-    rest = ticks.filter(pc.is_null(ticks["quote_amount"])).select(["price", "amount"])
-    return sent + sum(_units(p) * _units(a) for p, a in zip(rest["price"], rest["amount"], strict=True))
-
-
-def _sum(column: pa.ChunkedArray) -> pa.Scalar:
-    """Sum exactly in 256 bits; a 128-bit sum would wrap around silently."""
-    return pc.sum(column.cast(_WIDE))
-
-
-def _units(number: Any) -> int:
-    return stored_units(number.as_py())
+    return 0 if number is None else int(number.scaleb(QUOTE_DECIMALS, _EXACT))

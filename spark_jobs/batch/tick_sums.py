@@ -26,7 +26,7 @@ from spark_jobs.bars.stored_bar import QUOTE_DECIMALS, gap_timeline_of, quote_un
 from spark_jobs.batch.proved_times import proved_times
 from spark_jobs.batch.selection import BarSelection
 
-__all__ = ["BAR_COLUMNS", "RebuiltBars", "bars_from_ticks"]
+__all__ = ["BAR_COLUMNS", "RebuiltBars", "bars_from_ticks", "bucket_sums", "quote_volume"]
 
 BAR_COLUMNS = TICK_BARS_COLUMNS.names[: TICK_BARS_COLUMNS.get_field_index("incomplete") + 1]
 _FINISHED = pa.schema(
@@ -86,15 +86,19 @@ def bars_from_ticks(selection: BarSelection) -> RebuiltBars:
     gaps = _timelines(gap_rows)
     marks = session.sql(_WATERMARKS, ticks=ticks, bars=selection.rows(TICK_BARS_TABLE)).collect()
     finished = {ticker: Span(0, finished_ns, last=number) for ticker, number, finished_ns in marks}
-    grid = {"period_ns": period_ns, "origin_ns": origin_seconds(selection.period_seconds) * NANOSECONDS}
-    sums = session.sql(_SUMS, grid, ticks=selection.in_range(ticks, "time"))
-
+    sums = bucket_sums(selection.in_range(ticks, "time"), selection.period_seconds)
     covered = proved_times(selection, all_ticks, gap_rows, finished)
 
     def finish(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         return (_finished(batch, gaps, finished, covered, period_ns) for batch in batches)
 
     return RebuiltBars(sums.mapInArrow(finish, from_arrow_schema(_FINISHED)), gaps)
+
+
+def bucket_sums(ticks: DataFrame, period_seconds: int) -> DataFrame:
+    """Return each bucket's bar, with the parts of its :func:`quote_volume` in ``quoted`` and ``unquoted``."""
+    grid = {"period_ns": period_seconds * NANOSECONDS, "origin_ns": origin_seconds(period_seconds) * NANOSECONDS}
+    return ticks.sparkSession.sql(_SUMS, grid, ticks=ticks)
 
 
 def _timelines(gaps: pa.Table) -> dict[str, GapTimeline]:
@@ -123,12 +127,12 @@ def _finished(
         }
         added["skipped"].append(next((reason for reason, holds in reasons.items() if holds), None))
         added["incomplete"].append(bool(covered[row["ticker"]].absent(start_ns, end_ns - 1)))
-        added["quote_volume"].append(_quote_volume(row["quoted"], row["unquoted"]))
+        added["quote_volume"].append(quote_volume(row["quoted"], row["unquoted"]))
     columns = {name: added[name] if name in added else sums[name] for name in _FINISHED.names}
     return pa.RecordBatch.from_pydict(columns, schema=_FINISHED)
 
 
-def _quote_volume(quoted: Decimal | None, unquoted: list[list[Decimal]]) -> Decimal | None:
+def quote_volume(quoted: Decimal | None, unquoted: list[list[Decimal]]) -> Decimal | None:
     """Return the exact sum, or None if no table could hold it."""
     if quoted is None or not unquoted:
         return quoted

@@ -11,7 +11,7 @@ from ingestors.engine.values import EXACT, BarOrigin, FetchedBar, Trade
 from relay.protocol.contracts import BASE_UNIT, AmountUnit
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range, intersect, subtract
-from relay.protocol.scaled import STORED_DECIMALS, decimals_needed
+from relay.protocol.scaled import is_storable
 
 __all__ = ["TradeBars"]
 
@@ -144,7 +144,7 @@ def _bar(bucket: _Bucket) -> FetchedBar:
         low=bucket.low,
         close=bucket.close,
         volume=EXACT.add(bucket.buy, bucket.sell),
-        quote_volume=bucket.quote if decimals_needed((bucket.quote,)) <= STORED_DECIMALS else None,
+        quote_volume=bucket.quote if is_storable(bucket.quote) else None,
         buy_volume=bucket.buy,
         sell_volume=bucket.sell,
         trades=bucket.trades,

@@ -138,7 +138,9 @@ def test_a_trade_without_a_side_makes_a_live_bar_incomplete():
     def bar(taker_buy):
         number = pa.array([1], pa.decimal128(38, 18))
         columns = dict.fromkeys(("price", "amount", "quote_amount"), number)
-        ticks = pa.table(columns | {"taker_buy": pa.array([taker_buy], pa.bool_()), "trade_number": [1]})
+        ticks = pa.table(
+            columns | {"taker_buy": pa.array([taker_buy], pa.bool_()), "trade_number": [1], "time_ns": [0]}
+        )
         return bar_of_ticks(ticks, GapTimeline(), ticker=TICKER, period_seconds=60, start_ns=0)
 
     assert not bar(True).incomplete

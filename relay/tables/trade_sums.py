@@ -1,0 +1,180 @@
+"""The one function from stored trades to bars. Nothing is rounded, and no sum can wrap around.
+
+Sums are 256-bit decimals, and the quote volume has the 36 decimals of a product. Only :func:`stored_bars` narrows them,
+so a bar does not depend on how its trades were split into pages or on which other bars were made with it.
+"""
+
+from __future__ import annotations
+
+from decimal import Decimal
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.scaled import STORED_DECIMALS
+
+__all__ = ["QUOTE_DECIMALS", "TRADE_COLUMNS", "joined_sums", "run_starts", "stored_bars", "trade_sums", "trade_values"]
+
+QUOTE_DECIMALS = 2 * STORED_DECIMALS
+TRADE_COLUMNS = ("time_ns", "trade_number", "price", "amount", "taker_buy", "quote_amount")
+"""What :func:`trade_sums` reads of ``market.ticks``."""
+_STORED = pa.decimal128(38, STORED_DECIMALS)
+_AMOUNT = pa.decimal256(76, STORED_DECIMALS)
+_QUOTE = pa.decimal256(76, QUOTE_DECIMALS)
+_STORED_BELOW = Decimal(10**20)
+_FACTOR_BELOW = Decimal(10**10)
+_VOLUMES = ("buy_volume", "sell_volume", "unsided_volume", "quote_volume")
+_WORD_BITS = 32
+_WORDS = 8
+_Indices = npt.NDArray[np.int64]
+
+
+def run_starts(keys: npt.NDArray[np.int64]) -> _Indices:
+    """Return the index of each key that differs from the one before it, and of the first."""
+    return np.concatenate(([0], np.flatnonzero(keys[1:] != keys[:-1]) + 1))
+
+
+def trade_sums(trades: pa.Table, firsts: _Indices) -> pa.Table:
+    """Return one row for each run of trades.
+
+    Args:
+        trades: not empty, ascending by time and number.
+        firsts: the index of each run's first trade, ascending from 0.
+    """
+    lasts = np.append(firsts[1:], len(trades)) - 1
+    price = _array(trades["price"])
+    amounts = _words(_array(trades["amount"]))
+    sides = _array(trades["taker_buy"])
+    is_buy = _mask(sides.fill_null(fill_value=False))
+    volume = _word_sums(amounts, firsts)
+    bought = _word_sums(amounts * is_buy, firsts)
+    unsided = _word_sums(amounts * _mask(sides.is_null()), firsts) if sides.null_count else np.zeros_like(volume)
+    return pa.table(
+        {
+            "first_ns": trades["time_ns"].take(firsts),
+            "last_ns": trades["time_ns"].take(lasts),
+            "first_number": trades["trade_number"].take(firsts),
+            "last_number": trades["trade_number"].take(lasts),
+            "open": price.take(firsts),
+            "high": _extreme(price, firsts, np.maximum),
+            "low": _extreme(price, firsts, np.minimum),
+            "close": price.take(lasts),
+            "trades": lasts - firsts + 1,
+            "buy_volume": _decimals(bought, _AMOUNT),
+            "sell_volume": _decimals(volume - bought - unsided, _AMOUNT),
+            "unsided_volume": _decimals(unsided, _AMOUNT),
+            "quote_volume": _quote_sums(trades, firsts),
+        }
+    )
+
+
+def joined_sums(sums: pa.Table, firsts: _Indices) -> pa.Table:
+    """Join each run of rows of :func:`trade_sums`, such as the two parts of a bar that two pages hold."""
+    lasts = np.append(firsts[1:], len(sums)) - 1
+    columns = {name: sums[name].take(firsts) for name in ("first_ns", "first_number", "open")}
+    columns |= {name: sums[name].take(lasts) for name in ("last_ns", "last_number", "close")}
+    columns["high"] = _extreme(_array(sums["high"]), firsts, np.maximum)
+    columns["low"] = _extreme(_array(sums["low"]), firsts, np.minimum)
+    columns["trades"] = np.add.reduceat(sums["trades"].to_numpy(), firsts)
+    for name in _VOLUMES:
+        columns[name] = _decimals(_word_sums(_words(_array(sums[name])), firsts), sums[name].type)
+    return pa.table(columns).select(sums.column_names)
+
+
+def stored_bars(sums: pa.Table) -> dict[str, pa.Array | pa.ChunkedArray]:
+    """Return the values of bars as the tables hold them. A sum that they cannot hold exactly is null."""
+    sides = [_words(_array(sums[name])).astype(np.int64) for name in _VOLUMES[:3]]
+    volume = _decimals(sides[0] + sides[1] + sides[2], _AMOUNT)
+    has_sides = pc.equal(sums["unsided_volume"], pa.scalar(0, _AMOUNT))
+    bars = {name: sums[name] for name in ("open", "high", "low", "close", "trades")}
+    bars["volume"] = _narrowed(volume)
+    bars["quote_volume"] = _narrowed(sums["quote_volume"])
+    for name in ("buy_volume", "sell_volume"):
+        bars[name] = pc.if_else(has_sides, _narrowed(sums[name]), None)
+    # Trades that were imported without ids have negative numbers.
+    for name, number in (("first_trade_id", sums["first_number"]), ("last_trade_id", sums["last_number"])):
+        bars[name] = pc.if_else(pc.less(number, 0), None, number)
+    return bars
+
+
+def trade_values(trades: pa.Table) -> pa.Array:
+    """Return each trade's amount in the quote asset: as the exchange sent it, or else price times amount."""
+    sent = _array(trades["quote_amount"]).cast(_QUOTE)
+    if not sent.null_count:
+        return sent
+    price = _array(trades["price"])
+    amount = _array(trades["amount"])
+    # Arrow has no type for the product of any two stored numbers, but of one that can be stored a factor is small.
+    is_price_small = pc.less(pc.abs(price), _FACTOR_BELOW)
+    small = pc.if_else(is_price_small, price, amount)
+    large = pc.if_else(is_price_small, amount, price)
+    fits = pc.less(pc.abs(small), _FACTOR_BELOW)
+    narrow = pc.if_else(fits, small, pa.scalar(0, _STORED)).cast(pa.decimal256(28, STORED_DECIMALS))
+    product = pc.multiply(narrow, large.cast(pa.decimal256(38, STORED_DECIMALS))).cast(_QUOTE)
+    return pc.coalesce(sent, pc.if_else(fits, product, pa.scalar(_STORED_BELOW, _QUOTE)))
+
+
+def _quote_sums(trades: pa.Table, firsts: _Indices) -> pa.Array:
+    sent = _array(trades["quote_amount"])
+    if sent.null_count:
+        return _decimals(_word_sums(_words(trade_values(trades)), firsts), _QUOTE)
+    return _decimals(_word_sums(_words(sent), firsts), pa.decimal256(58, STORED_DECIMALS)).cast(_QUOTE)
+
+
+def _narrowed(numbers: pa.Array | pa.ChunkedArray) -> pa.Array | pa.ChunkedArray:
+    is_small = pc.less(pc.abs(numbers), pa.scalar(_STORED_BELOW, numbers.type))
+    is_exact = pc.equal(pc.round(numbers, STORED_DECIMALS), numbers)
+    return pc.if_else(pc.and_(is_small, is_exact), numbers, None).cast(_STORED)
+
+
+def _array(column: pa.Array | pa.ChunkedArray) -> pa.Array:
+    if isinstance(column, pa.ChunkedArray):
+        return column.chunk(0) if column.num_chunks == 1 else column.combine_chunks()
+    return column
+
+
+def _mask(flags: pa.Array) -> npt.NDArray[np.bool_]:
+    return np.asarray(flags.to_numpy(zero_copy_only=False))[:, np.newaxis]
+
+
+def _words(numbers: pa.Array) -> npt.NDArray[np.uint32]:
+    """Return decimals without nulls as rows of 32-bit words, the lowest first."""
+    width = numbers.type.byte_width // 4
+    words = np.frombuffer(numbers.buffers()[1], np.uint32, (numbers.offset + len(numbers)) * width)
+    return words.reshape(-1, width)[numbers.offset :]
+
+
+def _word_sums(words: npt.NDArray[np.uint32], firsts: _Indices) -> npt.NDArray[np.int64]:
+    """Add up each word by itself, without carries. 64 bits hold that for 2^31 rows. The highest word has the sign."""
+    sums = np.empty((len(firsts), words.shape[1]), np.int64)
+    for index in range(words.shape[1]):
+        is_highest = index == words.shape[1] - 1
+        column = words[:, index].view(np.int32) if is_highest else words[:, index]
+        sums[:, index] = np.add.reduceat(column, firsts, dtype=np.int64)
+    return sums
+
+
+def _decimals(sums: npt.NDArray[np.int64], decimal: pa.DataType) -> pa.Array:
+    """Do the carries of :func:`_word_sums`."""
+    words = np.empty((len(sums), _WORDS), np.uint32)
+    carry = np.zeros(len(sums), np.int64)
+    for index in range(_WORDS):
+        if index < sums.shape[1]:
+            carry += sums[:, index]
+        words[:, index] = carry.astype(np.uint32)
+        carry >>= _WORD_BITS
+    return pa.Array.from_buffers(decimal, len(sums), [None, pa.py_buffer(words)])
+
+
+def _extreme(numbers: pa.Array, firsts: _Indices, pick: np.ufunc) -> pa.Array:
+    """Return each run's highest or lowest 128-bit decimal: by the upper halves, and among equal ones by the lower."""
+    halves = _words(numbers).view(np.uint64)
+    upper = halves[:, 1].view(np.int64)
+    best_upper = pick.reduceat(upper, firsts)
+    is_best = upper == np.repeat(best_upper, np.diff(firsts, append=len(numbers)))
+    never = np.uint64(0 if pick is np.maximum else 2**64 - 1)
+    best_lower = pick.reduceat(np.where(is_best, halves[:, 0], never), firsts)
+    best = np.stack([best_lower, best_upper.view(np.uint64)], axis=1)
+    return pa.Array.from_buffers(numbers.type, len(firsts), [None, pa.py_buffer(best)])
