@@ -6,17 +6,17 @@ from collections.abc import Callable, Sequence
 
 import pyarrow as pa
 
-from relay.protocol.evidence import Run, joined, proved, runs_of, spans_of
+from relay.protocol.evidence import Run
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import KINDS, TICK
-from relay.protocol.ranges import Range, intersect
+from relay.protocol.ranges import Range
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.catalog_file import FollowedCatalog
 from relay.tables.deleted import deletions
 from relay.tables.files import is_local
 from relay.tables.filters import spans_of_filter, tickers_filter
 from relay.tables.imported import ImportMark, import_marks
-from relay.tables.inventory import inventory
+from relay.tables.inventory import inventory, proved_of
 from relay.tables.parallel import in_parallel
 from relay.tables.port import FeedRange, StoredSeries
 from relay.tables.scan_cache import read_cached
@@ -75,18 +75,8 @@ class FeedReads:
         return found
 
     def proved_of(self, wanted: Sequence[FeedRange]) -> list[Sequence[Range]]:
-        """Return what of each range the evidence rule proves to be stored in full."""
-        found: list[Sequence[Range]] = []
-        for ticker, name, within in wanted:
-            kind = KINDS[name]
-            # The rows are read last. What is committed between the reads can then only leave the answer too cautious.
-            spans = self.read_spans(kind, ticker, within=within)
-            gaps = self.read_gaps(ticker) if kind is TICK else GAPS_COLUMNS.empty_table()
-            snapshot = self.snapshot(kind)
-            runs, _ = snapshot.runs(ticker, within)
-            neighbors = runs_of(snapshot.neighbors(ticker, within), kind.storage.number)
-            found.append(intersect(within, proved(joined([*runs, *neighbors]), spans_of(spans, gaps))))
-        return found
+        """See :func:`relay.tables.inventory.proved_of`."""
+        return proved_of(self._catalog.current(), wanted)
 
     def snapshot(self, kind: Kind) -> SeriesSnapshot:
         """Return the newest version of a kind's table."""

@@ -17,18 +17,19 @@ from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.expressions.parser import parse
 
 from relay.protocol.books.stored import withdrawn_of
-from relay.protocol.evidence import Run, joined, proved, spans_of_rows
+from relay.protocol.evidence import REACH_NS, Run, joined, proved, spans_of_rows
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
+from relay.protocol.times import TIME_NS_MAX
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.coverage import SERIES_FIELDS, SeriesCoverage, coverage_by_series
 from relay.tables.files import is_local
 from relay.tables.filters import equal_filter, since_filter, tickers_filter
 from relay.tables.parallel import in_parallel
-from relay.tables.port import StoredSeries
+from relay.tables.port import FeedRange, StoredSeries
 from relay.tables.scan_cache import head_manifests, read_cached
 from relay.tables.schema import (
     COVERAGE_TABLE,
@@ -42,10 +43,11 @@ from relay.tables.series_snapshot import SeriesSnapshot
 from relay.tables.summaries import NO_RUN
 from relay.tables.summary_reads import Question, summary_of
 
-__all__ = ["inventory"]
+__all__ = ["inventory", "proved_of"]
 
 _PAGE_ROWS = 32_768
-_LEAD_NS = 86_400 * NANOSECONDS
+_DAY_NS = 86_400 * NANOSECONDS
+_LEAD_NS = _DAY_NS
 """The rows of this time before ``since`` are read too, because the last of them proves the time up to the next."""
 
 
@@ -86,6 +88,20 @@ def inventory(
     return sorted(found, key=lambda one: (one.ticker, one.kind, one.period_seconds))
 
 
+def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[Sequence[Range]]:
+    """Return what of each range the evidence rule proves to be stored in full, from summaries and spans."""
+    known: dict[tuple[str, str], list[Range]] = {}
+    for name in {one.kind for one in wanted}:
+        own = [one for one in wanted if one.kind == name]
+        tickers = {one.ticker for one in own}
+        tables = _Tables(catalog, own[0].ticker if len(tickers) == 1 else None, tickers.__contains__)
+        since_ns = max(0, min(one.within.start_ns for one in own) // _DAY_NS * _DAY_NS)
+        until_ns = max(one.within.end_ns for one in own) + REACH_NS
+        for ticker, _, ranges in _proofs(tables, KINDS[name], Range(since_ns, until_ns), REACH_NS):
+            known[ticker, name] = ranges
+    return [intersect(one.within, known.get((one.ticker, one.kind), ())) for one in wanted]
+
+
 @dataclass(frozen=True, slots=True)
 class _Tables:
     catalog: Catalog | None
@@ -117,13 +133,15 @@ class _Tables:
         tickers = pa.array(filter(self.is_wanted, pc.unique(rows["ticker"]).drop_null().to_pylist()), pa.string())
         return rows.filter(pc.is_in(rows["ticker"], tickers))
 
-    def tallies(self, name: str, since_ns: int, lead_ns: int = 0) -> dict[tuple[str, int], _Tally]:
+    def tallies(
+        self, name: str, since_ns: int, lead_ns: int = 0, until_ns: int = TIME_NS_MAX
+    ) -> dict[tuple[str, int], _Tally]:
         """Return what a table holds of each ticker and period. The runs may begin before ``since_ns``."""
         with storage_errors(f"reading market.{name}"):
             table = open_table(self.catalog, name)
             if table is None:
                 return {}
-            question = Question(self.ticker, self.wanted, since_ns, max(0, since_ns - lead_ns))
+            question = Question(self.ticker, self.wanted, since_ns, max(0, since_ns - lead_ns), until_ns)
             counted, earlier = summary_of(table, question)
         found: defaultdict[tuple[str, int], _Tally] = defaultdict(_Tally)
         for row in counted.to_pylist():
@@ -154,15 +172,24 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
         yield StoredSeries(ticker, BARS, period, span, tally.rows, tally.size_bytes, found.covered, provisional, built)
 
 
-def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
+def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int) -> Iterator[tuple[str, _Tally, list[Range]]]:
+    """Yield each ticker's rows and proved time. Both may reach beyond the range."""
     # The rows are read last. What is committed between the reads can then only leave the answer too cautious.
-    matching = And(equal_filter("kind", kind.name), since_filter("end", since_ns))
+    matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))
     spans = tables.by_ticker(SPANS_TABLE, matching, SPANS_COLUMNS.names)
     refuting = parse("cause IN ('SILENCE', 'SEQUENCE')")
     gaps = tables.by_ticker(GAPS_TABLE, refuting, ("first_number", "cause")) if kind is TICK else defaultdict(list)
-    for (ticker, _), tally in tables.tallies(kind.storage.table, since_ns, _LEAD_NS).items():
-        claims = spans_of_rows(spans[ticker], gaps[ticker])
-        known = tuple(intersect(Range(since_ns, 2**63 - 1), proved(joined(tally.runs), claims)))
+    tallies = tables.tallies(kind.storage.table, within.start_ns, lead_ns, within.end_ns)
+    for ticker in {*spans, *(ticker for ticker, _ in tallies)}:
+        tally = tallies.get((ticker, 0), _Tally())
+        yield ticker, tally, proved(joined(tally.runs), spans_of_rows(spans[ticker], gaps[ticker]))
+
+
+def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
+    for ticker, tally, ranges in _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS):
+        if not (tally.rows or tally.runs):
+            continue
+        known = tuple(intersect(Range(since_ns, 2**63 - 1), ranges))
         if doubted := [part for part in known if part.end_ns in tally.losses_ns]:
             withdrawn = _withdrawn(tables, kind, ticker, doubted)
             known = tuple(left for part in known for left in subtract(part, withdrawn))

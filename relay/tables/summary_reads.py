@@ -7,12 +7,13 @@ from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
+from pyiceberg.expressions import AlwaysTrue, And
 from pyiceberg.manifest import ManifestContent, ManifestFile
 from pyiceberg.table import FileScanTask, Table
 
+from relay.protocol.times import TIME_NS_MAX
 from relay.tables.file_rewrites import file_rows
-from relay.tables.filters import since_filter, tickers_filter
+from relay.tables.filters import before_filter, since_filter, tickers_filter
 from relay.tables.manifests import file_name, live_count, summaries_in, totals_in
 from relay.tables.parallel import REQUESTS_MAX, in_parallel, prefetch
 from relay.tables.scan_cache import head_manifests, matching_manifests, plan_files
@@ -28,13 +29,14 @@ class Question(NamedTuple):
         ticker: the only one that is wanted, if there is just one.
         wanted: returns the rows of the wanted tickers.
         since_ns: rows count from this time.
-        lead_ns: runs are wanted from this time.
+        lead_ns, until_ns: runs are wanted from this time, and at least up to that one.
     """
 
     ticker: str | None
     wanted: Callable[[pa.Table], pa.Table]
     since_ns: int
     lead_ns: int
+    until_ns: int = TIME_NS_MAX
 
 
 class _Found(NamedTuple):
@@ -47,8 +49,12 @@ class _Found(NamedTuple):
 def summary_of(table: Table, question: Question) -> tuple[pa.Table, pa.Table]:
     """Return the totals of the rows that count, and of earlier ones."""
     head = head_manifests(table)
-    recent = since_filter("time" if "time_ns" in table.schema().column_names else "start", question.lead_ns)
-    matching: BooleanExpression = And(recent, tickers_filter([question.ticker]) if question.ticker else AlwaysTrue())
+    column = "time" if "time_ns" in table.schema().column_names else "start"
+    matching = And(
+        since_filter(column, question.lead_ns),
+        before_filter(column, question.until_ns) if question.until_ns < TIME_NS_MAX else AlwaysTrue(),
+        tickers_filter([question.ticker]) if question.ticker else AlwaysTrue(),
+    )
     if all(one.content == ManifestContent.DATA for one in head):
         manifests = [one for one in matching_manifests(table.metadata, head, matching) if live_count(one)]
         found = in_parallel(lambda one: _of_manifest(table, one, question), manifests, location=table.location())

@@ -106,8 +106,9 @@ def test_nothing_to_do_commits_nothing(settings):
     tables = open_writable_tables(settings)
     for number in range(3):
         add_ticks(tables, range(number * 10, number * 10 + 10))
-    head = open_table(open_catalog(settings), TICKS_TABLE).metadata_location
     turns = MaintenanceRunner(job_settings(Path(settings.warehouse[7:]).parent), Counters())
+    assert turns.run(MaintenanceWork(), stopping=threading.Event()), "it merges the manifests of these past days"
+    head = open_table(open_catalog(settings), TICKS_TABLE).metadata_location
     for _ in range(2):
         assert turns.run(MaintenanceWork(), stopping=threading.Event())
     turns.close()
