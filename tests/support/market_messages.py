@@ -26,7 +26,7 @@ _TEXTS = (
     )
     | st.decimals(allow_nan=False, allow_infinity=False, places=8).map(lambda number: format(number, "f"))
 )
-NOT_IN_SBE = tuple(
+_OF_HEARTBEATS = tuple(
     f"Heartbeat.{name}"
     for name in (
         "lag_ms",
@@ -40,6 +40,7 @@ NOT_IN_SBE = tuple(
         "feed",
     )
 )
+NOT_IN_SBE = (*_OF_HEARTBEATS, "Tick.exchange_trade_id")
 
 
 def body_of(message: Message) -> bytes:
