@@ -90,6 +90,8 @@ def _read_page(tables: PagedTables, request: ReadRequest, header: ReadPart, page
                 request.text, kind=request.data_kind, since_ns=span.start_ns, allowed=request.allowed
             )
             rows = _records(found)
+            if found and not request.with_sources:
+                rows = rows.drop_columns("sources")
         case _:
             rows = _read_whole(tables, request, header)
     if span.end_ns < request.end and not (request.HasField("limit") and len(rows) >= request.limit):

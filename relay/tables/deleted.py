@@ -18,8 +18,10 @@ from relay.protocol.kinds.registry import GAP, KINDS, TICK
 from relay.protocol.periods import align_up_ns, format_period
 from relay.protocol.ranges import Range, subtract
 from relay.protocol.recordings import BARS
+from relay.protocol.sources import FEED, file_source
 from relay.tables.imported import MARKED_TABLES, without_simulated
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
+from relay.tables.source_rows import source_conditions, source_rows
 
 __all__ = [
     "DELETED_PREFIX",
@@ -54,6 +56,7 @@ class Deletion:
         stored: by :func:`series_name`, the time that had rows or coverage, which is the time that stays empty.
             None for the whole range: of retention, and in format 4.
         keep_days: of retention, the setting that it followed; 0 in format 4.
+        source: only the rows of this source, if that is no file. Such a record keeps nothing out either.
     """
 
     ticker: str
@@ -66,6 +69,12 @@ class Deletion:
     is_done: bool = False
     stored: Mapping[str, Sequence[Sequence[int]]] | None = None
     keep_days: int = 0
+    source: str = ""
+
+    @property
+    def of_source(self) -> str:
+        """The only source whose rows it takes; empty for all."""
+        return file_source(self.imported_from) if self.imported_from else self.source
 
     @property
     def is_retention(self) -> bool:
@@ -98,7 +107,7 @@ class Deletion:
 
     def has_taken(self, ticker: str, kind: str, time_ns: int) -> bool:
         """Return whether it explains why a feed's row of this time is not stored."""
-        if self.imported_from or not self.concerns(ticker, kind):
+        if self.of_source not in ("", FEED) or not self.concerns(ticker, kind):
             return False
         return self.start_ns <= time_ns < min(self.end_ns, self.at_ns)
 
@@ -114,8 +123,9 @@ class Deletion:
     def rows(self, name: str) -> pc.Expression | None:
         """Return which rows of a table in :data:`KIND_OF_TABLE` are deleted; None if none can be."""
         columns = TABLE_COLUMNS[name].names
-        needed = ["period_seconds"] * bool(self.period_seconds) + ["imported_from"] * bool(self.imported_from)
-        if self.kind not in ("", KIND_OF_TABLE[name]) or any(column not in columns for column in needed):
+        if self.kind not in ("", KIND_OF_TABLE[name]) or (self.period_seconds and "period_seconds" not in columns):
+            return None
+        if self.of_source and not source_conditions(name, self.of_source):
             return None
         if "start" in columns:
             start_us = pc.field("start").cast(pa.int64())
@@ -126,8 +136,11 @@ class Deletion:
             # A gap without an end has to_ns = 0.
             found = (pc.field("from_ns") >= self.start_ns) & (pc.field("to_ns") < self.end_ns)
             found &= pc.field("from_ns") < self.end_ns
-        for column in (*needed, *["ticker"] * bool(self.ticker)):
-            found &= pc.field(column).is_valid() & (pc.field(column) == getattr(self, column))
+        for column in ("ticker", "period_seconds"):
+            if value := getattr(self, column):
+                found &= pc.field(column) == value
+        if self.of_source:
+            found &= source_rows(name, self.of_source)
         return found
 
 
@@ -150,7 +163,7 @@ def admitted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetche
     """
     rows = without_simulated(rows, properties)
     for one in deletions(properties).values() if len(rows) else ():
-        if one.imported_from or fetched_ns > one.at_ns:
+        if one.of_source or fetched_ns > one.at_ns:
             continue
         if name == COVERAGE_TABLE:
             rows = uncovered(rows, lambda row, one=one: _cut_of(one, row))  # type: ignore[misc]
@@ -168,7 +181,7 @@ def is_being_deleted(name: str, rows: pa.Table, properties: Mapping[str, str], *
     for one in deletions(properties).values():
         if one.is_done or one.is_retention or fetched_ns <= one.at_ns:
             continue
-        deleted = replace(one, imported_from="").rows(name)
+        deleted = replace(one, imported_from="", source="").rows(name)
         if deleted is not None and len(rows.filter(deleted)):
             return True
     return False

@@ -20,8 +20,9 @@ from pyiceberg.manifest import DataFile
 from pyiceberg.table import Table
 from pyiceberg.types import LongType
 
-from relay.protocol.evidence import Span, SpanSource
+from relay.protocol.evidence import SpanSource, source_of
 from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.kinds.storage import PROVENANCE
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
@@ -34,7 +35,8 @@ from relay.tables.internals import all_rows_match
 from relay.tables.rewrites import Removal, TableRewriter
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
 from relay.tables.series_snapshot import SeriesSnapshot
-from relay.tables.spans import span_row, spans_table
+from relay.tables.source_rows import source_filter, source_rows
+from relay.tables.spans import spans_table
 
 __all__ = ["DeletedRows", "TableDeleter"]
 
@@ -84,7 +86,7 @@ class TableDeleter(TableRewriter):
     def order(self, name: str, deletion: Deletion) -> None:
         """Carry out a new deletion. It takes over the time that an earlier one under this id keeps empty."""
         earlier = self.records().get(name)
-        if deletion.imported_from or (earlier is not None and earlier.stored is None):
+        if deletion.of_source or (earlier is not None and earlier.stored is None):
             self.delete(name, deletion)
             return
         stored = self._stored(deletion)
@@ -148,7 +150,7 @@ class TableDeleter(TableRewriter):
     def _removals(self, deletion: Deletion) -> dict[str, Removal]:
         cuts = self._cuts(deletion)
         own = tickers_filter([deletion.ticker]) if deletion.ticker else AlwaysTrue()
-        later = AlwaysTrue() if deletion.imported_from else since_filter("end", deletion.start_ns)
+        later = AlwaysTrue() if deletion.of_source else since_filter("end", deletion.start_ns)
         found = {
             COVERAGE_TABLE: Removal(own, partial(_of_ticker, deletion.ticker, partial(_coverage_left, cuts, deletion))),
             SPANS_TABLE: Removal(
@@ -187,19 +189,23 @@ class TableDeleter(TableRewriter):
 
     def _cuts(self, deletion: Deletion) -> Callable[[_Series], Sequence[Range]]:
         """Return the time that each series loses its evidence for."""
-        if not deletion.imported_from:
+        if not deletion.of_source:
             return lambda series: [deletion.range_of(series[2])] if deletion.concerns(*series) else []
         cuts: defaultdict[_Series, Sequence[Range]] = defaultdict(list)
         for one in self.plan(deletion):
-            others = self._other_bars(deletion, one) if one.period_seconds else ()
-            cuts[one.ticker, one.kind, one.period_seconds] = subtract(one.span, others)
+            if one.period_seconds:
+                cuts[one.ticker, one.kind, one.period_seconds] = subtract(one.span, self._other_bars(deletion, one))
+        for name in SERIES_TABLES:
+            for ticker, _, _, first_ns, last_ns in self._tallies(name, deletion):
+                key = ticker, KIND_OF_TABLE[name], 0
+                cuts[key] = union([*cuts[key], Range(first_ns, last_ns + 1)])
         return cuts.__getitem__
 
     def _other_bars(self, deletion: Deletion, taken: DeletedRows) -> Iterator[Range]:
-        """Yield the buckets among an import's whose bars came from elsewhere, and so stay covered."""
+        """Yield the buckets among a source's whose bars came from elsewhere, and so stay covered."""
         every = Deletion(taken.ticker, BARS, taken.period_seconds, taken.span.start_ns, taken.span.end_ns, 0)
-        for rows in self._batches(OHLC_TABLE, every, ("start", "imported_from")):
-            others = rows["start"].filter(pc.not_equal(rows["imported_from"].fill_null(""), deletion.imported_from))
+        for rows in self._batches(OHLC_TABLE, every, ("start", "is_fetched", *PROVENANCE)):
+            others = rows.filter(~source_rows(OHLC_TABLE, deletion.of_source))["start"]
             yield from _buckets(others, taken.period_seconds)
 
     def _tallies(self, name: str, deletion: Deletion) -> Iterator[tuple[str, int, int, int, int]]:
@@ -238,8 +244,10 @@ def _time_column(name: str) -> tuple[str, int]:
 def _filter(name: str, deletion: Deletion) -> BooleanExpression:
     """Return what :meth:`Deletion.rows` matches; for gaps, more."""
     columns = TABLE_COLUMNS[name].names
-    given = ("ticker", "period_seconds", "imported_from")
+    given = ("ticker", "period_seconds")
     parts = [equal_filter(column, value) for column in given if (value := getattr(deletion, column))]
+    if deletion.of_source:
+        parts.append(source_filter(name, deletion.of_source))
     if "start" in columns:
         parts += [since_filter("start", deletion.start_ns + 999), before_filter("start", deletion.end_ns + 999)]
     elif "time_ns" in columns:
@@ -315,17 +323,18 @@ def _spans_left(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletion, 
     rows = []
     for row in spans.to_pylist():
         cut = cuts((row["ticker"], row["kind"], 0))
+        if source_of(row) == deletion.of_source and deletion.concerns(row["ticker"], row["kind"]):
+            cut = [deletion.range_of(0)]
         left = subtract(Range(row["start_ns"], row["end_ns"]), cut)
-        if cut and (not left or (row["source"], row["origin"]) == (SpanSource.IMPORT, deletion.imported_from)):
+        if cut and not left:
             continue
         if not cut or (row["first_number"], row["last_number"]) != (None, None):
             rows.append(row)
             continue
         for index, part in enumerate(left):
             # Of one origin and day only the latest span is kept.
-            origin = row["origin"] + f"/{part.start_ns}" * (row["source"] != SpanSource.IMPORT and index > 0)
-            span = Span(part.start_ns, part.end_ns)
-            rows.append(
-                span_row(row["ticker"], span, source=SpanSource(row["source"]), origin=origin, kind=row["kind"])
-            )
+            is_renamed = index > 0 and row["source"] != SpanSource.IMPORT
+            origin = f"{row['origin']}/{part.start_ns}" if is_renamed else row["origin"]
+            bounds = {"start_ns": part.start_ns, "end_ns": part.end_ns, "end": part.end_ns // 1_000}
+            rows.append(row | bounds | {"origin": origin})
     return spans_table(rows)

@@ -23,13 +23,14 @@ from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
+from relay.protocol.sources import API, FEED
 from relay.protocol.times import TIME_NS_MAX
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.coverage import SERIES_FIELDS, SeriesCoverage, coverage_by_series
 from relay.tables.files import is_local
 from relay.tables.filters import equal_filter, since_filter, tickers_filter
 from relay.tables.parallel import in_parallel
-from relay.tables.port import FeedRange, StoredSeries
+from relay.tables.port import FeedRange, StoredSeries, StoredSource
 from relay.tables.scan_cache import head_manifests, read_cached
 from relay.tables.schema import (
     COVERAGE_TABLE,
@@ -40,6 +41,7 @@ from relay.tables.schema import (
     TABLE_COLUMNS,
 )
 from relay.tables.series_snapshot import SeriesSnapshot
+from relay.tables.source_rows import ONLY_FETCHED
 from relay.tables.summaries import NO_RUN
 from relay.tables.summary_reads import Question, summary_of
 
@@ -59,6 +61,18 @@ class _Tally:
     last_ns: int = 0
     runs: list[Run] = field(default_factory=list)
     losses_ns: set[int] = field(default_factory=set)
+    by_source: defaultdict[str, list[dict[str, Any]]] = field(default_factory=lambda: defaultdict(list))
+
+    def sources(self, row_ns: int) -> tuple[StoredSource, ...]:
+        """Return them by name. ``row_ns`` is the length of a row."""
+        return tuple(
+            StoredSource(
+                name,
+                sum(part["rows"] for part in parts),
+                tuple(union(Range(part["min_ns"], part["max_ns"] + row_ns) for part in parts)),
+            )
+            for name, parts in sorted(self.by_source.items())
+        )
 
 
 def inventory(
@@ -146,6 +160,9 @@ class _Tables:
         found: defaultdict[tuple[str, int], _Tally] = defaultdict(_Tally)
         for row in counted.to_pylist():
             tally = found[row["ticker"], row["period_seconds"]]
+            # Before 0.4.0, the rows of a kind without a feed did not say that they were fetched.
+            is_fetched = row["source"] == FEED and name in ONLY_FETCHED
+            tally.by_source[API if is_fetched else row["source"]].append(row)
             tally.rows += row["rows"]
             tally.size_bytes += row["size_bytes"]
             tally.first_ns = min(tally.first_ns, row["min_ns"])
@@ -169,7 +186,8 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
         span = Range(tally.first_ns, tally.last_ns + period_ns)
         provisional = tuple(union(fetch.span for fetch in found.provisional))
         built = tuple(union(Range(run.first_ns, run.last_ns + period_ns) for run in tally.runs))
-        yield StoredSeries(ticker, BARS, period, span, tally.rows, tally.size_bytes, found.covered, provisional, built)
+        known = found.covered, provisional, built
+        yield StoredSeries(ticker, BARS, period, span, tally.rows, tally.size_bytes, *known, tally.sources(period_ns))
 
 
 def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int) -> Iterator[tuple[str, _Tally, list[Range]]]:
@@ -195,7 +213,9 @@ def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries
             known = tuple(left for part in known for left in subtract(part, withdrawn))
         span = Range(tally.first_ns, tally.last_ns + 1) if tally.rows else Range(since_ns, since_ns)
         if tally.rows or known:
-            yield StoredSeries(ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known)
+            yield StoredSeries(
+                ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known, sources=tally.sources(1)
+            )
 
 
 def _withdrawn(tables: _Tables, kind: Kind, ticker: str, doubted: Sequence[Range]) -> list[Range]:

@@ -57,6 +57,20 @@ class PrematureRange:
 
 
 @dataclass(frozen=True, slots=True)
+class StoredSource:
+    """What one source has given of a series.
+
+    Attributes:
+        name: ``feed``, ``api``, ``archive:NAME``, ``file:NAME``, or ``unknown`` for some rows from before 0.4.0.
+        ranges: from the first to the last row of each run of consecutive numbers. Rows without those make one range.
+    """
+
+    name: str
+    rows: int
+    ranges: tuple[Range, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class StoredSeries:
     """What is stored of one ticker and data kind, or of one period of its bars.
 
@@ -67,6 +81,7 @@ class StoredSeries:
         covered: the time that is proved to be stored in full; it can reach beyond ``span``.
         provisional: bars that were fetched within the settling time, and are not covered yet.
         from_ticks: complete bars that were built from live ticks. They are not covered until they are fetched.
+        sources: where the rows came from, by name.
     """
 
     ticker: str
@@ -78,6 +93,7 @@ class StoredSeries:
     covered: tuple[Range, ...]
     provisional: tuple[Range, ...] = ()
     from_ticks: tuple[Range, ...] = ()
+    sources: tuple[StoredSource, ...] = ()
 
     @property
     def inner(self) -> Range:

@@ -303,7 +303,7 @@ class LakeTables(FeedReads):
     def deleted_of(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
         with storage_errors("reading market.coverage"):
             table = open_table(self._catalog.current(), COVERAGE_TABLE)
-        found = [one for one in deletions(table.properties if table else {}).values() if not one.imported_from]
+        found = [one for one in deletions(table.properties if table else {}).values() if not one.of_source]
 
         def kept_empty(ticker: str, period: int) -> list[Range]:
             kind = BARS if period else TICK.name

@@ -45,6 +45,7 @@ is the latest time at which a book's row says that an update was lost, or 0.
 """
 _DAY_NS = 86_400 * NANOSECONDS
 _BOOK_COLUMNS = {"reason", "bid_prices"}
+_ORIGIN = ("log_partition", "imported_from", "fetched_from")
 _RUNS_MAX = 2_000
 """In a file, beyond one for each ticker and day."""
 
@@ -58,12 +59,13 @@ class SummarizedFile(DataFile):
 def source_columns(names: Sequence[str]) -> tuple[str, ...]:
     """Return which of a table's columns its summaries are made from; none for a table without summaries."""
     if "is_fetched" in names and "time_ns" not in names:
-        return "ticker", "period_seconds", "start", "is_fetched", "incomplete", "log_partition", "imported_from"
+        return "ticker", "period_seconds", "start", "is_fetched", "incomplete", *_ORIGIN
     numbers = [one.number for one in SERIES_TABLES.values() if one.number in names]
     if not numbers or "time_ns" not in names:
         return ()
     reason = ["reason"] if set(names) >= _BOOK_COLUMNS else []
-    return "ticker", numbers[0], "time_ns", "log_partition", "imported_from", "fetched_from", *reason
+    backfill = ["backfill"] if "backfill" in names else []
+    return "ticker", numbers[0], "time_ns", *_ORIGIN, *reason, *backfill
 
 
 def summarize(rows: pa.Table, size_bytes: int, *, cut_ns: int = 0) -> pa.Table:
@@ -122,10 +124,11 @@ def _encoded(texts: pa.ChunkedArray) -> pa.DictionaryArray:
 
 def _sources(rows: pa.Table) -> pa.DictionaryArray:
     """Return each row's source, as :mod:`relay.protocol.sources` names it."""
-    names = [sources.FEED, sources.UNKNOWN, sources.API]
+    names = [sources.FEED, sources.UNKNOWN]
     codes = np.zeros(len(rows), np.int32)
-    if "is_fetched" in rows.column_names:
-        codes[rows["is_fetched"].fill_null(True).to_numpy()] = names.index(sources.API)
+    # Before 0.4.0, a fetched row did not say whether an API or an archive had given it.
+    for flag in {"is_fetched", "backfill"}.intersection(rows.column_names):
+        codes[rows[flag].fill_null(True).to_numpy()] = names.index(sources.UNKNOWN)
     # Only imported rows have no place in the event log.
     codes[rows["log_partition"].to_numpy() < 0] = names.index(sources.UNKNOWN)
     for column, name_of in (("fetched_from", str), ("imported_from", sources.file_source)):

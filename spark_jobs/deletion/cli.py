@@ -25,6 +25,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import parse_period
 from relay.protocol.recordings import BARS
+from relay.protocol.sources import check_source, file_of
 from relay.protocol.tickers import typed_ticker
 from relay.protocol.time_arguments import parse_time_ns
 from relay.protocol.times import TIME_NS_MAX, format_ns
@@ -48,6 +49,7 @@ _config_option = click.option("--config", type=click.Path(path_type=Path), help=
 @click.argument("ticker")
 @click.option("--kind", help="Only this data kind, such as tick, or ohlc for bars.")
 @click.option("--period", help="Only the bars of this period, such as 1m.")
+@click.option("--source", help="Only the rows of this source, as `relay data list` names it, such as api or feed.")
 @click.option("--start", help="Only from this date or time on.")
 @click.option("--end", help="Only before this date or time.  [default: now]")
 @click.option("--dry-run", is_flag=True, help="Show what would be deleted, and delete nothing.")
@@ -63,12 +65,14 @@ def command(
     data: Path | None,
     config: Path | None,
     *,
+    source: str | None,
     dry_run: bool,
     yes: bool,
 ) -> None:
     """Delete the stored data of TICKER, or a part of it. Run it on the server, whether the platform runs or not.
 
     Recordings do not fetch the deleted time again; history, ticks with fetch, and an import do store them again.
+    With --source, recordings may fill that time again.
     """
     from relay.tables.deleted import KIND_OF_TABLE, Deletion
 
@@ -86,6 +90,9 @@ def command(
         text = f"expected --start before --end and before now, got {format_ns(start_ns)} and {format_ns(end_ns)}"
         raise SettingsError(text, code=ErrorCode.INVALID_RANGE)
     deletion = Deletion(typed_ticker(ticker), kind, period_seconds, start_ns, end_ns, now_ns)
+    if source is not None:
+        file = file_of(check_source(source))
+        deletion = replace(deletion, imported_from=file) if file else replace(deletion, source=source)
     _run(_settings(data, config), deletion, dry_run=dry_run, yes=yes)
 
 
@@ -102,7 +109,7 @@ def list_deletions(drop: str | None, data: Path | None, config: Path | None, *, 
 
     settings = _settings(data, config)
     with closing(TableDeleter(settings.tables())) as tables:
-        records = {name: one for name, one in tables.records().items() if not (one.imported_from and one.is_done)}
+        records = {name: one for name, one in tables.records().items() if not (one.of_source and one.is_done)}
         if drop is not None:
             audit, who = _administrator(settings)
             dropped = _droppable(records, drop)
@@ -238,7 +245,8 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
 def _id_of(deletion: Deletion) -> str:
     """The same command again has the same id, so that its records do not pile up."""
     given_end_ns = 0 if deletion.end_ns == deletion.at_ns else deletion.end_ns
-    same = deletion.ticker, deletion.kind, deletion.period_seconds, deletion.start_ns, deletion.imported_from
+    source = deletion.imported_from or deletion.source
+    same = deletion.ticker, deletion.kind, deletion.period_seconds, deletion.start_ns, source
     return hashlib.sha256(repr((*same, given_end_ns)).encode()).hexdigest()[:16]
 
 
@@ -279,8 +287,8 @@ def _droppable(records: Mapping[str, Deletion], name: str) -> Deletion:
 def _described(one: Deletion) -> str:
     from relay.tables.deleted import series_name
 
-    if one.imported_from:
-        return f"{one.ticker}: the rows of {one.imported_from}"
+    if one.of_source:
+        return f"{one.ticker}: the rows of {one.imported_from or one.source}"
     if one.is_retention:
         return f"all tickers {one.kind}: before {format_ns(one.end_ns)}"
     bounds = [time_ns for spans in (one.stored or {}).values() for span in spans for time_ns in span]

@@ -33,8 +33,8 @@ def tend_deletions(tables: TableDeleter, recordings: Callable[[], Sequence[Recor
         for name, one in tables.records().items()
         if one.is_done and not one.is_retention and now_ns > one.at_ns + _KEPT_NS
     }
-    standing = recordings() if any(not one.imported_from for one in old.values()) else None
+    standing = recordings() if any(not one.of_source for one in old.values()) else None
     for name, one in old.items():
-        if one.imported_from or (standing is not None and not is_promised(one, standing)):
+        if one.of_source or (standing is not None and not is_promised(one, standing)):
             tables.forget(name)
             _LOG.info("deletion_record_dropped", id=name, ticker=one.ticker, kind=one.kind)

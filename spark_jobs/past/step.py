@@ -115,4 +115,4 @@ def _store(
 
 def _deleted_since(record: PastRows, writer: SeriesFileWriter) -> list[Range]:
     later = (one for one in deletions(writer.metadata.properties).values() if record.fetched_at <= one.at_ns)
-    return [one.range_of(0) for one in later if not one.imported_from and one.concerns(record.ticker, record.kind)]
+    return [one.range_of(0) for one in later if not one.of_source and one.concerns(record.ticker, record.kind)]

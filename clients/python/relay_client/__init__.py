@@ -20,7 +20,7 @@ from relay.protocol.kinds.kind import Record
 from relay.protocol.kinds.liquidation.value import Liquidation
 from relay.protocol.kinds.openinterest.value import OpenInterest
 from relay.protocol.kinds.quote.value import Quote
-from relay.tables.port import StoredSeries
+from relay.tables.port import StoredSeries, StoredSource
 from relay_client.async_client import AsyncClient
 from relay_client.client import Client
 from relay_client.common.settings import ClientSettings
@@ -151,6 +151,7 @@ __all__ = [
     "StoredBatches",
     "StoredRecords",
     "StoredSeries",
+    "StoredSource",
     "StoredTicks",
     "Subscription",
     "Symbol",

@@ -116,7 +116,11 @@ def test_neither_the_log_nor_the_managers_own_jobs_bring_rows_back_but_a_client_
         SeriesRange(name, period, Range(day.start_ns, day.end_ns + DAY_NS))
         for name, period in ((BTC, 60), (BTC, 0), (ETH, 60))
     ]
-    assert RecorderReads(None, lambda: lake.reader).coverage(wanted) == [[span(0, 5)], [traded(0, 29)], []]
+    assert RecorderReads(None, lambda: lake.reader).coverage(wanted) == [
+        [span(0, 5)],
+        [*lake.proved(), traded(0, 29)],
+        [],
+    ]
     jobs = [
         Job(str(n), JobKind.HISTORICAL, BTC, "BINANCE", 1, period_seconds=60, fetch=day, refetch_round=n)
         for n in (0, 1)

@@ -19,6 +19,7 @@ from relay_client.common.times import from_ns
 
 __all__ = ["command", "percent"]
 
+_SOURCES_SHOWN = 3
 _GROUP = "relay.data_commands"
 
 
@@ -50,10 +51,10 @@ command.add_command(fetch)
 def list_(
     tickers: str, kind: str | None, since: str | None, timeout: int | None, *, as_json: bool, **options: Any
 ) -> None:
-    """Show range, rows, size and completeness of what is stored.
+    """Show range, rows, size, completeness and sources of what is stored.
 
     TICKERS is a ticker or a pattern with *. Provisional bars, and complete bars built from live ticks, count as stored.
-    --json lists the holes.
+    --json lists the holes, and the rows and ranges of each source.
     """
     with open_client(**options) as client:
         found = client.inventory(tickers, kind=kind, since=since, timeout=timeout)
@@ -81,18 +82,29 @@ def _object(one: StoredSeries) -> dict[str, object]:
         "size_bytes": one.size_bytes,
         "completeness": one.completeness,
         "missing": ranges_json(tuple(one.missing)),
+        "sources": [{"name": own.name, "rows": own.rows, "ranges": ranges_json(own.ranges)} for own in one.sources],
     }
+
+
+def _sources(one: StoredSeries) -> str:
+    """Return the largest sources. A file's name is its user's text, and may hold control codes."""
+    names = [source.name for source in sorted(one.sources, key=lambda source: -source.rows)]
+    shown = [name if name.isprintable() else ascii(name) for name in names[:_SOURCES_SHOWN]]
+    if len(names) > len(shown):
+        shown.append(f"{len(names) - len(shown)} more")
+    return ", ".join(shown)
 
 
 def _show(found: list[StoredSeries]) -> None:
     from rich import box
     from rich.filesize import decimal
     from rich.table import Column, Table
+    from rich.text import Text
 
     from relay.observability.console import table_console
 
     numbers = (Column(title, justify="right") for title in ("rows", "size", "complete", "holes"))
-    table = Table("ticker", "data", "from (UTC)", "to", *numbers, box=box.SIMPLE_HEAD)
+    table = Table("ticker", "data", "from (UTC)", "to", *numbers, "sources", box=box.SIMPLE_HEAD)
     for one in found:
         table.add_row(
             one.ticker,
@@ -103,6 +115,7 @@ def _show(found: list[StoredSeries]) -> None:
             decimal(one.size_bytes),
             percent(one.completeness),
             str(len(one.missing)),
+            Text(_sources(one)),
         )
     table_console().print(table)
     if any(one.period_seconds and one.missing for one in found):

@@ -13,7 +13,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
 from relay.tables.coverage import ProvisionalFetch, SeriesCoverage, coverage_row
-from relay.tables.port import CoverageRow, PrematureRange, StoredSeries, TableReader
+from relay.tables.port import CoverageRow, PrematureRange, StoredSeries, StoredSource, TableReader
 from relay.tables.schema import OHLC_KEY
 from relay_client.common.reader_link import ReaderLink
 from relay_client.common.settings import ClientSettings
@@ -131,13 +131,9 @@ class RemoteTables(TableReader):
         return self._read("SPANS", ticker, within, data_kind=kind.name)[0]
 
     def inventory(self, pattern: str, *, kind: str = "", since_ns: int = 0) -> list[StoredSeries]:
-        rows, _ = self._read("INVENTORY", within=Range(since_ns, since_ns), text=pattern, data_kind=kind)
-        return [
-            StoredSeries(
-                **_with_span(row) | {name: _ranges(row[name]) for name in ("covered", "provisional", "from_ticks")}
-            )
-            for row in rows.to_pylist()
-        ]
+        since = Range(since_ns, since_ns)
+        rows, _ = self._read("INVENTORY", within=since, text=pattern, data_kind=kind, with_sources=True)
+        return list(map(_stored_series, rows.to_pylist()))
 
     def stored_periods(self, ticker: str, *, within: Range) -> list[int]:
         return list(self._read("STORED_PERIODS", ticker, within)[0]["period_seconds"].to_pylist())
@@ -173,6 +169,12 @@ class RemoteTables(TableReader):
 
 def _ranges(rows: Sequence[dict[str, int]]) -> tuple[Range, ...]:
     return tuple(Range(**row) for row in rows)
+
+
+def _stored_series(row: dict[str, Any]) -> StoredSeries:
+    ranges = {name: _ranges(row[name]) for name in ("covered", "provisional", "from_ticks")}
+    sources = tuple(StoredSource(one["name"], one["rows"], _ranges(one["ranges"])) for one in row.get("sources", ()))
+    return StoredSeries(**_with_span(row) | ranges | {"sources": sources})
 
 
 def _with_span(row: dict[str, Any]) -> dict[str, Any]:

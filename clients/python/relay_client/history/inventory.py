@@ -38,6 +38,7 @@ class Inventory(list[StoredSeries], Tabular):
                 "rows": pa.array([one.rows for one in self], pa.int64()),
                 "size_bytes": pa.array([one.size_bytes for one in self], pa.int64()),
                 "completeness": pa.array([one.completeness for one in self], pa.float64()),
+                "sources": pa.array([", ".join(source.name for source in one.sources) for one in self], pa.string()),
             }
         )
 
