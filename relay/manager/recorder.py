@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
@@ -33,7 +32,6 @@ _READ_EVERY_NS, _READ_SOON_NS = 60 * NANOSECONDS, 2 * NANOSECONDS
 _CHECK_EVERY_NS = 5 * NANOSECONDS
 _COMPARE_EVERY_NS = 20 * NANOSECONDS
 _LISTINGS_EVERY_NS = 3_600 * NANOSECONDS
-_PROVED_KEPT_SECONDS = 3_600
 _MARKETS_MAX = 1_000_000
 _REPLY_BYTES_MAX = 200_000
 """A page ends with the entry that passes this. One entry stays below 800 kB, and a frame holds a megabyte."""
@@ -45,8 +43,6 @@ class RecorderReads:
     def __init__(self, lane: Lane, open_tables: Callable[[], TableReader]) -> None:
         self.lane, self._open_tables = lane, open_tables
         self._tables: TableReader | None = None
-        self._proved: dict[SeriesRange, Sequence[Range]] = {}
-        self._proved_until = 0.0
 
     def markets(self) -> ActiveMarkets:
         markets, _ = self._opened().markets(limit=_MARKETS_MAX)
@@ -59,18 +55,10 @@ class RecorderReads:
         tables = self._opened()
         bars = [one for one in wanted if one.period_seconds]
         stored = dict(zip(bars, tables.coverage_of(bars) if bars else (), strict=True))
-        stored |= self._proved_trades([one for one in wanted if not one.period_seconds])
+        trades = [one for one in wanted if not one.period_seconds]
+        proved = tables.proved_of([FeedRange(one.ticker, TICK.name, one.within) for one in trades])
+        stored.update(zip(trades, proved, strict=True))
         return [[*stored[one], *deleted] for one, deleted in zip(wanted, tables.deleted_of(wanted), strict=True)]
-
-    def _proved_trades(self, wanted: Sequence[SeriesRange]) -> dict[SeriesRange, Sequence[Range]]:
-        """This opens every file of a range, so an answer is kept. A job checks the tables again before it fetches."""
-        if time.monotonic() >= self._proved_until:
-            self._proved = {}
-            self._proved_until = time.monotonic() + _PROVED_KEPT_SECONDS
-        new = [one for one in wanted if one not in self._proved]
-        found = self._opened().proved_of([FeedRange(one.ticker, TICK.name, one.within) for one in new])
-        self._proved.update(zip(new, found, strict=True))
-        return self._proved
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:
         return self._opened().having_rows(wanted)
