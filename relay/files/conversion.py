@@ -14,7 +14,7 @@ import pyarrow.compute as pc
 from relay.errors import SettingsError
 from relay.files.bad_rows import LISTED_MAX, BadRows
 from relay.files.layouts import REQUIRED, SIDES
-from relay.files.numbers import cleaned, expanded, refuse, to_flags, to_integers, to_numbers
+from relay.files.numbers import cleaned, expanded, refuse, to_flags, to_integers, to_numbers, unguarded
 from relay.files.rows import any_of, check_rows
 from relay.files.sides import without_signs
 from relay.files.source import BadCellError
@@ -137,7 +137,7 @@ class Converter:
         if role in ("is_final", "incomplete", "is_provisional", "is_block", "backfill"):
             return to_flags(text, *SIDES["taker_buy"])
         if role == "exchange_trade_id":
-            return cleaned(text)
+            return unguarded(text)
         if role in ("id", "received_ns", "sequence", "trades", "period_seconds", "price_decimals", "amount_decimals"):
             return to_integers(text, self.mark)
         if (decimals := cells.get(f"{role}_decimals")) is not None:

@@ -82,31 +82,32 @@ def _numbers_in(row: Sequence[str]) -> int:
 
 
 def _separator(lines: Sequence[str]) -> tuple[str, int]:
-    """Return it, and how many numbers show a row of data: three, or two where a time has a single value."""
+    """Return it, and how many numbers show a row of data: three, or fewer where a time has a single value."""
     declared = re.match(r'"?sep=(.)', lines[0], re.IGNORECASE)
     separators = [declared[1]] if declared and declared[1] in _SEPARATORS else list(_SEPARATORS)
     numbers = {one: [_numbers_in(_split(line, one)) for line in lines] for one in separators}
-    rows = {least: {one: sum(count >= least for count in numbers[one]) for one in separators} for least in (3, 2)}
+    rows = {least: {one: sum(count >= least for count in numbers[one]) for one in separators} for least in (3, 2, 1)}
     # Spaces and decimal commas cut a narrow table into more numbers than it has, but not its header into names.
     named = [one for one in separators if any(count_known(_split(line, one)) >= 2 for line in lines[:20])]
-    is_narrow = bool(named) and 2 * rows[3][named[0]] < rows[2][named[0]]
-    if is_narrow:
-        return named[0], 2
-    most = max(rows[3].values())
+    if named and 2 * rows[3][named[0]] < rows[1][named[0]]:
+        return named[0], 2 if 2 * rows[2][named[0]] >= rows[1][named[0]] else 1
+    least = 3 if any(rows[3].values()) or not any(rows[2].values()) else 2
+    most = max(rows[least].values())
     fallback = separators[0] if len(separators) == 1 else ","
-    return next((one for one, count in rows[3].items() if 2 * count > most), fallback), 3
+    return next((one for one, count in rows[least].items() if 2 * count > most), fallback), least
 
 
 def _find_start(rows: Sequence[Sequence[str]], least: int) -> tuple[int | None, int]:
     """Return the positions of the header, if there is one, and of the first row of data."""
+    names_min = max(2, least)
     numeric = [at for at, row in enumerate(rows) if _numbers_in(row) >= least]
-    named = next((at for at, row in enumerate(rows) if count_known(row) >= least and not _numbers_in(row)), 0)
+    named = next((at for at, row in enumerate(rows) if count_known(row) >= names_min and not _numbers_in(row)), 0)
     # A title may hold numbers, such as a range of dates, but fewer cells than the header below it.
     titles = {at for at in numeric if at < named and sum(map(bool, rows[at])) < count_known(rows[named])}
     data = next((at for at in numeric if at not in titles), len(rows))
     known = [(count_known(row), at) for at, row in enumerate(rows[:data])]
     count, header_at = max(known, default=(0, 0))
-    if count < least:
+    if count < names_min:
         # No usual names: a row of words that is as wide as the data is a header, anything else a title.
         words = [at for at, row in enumerate(rows[:data]) if sum(map(bool, row)) > 1 and not _numbers_in(row)]
         header_at = next((at for at in reversed(words) if data == len(rows) or len(rows[at]) == len(rows[data])), -1)
@@ -114,7 +115,7 @@ def _find_start(rows: Sequence[Sequence[str]], least: int) -> tuple[int | None, 
     if first is None:
         first = next((at for at in range(header_at + 1, len(rows)) if _numbers_in(rows[at])), None)
     if first is None:
-        is_empty = count >= least and not any(map(any, rows[header_at + 1 :]))
+        is_empty = count >= names_min and not any(map(any, rows[header_at + 1 :]))
         error = NoRowsError if is_empty else SettingsError
         raise error("expected a file of trades or candles, found no rows with numbers")
     if header_at < 0 and [cell for cell in rows[first] if cell][:3] == ["0", "1", "2"] and first + 1 < len(rows):

@@ -103,6 +103,7 @@ class _Detector:
         self._ticker = ticker
         self._options = options
         self._note = note
+        self._roles: dict[str, dict[str, int]] = {}
         self._names = [normal_name(name) for name in header or ()]
         self._named = self._kind_in_cells() or named_kind(path, ticker, is_tardis=set(self._names) >= TARDIS_NAMES)
 
@@ -156,9 +157,11 @@ class _Detector:
         return form_plan(one, self._header, self._sample, self._ticker, self._options)
 
     def _found(self, one: KindForm) -> dict[str, int]:
-        with suppress(SettingsError):
-            return form_roles(one, self._header, self._sample, self._ticker, self._options)[1]
-        return {}
+        if one.form.noun not in self._roles:
+            self._roles[one.form.noun] = {}
+            with suppress(SettingsError):
+                self._roles[one.form.noun] = form_roles(one, self._header, self._sample, self._ticker, self._options)[1]
+        return self._roles[one.form.noun]
 
     def _fits(self, one: KindForm) -> bool:
         found = self._found(one)
@@ -166,10 +169,10 @@ class _Detector:
         return has_values and all(role in found for role in one.needed)
 
     def _score(self, one: KindForm) -> int:
-        """Return how many of the file's columns a form explains. A time that it has no name for counts for none."""
+        """Return how many of the file's columns a form explains. A time under a name of its own counts twice."""
         found = self._found(one)
-        has_own_time = "time" in found and bool(self._names) and self._names[found["time"]] in one.form.time_aliases
-        return sum(role.name in found for role in one.form.roles) + int(has_own_time)
+        has_own_time = "time" in found and not set(one.form.time_aliases.split()).isdisjoint(self._names)
+        return sum(role.name in found for role in one.form.roles) + (2 if has_own_time else 0)
 
     def _is_marked(self, one: KindForm) -> bool:
         return not one.marks.isdisjoint(self._names)
@@ -228,24 +231,22 @@ class _Detector:
     def _of_trades(self) -> list[ColumnPlan]:
         """Several kinds have a time, a price and an amount."""
         _, roles = usual_roles(self._header, self._sample, self._ticker, self._options)
+        has_ids = "id" in roles and bool(self._sample[roles["id"]])
         taken = {self._names[roles[role]] for role in ("price", "amount")}
         for one in FORMS:
+            is_named = one.kind.name == self._named
+            if not (is_named or self._is_marked(one)):
+                continue
             found = self._found(one)
             is_alike = found.get("price") == roles["price"]
-            is_named = one.kind.name == self._named
-            if is_alike and (self._is_marked(one) or is_named) and self._fits(one):
+            if is_alike and self._fits(one):
                 return [self._plan(one)]
             if marks := [name for name in self._names if name in one.marks and (is_alike or name in taken)]:
                 column = (self._header or ())[self._names.index(marks[0])]
                 raise doubt("trades", f"the column {column!r:.40}", one.kind.name, TICK.name)
-            if (
-                is_named
-                and "id" not in roles
-                and "trades" not in self._path.name.lower()
-                and (is_alike or self._fits(one))
-            ):
+            if is_named and not has_ids and "trades" not in self._path.name.lower() and (is_alike or self._fits(one)):
                 raise doubt("trades", f"no trade ids, and a name of {one.form.noun}", one.kind.name, TICK.name)
-        if "id" not in roles and self._are_levels(roles):
+        if not has_ids and self._are_levels(roles):
             raise doubt("trades", "bids and asks that rest side by side", BOOK.name, TICK.name)
         return self._usual_plans()
 

@@ -25,6 +25,7 @@ __all__ = [
     "to_lists",
     "to_numbers",
     "to_rates",
+    "unguarded",
 ]
 
 NUMBER = pa.decimal128(38, 18)
@@ -47,6 +48,11 @@ def cleaned(cells: pa.Array) -> pa.Array:
         text = pa.array([cell and cell.translate(_FULL_WIDTH) for cell in text.to_pylist()], pa.string())
     text = pc.utf8_trim(text, ' \t"\u00a0\ufeff')
     return pc.if_else(pc.is_in(pc.ascii_lower(text), _MISSING), None, text)
+
+
+def unguarded(cells: pa.Array) -> pa.Array:
+    """Return cleaned text without the apostrophe that our CSV files put before what a spreadsheet would evaluate."""
+    return pc.replace_substring_regex(cleaned(cells), r"^'(\s*[=+\-@])", r"\1")
 
 
 def refuse(is_bad: pa.Array, cells: pa.Array, expected: str, advice: str = "", *, is_question: bool = False) -> None:
@@ -134,7 +140,7 @@ def to_digits(cells: pa.Array, mark: str) -> pa.Array:
 
 def to_rates(cells: pa.Array, mark: str, *, is_percent: bool) -> pa.Array:
     """Return fractions as exact text. ``0.01%`` is a percentage, also if the column's name does not say so."""
-    text = cleaned(cells)
+    text = unguarded(cells)
     percents = pc.or_(pc.ends_with(text, "%"), is_percent).to_pylist()
     plain = _normalized(
         pc.utf8_rtrim(text, "% \u00a0"), mark if cells.type in (pa.string(), pa.large_string()) else "."
@@ -192,7 +198,7 @@ def _normalized(text: pa.Array, mark: str) -> pa.Array:
     """Remove currency signs and thousands separators, and make the decimal mark a point."""
     if mark != "," and pc.all(pc.match_substring_regex(text, _PLAIN), min_count=0).as_py():
         return text
-    plain = pc.utf8_trim(text, "$€£¥ \u00a0")
+    plain = pc.utf8_trim(pc.replace_substring(text, "\u2212", "-"), "$€£¥ \u00a0")
     group, point = "[" + {".": ",", ",": ".", "": ""}[mark] + " '\u2019\u00a0\u202f]", re.escape(mark or ".")
     pattern = rf"^[-+]?((\d+|[1-9]\d{{0,2}}({group}\d{{3}})+)({point}\d*)?|{point}\d+)([eE][-+]?\d{{1,3}})?$"
     is_bad = pc.invert(pc.match_substring_regex(plain, pattern))

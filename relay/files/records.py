@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from decimal import Decimal
 from functools import partial
 from typing import Any
 
@@ -14,7 +15,16 @@ from relay.errors import PeerError
 from relay.files.conversion import Batch, Converter, is_text, refuse_nulls
 from relay.files.forms import KindForm
 from relay.files.layouts import SIDES
-from relay.files.numbers import cleaned, refuse, to_digits, to_flags, to_integers, to_lists, to_numbers, to_rates
+from relay.files.numbers import (
+    refuse,
+    to_digits,
+    to_flags,
+    to_integers,
+    to_lists,
+    to_numbers,
+    to_rates,
+    unguarded,
+)
 from relay.files.rows import any_of
 from relay.files.source import BadCellError
 from relay.protocol.kinds.form import Cell, Columns, Role, own_columns
@@ -110,11 +120,18 @@ class RecordConverter(Converter):
             again = storage.to_row(self.form.kind.message(**storage.to_fields(row)))
         except (ValueError, TypeError, ArithmeticError, PeerError) as error:
             return f"expected values that fit {self.form.form.noun}: {error!s:.200}"
-        lost = [name for name, value in row.items() if (again.get(name) or None) != (value or None)]
-        if lost:
-            empty = ", ".join(name for name, value in row.items() if value is None and name in self.form.needed)
-            return f"expected a value in {empty} beside {lost[0]}" if empty else f"expected a valid {lost[0]}"
-        return ""
+        lost = [name for name, value in row.items() if not _is_same(again.get(name), value)]
+        if not lost:
+            return ""
+        found = "none" if row[lost[0]] is None else "one that does not"
+        return f"expected a value of {lost[0]} that fits the row's others, found {found}"
+
+
+def _is_same(value: object, other: object) -> bool:
+    """A message cannot tell an absent integer, flag or text from an empty one."""
+    if isinstance(value, Decimal) or isinstance(other, Decimal):
+        return value == other
+    return (value or None) == (other or None)
 
 
 def _check_levels(rows: Columns) -> None:
@@ -134,6 +151,5 @@ def _without_zeros(cells: pa.Array) -> pa.Array:
 
 
 def _texts(cells: pa.Array) -> pa.Array:
-    """Our CSV files put an apostrophe before text that a spreadsheet would evaluate."""
     encoded = cells.cast(pa.string()).dictionary_encode()
-    return pc.replace_substring_regex(cleaned(encoded.dictionary), r"^'(\s*[=+\-@])", r"\1").take(encoded.indices)
+    return unguarded(encoded.dictionary).take(encoded.indices)

@@ -153,7 +153,7 @@ class TimeParser:
         return pc.coalesce(pa.array(exact, pa.int64()), self._localized(pa.array(local, pa.int64()), cells, rows))
 
     def _one(self, text: str) -> tuple[int, bool]:
-        if re.fullmatch(r"\d{1,3}([,. ']\d{3}){3,}", text):
+        if re.fullmatch(r"\d{1,3}([,. '\u00a0\u202f]\d{3}){3,}", text):
             text = re.sub(r"\D", "", text)
         if re.fullmatch(r"\d+([.,]\d*)?|\d[.,]\d{9,}e\+?\d\d?", text):
             number = Decimal(text.replace(",", "."))

@@ -1,5 +1,6 @@
 """What is added as one folder and one registry line works through the whole platform."""
 
+import csv
 import json
 import os
 import subprocess
@@ -82,3 +83,19 @@ def test_a_new_kind_is_read_live_replayed_stored_and_fetched(platform):
     assert done.returncode == 0, done.stderr
     watched = platform.command("watch", "ETH/USD.TOY|bid", "--count", "1", "--json")
     assert json.loads(watched.stdout).keys() == {"kind", "time", "ticker", "bid"}, watched.stderr
+
+
+def test_a_new_kind_is_imported_exported_and_undone(platform, tmp_path):
+    ticker, data = "SOL/USD.TOY", ["--data", str(platform.folder)]
+    (tmp_path / "own.csv").write_text("Time;Bid\n2024-01-01T00:00:00Z;10,5\n2024-01-01T00:00:01Z;-0,25\n")
+
+    def run(*arguments):
+        done = platform.command(*arguments)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    assert json.loads(run("import", str(tmp_path / "own.csv"), "--ticker", ticker, "--json", *data))["added"] == 2
+    run("export", ticker, "--kind", "bid", "--strict", "--output", str(tmp_path / "out.csv"))
+    assert [row["bid"] for row in csv.DictReader((tmp_path / "out.csv").read_text().splitlines())] == ["10.5", "-0.25"]
+    assert "deleted 2 rows" in run("import", "--undo", "own.csv", "--yes", *data)
+    assert json.loads(run("import", str(tmp_path / "out.csv"), "--ticker", ticker, "--json", *data))["added"] == 2

@@ -13,14 +13,18 @@ import pytest
 
 from relay.errors import PeerError, SettingsError
 from relay.files.reader import MarketFile
-from relay.protocol.ranges import describe
+from relay.protocol.kinds.registry import KINDS
+from relay.protocol.ranges import Range, describe
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import market_pb2, request_pb2
+from relay.tables.reader import open_tables
 from relay_client import AsyncClient
 from relay_client.sql import query as sql_query
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.integration.relay_client.test_commands import relay
+from tests.integration.spark_jobs.test_import_kinds import SAMPLES
 from tests.support.client_world import BTC, ready_world
+from tests.support.lake import lake_in
 from tests.support.other_programs import installed
 
 ETH, SOL = "ETH/USDT.BINANCE", "SOL/USD.KRAKEN"
@@ -244,3 +248,36 @@ def test_a_strict_export_of_a_whole_series_misses_what_the_inventory_misses(worl
         result = relay(world, "export", ticker, "--kind", "quote", "--strict", "--output", str(tmp_path / "q.parquet"))
         assert (len(series.missing), result.returncode) == (holes, 5 * holes)
         assert result.stderr.partition("; missing ")[2].strip() == describe(series.missing)
+
+
+WIDE_BOOK = "time,is_snapshot,side,price,amount\n" + "".join(
+    f"{T},true,bid,{10**6 - n}.12345678,123456.12345678\n" for n in range(3_100)
+)
+OWN_TRADES = (
+    "ticker,trade_number,time_ns,price,amount,backfill,received_ns,sequence,exchange_trade_id,is_block\n"
+    f"BTC/USDT:USDT.BYBIT,-5,{T}000000000,1,0,false,0,,,\n"
+    f"BTC/USDT:USDT.BYBIT,{T}000001,{T + 1}000000000,1,2,true,{T + 2}000000000,9,a-1,true\n"
+)
+
+
+@pytest.mark.parametrize("kind", [*SAMPLES, "tick"])
+def test_an_export_of_any_kind_is_imported_with_equal_rows(world, tmp_path, kind):
+    ticker = "BTC/USDT:USDT.BYBIT" if kind == "tick" else "BTC/USDT:USDT.BINANCE"
+    samples = {"tick": [("trades.csv", OWN_TRADES)], "book": [SAMPLES["book"], ("wide.csv", WIDE_BOOK)]}
+    for name, text in samples.get(kind) or [SAMPLES[kind]]:
+        (tmp_path / name).write_text(text)
+        run_import(ImportRequest([tmp_path / name], parse_ticker(ticker)), world.tables)
+
+    def stored(tables):
+        rows = open_tables(tables).read_records(KINDS[kind], [ticker], within=Range(0, 2**62))
+        return rows.drop_columns("imported_from").to_pylist()
+
+    for suffix in ("csv", "parquet"):
+        output = tmp_path / suffix / f"out.{suffix}"
+        done = relay(world, "export", ticker, "--kind", kind, "--output", str(output))
+        assert done.returncode == 0, done.stderr
+        other = lake_in(output.parent)
+        run_import(ImportRequest([output], parse_ticker(ticker)), other)
+        assert stored(other) == stored(world.tables)
+    if kind == "tick":
+        assert [(row["exchange_trade_id"], row["backfill"]) for row in stored(other)] == [(None, False), ("a-1", True)]

@@ -55,7 +55,7 @@ def _quoted(column: pa.Array) -> pa.Array:
     if any(check(column.type) for check in (types.is_decimal, types.is_integer, types.is_floating, types.is_timestamp)):
         return text
     is_formula = pc.and_not(
-        pc.match_substring_regex(text, r"^\s*[=+\-@\t\r]"), pc.match_substring_regex(text, r"^-\d+$")
+        pc.match_substring_regex(text, r"^\s*[=+\-@\t\r]"), pc.match_substring_regex(text, r"^-\d+(\.\d+)?$")
     )
     text = pc.if_else(is_formula, pc.binary_join_element_wise("'", text, ""), text)
     quoted = pc.binary_join_element_wise('"', pc.replace_substring(text, '"', '""'), '"', "")
