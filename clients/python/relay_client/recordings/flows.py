@@ -5,16 +5,15 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from fnmatch import fnmatchcase
 from functools import partial
 from typing import TYPE_CHECKING
 
 from relay.errors import AccessError, PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import BOOK, TICK
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, format_period
-from relay.protocol.ranges import Range, intersect, subtract
+from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS, checked_recording
 from relay.protocol.v1 import recording_pb2
 from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
@@ -23,7 +22,6 @@ from relay_client.common.flow import Flow
 from relay_client.common.times import TimeLike, parse_time_ns
 from relay_client.connection.context import ClientContext, answer_of, unexpected
 from relay_client.events.link import user_of
-from relay_client.history.book_flows import read_withdrawn
 from relay_client.market_flows import check_tickers, find_symbols
 from relay_client.values.recording import Recording
 
@@ -105,12 +103,12 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
             if kind == TICK.name and entry.since is not None:
                 start_ns = parse_time_ns(entry.since)
             found[kind] = (
-                list(tables.inventory(entry.name, kind=kind, since_ns=start_ns)),
+                list(tables.inventory(entry.name, kind=kind, since_ns=_midnight_ns(start_ns))),
                 start_ns,
                 now_ns - _STORING_NS,
             )
         since_ns = added_ns if entry.since is None else parse_time_ns(entry.since)
-        bars = tables.inventory(entry.name, kind=BARS, since_ns=since_ns) if entry.periods else []
+        bars = tables.inventory(entry.name, kind=BARS, since_ns=_midnight_ns(since_ns)) if entry.periods else []
         for period in entry.periods:
             stored = [one for one in bars if one.period_seconds == period]
             bounds = align_up_ns(since_ns, period), align_down_ns(now_ns - _FETCHING_NS, period)
@@ -124,9 +122,6 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
             skipped = yield from context.read(partial(_unserved, entry.tickers), timeout_s=timeout_s)
     shares = {}
     for name, (stored, start_ns, end_ns) in (yield from context.read(read, timeout_s=timeout_s)).items():
-        if name == BOOK.name:
-            for index, one in enumerate(stored):
-                stored[index] = yield from _upheld(context, one, start_ns, timeout_s)
         kind = name.partition(":")[0]
         tickers = [ticker for ticker in entry.tickers if (ticker, kind) not in skipped]
         shares[name] = _share(tickers, stored, start_ns, end_ns)
@@ -140,11 +135,9 @@ def _unserved(tickers: Sequence[str], tables: Tables) -> set[tuple[str, str]]:
     return {(market.market_id, one.kind) for market in markets for one in market.unserved}
 
 
-def _upheld(context: ClientContext, book: StoredSeries, start_ns: int, timeout_s: float | None) -> Flow[StoredSeries]:
-    """Take the withdrawn time out of what covers a book since a time."""
-    recent = [part for part in book.covered if part.end_ns > start_ns]
-    withdrawn = yield from read_withdrawn(context, book.ticker, recent, timeout_s=timeout_s)
-    return replace(book, covered=tuple(left for part in recent for left in subtract(part, withdrawn)))
+def _midnight_ns(time_ns: int) -> int:
+    """From the start of a day, the inventory is answered without reading a row."""
+    return align_down_ns(time_ns, 86_400)
 
 
 def _share(tickers: Sequence[str], stored: Iterable[StoredSeries], start_ns: int, end_ns: int) -> float | None:
