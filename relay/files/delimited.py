@@ -25,7 +25,7 @@ _SNIFFED_LINES = 200
 _LIST_LINE_BYTES_MAX = 4 * LINE_BYTES_MAX
 """An exported book has up to 3,000 levels in a line."""
 _BLOCK_BYTES = 4 * 2**20
-_NUMBER = re.compile(r"\s*[-+$€£]?\s*[.,]?\d[\d\s.,:/'+\-TZeE]*%?")
+_NUMBER = re.compile(r"\s*[-+\u2212$€£]?\s*[.,]?\d[\d\s.,:/'+\-TZeE]*%?")
 
 
 def delimited_table(content: FileContent) -> RawTable:

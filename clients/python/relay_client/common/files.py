@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import chain
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -22,7 +22,7 @@ __all__ = ["STANDARD_OUTPUT", "batch_writer", "encoded", "whole_file", "write_ba
 STANDARD_OUTPUT = Path("-")
 _TEXT_ROWS = 8_192
 """Rows that become text at once."""
-Rows = pa.Table | pa.RecordBatch
+Rows: TypeAlias = pa.Table | pa.RecordBatch
 
 
 @contextmanager
