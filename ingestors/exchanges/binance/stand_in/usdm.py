@@ -48,7 +48,7 @@ class UsdmRest(BinanceRest):
 
     def routes(self) -> Mapping[str, Handler]:
         """Return the handlers by path."""
-        handlers = {
+        handlers: dict[str, Handler] = {
             "time": self._time,
             "exchangeInfo": self._exchange_info,
             "depth": self._depth,

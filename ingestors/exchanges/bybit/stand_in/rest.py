@@ -117,8 +117,10 @@ class BybitRest(PlainRest):
         source = self._asked(call)
         count = min(int(call.parameters.get("limit", 60)), 1_000 if source.listing.settle else 60)
         rows = [
-            {"execId": trade_id(source.listing, one.number), "price": one.price, "size": one.amount}
-            | {
+            {
+                "execId": trade_id(source.listing, one.number),
+                "price": one.price,
+                "size": one.amount,
                 "side": "Buy" if one.taker_buy else "Sell",
                 "time": str(one.time_ms),
                 "isBlockTrade": False,
