@@ -57,7 +57,7 @@ def run(*, quick: bool) -> Report:
     context = multiprocessing.get_context("forkserver")
     context.set_forkserver_preload([__name__])
     with tempfile.TemporaryDirectory() as name, ProcessPoolExecutor(2, context, max_tasks_per_child=1) as pool:
-        ages = (4, 20) if quick else (30, 365)
+        ages = (5, 20) if quick else (30, 365)
         folders = [AgedFolder(Path(name, str(days)), days, 20 if quick else 300) for days in ages]
         list(pool.map(AgedFolder.create, folders))
         feeds = [pool.submit(folder.write_feed, kind) for folder in reversed(folders) for kind in FEEDS]
@@ -65,7 +65,7 @@ def run(*, quick: bool) -> Report:
             written.result()
         list(pool.map(AgedFolder.write_rest, folders))
         for case, work, goal in _WORK:
-            rounds = range(1 if quick else 3)
+            rounds = range(1 if quick else 2)
             costs = [[pool.submit(_measure, work, one, turn).result() for one in folders] for turn in rounds]
             young, old = (min(own) for own in zip(*costs, strict=True))
             for days, cost in zip(ages, (young, old), strict=True):

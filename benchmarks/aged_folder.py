@@ -78,29 +78,33 @@ class AgedFolder:
             parts.append(feed_rows(kind, self.tickers, times, number))
             number += _ROWS_A_DAY
             spans.append(feed_spans(kind, self.tickers, number - 1, times[-1], origin=str(start_ns)))
-        for hour, start_ns in enumerate(range(_TODAY_NS, NOW_NS, HOUR_NS)):
-            parts.append(feed_rows(kind, self.tickers, [start_ns], number + hour))
+        hours = enumerate(range(_TODAY_NS, NOW_NS, HOUR_NS))
+        today = [feed_rows(kind, self.tickers, [start_ns], number + hour) for hour, start_ns in hours]
         with closing(open_catalog(self.settings.tables())) as catalog:
-            _append(catalog, KINDS[kind].storage.table, parts)
+            _append(catalog, KINDS[kind].storage.table, [*parts, *today[:-1]])
+            # A start checks the files of the newest commit.
+            _append(catalog, KINDS[kind].storage.table, today[-1:])
         with pa.ipc.new_file(self.path / f"{kind}.spans", spans[0].schema) as file:
             file.write_table(pa.concat_tables(spans))
 
     def write_rest(self) -> None:
         """Add bars, coverage and the feeds' spans, and run maintenance."""
-        spans = pa.concat_tables(pa.ipc.open_file(self.path / f"{kind}.spans").read_all() for kind in FEEDS)
+        spans = [pa.ipc.open_file(self.path / f"{kind}.spans").read_all().to_batches() for kind in FEEDS]
         # A file of a million bars holds a little over two days.
         bars = [
             bar_rows(self.tickers, range(start_ns, min(NOW_NS, start_ns + 2 * DAY_NS), 6 * HOUR_NS))
             for start_ns in range(self.start_ns, NOW_NS, 2 * DAY_NS)
         ]
-        days = [Range(start_ns, start_ns + DAY_NS) for start_ns in range(self.start_ns, _TODAY_NS, DAY_NS)]
+        days = [Range(start_ns, start_ns + 5 * DAY_NS) for start_ns in range(self.start_ns, _TODAY_NS, 5 * DAY_NS)]
         quarters = [Range(start_ns, start_ns + _QUARTER_NS) for start_ns in range(_TODAY_NS, NOW_NS, _QUARTER_NS)]
         fetches = [coverage_of_fetch(ticker, span) for ticker in self.tickers for span in (*days, *quarters)]
         # Each quarter of an hour is first fetched as provisional.
         early = [row | {"covered": [], "provisional": row["covered"]} for row in fetches if row["rows"] == 15]
         with closing(open_catalog(self.settings.tables())) as catalog:
-            _append(catalog, SPANS_TABLE, [spans])
-            _append(catalog, OHLC_TABLE, bars)
+            by_day = [pa.Table.from_batches(batches) for batches in zip(*spans, strict=True)]
+            _append(catalog, SPANS_TABLE, by_day)
+            _append(catalog, OHLC_TABLE, bars[:-1])
+            _append(catalog, OHLC_TABLE, bars[-1:])
             _append(catalog, COVERAGE_TABLE, [pa.Table.from_pylist([*fetches, *early], COVERAGE_COLUMNS)])
         with closing(self.maintenance([NOW_NS])) as maintenance:
             if not maintenance.run(MaintenanceWork(is_removing_orphans=False), stopping=threading.Event()):

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import threading
 import uuid
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from itertools import pairwise
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
+from cachetools import LRUCache, cached
 from pyiceberg.io import FileIO
 from pyiceberg.io import pyarrow as iceberg
 from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
@@ -88,24 +91,22 @@ def write_file(
     metadata: TableMetadata, rows: pa.Table, io: FileIO, partition: PartitionKey | None, *, level: int | None = None
 ) -> DataFile:
     """Write the rows of one partition, at a compression level that is by default the table's."""
-    schema, properties = metadata.schema(), metadata.properties
-    locations = load_location_provider(metadata.location, properties)
+    locations = load_location_provider(metadata.location, metadata.properties)
     output = io.new_output(locations.new_data_location(f"{uuid.uuid4()}.parquet", partition))
-    fields, paths = iceberg.schema_to_pyarrow(schema), iceberg.parquet_path_to_id_mapping(schema)
-    rows = fitted(rows, pa.schema(f.with_type(pa.string()) if f.type == pa.large_string() else f for f in fields))
-    types = {path: schema.find_type(field_id) for path, field_id in paths.items()}
-    options, footers = parquet_options(properties), list[pq.FileMetaData]()
+    plan = _plan_of(metadata)
+    rows = fitted(rows, plan.columns)
+    options = parquet_options(metadata.properties)
+    footers: list[pq.FileMetaData] = []
     if options["compression"] == "zstd" and options["compression_level"] is None:
         options["compression_level"] = level
-    deltas = [path for path, kind in types.items() if isinstance(kind, LongType | TimestamptzType)]
     cuts, is_ordered = _layout(rows)
     with (
         output.create() as stream,
         pq.ParquetWriter(
             stream,
             rows.schema,
-            use_dictionary=[path for path, kind in types.items() if isinstance(kind, StringType)],
-            column_encoding=dict.fromkeys(deltas, "DELTA_BINARY_PACKED"),
+            use_dictionary=plan.texts,
+            column_encoding=dict.fromkeys(plan.integers, "DELTA_BINARY_PACKED"),
             store_schema=False,
             max_rows_per_page=2 * _GROUP_ROWS,
             metadata_collector=footers,
@@ -116,19 +117,50 @@ def write_file(
             writer.write_table(rows.slice(start, end - start))
         if is_ordered:
             writer.add_key_value_metadata({ORDERED_KEY: b"1"})
-    plan = iceberg.compute_statistics_plan(schema, properties)
     file = SummarizedFile.from_args(
         content=DataFileContent.DATA,
         file_path=output.location,
         file_format=FileFormat.PARQUET,
         partition=partition.partition if partition else Record(),
         file_size_in_bytes=len(output),
-        **iceberg.data_file_statistics_from_parquet_metadata(footers[0], plan, paths).to_serialized_dict(),
+        **iceberg.data_file_statistics_from_parquet_metadata(
+            footers[0], plan.statistics, plan.paths
+        ).to_serialized_dict(),
     )
     file.spec_id = partition.partition_spec.spec_id if partition else metadata.default_spec_id
     if isinstance(file, SummarizedFile) and source_columns(rows.column_names):
         file.summary = summarize(rows, file.file_size_in_bytes)
     return file
+
+
+class _Plan(NamedTuple):
+    """What all files of a schema have in common. Deriving it takes longer than writing a small file."""
+
+    columns: pa.Schema
+    paths: dict[str, int]
+    texts: list[str]
+    integers: list[str]
+    statistics: dict[int, iceberg.StatisticsCollector]
+
+
+def _plan_key(metadata: TableMetadata) -> Hashable:
+    settings = frozenset(item for item in metadata.properties.items() if item[0].startswith("write."))
+    return metadata.table_uuid, metadata.current_schema_id, metadata.last_column_id, settings
+
+
+@cached(LRUCache(64), key=_plan_key, lock=threading.Lock())
+def _plan_of(metadata: TableMetadata) -> _Plan:
+    schema = metadata.schema()
+    fields = iceberg.schema_to_pyarrow(schema)
+    paths = iceberg.parquet_path_to_id_mapping(schema)
+    types = {path: schema.find_type(field_id) for path, field_id in paths.items()}
+    return _Plan(
+        pa.schema(field.with_type(pa.string()) if field.type == pa.large_string() else field for field in fields),
+        paths,
+        [path for path, kind in types.items() if isinstance(kind, StringType)],
+        [path for path, kind in types.items() if isinstance(kind, LongType | TimestamptzType)],
+        iceberg.compute_statistics_plan(schema, metadata.properties),
+    )
 
 
 def _layout(rows: pa.Table) -> tuple[list[int], bool]:

@@ -122,7 +122,7 @@ def _followed(spans: pa.Table, runs: pa.Table) -> pa.Table:
 
 
 def _are_equal(left: pa.Table, right: pa.Table, names: Sequence[str]) -> np.ndarray:
-    return np.logical_and.reduce([pc.equal(left[name], right[name]).to_numpy() for name in names])
+    return np.asarray(np.all([pc.equal(left[name], right[name]).to_numpy() for name in names], axis=0))
 
 
 def _joined_fetches(spans: pa.Table) -> tuple[pa.Table, pa.Table]:

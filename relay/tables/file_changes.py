@@ -27,7 +27,7 @@ from pyiceberg.table.refs import MAIN_BRANCH, SnapshotRefType
 from pyiceberg.table.snapshots import Operation, Snapshot, SnapshotSummaryCollector, Summary, update_snapshot_summaries
 from pyiceberg.table.update import AddSnapshotUpdate, AssertRefSnapshotId, SetSnapshotRefUpdate
 
-from relay.tables.internals import LeanTransaction
+from relay.tables.internals import LeanTransaction, fields_of
 from relay.tables.manifests import FILE_SUMMARIES, Calendar, live_count, named, summaries_in, write_manifest
 from relay.tables.parallel import in_parallel
 from relay.tables.scan_cache import checked_entries, head_manifests
@@ -119,10 +119,10 @@ class FileChange:
         number = table.metadata.next_sequence_number()
         self._list = table.location_provider().new_metadata_location(f"snap-{self._snapshot_id}-{uuid.uuid4()}.avro")
         with write_manifest_list(
-            2, table.io.new_output(self._list), self._snapshot_id, parent_id, number, "gzip"
+            2, table.io.new_output(self._list), self._snapshot_id, parent_id, number, "deflate"
         ) as out:
             # The writer gives new manifests its sequence number, which a later try must not find there.
-            out.add_manifests([*(ManifestFile(*one) for one in self._written), *kept])
+            out.add_manifests([*(ManifestFile(*fields_of(one)) for one in self._written), *kept])
         snapshot = Snapshot(
             snapshot_id=self._snapshot_id,
             parent_snapshot_id=parent_id,
@@ -131,7 +131,9 @@ class FileChange:
             summary=self._summary(table, summary),
             schema_id=table.metadata.current_schema_id,
         )
-        moved = SetSnapshotRefUpdate(snapshot_id=self._snapshot_id, ref_name=MAIN_BRANCH, type=SnapshotRefType.BRANCH)
+        moved = SetSnapshotRefUpdate.model_validate(
+            {"snapshot-id": self._snapshot_id, "ref-name": MAIN_BRANCH, "type": SnapshotRefType.BRANCH}
+        )
         change.stage(
             (AddSnapshotUpdate(snapshot=snapshot), moved),
             (AssertRefSnapshotId(snapshot_id=parent_id, ref=MAIN_BRANCH),),

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from types import TracebackType
-from typing import Any
+from typing import Any, Self
 
 import pyarrow as pa
 from pyiceberg.avro.file import AvroOutputFile
@@ -17,14 +17,14 @@ from pyiceberg.expressions import BooleanExpression
 from pyiceberg.expressions.visitors import _StrictMetricsEvaluator
 from pyiceberg.io import OutputFile
 from pyiceberg.io.pyarrow import _determine_partitions, _get_parquet_writer_kwargs
-from pyiceberg.manifest import DEFAULT_READ_VERSION, DataFile, ManifestEntry, ManifestWriterV2
+from pyiceberg.manifest import DEFAULT_READ_VERSION, DataFile, ManifestEntry, ManifestFile, ManifestWriterV2
 from pyiceberg.partitioning import PartitionKey, PartitionSpec
 from pyiceberg.schema import Schema
 from pyiceberg.table import Table, Transaction
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.update import TableRequirement, TableUpdate, update_table_metadata
 
-__all__ = ["HeaderManifestWriter", "LeanTransaction", "all_rows_match", "parquet_options", "partitions_of"]
+__all__ = ["HeaderManifestWriter", "LeanTransaction", "all_rows_match", "fields_of", "parquet_options", "partitions_of"]
 
 
 class LeanTransaction(Transaction):
@@ -43,6 +43,9 @@ class LeanTransaction(Transaction):
     def __init__(self, table: Table) -> None:
         super().__init__(table)
         self._built: tuple[TableMetadata, tuple[TableUpdate, ...], TableMetadata] | None = None
+
+    def __enter__(self) -> Self:
+        return self
 
     @property
     def table(self) -> Table:
@@ -70,7 +73,7 @@ class HeaderManifestWriter(ManifestWriterV2):
     """Writes a manifest with further keys in its Avro header, and with all entries in one compressed block."""
 
     def __init__(self, metadata: TableMetadata, spec_id: int, output: OutputFile, snapshot_id: int) -> None:
-        super().__init__(metadata.specs()[spec_id], metadata.schema(), output, snapshot_id, "gzip")
+        super().__init__(metadata.specs()[spec_id], metadata.schema(), output, snapshot_id, "deflate")
         self.header: Mapping[str, str] = {}
 
     def new_writer(self) -> AvroOutputFile[ManifestEntry]:
@@ -98,6 +101,11 @@ class _OneBlock(AvroOutputFile[ManifestEntry]):
     ) -> None:
         super().write_block(self._entries)
         super().__exit__(kind, error, traceback)
+
+
+def fields_of(manifest: ManifestFile) -> list[Any]:
+    """Return the values from which a copy of a manifest's record is made; ``copy`` would share them."""
+    return manifest._data
 
 
 def all_rows_match(schema: Schema, matching: BooleanExpression) -> Callable[[DataFile], bool]:

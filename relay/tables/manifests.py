@@ -93,8 +93,10 @@ class Calendar(NamedTuple):
 
     def end_ns(self, window: int) -> int:
         """Return when a window ends."""
-        unit = "M" if isinstance(self.transform, MonthTransform) else "D"
-        return int(np.datetime64((window + 1) * self.width, unit).astype("datetime64[s]").astype(np.int64)) * 10**9
+        units = (window + 1) * self.width
+        if isinstance(self.transform, MonthTransform):
+            units = int(np.datetime64(units, "M").astype("datetime64[D]").astype(np.int64))
+        return units * 86_400 * 10**9
 
 
 def live_count(manifest: ManifestFile) -> int:

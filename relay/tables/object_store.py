@@ -10,6 +10,7 @@ import io
 import os
 import threading
 from contextlib import suppress
+from typing import Any
 
 import pyarrow as pa
 from cachetools import LRUCache, cached
@@ -104,13 +105,16 @@ class _Object(PyArrowFile):
         return super().__len__() if self._upload is None else self._upload.size
 
     def open(self, seekable: bool = True) -> InputStream:  # noqa: ARG002
-        content = self._store.kept(self._path)
+        content: Any = self._store.kept(self._path)
         if content is None:
             content = super().open()
             if content.size() <= _SMALL_BYTES or not self._path.endswith(".parquet"):
                 content = content.read()
             self._store.keep(self._path, content)
-        return pa.BufferReader(content) if isinstance(content, bytes) else pa.PythonFile(_Ranges(content), "r")
+        stream: InputStream = (
+            pa.BufferReader(content) if isinstance(content, bytes) else pa.PythonFile(_Ranges(content), "r")
+        )
+        return stream
 
     def create(self, overwrite: bool = False) -> OutputStream:  # noqa: ARG002
         self._store.forget(self._path)

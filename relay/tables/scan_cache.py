@@ -21,6 +21,7 @@ from pyiceberg.table.snapshots import Snapshot
 
 from relay.tables.catalog import DamagedTableError
 from relay.tables.files import is_local
+from relay.tables.internals import fields_of
 from relay.tables.parallel import in_parallel, prefetch
 from relay.tables.recovery import is_whole_avro
 from relay.tables.schema import fitted
@@ -66,7 +67,7 @@ def checked_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
 @cached(LRUCache(_SNAPSHOTS_MAX), key=lambda snapshot, _: snapshot.manifest_list, lock=threading.Lock())
 def manifests_of(snapshot: Snapshot, io: FileIO) -> list[_CachedManifest]:
     """Return the manifests of a snapshot."""
-    return [_CachedManifest(*manifest) for manifest in checked_manifests(snapshot, io)]
+    return [_CachedManifest(*fields_of(manifest)) for manifest in checked_manifests(snapshot, io)]
 
 
 def checked_manifests(snapshot: Snapshot, io: FileIO) -> list[ManifestFile]:
