@@ -18,7 +18,7 @@ from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
 from ingestors.exchanges.kraken.socket import KrakenProtocol
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.records import SimulatedListing, SimulatedTrade
-from ingestors.simulation.replay import Recording
+from ingestors.simulation.replay import ReplayedMarket
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import parse_iso_ns
 
@@ -30,7 +30,9 @@ _UUID = "132fb6ae-456b-4654-b4e0-d681ac05cea1"
 
 _TIME_US = 1_633_998_512_000_000
 _SOURCE = SimulatedListing("NKN/USDT", 8, 8, 0)
-_FEED = MarketFeed("NKNUSDT", Recording(ticker=parse_ticker("NKN/USDT.BINANCE"), listing=_SOURCE, end_ns=1, trades=()))
+_FEED = MarketFeed(
+    "NKNUSDT", ReplayedMarket(ticker=parse_ticker("NKN/USDT.BINANCE"), listing=_SOURCE, end_ns=1, trades=())
+)
 
 Plain = Callable[[bytes], list[tuple[object, ...]]]
 

@@ -118,7 +118,7 @@ def _our_bill(team: TeamTables, tickers: int, *, minutes: int) -> tuple[list[Req
     """Return the requests of the last minutes of an hour, and their seconds."""
     # With one snapshot, the files that a steady recording removes hours later are removed within the count.
     settings = JobSettings(**_options(team.settings), snapshots_max=1)
-    interval = settings.archive_seconds()
+    interval = settings.sink_seconds()
     recording = Recording(settings, tickers, MIDNIGHT_NS + _HOUR_NS - (minutes * 60 + interval) * SECOND_NS)
     recording.commit(interval)
     # The first run also looks for orphans, which is then due once a day.
@@ -163,8 +163,8 @@ def _open_day(report: Report, team: TeamTables, folder: Path, tickers: int, *, h
     report.ratio("files of the open day", files["S3"] / files["a local disk"], goal_max=1.2)
     # The most files wait just before the next compaction.
     team.proxy.delay_s = 0
-    for _ in range(settings.maintenance_compaction_seconds // settings.archive_seconds() - 1):
-        recording.commit(settings.archive_seconds())
+    for _ in range(settings.maintenance_compaction_seconds // settings.sink_seconds() - 1):
+        recording.commit(settings.sink_seconds())
     team.proxy.delay_s = _DELAY_S
     reading = json.dumps(_options(replace(team.settings, properties=team.reader_properties)))
     with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as client, team.proxy.counting() as requests:

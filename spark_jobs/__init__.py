@@ -3,3 +3,6 @@
 from relay.released import alias_modules
 
 alias_modules(__name__, {"imports.staging": "files.staging"}, into="relay")
+alias_modules(
+    __name__, {f"archive{name}": f"sink{name}" for name in ("", ".decode", ".holes", ".job", ".step", ".turns")}
+)

@@ -20,7 +20,6 @@ from relay.observability import StatusServer, new_counters
 from relay.tables.reader import open_tables
 from relay.tables.writer import open_writable_tables
 from relay.transport import new_context
-from spark_jobs.archive.job import ARCHIVES, ArchiveJob
 from spark_jobs.bars.job import BarsJob
 from spark_jobs.history.job import HistoryJob
 from spark_jobs.maintenance.service import MAINTENANCE, MaintenanceThread
@@ -33,18 +32,19 @@ from spark_jobs.runtime.session import open_session
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext, StreamJob
 from spark_jobs.runtime.supervised_query import SupervisedQuery
+from spark_jobs.sink.job import SINKS, SinkJob
 from spark_jobs.triggers.job import TriggersJob
 
 __all__ = ["STREAMING_JOBS", "keep_running", "run_jobs", "supervised"]
 
 
-def _archive(name: str, context: JobContext) -> ArchiveJob:
-    return ArchiveJob(context, open_writable_tables(context.settings.tables()), name)
+def _sink(name: str, context: JobContext) -> SinkJob:
+    return SinkJob(context, open_writable_tables(context.settings.tables()), name)
 
 
 STREAMING_JOBS: Mapping[str, Callable[[JobContext], StreamJob[Any, Any]]] = {
     "history": lambda context: HistoryJob(context, open_writable_tables(context.settings.tables())),
-    **{name: partial(_archive, name) for name in ARCHIVES},
+    **{name: partial(_sink, name) for name in SINKS},
     PAST: lambda context: PastJob(context, open_writable_tables(context.settings.tables())),
     "bars": lambda context: BarsJob(context, partial(open_tables, context.settings.tables())),
     "triggers": TriggersJob,
@@ -97,8 +97,8 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         opened.callback(threading.Thread(target=sockets.term, name="sockets-close", daemon=True).start)
         queries: list[SupervisedQuery] = []
         maintenance: MaintenanceThread | None = None
-        # "ticks" is the archive, with one query for each log topic, and one for fetched trades.
-        for name in (query for job in names for query in ([*ARCHIVES, PAST] if job == "ticks" else [job])):
+        # "ticks" is the sink, with one query for each log topic, and one for fetched trades.
+        for name in (query for job in names for query in ([*SINKS, PAST] if job == "ticks" else [job])):
             if name == MAINTENANCE:
                 maintenance = opened.enter_context(closing(MaintenanceThread(settings, counters)))
                 continue

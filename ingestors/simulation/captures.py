@@ -18,7 +18,7 @@ from pathlib import Path
 import msgspec
 
 from ingestors.simulation.books.recorded import RecordedBook
-from ingestors.simulation.replay import Recording, TradeRow, recording_of_trades
+from ingestors.simulation.replay import ReplayedMarket, TradeRow, replayed_trades
 from ingestors.simulation.stand_in import StandIn, stand_ins
 from relay.config.exchanges import registered_exchanges
 from relay.errors import PeerError, SettingsError
@@ -36,8 +36,8 @@ _TRADE_WORDS = re.compile(rb'[Tt]rades?"|match"')
 _CONNECTED = re.compile(rb"\S+ <-> ")
 
 
-def load_captures(path: Path) -> list[Recording]:
-    """Return a recording for each market with trades or a book. They go live after the last repeated trade.
+def load_captures(path: Path) -> list[ReplayedMarket]:
+    """Return a replayed market for each market with trades or a book. They go live after the last repeated trade.
 
     Raises:
         SettingsError: the file is no capture or holds neither.
@@ -71,7 +71,7 @@ def load_captures(path: Path) -> list[Recording]:
     # A subscriber starts at the book's snapshot, which may share its time with the first delta.
     live_ns = min([*([live_ns] if rows else []), *(book.times_ns[0] - 1 for book in books.values())])
     return [
-        recording_of_trades(
+        replayed_trades(
             parse_ticker(ticker),
             rows.get(ticker, ()),
             live_ns=live_ns,

@@ -11,7 +11,7 @@ import click
 import structlog
 
 from ingestors.simulation.captures import is_capture, load_captures
-from ingestors.simulation.replay import Recording, load_recording
+from ingestors.simulation.replay import ReplayedMarket, load_replayed
 from ingestors.simulation.replay_clock import LiveReplay, parse_speed
 from ingestors.simulation.server import SimulatedExchange
 from relay.errors import RelayError
@@ -103,7 +103,7 @@ def command(
 
 def _recordings(
     replay: Path | None, options: ReadOptions, *, ticker: str | None, exchange: str | None
-) -> list[Recording]:
+) -> list[ReplayedMarket]:
     if replay is None:
         if ticker or exchange:
             raise click.UsageError("--ticker and --exchange say what --replay FILE is served as; there is no --replay")
@@ -114,7 +114,7 @@ def _recordings(
         return load_captures(replay)
     if ticker is None:
         raise click.UsageError("--replay needs --ticker, such as --ticker XRP/ETH.BINANCE")
-    return [load_recording(replay, f"{ticker}.{exchange}" if exchange else ticker, options)]
+    return [load_replayed(replay, f"{ticker}.{exchange}" if exchange else ticker, options)]
 
 
 def _live_replay(speed: str | None, from_text: str | None) -> LiveReplay | None:

@@ -72,10 +72,10 @@ class SimulatedTrade:
 
 @dataclass(frozen=True, slots=True)
 class Candle:
-    """One candle. Optional fields are None when a recording does not hold them.
+    """One candle. Optional fields are None when a replayed market does not hold them.
 
     Attributes:
-        start_ns: start of the bar; off the grid where a recording has it so.
+        start_ns: start of the bar; off the grid where a replayed market has it so.
         open_units, high_units, low_units, close_units, vwap_units: at the listing's price decimals.
         volume_units, buy_volume_units: at its size decimals.
         quote_units, buy_quote_units: at its quote decimals.

@@ -23,7 +23,7 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import decimals_needed
 from relay.protocol.tickers import Ticker, parse_ticker
 
-__all__ = ["Recording", "TradeRow", "load_recording", "recording_of_trades"]
+__all__ = ["ReplayedMarket", "TradeRow", "load_replayed", "replayed_trades"]
 
 _MINUTE_NS = 60 * NANOSECONDS
 _EXACT = Context(prec=200, traps=[Inexact, InvalidOperation])
@@ -40,7 +40,7 @@ class TradeRow:
     taker_buy: bool
 
 
-class Recording:
+class ReplayedMarket:
     """A market made of a file's rows.
 
     Bars without a row stay absent: a file cannot say whether nothing was traded or nothing was recorded.
@@ -48,11 +48,11 @@ class Recording:
     Args:
         ticker: what it is served as.
         listing: scales; its history starts at the first row.
-        end_ns: the recording's end, where the exchange's clock stands.
+        end_ns: the replayed market's end, where the exchange's clock stands.
         trades: ascending by (time, id); candles are made of them.
         candles: ascending by start; served at their period, rolled up at multiples of it.
         period_seconds: the candles' period, 0 without candles.
-        live_ns: what lies up to there was known before the recording went live; by default nothing was.
+        live_ns: what lies up to there was known before the replayed market went live; by default nothing was.
         book: without one, the model makes a book around the trades.
     """
 
@@ -89,7 +89,7 @@ class Recording:
 
     @property
     def times_ns(self) -> Sequence[int]:
-        """Times of the trades, ascending; none of a recording of candles."""
+        """Times of the trades, ascending; none of a replayed market of candles."""
         return self._times_ns
 
     @property
@@ -98,7 +98,7 @@ class Recording:
         books_ns = self._book.times_ns[:1] if self._book else []
         return min([*self._times_ns[:1], *self._starts_ns[:1], *books_ns], default=self.end_ns)
 
-    def listed_by(self, time_ns: int) -> Recording:
+    def listed_by(self, time_ns: int) -> ReplayedMarket:
         """Return this recording as a market that exists at a time already, also before its first row."""
         other = copy(self)
         other.listing = replace(self.listing, listed_ns=min(self.listing.listed_ns, time_ns))
@@ -139,7 +139,7 @@ class Recording:
         return self._trades[max(start, 0) : max(end, 0)]
 
 
-def load_recording(path: Path, ticker: str, options: ReadOptions | None = None) -> Recording:
+def load_replayed(path: Path, ticker: str, options: ReadOptions | None = None) -> ReplayedMarket:
     """Read a file of trades or candles (``docs/files.md``) to be served as a ticker.
 
     An exchange's API cannot leave out ids or sides. Without ids, trades count from 1; without a side, a trade counts
@@ -161,22 +161,22 @@ def load_recording(path: Path, ticker: str, options: ReadOptions | None = None) 
         trades.append(
             TradeRow(number if rows[0]["id"] < 0 else row["id"], row["time"], row["price"], row["amount"], taker_buy)
         )
-    return recording_of_trades(parsed, trades)
+    return replayed_trades(parsed, trades)
 
 
-def recording_of_trades(
+def replayed_trades(
     ticker: Ticker,
     rows: Sequence[TradeRow],
     *,
     live_ns: int | None = None,
     book: RecordedBook | None = None,
     contract_size: Decimal | None = None,
-) -> Recording:
-    """Return the recording of a book or at least one trade; repeats of an id count once.
+) -> ReplayedMarket:
+    """Return the replayed market of a book or at least one trade; repeats of an id count once.
 
     Args:
         rows: in any order.
-        live_ns: what lies up to there was known before the recording went live.
+        live_ns: what lies up to there was known before the replayed market went live.
     """
     least = book.decimals if book else (0, 0)
     price_decimals = max(least[0], decimals_needed(row.price for row in rows))
@@ -195,10 +195,10 @@ def recording_of_trades(
     times_ns = [*(trade.time_ns for trade in trades), *(book.times_ns if book else ())]
     end_ns = (max(times_ns) // _MINUTE_NS + 1) * _MINUTE_NS  # the minute of the last row counts as complete
     listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, min(times_ns), contract_size=contract_size)
-    return Recording(ticker=ticker, listing=listing, end_ns=end_ns, trades=trades, live_ns=live_ns, book=book)
+    return ReplayedMarket(ticker=ticker, listing=listing, end_ns=end_ns, trades=trades, live_ns=live_ns, book=book)
 
 
-def _of_candles(ticker: Ticker, rows: Sequence[dict[str, Any]], period_seconds: int) -> Recording:
+def _of_candles(ticker: Ticker, rows: Sequence[dict[str, Any]], period_seconds: int) -> ReplayedMarket:
     def decimals(*names: str) -> int:
         return decimals_needed(row[name] for row in rows for name in names if row[name] is not None)
 
@@ -212,7 +212,7 @@ def _of_candles(ticker: Ticker, rows: Sequence[dict[str, Any]], period_seconds: 
     # The exchange's clock stops inside a last bar that the file marks as unfinished.
     end_ns = rows[-1]["time"] + period_seconds * NANOSECONDS // (2 if rows[-1]["is_unfinished"] else 1)
     candles = [_candle(row, listing) for row in rows]
-    return Recording(ticker=ticker, listing=listing, end_ns=end_ns, candles=candles, period_seconds=period_seconds)
+    return ReplayedMarket(ticker=ticker, listing=listing, end_ns=end_ns, candles=candles, period_seconds=period_seconds)
 
 
 def _candle(row: dict[str, Any], listing: SimulatedListing) -> Candle:
@@ -238,3 +238,9 @@ def _candle(row: dict[str, Any], listing: SimulatedListing) -> Candle:
 def _units(number: Decimal, decimals: int) -> int:
     """Return the exact units; of any size, since what fits no 64 bits must reach the one who reads it as it is."""
     return int(number.scaleb(decimals, _EXACT))
+
+
+# The released names.
+Recording = ReplayedMarket
+load_recording = load_replayed
+recording_of_trades = replayed_trades

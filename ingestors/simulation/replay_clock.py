@@ -14,7 +14,7 @@ from enum import StrEnum
 from fractions import Fraction
 
 from ingestors.released import add_aliases
-from ingestors.simulation.replay import Recording
+from ingestors.simulation.replay import ReplayedMarket
 from relay.errors import SettingsError
 
 __all__ = ["LiveReplay", "ReplayClock", "ReplayPace", "parse_speed"]
@@ -71,7 +71,7 @@ class ReplayClock:
         recordings: whose trades set the pace.
     """
 
-    def __init__(self, recordings: Iterable[Recording], replay: LiveReplay) -> None:
+    def __init__(self, recordings: Iterable[ReplayedMarket], replay: LiveReplay) -> None:
         recordings = tuple(recordings)
         self._times_ns = sorted(time_ns for recording in recordings for time_ns in recording.times_ns)
         self._end_ns = max(recording.end_ns for recording in recordings)

@@ -25,7 +25,7 @@ from ingestors.simulation.http_server import Clock, ShapeApplication
 from ingestors.simulation.limits import Limits
 from ingestors.simulation.market import ModelledMarket, modelled_markets
 from ingestors.simulation.records import MarketSource
-from ingestors.simulation.replay import Recording
+from ingestors.simulation.replay import ReplayedMarket
 from ingestors.simulation.replay_clock import LiveReplay, ReplayClock
 from ingestors.simulation.request_log import RequestLog
 from ingestors.simulation.socket_control import add_socket_control
@@ -75,7 +75,7 @@ class SimulatedExchange:
         port: int = 0,
         clock: Clock | None = None,
         wall_clock: Clock = time.time_ns,
-        recordings: Iterable[Recording] = (),
+        recordings: Iterable[ReplayedMarket] = (),
         faults: Iterable[HttpFault] = (),
         limits: Limits | None = None,
         replay: LiveReplay | None = None,
@@ -242,7 +242,7 @@ class SimulatedExchange:
         }
 
 
-def _replay_clock(recordings: tuple[Recording, ...], replay: LiveReplay | None) -> ReplayClock | None:
+def _replay_clock(recordings: tuple[ReplayedMarket, ...], replay: LiveReplay | None) -> ReplayClock | None:
     if replay is None:
         return None
     if not recordings:
@@ -250,7 +250,7 @@ def _replay_clock(recordings: tuple[Recording, ...], replay: LiveReplay | None) 
     return ReplayClock(recordings, replay)
 
 
-def _clock_of(recordings: tuple[Recording, ...], wall_clock: Clock) -> Clock:
+def _clock_of(recordings: tuple[ReplayedMarket, ...], wall_clock: Clock) -> Clock:
     """Return a clock that stands at the end of the last recording, so that its newest rows are the newest at all."""
     if not recordings:
         return wall_clock
@@ -258,7 +258,7 @@ def _clock_of(recordings: tuple[Recording, ...], wall_clock: Clock) -> Clock:
     return lambda: end_ns
 
 
-def _check_served(recordings: tuple[Recording, ...]) -> None:
+def _check_served(recordings: tuple[ReplayedMarket, ...]) -> None:
     for recording in recordings:
         if recording.ticker.exchange not in (served := registered_exchanges()):
             raise SettingsError(

@@ -36,7 +36,7 @@ class StandIn:
         socket_tails: routes below each base path.
         read_captured: returns the trades in a decoded message of a capture. Without it the adapter reads them.
         reads: whether it reads a captured connection to its exchange, by the URL.
-        serves: whether it serves a recording of its exchange, by the symbol.
+        serves: whether it serves a replayed market of its exchange, by the symbol.
     """
 
     name: str

@@ -9,12 +9,12 @@ import structlog
 
 from relay.access.table import Caller
 from relay.errors import PeerError, RelayError
-from relay.manager.engine.archive_watch import ArchiveWatch
 from relay.manager.engine.backfill import Backfill, wanted_ranges
 from relay.manager.engine.commands import Command, SendReply
 from relay.manager.engine.model import Job, JobKind, Route
 from relay.manager.engine.recording_health import FeedStates, RecordingHealth, restart_event
 from relay.manager.engine.recordings import ActiveMarkets, Entry, RecordingList
+from relay.manager.engine.sink_watch import SinkWatch
 from relay.manager.workers import Lane
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
@@ -89,10 +89,10 @@ class Recorder:
     ) -> None:
         self.recordings, self._backfill, self._reads = recordings, backfill, reads
         self._feeds = feeds
-        self._archive = ArchiveWatch(lag_max_ns)
+        self._sink = SinkWatch(lag_max_ns)
         self._compare_due_ns = 0
         self._is_comparing = False
-        self.health = RecordingHealth(feeds, self._archive, backfill.failures)
+        self.health = RecordingHealth(feeds, self._sink, backfill.failures)
         self._fetch_symbols = fetch_symbols
         self._markets: ActiveMarkets | None = None
         self._served: frozenset[str] = frozenset()
@@ -182,8 +182,8 @@ class Recorder:
 
     def _compare(self, now_ns: int) -> None:
         """Look for the rows of the earlier marks, and set new ones. Those age also while a read hangs."""
-        wanted = self._archive.wanted()
-        self._archive.note({feed: self._feeds.newest_of(feed) for feed in self.recordings.feeds}, now_ns)
+        wanted = self._sink.wanted()
+        self._sink.note({feed: self._feeds.newest_of(feed) for feed in self.recordings.feeds}, now_ns)
         if wanted and not self._is_comparing:
             self._is_comparing = True
             self._reads.lane.submit(partial(self._reads.having_rows, wanted), self._on_rows)
@@ -192,9 +192,9 @@ class Recorder:
         self._is_comparing = False
         if isinstance(result, RelayError):
             _log.warning("tables_not_read", error_code=result.code, error=str(result))
-            self._archive.read_error = str(result)
+            self._sink.read_error = str(result)
         else:
-            self._archive.found(result)
+            self._sink.found(result)
 
     def _on_markets(self, result: ActiveMarkets | RelayError, now_ns: int) -> None:
         if isinstance(result, RelayError):

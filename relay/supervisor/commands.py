@@ -98,7 +98,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
         # Its past is only what has been played.
         settings, no_first_request = settings.model_copy(update={"replay_speed": settings.replay_speed or "1"}), True
     elif settings.replay_file is not None:
-        _read_recording(settings.replay_file, settings)
+        _read_replay_file(settings.replay_file, settings)
     console = Console(stderr=True, highlight=False, soft_wrap=True)
     started_s = time.monotonic()
 
@@ -197,7 +197,7 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
     raise SystemExit(0 if parts and all(map(is_working, parts)) else 1)
 
 
-def _read_recording(path: Path, settings: UpSettings) -> None:
+def _read_replay_file(path: Path, settings: UpSettings) -> None:
     """Refuse an unreadable file before any process starts, and show what was assumed about a readable one."""
     from relay.files.reader import MarketFile
 

@@ -70,13 +70,13 @@ class UpSettings(ApplicationSettings):
         BUILT_IN_EXCHANGES, min_length=1, description="exchanges that the ingestor serves"
     )
     seed: int = Field(default=1, ge=0, description="seed of the simulated market")
-    replay_file: Path | None = Field(None, description="recording that the simulated exchange serves")
-    replay_ticker: str = Field("", description="ticker of the recording")
+    replay_file: Path | None = Field(None, description="file that the simulated exchange serves")
+    replay_ticker: str = Field("", description="ticker of that file")
     replay_speed: str = Field(
         "", pattern=r"^(|step|max|[0-9]+(\.[0-9]+)?)$", description="pace of a capture: a factor (1), max or step"
     )
     replay_options: ReadOptions = Field(default_factory=ReadOptions)
-    """How the recording is read: the options of ``relay import``, such as ``{"timezone": "UTC"}``."""
+    """How the file is read: the options of ``relay import``, such as ``{"timezone": "UTC"}``."""
     ready_seconds: int = Field(default=180, ge=5, le=3_600, description="how long the start may take")
     stop_seconds: int = Field(default=40, ge=2, le=300, description="how long the processes may take to stop")
     jobs: tuple[JobName, ...] = Field(

@@ -1,4 +1,4 @@
-"""Bars that have to be made from stored ticks: a thread that waits until the archive is far enough, and makes them."""
+"""Bars that have to be made from stored ticks: a thread that waits until the sink is far enough, and makes them."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class BarStore:
 
     Args:
         open_lake: opens the tables; called on the thread.
-        cluster_id, topic_id: the log that the archive's offsets must be of.
+        cluster_id, topic_id: the log that the sink's offsets must be of.
         waiting: what waited when the state was saved.
         holes: by ticker, the trades that the log has lost, which ``market.gaps`` may not list yet.
     """
@@ -124,7 +124,7 @@ class BarStore:
         self._wanted.set()
 
     def hold(self, partition: int, *, trade_offset: int, gap_offset: int) -> None:
-        """Make nothing before the archive has this trade and gap: what comes next is in another partition."""
+        """Make nothing before the sink has this trade and gap: what comes next is in another partition."""
         with self._lock:
             trade, gap = self._needed.get(partition, (-1, -1))
             self._needed[partition] = max(trade, trade_offset), max(gap, gap_offset)
@@ -169,7 +169,7 @@ class BarStore:
             lake.close()
 
     def _turn(self, lake: BarLake) -> int:
-        """Make what the archive is far enough for; return how many buckets that were."""
+        """Make what the sink is far enough for; return how many buckets that were."""
         ticks, gaps = (
             lake.offsets(name, job=_ARCHIVE_JOB, cluster_id=self._log_id[0], topic_id=self._log_id[1]).end_offsets
             for name in (TICKS_TABLE, GAPS_TABLE)

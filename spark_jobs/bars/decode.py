@@ -37,7 +37,7 @@ class FeedRecord(NamedTuple):
 
 
 def bar_events(records: pa.Table) -> Iterator[FeedRecord]:
-    """Yield decoded records in log order. Invalid ones are skipped; the archive quarantines them.
+    """Yield decoded records in log order. Invalid ones are skipped; the sink quarantines them.
 
     Args:
         records: columns :data:`~spark_jobs.runtime.records.RECORD_COLUMNS`, and ``time_ms`` where it is known.
@@ -91,7 +91,7 @@ def _event(message: Message, record: RawRecord) -> FeedRecord | None:
 
 
 def _trade(tick: market_pb2.Tick, number: int, offset: int) -> BarTrade:
-    # As the archive does, so that both make the same bar.
+    # As the sink does, so that both make the same bar.
     quote, quote_decimals = quote_of(tick)
     return BarTrade(
         number,

@@ -79,7 +79,7 @@ class RebuiltBars(NamedTuple):
 def bars_from_ticks(selection: BarSelection) -> RebuiltBars:
     """Return one row for every selected bucket that has trades."""
     session, period_ns = selection.session, selection.period_seconds * NANOSECONDS
-    # The archive commits gaps before ticks, so gaps that are read second include all that concern these ticks.
+    # The sink commits gaps before ticks, so gaps that are read second include all that concern these ticks.
     all_ticks = selection.rows(TICKS_TABLE)
     ticks = all_ticks.where(f.col("time_ns") >= selection.within.start_ns)
     gap_rows = selection.rows(GAPS_TABLE).toArrow()

@@ -1,6 +1,6 @@
 """``keep_days``: moves each kind's cut-off, by whole UTC days, and deletes what lies before it.
 
-One wrong clock must not destroy an archive. So the cut-off counts back from the newest stored row if that is older than
+One wrong clock must not destroy the tables. So the cut-off counts back from the newest stored row if that is older than
 the clock, and it moves only a few days at once unless the operator says so (decision 0075).
 """
 

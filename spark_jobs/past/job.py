@@ -22,16 +22,16 @@ from relay.tables.schema import (
     TICKS_TABLE,
 )
 from relay.tables.writer import IcebergTables
-from spark_jobs.archive.turns import TICK_WRITERS
 from spark_jobs.past.step import PastParameters, PastResult, past_step
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
 from spark_jobs.runtime.table_sink import TableSink
+from spark_jobs.sink.turns import TICK_WRITERS
 
 __all__ = ["PAST", "PastJob"]
 
 PAST = "past"
 _BATCH_RECORDS_MAX = 64
-"""Two million trades. The archive of live ticks waits while a micro-batch runs."""
+"""Two million trades. The sink of live ticks waits while a micro-batch runs."""
 
 
 class PastJob(StreamJob[PastParameters, PastResult]):

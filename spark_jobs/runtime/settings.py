@@ -87,7 +87,7 @@ class JobSettings(LogClientSettings):
         None,
         ge=0,
         le=10_000_000,
-        description="the archive, bars and triggers run micro-batches of more ticks on executors; 0 runs all there; "
+        description="the sink, bars and triggers run micro-batches of more ticks on executors; 0 runs all there; "
         "unset: a default for each job and kind of master",
     )
     tick_bars_wait_seconds: int = Field(
@@ -107,7 +107,7 @@ class JobSettings(LogClientSettings):
         30_000,
         ge=1,
         le=10_000_000,
-        description="log records in a micro-batch of the tick archive; a record holds up to 100 ticks",
+        description="log records in a micro-batch of the sink; a record holds up to 100 ticks",
     )
     bars_periods: tuple[int, ...] = Field(
         (60,), description="periods in seconds that are made for every live ticker, besides the subscribed ones"
@@ -196,8 +196,8 @@ class JobSettings(LogClientSettings):
             for one in topics
         ]
 
-    def archive_seconds(self) -> int:
-        """Return the time between two commits of an archive."""
+    def sink_seconds(self) -> int:
+        """Return the time between two commits of the sink."""
         is_chosen = "ticks_trigger_seconds" in self.model_fields_set
         is_local = self.warehouse.startswith("file:") or "://" not in self.warehouse
         return self.ticks_trigger_seconds if is_chosen or is_local else _OBJECT_STORE_SECONDS

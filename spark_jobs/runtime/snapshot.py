@@ -28,7 +28,7 @@ class JobSnapshot(msgspec.Struct, frozen=True):
     Attributes:
         cursors: by topic, without prefix. Of the job's output topic: everything before has been announced.
         shards: their encoded states.
-        pending: bars that wait for the tick archive: ticker, period, start, trade offset, gap offset, partition.
+        pending: bars that wait for the sink: ticker, period, start, trade offset, gap offset, partition.
     """
 
     cluster_id: str

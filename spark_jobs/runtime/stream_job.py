@@ -29,7 +29,7 @@ __all__ = ["BatchEnd", "JobContext", "ShardState", "StepFunction", "StreamJob", 
 Parameters = TypeVar("Parameters")
 Result = TypeVar("Result")
 _DRIVER_LIMITS = {
-    "archive": ((10_000, 25_000), (0, 0)),
+    "sink": ((10_000, 25_000), (0, 0)),
     "bars": ((25_000, 500_000), (10_000, 10_000)),
     "triggers": ((25_000, 500_000), (2_500, 2_500)),
 }

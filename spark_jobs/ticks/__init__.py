@@ -1,1 +1,1 @@
-"""Checks and columnar decoding of logged ticks, shared by the archive, bars and triggers."""
+"""Checks and columnar decoding of logged ticks, shared by the sink, bars and triggers."""

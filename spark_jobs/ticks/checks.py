@@ -1,4 +1,4 @@
-"""What makes a tick in the log valid, for the archive, bars and triggers alike."""
+"""What makes a tick in the log valid, for the sink, bars and triggers alike."""
 
 from __future__ import annotations
 

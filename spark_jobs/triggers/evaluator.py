@@ -169,7 +169,7 @@ class TriggerEvaluator:
         return fired
 
     def take_series(self, records: Iterable[RawRecord]) -> list[OwnedMatch]:
-        """Take records of the series' topics, in the order of the log. The archive quarantines invalid ones."""
+        """Take records of the series' topics, in the order of the log. The sink quarantines invalid ones."""
         self._follow_sources()
         fired: list[OwnedMatch] = []
         for record in records:

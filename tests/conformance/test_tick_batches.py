@@ -30,7 +30,7 @@ from spark_jobs.bars.engine.values import BarRules
 from spark_jobs.bars.step import BarParameters, bars_step
 from spark_jobs.bars.wanted import WantedPeriods
 from spark_jobs.runtime.records import RECORD_SCHEMA
-from tests.support.archive import decode_ticks
+from tests.support.sink import decode_ticks
 
 TICKERS = ("BTC/USDT.BINANCE", "ETH/USDT.BINANCE")
 START_NS, EPOCH = 1_700_000_000 * 10**9, 9

@@ -58,3 +58,12 @@ def test_the_file_reader_imports_by_its_released_path():
     from relay.files.reader import MarketFile
 
     assert RecordedFile is MarketFile
+
+
+def test_the_sink_and_the_replay_import_by_their_released_names():
+    from spark_jobs.archive.job import ArchiveJob
+
+    from ingestors.simulation.replay import Recording, ReplayedMarket
+    from spark_jobs.sink.job import SinkJob
+
+    assert (ArchiveJob, Recording) == (SinkJob, ReplayedMarket)

@@ -8,9 +8,9 @@ from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from ingestors.engine.slots.leases import SlotEngine
 from ingestors.live.service import LiveService
-from relay.manager.engine.archive_watch import ArchiveWatch
 from relay.manager.engine.feed_watchdog import FeedWatchdog
 from relay.manager.engine.realtime import RealtimeTable
+from relay.manager.engine.sink_watch import SinkWatch
 from relay.manager.service import ManagerService
 from relay.protocol.id_series import SERIES_STEP
 from tests.simulation.checks import progress
@@ -77,7 +77,7 @@ def _the_archive_lags(world):
 
 
 def _health_ignores_the_tables(monkeypatch):
-    monkeypatch.setattr(ArchiveWatch, "unstored", lambda *_: None)
+    monkeypatch.setattr(SinkWatch, "unstored", lambda *_: None)
 
 
 def _an_ingestor_dies_after_the_clock_is_set_back(world):

@@ -15,7 +15,7 @@ from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.feeds.values import LiveTrade, LostCause
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.ranges import Range
-from tests.support.archive import decode_ticks
+from tests.support.sink import decode_ticks
 
 TICKER = "BTC/USDT.BINANCE"
 SECOND = 10**9

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
-from relay.manager.engine.archive_watch import ArchiveWatch
 from relay.manager.engine.recordings import Entry
+from relay.manager.engine.sink_watch import SinkWatch
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.recordings import BARS
@@ -85,9 +85,9 @@ class RecordingHealth:
         read_error: why the tables could not tell what is to be fetched; empty if they could.
     """
 
-    def __init__(self, feeds: FeedStates, archive: ArchiveWatch, fetch_failures: Mapping[tuple[str, int], str]) -> None:
+    def __init__(self, feeds: FeedStates, sink: SinkWatch, fetch_failures: Mapping[tuple[str, int], str]) -> None:
         self._feeds = feeds
-        self._archive = archive
+        self._sink = sink
         self._fetch_failures = fetch_failures
         self.problems: dict[str, list[Problem]] = {}
         self.stalled: set[str] = set()
@@ -152,7 +152,7 @@ class RecordingHealth:
 
     def _of_feed(self, place: _Place, now_ns: int) -> Problem | None:
         feed = feed_name(place.ticker, place.kind)
-        unstored = self._archive.unstored(feed, now_ns)
+        unstored = self._sink.unstored(feed, now_ns)
         since_ns = now_ns if unstored is None else unstored.since_ns
         if error := self._feeds.log_error_of(feed):
             return Problem(place, Cause.REFUSED, f"the event log does not take its records: {error}", since_ns)

@@ -132,7 +132,7 @@ class PendingBucket(NamedTuple):
     partition: int
 
     def within(self, ends: Mapping[int, int]) -> PendingBucket:
-        """Return it without offsets that the log has lost, at or after ``ends``: the archive may never reach those."""
+        """Return it without offsets that the log has lost, at or after ``ends``: the sink may never reach those."""
         bucket, end = self.bucket, ends.get(self.partition)
         if end is None:
             return self

@@ -13,7 +13,7 @@ from ingestors.engine.slots.job_state import JobResult
 from ingestors.simulation.faults import FaultKind, HttpFault, RetryAfter
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.records import Visible
-from ingestors.simulation.replay import load_recording
+from ingestors.simulation.replay import load_replayed
 from ingestors.simulation.server import SimulatedExchange
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
@@ -265,7 +265,7 @@ def test_a_symbols_job_writes_every_market(name: str, api: str, symbol: str, sha
 
 
 def test_a_replayed_recording_comes_out_row_for_row(recorded_data: Path) -> None:
-    recording = load_recording(recorded_data / "binance" / "XRPETH-1m-2019-10-11_13.parquet", ticker="XRP/ETH.BINANCE")
+    recording = load_replayed(recorded_data / "binance" / "XRPETH-1m-2019-10-11_13.parquet", ticker="XRP/ETH.BINANCE")
     span = Range(recording.end_ns - 24 * 3_600 * NANOSECONDS, recording.end_ns)
 
     async def scene() -> Bench:

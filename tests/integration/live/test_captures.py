@@ -17,7 +17,7 @@ import pytest
 
 from ingestors.exchanges.binance.stand_in.payloads import AGGREGATE_OFFSET
 from ingestors.simulation.captures import load_captures
-from ingestors.simulation.replay import Recording, load_recording
+from ingestors.simulation.replay import ReplayedMarket, load_replayed
 from ingestors.simulation.replay_clock import LiveReplay, ReplayPace
 from ingestors.simulation.socket_values import SessionLimits
 from relay.protocol.scaled import from_scaled
@@ -102,7 +102,7 @@ def path(captures: list[Path], kafka: RunningKafka, tmp_path_factory: pytest.Tem
 
 
 @contextlib.contextmanager
-def exchange(path: LivePath, recordings: Iterable[Recording]) -> Iterator[str]:
+def exchange(path: LivePath, recordings: Iterable[ReplayedMarket]) -> Iterator[str]:
     """An exchange that sends recordings as it is told, served by an ingestor that asks for aggregates by their ids."""
     running = ExchangeThread(
         recordings=recordings,
@@ -165,7 +165,7 @@ def test_recorded_trades_over_a_bad_socket_come_in_sequence_when_strict_and_as_t
         {"kind": "reorder", "percent": 5, "window": 3, "delay_ms": 20},
         {"kind": "disconnect", "every_trades": 3_000},
     ]
-    recording = load_recording(recorded_data / "binance" / TRADES, XRP)
+    recording = load_replayed(recorded_data / "binance" / TRADES, XRP)
     with (
         exchange(path, [recording]) as url,
         path.client() as client,

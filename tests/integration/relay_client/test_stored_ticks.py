@@ -22,8 +22,8 @@ from relay.tables.schema import GAPS_TABLE
 from relay.tables.writer import open_writable_tables
 from relay_client import AsyncClient, Bar, Gap, MissingIds, Tick
 from tests.integration.relay_client.test_commands import relay
-from tests.support.archive import decode_ticks
 from tests.support.client_world import BTC, GatewayWorld
+from tests.support.sink import decode_ticks
 
 SECOND = 10**9
 DAY_NS = 86_400 * SECOND

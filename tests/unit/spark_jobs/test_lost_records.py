@@ -8,10 +8,10 @@ import pytest
 from relay.protocol.v1 import trigger_pb2
 from relay.tables.schema import GAPS_COLUMNS
 from relay_client.pattern_builder import when
-from spark_jobs.archive.holes import ArchiveHoles, id_runs
 from spark_jobs.bars.engine.builder import BarBuilder
 from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, MadeBar
 from spark_jobs.runtime.causes import is_damage, root_cause
+from spark_jobs.sink.holes import SinkHoles, id_runs
 from spark_jobs.triggers.evaluator import TriggerEvaluator
 from tests.support.logged_feed import STEP_NS, LoggedFeed, S, random_trades
 from tests.unit.spark_jobs.triggers.worlds import BASE, BTC, IDS
@@ -79,14 +79,14 @@ def gaps(*rows):
 
 
 def test_the_archive_misses_the_ids_after_its_newest_trade_until_they_come():
-    holes = ArchiveHoles({BTC: (10, 10)})
+    holes = SinkHoles({BTC: (10, 10)})
     assert holes.take(ticks(15, 14, 14), gaps()) == [(BTC, 11, 13, 10, 14)]
     assert holes.take(ticks(11, 12, 16), gaps(("OPEN", 11, 13))) == [(BTC, 11, 13, 10, 14)]
     assert holes.take(ticks(13), gaps(("FILLED", 11, 13))) == []
 
 
 def test_the_archive_leaves_a_gap_to_its_feed_unless_the_fill_is_lost():
-    holes = ArchiveHoles({})
+    holes = SinkHoles({})
     assert holes.take(ticks(1, 5, 9), gaps(("OPEN", 2, 4), ("OPEN", 6, 8), ("UNFILLABLE", 6, 8))) == []
     assert holes.take(ticks(2), gaps(("FILLED", 2, 4))) == [(BTC, 3, 4, 1, 5)]
     assert holes.take([], gaps(("OPEN", 3, 4), ("UNFILLABLE", 3, 4))) == []

@@ -100,9 +100,9 @@ def test_the_ticks_in_its_records_decide_where_a_micro_batch_runs(driven):
 
 
 def test_a_cluster_archives_on_executors_and_one_setting_sends_every_job_there():
-    assert JobContext(JobSettings(), None, None, Counters(), is_cluster=True).driver_limits("archive") == (0, 0)
+    assert JobContext(JobSettings(), None, None, Counters(), is_cluster=True).driver_limits("sink") == (0, 0)
     forced = JobContext(JobSettings(driver_ticks_max=0), None, None, Counters())
-    assert {forced.driver_limits(job) for job in ("archive", "bars", "triggers")} == {(0, 0)}
+    assert {forced.driver_limits(job) for job in ("sink", "bars", "triggers")} == {(0, 0)}
 
 
 def test_an_idle_job_skips_any_backlog_unread_and_gets_the_records_that_come_with_its_parameters(driven, monkeypatch):

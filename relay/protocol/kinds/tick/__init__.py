@@ -1,4 +1,4 @@
-"""Trades. For speed, the ingestor, the archive and the SDK each have a path of their own for them."""
+"""Trades. For speed, the ingestor, the sink and the SDK each have a path of their own for them."""
 
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.v1 import market_pb2

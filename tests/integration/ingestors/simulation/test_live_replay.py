@@ -19,7 +19,7 @@ from aiohttp import WSMsgType
 
 from ingestors.simulation.captures import load_captures
 from ingestors.simulation.limits import Limits
-from ingestors.simulation.replay import load_recording
+from ingestors.simulation.replay import load_replayed
 from ingestors.simulation.replay_clock import LiveReplay, ReplayPace
 from ingestors.simulation.socket_values import SessionLimits
 from relay.errors import SettingsError
@@ -134,12 +134,12 @@ def test_all_recorded_trades_go_over_the_socket_as_fast_as_it_goes(recorded_data
         assert turnover(rows, price=2) == expected
         assert await rest_rows(conversation, "binance", "XRP/ETH", count=1_000) == rows[-1_000:]
 
-    recording = load_recording(path, "XRP/ETH.BINANCE")
+    recording = load_replayed(path, "XRP/ETH.BINANCE")
     converse(steps, recordings=[recording], replay=LiveReplay(ReplayPace.MAX), limits=GENEROUS)
 
 
 def test_rest_never_serves_what_the_socket_has_not_sent(recorded_data: Path) -> None:
-    recording = load_recording(recorded_data / "binance" / TRADES, "XRP/ETH.BINANCE")
+    recording = load_replayed(recorded_data / "binance" / TRADES, "XRP/ETH.BINANCE")
 
     async def steps(conversation: Conversation) -> None:
         async with conversation.subscribed("binance", "XRP/ETH") as listener:
@@ -159,7 +159,7 @@ def test_rest_never_serves_what_the_socket_has_not_sent(recorded_data: Path) -> 
 
 
 def test_time_stands_until_somebody_subscribes_and_then_moves_by_the_factor(recorded_data: Path) -> None:
-    recording = load_recording(recorded_data / "binance" / TRADES, "XRP/ETH.BINANCE")
+    recording = load_replayed(recorded_data / "binance" / TRADES, "XRP/ETH.BINANCE")
     wall = HandClock(10**18)
 
     async def steps(conversation: Conversation) -> None:
@@ -182,7 +182,7 @@ def test_time_stands_until_somebody_subscribes_and_then_moves_by_the_factor(reco
 
 def test_a_replay_with_faults_still_accounts_for_every_trade(recorded_data: Path) -> None:
     """Case 59: 5 % doubled, 5 % reordered, disconnects; each trade was sent, and the counts balance."""
-    recording = load_recording(recorded_data / "binance" / TRADES, "XRP/ETH.BINANCE")
+    recording = load_replayed(recorded_data / "binance" / TRADES, "XRP/ETH.BINANCE")
     ids = [trade.trade_id for trade in recording.trades(0, 12_477)]
     faults = [
         {"kind": "double", "percent": 5},

@@ -18,7 +18,7 @@ import pytest
 
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.limits import Limits
-from ingestors.simulation.replay import load_recording
+from ingestors.simulation.replay import load_replayed
 from ingestors.simulation.server import SimulatedExchange
 from relay.errors import SettingsError
 from relay.protocol.times import parse_iso_ns
@@ -319,7 +319,7 @@ def test_a_replayed_recording_is_paged_to_exactly_its_candles(recorded_data: Pat
     names = ("open", "high", "low", "close", "volume")
     numbers = [[Decimal(repr(value)) for value in table.column(name).to_pylist()] for name in names]
     expected = list(zip(starts, *numbers, strict=True))
-    recording = load_recording(folder / f"XRPETH-{kind}-2019-10-11_13.parquet", "XRP/ETH.BINANCE")
+    recording = load_replayed(folder / f"XRPETH-{kind}-2019-10-11_13.parquet", "XRP/ETH.BINANCE")
 
     async def steps(browser: Browser) -> None:
         server_ms = (await browser.get("/binance/api/v3/time")).value["serverTime"]
@@ -346,7 +346,7 @@ def test_a_replayed_recording_is_paged_to_exactly_its_candles(recorded_data: Pat
 def test_replayed_trades_page_in_the_shapes_of_all_three_exchanges(recorded_data: Path) -> None:
     path = recorded_data / "binance" / "XRPETH-trades-2019-10-11_13.parquet"
     ids = pq.ParquetFile(path).read().column("id").to_pylist()
-    recordings = [load_recording(path, f"XRP/ETH.{name}") for name in ("BINANCE", "KRAKEN", "COINBASE")]
+    recordings = [load_replayed(path, f"XRP/ETH.{name}") for name in ("BINANCE", "KRAKEN", "COINBASE")]
 
     async def steps(browser: Browser) -> None:
         binance: list[int] = []
@@ -374,7 +374,7 @@ def test_replayed_trades_page_in_the_shapes_of_all_three_exchanges(recorded_data
 def test_a_recording_of_an_exchange_that_is_not_served_is_refused(tmp_path: Path) -> None:
     (tmp_path / "a.csv").write_text("time,price,amount,side\n1735689600000,1,1,buy\n")
     with pytest.raises(SettingsError, match="BINANCE, KRAKEN, COINBASE"):
-        SimulatedExchange(recordings=[load_recording(tmp_path / "a.csv", "BTC/USD.ELSEWHERE")])
+        SimulatedExchange(recordings=[load_replayed(tmp_path / "a.csv", "BTC/USD.ELSEWHERE")])
 
 
 def test_a_taken_port_is_named() -> None:

@@ -18,9 +18,9 @@ from relay.tables.settings import TableSettings
 from relay.tables.writer import open_writable_tables
 from spark_jobs.history.decode import decode_records
 from spark_jobs.runtime.records import RECORD_COLUMNS
-from tests.support.archive import decode_ticks
 from tests.support.batches import BTC, FETCHED_NS, batch, tick_bar
 from tests.support.lake import bars, contents, lake_in
+from tests.support.sink import decode_ticks
 
 EVERYTHING = Range(0, 4 * 10**18)
 REACHED = SourceOffsets("history", "c", "t", {0: 9})

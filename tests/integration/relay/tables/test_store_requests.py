@@ -162,6 +162,6 @@ def test_compaction_deletion_and_retention_get_through_beside_an_archive_that_ne
 
 
 def test_an_object_store_gets_fewer_commits_unless_the_setting_is_given():
-    assert JobSettings().archive_seconds() == 5
-    assert JobSettings(warehouse="s3://lake/warehouse").archive_seconds() == 25
-    assert JobSettings(warehouse="s3://lake/warehouse", ticks_trigger_seconds=5).archive_seconds() == 5
+    assert JobSettings().sink_seconds() == 5
+    assert JobSettings(warehouse="s3://lake/warehouse").sink_seconds() == 25
+    assert JobSettings(warehouse="s3://lake/warehouse", ticks_trigger_seconds=5).sink_seconds() == 5

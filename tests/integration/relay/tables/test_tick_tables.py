@@ -17,7 +17,7 @@ from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import LakeTables, open_tables
 from relay.tables.schema import TICKS_TABLE
 from relay.tables.writer import IcebergTables, open_writable_tables
-from tests.support.archive import decode_ticks
+from tests.support.sink import decode_ticks
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 SECOND = 10**9

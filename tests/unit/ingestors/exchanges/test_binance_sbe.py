@@ -16,7 +16,7 @@ from ingestors.exchanges.binance.transport import api_key_headers, sbe_protocol
 from ingestors.settings import IngestorSettings
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.records import SimulatedListing, SimulatedTrade
-from ingestors.simulation.replay import Recording
+from ingestors.simulation.replay import ReplayedMarket
 from relay.errors import SettingsError
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.tickers import parse_ticker
@@ -171,7 +171,7 @@ def test_arbitrary_bytes_raise_nothing(data: bytes) -> None:
 def test_the_simulated_exchange_writes_what_the_codec_writes() -> None:
     own = SimulatedListing("BTC/USDT", 2, 5, 0)
     trades = [SimulatedTrade(n, TIME_US * 1_000, 3_700_012 + n, 123, n % 2 == 0) for n in range(3)]
-    source = Recording(ticker=parse_ticker("BTC/USDT.BINANCE"), listing=own, end_ns=2**62, trades=trades)
+    source = ReplayedMarket(ticker=parse_ticker("BTC/USDT.BINANCE"), listing=own, end_ns=2**62, trades=trades)
     rows = tuple(SentTrade(t.trade_id, t.price_units * 10**6, t.size_units * 10**3, not t.taker_buy) for t in trades)
     written = trades_event(MarketFeed("BTCUSDT", source), trades, event_us=TIME_US + 7, time_us=TIME_US)
     assert written == binary(SentMessage(TIME_US, (-8, -8), rows))

@@ -15,7 +15,7 @@ from ingestors.exchanges.coinbase.advanced.stand_in.rest import CoinbaseAdvanced
 from ingestors.exchanges.kraken.stand_in.rest import KrakenRest
 from ingestors.simulation.limits import Limits
 from ingestors.simulation.market import modelled_markets
-from ingestors.simulation.replay import load_recording
+from ingestors.simulation.replay import load_replayed
 from tests.unit.ingestors.simulation.calls import NOW_NS, ask, value_of
 
 NOW_S = NOW_NS // 10**9
@@ -126,7 +126,7 @@ def test_advanced_answers_have_the_recorded_shape(recorded_data: Path) -> None:
 def test_a_replayed_kraken_answer_is_served_row_for_row_with_its_running_row(recorded_data: Path) -> None:
     """Case 17: 721 rows of which the clock says that the last one runs."""
     path = recorded_data / "rest" / "kraken" / "http_ohlc.json"
-    recording = load_recording(path, "BTC/USDT.KRAKEN")
+    recording = load_replayed(path, "BTC/USDT.KRAKEN")
     shape = KrakenRest({"BTC/USDT": recording}, limits=Limits())
     ours = value_of(ask(shape, "/0/public/OHLC", parameters={"pair": "XBTUSDT"}, now_ns=recording.end_ns))
     theirs = json.loads(path.read_text(), parse_float=Decimal)

@@ -17,7 +17,7 @@ from ingestors.exchanges.kraken.stand_in.socket import KrakenSession
 from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.number_text import fixed_text, shortest_text
 from ingestors.simulation.records import SimulatedListing, SimulatedTrade
-from ingestors.simulation.replay import Recording
+from ingestors.simulation.replay import ReplayedMarket
 from ingestors.simulation.socket_frames import PING, TEXT, frame
 from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits
 from ingestors.simulation.trade_texts import number_writer
@@ -52,9 +52,9 @@ ORDERS = st.fixed_dictionaries(
 )
 
 
-def recording(*trades: SimulatedTrade, price_decimals: int = 2, size_decimals: int = 8) -> Recording:
+def recording(*trades: SimulatedTrade, price_decimals: int = 2, size_decimals: int = 8) -> ReplayedMarket:
     listing = SimulatedListing("BTC/USD", price_decimals, size_decimals, NOW_NS - 10**12)
-    return Recording(ticker=parse_ticker("BTC/USD.KRAKEN"), listing=listing, end_ns=NOW_NS + 10**12, trades=trades)
+    return ReplayedMarket(ticker=parse_ticker("BTC/USD.KRAKEN"), listing=listing, end_ns=NOW_NS + 10**12, trades=trades)
 
 
 def feeds() -> dict[str, MarketFeed]:

@@ -11,7 +11,7 @@ from relay.errors import SettingsError
 from relay.protocol.kinds.kind import Record
 from relay.protocol.kinds.registry import GAP, TICK, check_kinds
 from relay.protocol.v1 import market_pb2
-from spark_jobs.archive import decode
+from spark_jobs.sink import decode
 from tests.toy.bid import KIND, Bid
 
 BTC, T0 = "BTC/USD.TOY", 1_700_000_000 * 10**9

@@ -20,7 +20,7 @@ from relay.protocol.ranges import Range, subtract, union
 from relay.protocol.record_batch import batch_messages, record_batch
 from relay.protocol.v1.book_pb2 import BookUpdate, Quote
 from relay_client import BookUpdates
-from spark_jobs.archive.decode import decode_records
+from spark_jobs.sink.decode import decode_records
 from tests.support.books import levels_of, pager, played, stored_books, table_of
 
 T0, S, BTC = 1_750_000_020 * 10**9, 10**9, "BTC/USD.KRAKEN"

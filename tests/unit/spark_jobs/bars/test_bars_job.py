@@ -26,8 +26,8 @@ from spark_jobs.history.tick_bars import tick_bars_of, tick_bars_table
 from spark_jobs.runtime.records import RECORD_COLUMNS, RawRecord
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext
-from tests.support.archive import decode_ticks
 from tests.support.processes import wait_until
+from tests.support.sink import decode_ticks
 from tests.support.stream_jobs import DrivenJob
 
 TICKER = "BTC/USDT.BINANCE"

@@ -1,4 +1,4 @@
-"""The archive's step: decodes records and writes data files, which the driver then commits."""
+"""The sink's step: decodes records and writes data files, which the driver then commits."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from relay.protocol.kinds.kind import Kind
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import TICKS_TABLE
 from relay.tables.series_files import SeriesFiles, SeriesFileWriter
-from spark_jobs.archive.decode import decode_records
-from spark_jobs.archive.holes import IdRun, id_runs
+from spark_jobs.sink.decode import decode_records
+from spark_jobs.sink.holes import IdRun, id_runs
 
-__all__ = ["ArchiveParameters", "ArchiveResult", "archive_step"]
+__all__ = ["SinkParameters", "SinkResult", "sink_step"]
 
 
-class ArchiveParameters(NamedTuple):
+class SinkParameters(NamedTuple):
     """The topic's kinds, the writer and log offsets of each series by table, and the time of quarantine rows."""
 
     kinds: Sequence[Kind]
@@ -25,7 +25,7 @@ class ArchiveParameters(NamedTuple):
     seen_at_us: int
 
 
-class ArchiveResult(NamedTuple):
+class SinkResult(NamedTuple):
     """One shard's part of the commits, by table.
 
     Attributes:
@@ -41,7 +41,7 @@ class ArchiveResult(NamedTuple):
     runs: list[IdRun]
 
 
-def archive_step(state: bytes, parameters: ArchiveParameters, records: pa.Table) -> tuple[bytes, ArchiveResult]:
+def sink_step(state: bytes, parameters: SinkParameters, records: pa.Table) -> tuple[bytes, SinkResult]:
     """Write a shard's new rows. The files of a task that fails are orphans, which maintenance removes."""
     decoded = decode_records(records, parameters.kinds, seen_at_us=parameters.seen_at_us)
     written = {
@@ -50,4 +50,10 @@ def archive_step(state: bytes, parameters: ArchiveParameters, records: pa.Table)
     }
     runs = id_runs(decoded.rows[TICKS_TABLE]) if TICKS_TABLE in written else []
     small = {name: rows for name, rows in decoded.rows.items() if name not in written}
-    return state, ArchiveResult(written, small, decoded.quarantine, decoded.spans, runs)
+    return state, SinkResult(written, small, decoded.quarantine, decoded.spans, runs)
+
+
+# The released names.
+ArchiveParameters = SinkParameters
+ArchiveResult = SinkResult
+archive_step = sink_step

@@ -16,7 +16,7 @@ from relay.protocol.times import format_ns
 from relay.protocol.topics import split_feed
 from relay.tables.port import FeedRange
 
-__all__ = ["ArchiveWatch", "Unstored"]
+__all__ = ["SinkWatch", "Unstored"]
 
 _MARKS_MAX = 8
 _WINDOW_NS = 60 * NANOSECONDS
@@ -41,7 +41,7 @@ class _Feed:
     marks: list[_Mark] = field(default_factory=list)
 
 
-class ArchiveWatch:
+class SinkWatch:
     """The marks of all recorded feeds.
 
     Args:

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pyarrow as pa
 
 from relay.protocol.kinds.registry import GAP, TICK
-from spark_jobs.archive.decode import decode_records
+from spark_jobs.sink.decode import decode_records
 
 
 def decode_ticks(records: pa.Table, *, seen_at_us: int) -> SimpleNamespace:

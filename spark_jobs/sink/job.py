@@ -1,4 +1,4 @@
-"""The archive job of one log topic."""
+"""The sink of one log topic."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from relay.protocol.kinds.registry import KINDS, LOG_TOPICS
 from relay.tables.catalog import TICKER_BUCKETS
 from relay.tables.schema import GAPS_TABLE, QUARANTINE_TABLE, TICKS_TABLE
 from relay.tables.writer import IcebergTables
-from spark_jobs.archive.holes import ArchiveHoles
-from spark_jobs.archive.step import ArchiveParameters, ArchiveResult, archive_step
-from spark_jobs.archive.turns import TICK_WRITERS
 from spark_jobs.runtime.refetch import RefetchRequests
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
 from spark_jobs.runtime.table_sink import TableSink
+from spark_jobs.sink.holes import SinkHoles
+from spark_jobs.sink.step import SinkParameters, SinkResult, sink_step
+from spark_jobs.sink.turns import TICK_WRITERS
 
-__all__ = ["ARCHIVES", "ArchiveJob"]
+__all__ = ["SINKS", "SinkJob"]
 
 _LIVE_KINDS = [kind for kind in KINDS.values() if not kind.no_feed]
-ARCHIVES = {
+SINKS = {
     kinds[0].storage.table: kinds
     for kinds in (tuple(kind for kind in _LIVE_KINDS if kind.log_topic == topic) for topic in LOG_TOPICS)
 }
@@ -32,24 +32,24 @@ _RECENT_MS = 600_000
 """After a restart, lost trades are noticed for the tickers that traded this long before the last commit."""
 
 
-class ArchiveJob(StreamJob[ArchiveParameters, ArchiveResult]):
+class SinkJob(StreamJob[SinkParameters, SinkResult]):
     """Stores each record once. Micro-batches are seconds apart, because every commit adds files for readers to open."""
 
     def __init__(self, context: JobContext, tables: IcebergTables, name: str) -> None:
-        self._kinds = ARCHIVES[name]
+        self._kinds = SINKS[name]
         self._series = [kind.storage.table for kind in self._kinds if kind.storage.number]
         self._small = [kind.storage.table for kind in self._kinds if not kind.storage.number]
-        records_max, ticks_max = context.driver_limits("archive")
+        records_max, ticks_max = context.driver_limits("sink")
         spec = StreamSpec(
             name,
             (context.topic(self._kinds[0].log_topic),),
-            trigger_ms=context.settings.archive_seconds() * 1_000,
+            trigger_ms=context.settings.sink_seconds() * 1_000,
             batch_records_max=context.settings.ticks_per_batch_max,
             driver_records_max=records_max,
             driver_ticks_max=ticks_max,
         )
-        super().__init__(context, spec, archive_step)
-        self._tables, self._refetch, self._holes = tables, RefetchRequests(context, name), ArchiveHoles({})
+        super().__init__(context, spec, sink_step)
+        self._tables, self._refetch, self._holes = tables, RefetchRequests(context, name), SinkHoles({})
         if TICKS_TABLE in self._series:
             self.turn = TICK_WRITERS.turn
 
@@ -62,17 +62,17 @@ class ArchiveJob(StreamJob[ArchiveParameters, ArchiveResult]):
             if not stored_ms:
                 # The log is new, as after a restore. What the old one still held follows the table's newest trades.
                 stored_ms = min(self._tables.newest_live_ns(), self.context.clock()) // 1_000_000
-            self._holes = ArchiveHoles(self._tables.newest_ticks(since_ns=(stored_ms - _RECENT_MS) * 1_000_000))
+            self._holes = SinkHoles(self._tables.newest_ticks(since_ns=(stored_ms - _RECENT_MS) * 1_000_000))
         # The small tables too, although they are committed first: one may have been rolled back.
         return {topic: self._sink.least(*map(self._sink.stored, (*self._series, *self._small)))}
 
-    def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[ArchiveParameters]:  # noqa: ARG002
+    def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[SinkParameters]:  # noqa: ARG002
         shards = max(executor_cores, 1)
         self.states = [b""] * (shards if shards <= TICKER_BUCKETS else shards - shards % TICKER_BUCKETS)
         series = {name: (self._tables.series_writer(name), self._sink.stored(name)) for name in self._series}
         if TICKS_TABLE in series:
             series[TICKS_TABLE] = TICK_WRITERS.aware(series[TICKS_TABLE][0]), series[TICKS_TABLE][1]
-        return [ArchiveParameters(self._kinds, series, self.context.clock() // 1000)] * len(self.states)
+        return [SinkParameters(self._kinds, series, self.context.clock() // 1000)] * len(self.states)
 
     def route(self, records: DataFrame) -> DataFrame:
         """Shard by the table's ticker bucket, so that a commit has no more files than one made in the driver."""
@@ -81,7 +81,7 @@ class ArchiveJob(StreamJob[ArchiveParameters, ArchiveResult]):
         part = f"crc32(key) % {max(len(self.states) // TICKER_BUCKETS, 1)} * {TICKER_BUCKETS}"
         return records.selectExpr("*", f"int(coalesce({bucket} + {part}, 0) % {len(self.states)}) AS shard")
 
-    def publish(self, results: Sequence[ArchiveResult], end: BatchEnd) -> None:
+    def publish(self, results: Sequence[SinkResult], end: BatchEnd) -> None:
         sink, counters = self._sink, self.context.counters
         # Series last: a reader who sees a tick after a gap sees the gap too, and a restart skips no bad record.
         for name in self._small:
@@ -104,3 +104,7 @@ class ArchiveJob(StreamJob[ArchiveParameters, ArchiveResult]):
         if TICKS_TABLE in self._series:
             gaps = pa.concat_tables([result.rows[GAPS_TABLE] for result in results])
             self._refetch.update(self._holes.take((run for result in results for run in result.runs), gaps))
+
+
+ArchiveJob = SinkJob
+"""The released name."""

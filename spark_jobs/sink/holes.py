@@ -1,4 +1,4 @@
-"""Finds the trades that the archive lacks because the log has lost them. The bars job may have read them in time."""
+"""Finds the trades that the sink lacks because the log has lost them. The bars job may have read them in time."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from relay.protocol.intervals import IntervalSet
 from spark_jobs.holes import GapNotice, GapStatus, HoleFinder, IdGap
 from spark_jobs.runtime.refetch import LostTrades
 
-__all__ = ["ArchiveHoles", "IdRun", "id_runs"]
+__all__ = ["IdRun", "SinkHoles", "id_runs"]
 
 _SPANS_MAX, _HOLES_MAX = 10_000, 64
 
@@ -42,7 +42,7 @@ class _Ticker:
     holes: list[IdGap] = field(default_factory=list)
 
 
-class ArchiveHoles:
+class SinkHoles:
     """Follows the ids of every ticker through the micro-batches.
 
     Args:
@@ -80,3 +80,7 @@ class ArchiveHoles:
             if not any(one.first <= hole.first and hole.last <= one.last for one in holes):
                 holes[:] = [*holes, hole][-_HOLES_MAX:]
                 self._holed.add(ticker)
+
+
+ArchiveHoles = SinkHoles
+"""The released name."""

@@ -1,1 +1,0 @@
-"""The archive: the log topics of live feeds → the tables of their data kinds."""
