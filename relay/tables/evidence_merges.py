@@ -1,4 +1,4 @@
-"""Which rows of ``market.coverage`` and ``market.spans`` say the same as many. No I/O (decision 0083).
+"""Which rows of ``market.coverage`` and ``market.spans`` say the same as many. No I/O (decision 0084).
 
 Rows merge only within one source, and those of imports never, so that each source can still be removed alone.
 """

@@ -1,7 +1,7 @@
 """What a data file holds, by ticker, period, source and UTC day. No I/O.
 
 A summary is a function of one file, and a file never changes. It is kept in the manifest that lists the file, so it
-comes and goes in the same commit as the rows, and cannot claim more than they prove (decision 0083).
+comes and goes in the same commit as the rows, and cannot claim more than they prove (decision 0084).
 """
 
 from __future__ import annotations
