@@ -15,6 +15,7 @@ from relay.protocol.kinds.registry import TICK, series_kind
 from relay.protocol.ranges import Range
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
+from relay.reader.released import as_released
 from relay.tables import TableSettings
 from relay.tables.catalog_file import FollowedCatalog
 from relay.tables.pages import PagedTables
@@ -35,6 +36,8 @@ def scan(where: TableSettings, request: ReadRequest, page_rows: int) -> tuple[Re
     except RelayError:
         vars(_opened).pop("tables").close()
         raise
+    if not request.takes_new_columns:
+        rows = as_released(request, rows)
     step = max(1, _PART_BYTES * len(rows) // max(1, rows.nbytes))
     options = pa.ipc.IpcWriteOptions(compression="lz4" if request.compress else None, use_threads=False)
     # Not Table.slice, which gives a table without columns as many rows as it is asked for.
@@ -90,8 +93,6 @@ def _read_page(tables: PagedTables, request: ReadRequest, header: ReadPart, page
                 request.text, kind=request.data_kind, since_ns=span.start_ns, allowed=request.allowed
             )
             rows = _records(found)
-            if found and not request.with_sources:
-                rows = rows.drop_columns("sources")
         case _:
             rows = _read_whole(tables, request, header)
     if span.end_ns < request.end and not (request.HasField("limit") and len(rows) >= request.limit):

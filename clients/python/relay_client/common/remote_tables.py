@@ -14,7 +14,7 @@ from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
 from relay.tables.coverage import ProvisionalFetch, SeriesCoverage, coverage_row
 from relay.tables.port import CoverageRow, PrematureRange, StoredSeries, StoredSource, TableReader
-from relay.tables.schema import OHLC_KEY
+from relay.tables.schema import OHLC_KEY, TICKS_COLUMNS, fitted
 from relay_client.common.reader_link import ReaderLink
 from relay_client.common.settings import ClientSettings
 
@@ -94,10 +94,11 @@ class RemoteTables(TableReader):
         return bars, first.snapshot_id, list(first.unseen_snapshot_ids)
 
     def read_ticks(self, ticker: str, *, within: Range, limit: int | None = None) -> pa.Table:
-        return self._read("TICKS", ticker, within, limit=limit)[0]
+        return fitted(self._read("TICKS", ticker, within, limit=limit)[0], TICKS_COLUMNS)
 
     def read_records(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
-        return pa.concat_tables(self._read("RECORDS", one, within, data_kind=kind.name)[0] for one in sorted(tickers))
+        parts = [self._read("RECORDS", one, within, data_kind=kind.name)[0] for one in sorted(tickers)]
+        return fitted(pa.concat_tables(parts), kind.storage.columns)
 
     def read_numbers(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
         return self._read("TICK_NUMBERS", ticker, within, data_kind=kind.name)[0]
@@ -111,8 +112,9 @@ class RemoteTables(TableReader):
     def read_page(self, kind: Kind, ticker: str, *, within: Range, rows: int) -> tuple[pa.Table, int]:
         bounds: dict[str, Any] = {"start": max(0, within.start_ns), "end": max(0, within.end_ns)}
         request = ReadRequest(kind="RECORDS", ticker=ticker, data_kind=kind.name, page_rows=rows, **bounds)
+        request.takes_new_columns = True
         page, header = self._link.read(request, is_one_page=True)
-        return page, header.next_start or within.end_ns
+        return fitted(page, kind.storage.columns), header.next_start or within.end_ns
 
     def read_runs(self, kind: Kind, ticker: str, *, within: Range) -> tuple[list[Run], int]:
         rows, header = self._read("RUNS", ticker, within, data_kind=kind.name)
@@ -132,7 +134,7 @@ class RemoteTables(TableReader):
 
     def inventory(self, pattern: str, *, kind: str = "", since_ns: int = 0) -> list[StoredSeries]:
         since = Range(since_ns, since_ns)
-        rows, _ = self._read("INVENTORY", within=since, text=pattern, data_kind=kind, with_sources=True)
+        rows, _ = self._read("INVENTORY", within=since, text=pattern, data_kind=kind)
         return list(map(_stored_series, rows.to_pylist()))
 
     def stored_periods(self, ticker: str, *, within: Range) -> list[int]:
@@ -164,7 +166,7 @@ class RemoteTables(TableReader):
     ) -> tuple[pa.Table, ReadPart]:
         if within is not None:
             fields |= {"start": max(0, within.start_ns), "end": max(0, within.start_ns, within.end_ns)}
-        return self._link.read(ReadRequest(kind=kind, ticker=ticker, **fields))
+        return self._link.read(ReadRequest(kind=kind, ticker=ticker, takes_new_columns=True, **fields))
 
 
 def _ranges(rows: Sequence[dict[str, int]]) -> tuple[Range, ...]:

@@ -1,0 +1,19 @@
+"""A client of 0.3.0 fails on a column that it does not know, so its answers leave out the later ones."""
+
+from __future__ import annotations
+
+import pyarrow as pa
+
+from relay.protocol.kinds.registry import TICK
+from relay.protocol.v1.read_pb2 import ReadRequest
+
+__all__ = ["as_released"]
+
+_LATER = {"sources", "fetched_from", "exchange_trade_id", "is_block", "depth", "is_special"}
+
+
+def as_released(request: ReadRequest, rows: pa.Table) -> pa.Table:
+    """Return an answer in the columns of 0.3.0. Then only bars and trades named their file."""
+    is_of_other_kind = request.kind == ReadRequest.RECORDS and request.data_kind not in ("", TICK.name)
+    later = {*_LATER, "imported_from"} if is_of_other_kind else _LATER
+    return rows.drop_columns([name for name in rows.column_names if name in later])
