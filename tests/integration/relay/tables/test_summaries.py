@@ -8,6 +8,8 @@ import pyarrow as pa
 import pytest
 
 from relay.observability import Counters
+from relay.protocol.books.journal import BookJournal
+from relay.protocol.books.levels import PriceLevels
 from relay.protocol.evidence import joined, proved, runs_of, spans_of
 from relay.protocol.kinds.registry import GAP, TICK
 from relay.protocol.ranges import Range, intersect
@@ -23,6 +25,7 @@ from relay.tables.schema import COVERAGE_COLUMNS, TICKS_COLUMNS
 from relay.tables.writer import open_writable_tables
 from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.runtime.settings import JobSettings
+from tests.support.books import table_of
 from tests.support.coverage_rows import MINUTE_NS, coverage_of_fetch
 from tests.support.feed_rows import archive, feed_rows, some_tickers
 from tests.support.lake import DAY_NS, FIRST_DAY_NS, lake_in
@@ -151,6 +154,25 @@ def test_a_file_whose_numbers_are_all_holes_does_not_swell_its_manifest(lake):
     assert len(table.metadata.snapshots) == 1
     assert head_manifests(table)[0].manifest_length < 12_000
     assert by_summaries(lake) == {TICKERS[0]: (5_000, ())}
+
+
+@pytest.mark.parametrize(("reason", "is_upheld"), [("updates are missing", False), ("the connection ended", True)])
+def test_a_books_lost_update_withdraws_its_quiet_time_from_the_inventory(lake, reason, is_upheld):
+    bodies = []
+    journal = BookJournal(TICKERS[0], store=bodies.append)
+    levels = PriceLevels(0, 0)
+    levels.apply_json(b"[[1, 1]]", b"[]", 0)
+    journal.snapshot(levels, FIRST_DAY_NS, FIRST_DAY_NS, None, (None, None))
+    for second in range(5, 65, 5):
+        journal.quiet(FIRST_DAY_NS + second * 10**9)
+    journal.invalidate(reason, FIRST_DAY_NS + 70 * 10**9)
+    tables = open_writable_tables(lake)
+    rows = table_of(bodies)
+    tables.commit_series("books", [tables.series_writer("books").write(rows)])
+    [book] = open_tables(lake).inventory("*")
+    whole = proved(runs_of(rows, "number"), [])
+    assert whole
+    assert book.covered == (tuple(whole) if is_upheld else ())
 
 
 def test_the_coverage_of_a_recording_stays_small_and_can_still_be_cut(lake):
