@@ -16,6 +16,7 @@ NAMES = (
     "churn",
     "read_bars",
     "stored",
+    "research",
     "collector",
     "aged",
     "object_store",

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from relay.errors import PeerError, RetryableError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import series_kind
+from relay.protocol.kinds.registry import TICK, series_kind
 from relay.protocol.periods import check_period
 from relay.protocol.recordings import BARS
 from relay.protocol.tickers import check_ticker_pattern, parse_ticker
@@ -40,6 +40,10 @@ def check_read(request: ReadRequest) -> None:
         request.allowed[:] = ["*"]
     if request.data_kind and (request.kind, request.data_kind) != (ReadRequest.INVENTORY, BARS):
         series_kind(request.data_kind)
+    if request.columns:
+        known = series_kind(request.data_kind or TICK.name).storage.columns.names
+        if len(set(request.columns) & set(known)) < len(request.columns):
+            raise PeerError(f"expected different columns out of {', '.join(known)}; upgrade the reader if one is new")
     if not request.start <= request.end < 2**63:
         raise PeerError(
             f"expected start <= end < 2^63, got [{request.start}, {request.end})", code=ErrorCode.INVALID_RANGE

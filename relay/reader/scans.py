@@ -78,7 +78,7 @@ def _read_page(tables: PagedTables, request: ReadRequest, header: ReadPart, page
             span = tables.bars_page(ticker, period, span, 16 * page_rows)
             rows = pa.table({"count": [tables.count_bars(ticker, period, within=span)]})
         case ReadRequest.TICKS | ReadRequest.RECORDS:
-            rows, span = _series_page(tables, request, page_rows)
+            rows, span = _records_page(tables, request, page_rows)
         case ReadRequest.TICK_NUMBERS:
             rows, span = _series_page(tables, request, 16 * page_rows, _kind(request).storage.number_columns)
         case ReadRequest.DISAGREEMENTS:
@@ -98,6 +98,17 @@ def _read_page(tables: PagedTables, request: ReadRequest, header: ReadPart, page
     if span.end_ns < request.end and not (request.HasField("limit") and len(rows) >= request.limit):
         header.next_start = span.end_ns
     return rows
+
+
+def _records_page(tables: PagedTables, request: ReadRequest, page_rows: int) -> tuple[pa.Table, Range]:
+    if not request.columns:
+        return _series_page(tables, request, page_rows)
+    stored = _kind(request).storage.columns
+    columns = pa.schema(map(stored.field, dict.fromkeys([*request.columns, "time_ns"])))
+    # A page of few columns takes no more memory with more rows. Only books have columns of unbounded size.
+    is_flat = not any(pa.types.is_list(column.type) for column in columns)
+    rows, span = _series_page(tables, request, page_rows * (len(stored) // len(columns) if is_flat else 1), columns)
+    return rows.select(list(request.columns)), span
 
 
 def _series_page(

@@ -105,9 +105,11 @@ class FeedReads:
         parts = [snapshot.read(ticker, within) for ticker in sorted(set(tickers))]
         return pa.concat_tables(parts) if parts else kind.storage.columns.empty_table()
 
-    def read_page(self, kind: Kind, ticker: str, *, within: Range, rows: int) -> tuple[pa.Table, int]:
+    def read_page(
+        self, kind: Kind, ticker: str, *, within: Range, rows: int, columns: pa.Schema | None = None
+    ) -> tuple[pa.Table, int]:
         """See :meth:`SeriesSnapshot.page`."""
-        return self.snapshot(kind).page(ticker, within, rows)
+        return self.snapshot(kind).page(ticker, within, rows, columns)
 
     def read_numbers(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
         """Return only the number and ``time_ns`` of a ticker's rows."""

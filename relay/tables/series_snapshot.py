@@ -19,7 +19,7 @@ from relay.protocol.evidence import REACH_NS, Run, joined, runs_of, unnumbered_i
 from relay.protocol.kinds.storage import Storage
 from relay.protocol.ranges import Range, union
 from relay.tables.catalog import storage_errors
-from relay.tables.files import is_local
+from relay.tables.files import is_local, plain_path
 from relay.tables.parallel import REQUESTS_MAX, in_parallel, read_each
 from relay.tables.row_groups import RowGroup, row_groups
 from relay.tables.scan_cache import manifests_of
@@ -48,8 +48,26 @@ class SeriesSnapshot:
         """The table's properties."""
         return self._table.properties if self._table else {}
 
+    @property
+    def field_ids(self) -> Sequence[tuple[str, int]]:
+        """The name and the Iceberg id of each column."""
+        return self._ids
+
+    def plain_files(self, wanted: Sequence[tuple[str | None, Range]]) -> list[str]:
+        """Return the paths of the files that may hold rows of some ranges, each of a ticker or of any.
+
+        There are none unless a reader of plain Parquet on this machine gets the table's rows from them.
+        """
+        table = self._table
+        with storage_errors(self._what):
+            if table is None or self._has_deletes:
+                return []
+            found = {file.path: None for ticker, span in wanted for file in indexed_files(table, ticker, span)}
+        is_plain = all(is_local(location) and location.endswith(".parquet") for location in found)
+        return [plain_path(location) for location in found] if is_plain else []
+
     def read(self, ticker: str, within: Range, columns: pa.Schema | None = None) -> pa.Table:
-        """Return a ticker's rows by time and number. ``columns`` must include these two."""
+        """Return a ticker's rows by time and number."""
         with storage_errors(self._what):
             return self._sorted(list(self.groups(ticker, within)), ticker, within, columns or self._storage.columns)
 
@@ -208,6 +226,8 @@ class SeriesSnapshot:
     def _sorted(self, groups: Sequence[RowGroup], ticker: str, within: Range, columns: pa.Schema) -> pa.Table:
         """Only row groups that overlap are sorted together."""
         key = ("time_ns", self._storage.number)
+        if absent := [self._storage.columns.field(name) for name in key if name not in columns.names]:
+            return self._sorted(groups, ticker, within, pa.schema([*columns, *absent])).select(columns.names)
         order = [(name, "ascending") for name in key]
 
         def read(group: RowGroup) -> pa.Table:

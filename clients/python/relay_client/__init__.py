@@ -33,6 +33,7 @@ from relay_client.history.fetching import RecordFetch, TickFetch
 from relay_client.history.inventory import Inventory
 from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
 from relay_client.history.result import Bar, Histories, History
+from relay_client.history.sized_bars import TradeBars
 from relay_client.history.stored_batches import StoredBatches
 from relay_client.history.stored_books import BookSamples, BookUpdates
 from relay_client.history.stored_records import StoredRecords
@@ -161,6 +162,7 @@ __all__ = [
     "TickFetch",
     "TickPlayer",
     "TickerStatistics",
+    "TradeBars",
     "Trigger",
     "TriggerEvent",
     "TriggerEvents",

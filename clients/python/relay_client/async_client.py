@@ -5,10 +5,9 @@ from __future__ import annotations
 import asyncio
 import weakref
 from collections.abc import Iterable, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from relay.errors import PeerError
 from relay_client.calls.bars import AsyncBarCalls
@@ -17,7 +16,7 @@ from relay_client.calls.contracts import AsyncContractCalls
 from relay_client.calls.fetching import AsyncFetchCalls
 from relay_client.calls.stored import AsyncStoredCalls
 from relay_client.client import SYMBOLS_MAX
-from relay_client.common.flow import call, run, run_async
+from relay_client.common.flow import run, run_async
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
@@ -28,7 +27,7 @@ from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
 from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
 from relay_client.recordings.api import AsyncRecordings
-from relay_client.sql.query import run_sql
+from relay_client.sql.query import OnShare, read_sql
 from relay_client.ticker_lists import expand_tickers, expand_topics
 from relay_client.triggers.api import AsyncTriggers
 from relay_client.values.relay_info import RelayInfo
@@ -146,12 +145,13 @@ class AsyncClient(
         start: TimeLike | None = None,
         end: TimeLike | None = None,
         timeout: float | None = None,
+        on_progress: OnShare | None = None,
     ) -> pa.Table:
         """Run a DuckDB query on the tables; see :meth:`relay_client.Client.sql`."""
-        ask = partial(
-            run_sql, self._context, query, parameters, tickers=tickers, start=start, end=end, timeout_s=timeout
+        limits: dict[str, Any] = {"tickers": tickers, "start": start, "end": end}
+        return await run_async(
+            read_sql(self._context, query, parameters, **limits, on_progress=on_progress, timeout_s=timeout)
         )
-        return await run_async(call(ask))
 
     async def symbol_history(
         self,

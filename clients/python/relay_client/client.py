@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Iterable, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from relay.errors import PeerError
 from relay_client.calls.bars import BarCalls
@@ -26,7 +25,7 @@ from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Polic
 from relay_client.live.subscription import Subscription
 from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
 from relay_client.recordings.api import Recordings
-from relay_client.sql.query import run_sql
+from relay_client.sql.query import OnShare, read_sql
 from relay_client.ticker_lists import expand_tickers, expand_topics
 from relay_client.triggers.api import Triggers
 from relay_client.values.relay_info import RelayInfo
@@ -184,20 +183,21 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         start: TimeLike | None = None,
         end: TimeLike | None = None,
         timeout: float | None = None,
+        on_progress: OnShare | None = None,
     ) -> pa.Table:
         """Run a DuckDB query on the tables ``ohlc``, ``ticks`` and those of other data kinds. Nothing is fetched.
 
-        It runs in this process, on a temporary copy of the rows that this client may read. Conditions on ``ticker``,
-        ``period_seconds`` and the time in the ``WHERE`` of a single table limit what is copied.
+        It runs in this process, and reads only the columns that it names. Conditions on ``ticker``,
+        ``period_seconds`` and the time in the ``WHERE`` of a single table limit the rows that are read. The table
+        ``missing`` lists the holes.
 
         Args:
             parameters: values for ``?`` or ``$name``.
             tickers, start, end: limit every table, also in a join.
+            on_progress: called four times a second with the share that is done, or None while that is unknown.
         """
-        ask = partial(
-            run_sql, self._context, query, parameters, tickers=tickers, start=start, end=end, timeout_s=timeout
-        )
-        return ask()
+        limits: dict[str, Any] = {"tickers": tickers, "start": start, "end": end}
+        return run(read_sql(self._context, query, parameters, **limits, on_progress=on_progress, timeout_s=timeout))
 
     def symbol_history(self, ticker: str, *, timeout: float | None = None) -> list[SymbolState]:
         """Return how a market's listing has changed over time."""

@@ -19,7 +19,8 @@ from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.tables.reader import open_tables
 from relay_client import AsyncClient
-from relay_client.sql import query as sql_query
+from relay_client.common.lake import Lake
+from relay_client.sql.streams import RowStream
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.integration.relay_client.test_commands import relay
 from tests.integration.spark_jobs.test_import_kinds import SAMPLES
@@ -174,7 +175,7 @@ def test_freqtrade_and_nautilus_load_the_exports_with_their_own_readers(world, t
 
 
 @pytest.mark.parametrize(
-    ("query", "parameters", "value", "copied"),
+    ("query", "parameters", "value", "streamed"),
     [
         (f"SELECT sum(price * amount) FROM ticks WHERE ticker = '{BTC}'", None, Decimal("10567200.000420005"), 3),
         (
@@ -197,13 +198,20 @@ def test_freqtrade_and_nautilus_load_the_exports_with_their_own_readers(world, t
         ("CREATE TABLE a AS FROM ticks; SELECT count(*) FROM a", None, 9, 9),
     ],
 )
-def test_sql_copies_only_what_a_query_can_need(world, monkeypatch, query, parameters, value, copied):
-    sizes, batches = [], sql_query._batches
-    monkeypatch.setattr(
-        sql_query, "_batches", lambda *given: (sizes.append(len(one)) or one for one in batches(*given))
-    )
+def test_sql_streams_only_the_rows_that_a_query_can_need(world, monkeypatch, query, parameters, value, streamed):
+    rows = set()
+    pages = RowStream._pages
+
+    def noted(stream, series, span):
+        for page in pages(stream, series, span):
+            rows.update((series.ticker, series.kind, index) for index in range(len(page)))
+            yield page
+
     with world.client() as client:
-        assert (client.sql(query, parameters)[0][0].as_py(), sum(sizes)) == (value, copied)
+        assert client.sql(query, parameters)[0][0].as_py() == value
+        monkeypatch.setattr(RowStream, "_pages", noted)
+        monkeypatch.setattr(Lake, "local_snapshot", lambda *_: None)
+        assert (client.sql(query, parameters)[0][0].as_py(), len(rows)) == (value, streamed)
 
 
 def test_the_sql_command_prints_text_as_text_and_names_the_tables(world, tmp_path):

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
 from functools import partial
-from typing import Any, cast, overload
+from typing import Any, Literal, cast, overload
 
 from relay.errors import SettingsError
 from relay.protocol.times import TimeUnit
@@ -12,8 +13,10 @@ from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
 from relay_client.history.fetching import fetched_records, fetched_ticks, span_of
+from relay_client.history.quoted_ticks import Markouts, checked_join, quoted_batches, quoted_ticks
 from relay_client.history.replay_reads import ReplayReads
 from relay_client.history.requests import OnProgress
+from relay_client.history.sized_bars import TradeBars, read_trade_bars
 from relay_client.history.stored_batches import StoredBatches, read_batches
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
@@ -45,6 +48,8 @@ class StoredCalls:
         timeout: float | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        with_quote: bool = False,
+        markouts: Markouts = (),
     ) -> StoredTicks: ...
     @overload
     def ticks(
@@ -59,6 +64,8 @@ class StoredCalls:
         timeout: float | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        with_quote: bool = False,
+        markouts: Markouts = (),
     ) -> ByTicker[StoredTicks]: ...
     def ticks(
         self,
@@ -72,6 +79,8 @@ class StoredCalls:
         timeout: float | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        with_quote: bool = False,
+        markouts: Markouts = (),
     ) -> StoredTicks | ByTicker[StoredTicks]:
         """Return stored ticks of a span by exchange time, and how complete they are.
 
@@ -81,18 +90,14 @@ class StoredCalls:
             ticker, start, end, last, unit, limit: as in :meth:`history`.
             timeout: seconds for locating the tables, by default ``request_timeout_seconds``.
             fetch, on_progress: first ask the exchange for what is missing, as :meth:`fetch_ticks` does.
+            with_quote: add to the frame the stored quote strictly before each trade, or null where none is proved:
+                ``bid_price``, ``bid_amount``, ``ask_price``, ``ask_amount``, and the ``quote_clock`` that joined them.
+            markouts: spans such as ``["1s", "1m"]``; add the mid price so long after each trade, as ``mid_1s``.
         """
-        return run(
-            fetched_ticks(
-                self._context,
-                cast("str", ticker),
-                span_of(start, end, last, unit),
-                limit=limit,
-                fetch=fetch,
-                on_progress=on_progress,
-                timeout_s=timeout,
-            )
-        )
+        join = checked_join(with_quote=with_quote, markouts=markouts)
+        read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
+        reading = read(self._context, cast("str", ticker), span_of(start, end, last, unit))
+        return run(quoted_ticks(self._context, reading, join, timeout_s=timeout))
 
     def records(
         self,
@@ -120,18 +125,42 @@ class StoredCalls:
         last: SpanLike | None = None,
         unit: TimeUnit | None = None,
         timeout: float | None = None,
+        with_quote: bool = False,
+        markouts: Markouts = (),
     ) -> StoredBatches:
         """Return a stored range of any size as an iterable of Arrow batches, in constant memory. Nothing is fetched.
 
         Args:
             topic: ``TICKER`` for its ticks, ``TICKER|KIND`` or ``TICKER|ohlc:1m``.
+            start, end, last, unit, timeout, with_quote, markouts: as in :meth:`ticks`.
+        """
+        join = checked_join(with_quote=with_quote, markouts=markouts)
+        read = partial(read_batches, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
+        return run(quoted_batches(self._context, read(self._context, _one_topic(topic)), join, timeout_s=timeout))
+
+    def trade_bars(
+        self,
+        ticker: str,
+        *,
+        by: Literal["count", "amount", "value"],
+        size: int | float | str | Decimal,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> TradeBars:
+        """Return bars that each close with the stored trade that reaches a count, an amount or a value.
+
+        A hole ends a bar early, which its column ``closed_by`` shows, and the next bar starts after the hole.
+
+        Args:
+            by: ``count`` of trades, their ``amount``, or their ``value`` in the quote asset.
+            size: at which a bar closes.
             start, end, last, unit, timeout: as in :meth:`ticks`.
         """
-        return run(
-            read_batches(
-                self._context, _one_topic(topic), start=start, end=end, last=last, unit=unit, timeout_s=timeout
-            )
-        )
+        span = span_of(start, end, last, unit)
+        return run(read_trade_bars(self._context, ticker, span, by=by, size=size, timeout_s=timeout))
 
     def completeness(
         self,
@@ -220,6 +249,8 @@ class AsyncStoredCalls:
         timeout: float | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        with_quote: bool = False,
+        markouts: Markouts = (),
     ) -> StoredTicks: ...
     @overload
     async def ticks(
@@ -234,6 +265,8 @@ class AsyncStoredCalls:
         timeout: float | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        with_quote: bool = False,
+        markouts: Markouts = (),
     ) -> ByTicker[StoredTicks]: ...
     async def ticks(
         self,
@@ -247,19 +280,14 @@ class AsyncStoredCalls:
         timeout: float | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        with_quote: bool = False,
+        markouts: Markouts = (),
     ) -> StoredTicks | ByTicker[StoredTicks]:
         """Return stored ticks; see :meth:`relay_client.Client.ticks`."""
-        return await run_async(
-            fetched_ticks(
-                self._context,
-                cast("str", ticker),
-                span_of(start, end, last, unit),
-                limit=limit,
-                fetch=fetch,
-                on_progress=on_progress,
-                timeout_s=timeout,
-            )
-        )
+        join = checked_join(with_quote=with_quote, markouts=markouts)
+        read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
+        reading = read(self._context, cast("str", ticker), span_of(start, end, last, unit))
+        return await run_async(quoted_ticks(self._context, reading, join, timeout_s=timeout))
 
     async def records(
         self,
@@ -287,13 +315,31 @@ class AsyncStoredCalls:
         last: SpanLike | None = None,
         unit: TimeUnit | None = None,
         timeout: float | None = None,
+        with_quote: bool = False,
+        markouts: Markouts = (),
     ) -> StoredBatches:
         """Return a stored range for ``async for``; see :meth:`relay_client.Client.batches`."""
+        join = checked_join(with_quote=with_quote, markouts=markouts)
+        read = partial(read_batches, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
         return await run_async(
-            read_batches(
-                self._context, _one_topic(topic), start=start, end=end, last=last, unit=unit, timeout_s=timeout
-            )
+            quoted_batches(self._context, read(self._context, _one_topic(topic)), join, timeout_s=timeout)
         )
+
+    async def trade_bars(
+        self,
+        ticker: str,
+        *,
+        by: Literal["count", "amount", "value"],
+        size: int | float | str | Decimal,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> TradeBars:
+        """Return bars by count, amount or value; see :meth:`relay_client.Client.trade_bars`."""
+        span = span_of(start, end, last, unit)
+        return await run_async(read_trade_bars(self._context, ticker, span, by=by, size=size, timeout_s=timeout))
 
     async def completeness(
         self,

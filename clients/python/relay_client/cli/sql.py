@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from relay.errors import SettingsError
+from relay.observability.progress import progress_bar
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
 
 if TYPE_CHECKING:
@@ -48,8 +49,12 @@ def command(
     if output is not None and str(output) != "-" and not output.name.endswith((".parquet", ".csv", ".csv.gz")):
         raise SettingsError(f"expected a file name that ends in .parquet, .csv or .csv.gz, got {output.name!r}")
     span = {name: options.pop(name) for name in ("start", "end")}
+    text = sys.stdin.read() if query == "-" else query
     with open_client(**options) as client:
-        rows = client.sql(sys.stdin.read() if query == "-" else query, tickers=tickers or "*", **span, timeout=timeout)
+        with progress_bar("query") as show:
+            rows = client.sql(
+                text, tickers=tickers or "*", **span, timeout=timeout, on_progress=lambda share: show(share or 0)
+            )
         note_simulation(client)
     if output is not None:
         batches = rows.to_batches(_BATCH_ROWS) or [pa.RecordBatch.from_pylist([], rows.schema)]

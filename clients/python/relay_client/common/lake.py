@@ -9,13 +9,16 @@ from contextlib import contextmanager, suppress
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from relay.errors import SettingsError
+from relay.errors import RelayError, SettingsError
+from relay.observability.hosts import is_loopback
+from relay.protocol.kinds.kind import Kind
 from relay.protocol.v1 import request_pb2
 from relay.tables import TableSettings
 from relay_client.common.settings import ClientSettings
 
 if TYPE_CHECKING:
     from relay.tables.reader import LakeTables
+    from relay.tables.series_snapshot import SeriesSnapshot
     from relay_client.common.remote_tables import RemoteTables
 
     Tables = LakeTables | RemoteTables
@@ -82,7 +85,30 @@ class Lake:
             SettingsError: the tables' location is unknown, or its scheme is not supported.
             RetryableError: the catalog or the object store is unavailable.
         """
-        where = reader_endpoints(reply, self._settings) or table_settings(reply, self._settings)
+        with self._lent(reader_endpoints(reply, self._settings) or table_settings(reply, self._settings)) as tables:
+            yield tables
+
+    def local_snapshot(self, reply: request_pb2.ProbeReply, kind: Kind) -> SeriesSnapshot | None:
+        """Return a kind's table if this client may open it itself, also where it otherwise uses a reader.
+
+        That is so on the machine of a platform without keys, unless the settings name a reader.
+        """
+        settings = self._settings
+        with self.reader(reply) as tables:
+            if not reader_endpoints(reply, settings):
+                return tables.snapshot(kind)
+            is_open = not settings.reader_endpoint and settings.own_key() is None and is_loopback(settings.gateway_host)
+            if not (is_open and reply.catalog_uri.startswith("sqlite:///")):
+                return None
+            served = tables.markets(limit=1)[1]
+        # Behind a tunnel, the same path can be that of other tables.
+        with suppress(ImportError, RelayError), self._lent(table_settings(reply, settings)) as own:
+            if served and own.markets(limit=1)[1] == served:
+                return own.snapshot(kind)
+        return None
+
+    @contextmanager
+    def _lent(self, where: _Location) -> Iterator[Tables]:
         tables = self._take(where)
         try:
             yield tables

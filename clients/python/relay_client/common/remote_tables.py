@@ -109,12 +109,15 @@ class RemoteTables(TableReader):
     def prepare(self, kind: Kind, ticker: str, *, within: Range) -> None:
         """A reader does so by itself."""
 
-    def read_page(self, kind: Kind, ticker: str, *, within: Range, rows: int) -> tuple[pa.Table, int]:
+    def read_page(
+        self, kind: Kind, ticker: str, *, within: Range, rows: int, columns: pa.Schema | None = None
+    ) -> tuple[pa.Table, int]:
         bounds: dict[str, Any] = {"start": max(0, within.start_ns), "end": max(0, within.end_ns)}
         request = ReadRequest(kind="RECORDS", ticker=ticker, data_kind=kind.name, page_rows=rows, **bounds)
         request.takes_new_columns = True
+        request.columns.extend(columns.names if columns else ())
         page, header = self._link.read(request, is_one_page=True)
-        return fitted(page, kind.storage.columns), header.next_start or within.end_ns
+        return fitted(page, columns or kind.storage.columns), header.next_start or within.end_ns
 
     def read_runs(self, kind: Kind, ticker: str, *, within: Range) -> tuple[list[Run], int]:
         rows, header = self._read("RUNS", ticker, within, data_kind=kind.name)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -36,7 +38,29 @@ class RecordPages:
                 return self._snapshot.page(ticker, span, rows, columns)
         with self._context.lake.reader(self._reply) as tables:
             if (snapshot := tables.snapshot(self.kind)) is None:
-                page, end_ns = tables.read_page(self.kind, ticker, within=span, rows=rows)
-                return page if columns is None else page.select(columns.names), end_ns
+                return tables.read_page(self.kind, ticker, within=span, rows=rows, columns=columns)
         self._snapshot = snapshot
         return snapshot.page(ticker, span, rows, columns)
+
+    def each(
+        self, ticker: str, span: Range, names: Sequence[str] | None = None, *, rows: int | None = None
+    ) -> Iterator[pa.Table]:
+        """Yield the pages of a range that have rows. The next one is read while the caller works on this one."""
+        import pyarrow as pa
+
+        columns = None if names is None else pa.schema(map(self.kind.storage.columns.field, names))
+
+        def read_from(start_ns: int) -> tuple[pa.Table, int]:
+            return self.read(ticker, Range(start_ns, span.end_ns), rows or PAGE_ROWS, columns)
+
+        if not span:
+            return
+        page, end_ns = read_from(span.start_ns)
+        with ThreadPoolExecutor(1, "relay-pages") as ahead:
+            while end_ns < span.end_ns:
+                coming = ahead.submit(read_from, end_ns)
+                if len(page):
+                    yield page
+                page, end_ns = coming.result()
+        if len(page):
+            yield page

@@ -72,6 +72,15 @@ class StoredBatches:
 
         return pa.RecordBatchReader.from_batches(self.schema, iter(self))
 
+    def mapped(self, change: Callable[[pa.Table], pa.Table], schema: pa.Schema) -> StoredBatches:
+        """Return these batches with a function applied to each page, which gives rows of a new schema."""
+
+        def read(span: Range) -> _Page:
+            rows, end_ns = self._read(span)
+            return change(rows), end_ns
+
+        return replace(self, schema=schema, _read=read)
+
     def _batches(self, start_ns: int) -> tuple[list[pa.RecordBatch], int]:
         rows, end_ns = self._read(Range(start_ns, self.span.end_ns))
         return list(filter(len, rows.cast(self.schema).combine_chunks().to_batches())), end_ns

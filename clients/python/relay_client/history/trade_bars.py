@@ -11,7 +11,7 @@ from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, orig
 from relay.protocol.ranges import Range, subtract, union
 from relay_client.common.flow import Flow, call
 from relay_client.engine.stored.plan import HistoryQuery
-from relay_client.history.record_pages import PAGE_ROWS, RecordPages
+from relay_client.history.record_pages import RecordPages
 from relay_client.history.rollup import starts_inside
 from relay_client.history.tick_flows import read_reports
 
@@ -35,16 +35,16 @@ def bars_of_trades(
     """
     import pyarrow as pa
 
+    from relay.tables.trade_sums import TRADE_COLUMNS
+
     ticker, period, hull = query.ticker, query.period_seconds, Range(wanted[0].start_ns, wanted[-1].end_ns)
     report = (yield from read_reports(context, TICK, [ticker], hull, timeout_s=None))[ticker]
     covered = proved_buckets(report, wanted, period)
     pages, parts = RecordPages(context, (yield from context.located(timeout_s=None)), TICK), list["pa.Table"]()
-    for span in wanted if report.stored else ():
-        start_ns = span.start_ns
-        while start_ns < span.end_ns:
-            rest = Range(start_ns, span.end_ns)
-            trades, start_ns = yield from call(partial(pages.read, ticker, rest, rows=PAGE_ROWS, columns=None))
-            parts += [(yield from call(partial(_of_page, trades, period)))] if len(trades) else []
+    if report.stored:
+        sums = (_of_page(page, period) for span in wanted for page in pages.each(ticker, span, TRADE_COLUMNS))
+        while (part := (yield from call(partial(next, sums, None)))) is not None:
+            parts.append(part)
     if not parts:
         return schema.empty_table(), covered
     return _bars(pa.concat_tables(parts), query, covered, schema), covered

@@ -1,4 +1,4 @@
-"""Finds in a query which rows of a table it can need. Wherever that is unclear, the answer is all of them."""
+"""Finds in a query which rows and columns it can need. Wherever that is unclear, the answer is all of them."""
 
 from __future__ import annotations
 
@@ -6,28 +6,32 @@ import copy
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
 from relay_client.common.extras import extra
 
-__all__ = ["Bounds", "needed_rows"]
+__all__ = ["Bounds", "Needs", "analyze"]
 
 _Node = dict[str, Any]
 _MIRRORED = {"GREATERTHAN": "LESSTHAN", "LESSTHAN": "GREATERTHAN", "EQUAL": "EQUAL"}
 _TIME_TYPES = {"time": "TIMESTAMPTZ", "start": "TIMESTAMPTZ", "time_ns": "BIGINT"}
+_OF_SERIES = ("ticker", "time", "time_ns")
+_BOUNDED = {"ohlc": ("ticker", "period_seconds", "start"), "missing": ("ticker", "kind")}
 _SLACK_NS = 60 * 10**9
 """The query itself evaluates ``now()`` later."""
 
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """Rows of these tickers and periods (None for any) in [start_ns, end_ns)."""
+    """Rows of these tickers, periods and data kinds (None for any) in [start_ns, end_ns)."""
 
     tickers: frozenset[str] | None = None
     periods: frozenset[int] | None = None
     start_ns: int = 0
     end_ns: int = 2**63 - 1
+    kinds: frozenset[str] | None = None
 
     def allows(self, ticker: str, period_seconds: int) -> bool:
         """Return whether a series may be needed."""
@@ -36,28 +40,70 @@ class Bounds:
         )
 
 
-def needed_rows(connection: Any, query: str, parameters: Any, tables: Sequence[str]) -> dict[str, list[Bounds]]:
-    """Return, for each table that the query reads, the bounds of each place where it does."""
-    if re.match(r"\s*(describe|show)\b", query, re.IGNORECASE):
-        return {}
-    tree = _parsed(connection, query)
-    if tree["error"] or re.search(r"\bquery(_table)?\s*\(", query, re.IGNORECASE):
-        # Only SELECT can be parsed this way, and the function query() hides its tables in text.
-        return {table: [Bounds()] for table in tables if re.search(rf"\b{table}\b", query, re.IGNORECASE)}
+@dataclass(frozen=True, slots=True)
+class Needs:
+    """What a query reads.
+
+    Attributes:
+        rows: for each of its tables, the bounds of each place where it reads it.
+        columns: every name that may be a column, in lower case; None if it may read any.
+    """
+
+    rows: Mapping[str, Sequence[Bounds]]
+    columns: frozenset[str] | None
+
+
+def analyze(connection: Any, query: str, parameters: Any, tables: Sequence[str]) -> Needs:
+    """Return what a query needs of some tables."""
+    if re.fullmatch(r"\s*(describe|show)\b[^;]*;?\s*", query, re.IGNORECASE):
+        return Needs({}, None)
+    # Only SELECT can be parsed this way, and the function query() hides its tables in text.
+    if not re.search(r"\bquery(_table)?\s*\(", query, re.IGNORECASE):
+        with suppress(RecursionError):
+            tree = _parsed(connection, query)
+            if not tree["error"]:
+                return Needs(_rows(tree, tables, _Evaluator(connection, parameters)), _columns(tree))
+    return Needs({table: [Bounds()] for table in tables if re.search(rf"\b{table}\b", query, re.IGNORECASE)}, None)
+
+
+def _rows(tree: _Node, tables: Sequence[str], evaluate: _Evaluator) -> dict[str, list[Bounds]]:
     found: dict[str, list[Bounds]] = {}
     for node, parent in _nodes(tree, {}):
-        if node.get("type") == "BASE_TABLE" and (table := _table_name(node)) in tables:
-            is_alone = parent.get("from_table") is node and not node.get("column_name_alias") and not node.get("sample")
-            bounds = Bounds()
-            for column, operator, values in _conditions(parent.get("where_clause") if is_alone else None):
-                name = column[-1].lower()
-                is_own = column[:-1] in ([], [node.get("alias") or table]) and (
-                    name in ("start", "period_seconds")
-                ) == (table == "ohlc")
-                if is_own or column in (["ticker"], [node.get("alias") or table, "ticker"]):
-                    bounds = _narrowed(bounds, name, operator, _Evaluator(connection, parameters), values)
-            found.setdefault(table, []).append(bounds)
+        if node.get("type") != "BASE_TABLE" or (table := _table_name(node)) not in tables:
+            continue
+        is_alone = parent.get("from_table") is node and not node.get("column_name_alias") and not node.get("sample")
+        bounds = Bounds()
+        for column, operator, values in _conditions(parent.get("where_clause") if is_alone else None):
+            name = column[-1].lower()
+            if column[:-1] in ([], [node.get("alias") or table]) and name in _BOUNDED.get(table, _OF_SERIES):
+                bounds = _narrowed(bounds, name, operator, evaluate, values)
+        found.setdefault(table, []).append(bounds)
     return found
+
+
+def _columns(tree: _Node) -> frozenset[str] | None:
+    names: set[str] = set()
+    last_names: set[str] = set()
+    tables: set[str] = set()
+    for node, _ in _nodes(tree, {}):
+        # Each of these reads columns without naming them.
+        is_open = node.get("class") in ("STAR", "POSITIONAL_REFERENCE") or node.get("ref_type") == "NATURAL"
+        if is_open or node.get("type") in ("PIVOT", "SHOW_REF"):
+            return None
+        if node.get("type") == "BASE_TABLE":
+            if node.get("column_name_alias"):
+                return None
+            tables.add((node.get("alias") or _table_name(node)).lower())
+        if node.get("class") == "COLUMN_REF":
+            parts = [part.lower() for part in node["column_names"]]
+            # A column may follow its table's name, and precede a field's or a method's.
+            names.update(parts)
+            last_names.add(parts[-1])
+        names.update(str(name).lower() for name in node.get("using_columns") or ())
+        # `price.round(2)` is parsed as a function of the schema `price`.
+        names.update(str(node.get(part) or "").lower() for part in ("schema", "catalog"))
+    # A table's own name is a struct of all its columns.
+    return None if tables & last_names else frozenset(names)
 
 
 class _Evaluator:
@@ -128,7 +174,7 @@ def _conditions(node: _Node | None) -> Iterator[tuple[list[str], str, list[_Node
 
 
 def _narrowed(bounds: Bounds, column: str, operator: str, evaluate: _Evaluator, nodes: Sequence[_Node]) -> Bounds:
-    kind = {"ticker": "VARCHAR", "period_seconds": "BIGINT", **_TIME_TYPES}.get(column)
+    kind = {"ticker": "VARCHAR", "kind": "VARCHAR", "period_seconds": "BIGINT", **_TIME_TYPES}.get(column)
     is_collated = any(node.get("class") == "COLLATE" for node, _ in _nodes(list(nodes), {}))
     if kind is None or is_collated or None in (values := [evaluate(node, kind) for node in nodes]):
         return bounds
@@ -138,6 +184,6 @@ def _narrowed(bounds: Bounds, column: str, operator: str, evaluate: _Evaluator, 
         return replace(bounds, start_ns=max(bounds.start_ns, start_ns), end_ns=min(bounds.end_ns, end_ns))
     if operator != "EQUAL":
         return bounds
-    return (
-        replace(bounds, tickers=frozenset(values)) if column == "ticker" else replace(bounds, periods=frozenset(values))
-    )
+    field = {"ticker": "tickers", "kind": "kinds", "period_seconds": "periods"}[column]
+    changes: dict[str, Any] = {field: frozenset(values)}
+    return replace(bounds, **changes)

@@ -1,40 +1,39 @@
-"""Copies the rows that a query needs into temporary files, and runs it there."""
+"""Runs a query in a thread of its own, so that the caller can show its progress and stop it."""
 
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing
-from pathlib import Path
+import threading
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any
 
 from relay.errors import SettingsError
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.ranges import Range, intersect
-from relay.protocol.recordings import BARS
-from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN, format_ns
-from relay_client.common.arguments import items, text
+from relay.protocol.ranges import Range
+from relay.protocol.scaled import INT64_MAX
+from relay_client.common.arguments import callback, checked_pattern, items, text
 from relay_client.common.extras import extra
-from relay_client.common.flow import run
+from relay_client.common.flow import Flow, wait
 from relay_client.common.times import TimeLike, parse_time_ns
-from relay_client.history.inventory import read_inventory
-from relay_client.history.result import BAR_COLUMNS
-from relay_client.history.stored_batches import read_batches
-from relay_client.live.tick_player import stored_topics
-from relay_client.sql.bounds import Bounds, needed_rows
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
     from relay_client.connection.context import ClientContext
+    from relay_client.sql.streams import Scope
+    from relay_client.sql.views import Views
 
-__all__ = ["run_sql"]
+__all__ = ["OnShare", "read_sql"]
 
-_SCALES = (8, 12, 18)
-"""DuckDB adds the scales of a product, so with 18 decimals ``price * amount`` would overflow at 100."""
+OnShare = Callable[[float | None], object]
+"""Receives the share of a query that is done, from 0 to 1, or None while that is unknown."""
+_QUERY_CHARACTERS_MAX = 1_000_000
+_PROGRESS_S = 0.25
+_SETUP = "SET TimeZone = 'UTC'; SET enable_progress_bar = true; SET enable_progress_bar_print = false"
 
 
-def run_sql(
+def read_sql(
     context: ClientContext,
     query: str,
     parameters: Any,
@@ -42,96 +41,98 @@ def run_sql(
     tickers: str | Iterable[str],
     start: TimeLike | None,
     end: TimeLike | None,
+    on_progress: OnShare | None,
     timeout_s: float | None,
-) -> pa.Table:
+) -> Flow[pa.Table]:
     """Return the result of a query, or raise ``SettingsError`` with DuckDB's message."""
-    import pyarrow as pa
+    from relay_client.sql.streams import Scope
 
-    from relay.tables.schema import OHLC_COLUMNS
-
-    duckdb, query = extra("duckdb"), text("query", query)
-    patterns = [tickers] if isinstance(tickers, str) else items("tickers", tickers)
+    extra("duckdb")
+    if len(text("query", query)) > _QUERY_CHARACTERS_MAX:
+        raise SettingsError(
+            f"expected a query of at most {_QUERY_CHARACTERS_MAX:,} characters, got {len(query):,}; pass long lists "
+            "as parameters"
+        )
+    if on_progress is not None:
+        callback("on_progress", on_progress)
+    given = [tickers] if isinstance(tickers, str) else items("tickers", tickers)
     start_ns = 0 if start is None else parse_time_ns(start, what="start")
-    span = Range(start_ns, 2**63 - 1 if end is None else parse_time_ns(end, what="end"))
-    tables = {one.storage.table: (one.name, one.storage.columns) for one in KINDS.values() if one.storage.number}
-    tables[BARS] = BARS, pa.schema(map(OHLC_COLUMNS.field, BAR_COLUMNS))
-    with (
-        tempfile.TemporaryDirectory(prefix="relay-sql-") as folder,
-        closing(duckdb.connect(config={"temp_directory": folder})) as database,
-    ):
-        try:
-            database.execute("SET TimeZone = 'UTC'; CREATE SCHEMA market")
-            needed = needed_rows(database, query, parameters, list(tables))
-            for table, (kind, schema) in tables.items():
-                batches = _batches(context, kind, patterns, span, needed.get(table, []), timeout_s)
-                _create_view(database, table, schema, batches, Path(folder, f"{table}.parquet"))
-            result = database.sql(query, params=parameters)
+    end_ns = INT64_MAX if end is None else parse_time_ns(end, what="end")
+    context.session.check_usable()
+    scope = Scope(context, tuple(map(checked_pattern, given)), Range(start_ns, end_ns), timeout_s, threading.Event())
+    running = _Query(scope, query, parameters)
+    pool = ThreadPoolExecutor(1, "relay-sql")
+    result = pool.submit(running.run)
+    pool.shutdown(wait=False)
+    try:
+        while True:
+            yield from wait(result, timeout_s=_PROGRESS_S)
+            if result.done():
+                return result.result()
+            if on_progress is not None:
+                on_progress(running.share())
+    finally:
+        # DuckDB forgets an interrupt that comes between two statements, so it is repeated until the thread has ended.
+        while not result.done():
+            running.stop()
+            yield from wait(result, timeout_s=_PROGRESS_S)
+
+
+class _Query:
+    def __init__(self, scope: Scope, query: str, parameters: Any) -> None:
+        self._scope = scope
+        self._query = query
+        self._parameters = parameters
+        self._views: Views | None = None
+        self._duckdb = extra("duckdb")
+
+    def share(self) -> float | None:
+        with suppress(self._duckdb.Error):
+            return self._views.share() if self._views else None
+        return None
+
+    def stop(self) -> None:
+        self._scope.stopped.set()
+        if self._views is not None:
+            with suppress(self._duckdb.Error):
+                self._views.database.interrupt()
+
+    def run(self) -> pa.Table:
+        """Try the fastest way first. Each failure that has a remedy gets one more attempt."""
+        from relay_client.sql.views import TABLES
+
+        duckdb = self._duckdb
+        is_in_place = True
+        is_narrowed = False
+        while True:
+            try:
+                return self._attempt(is_in_place=is_in_place, is_narrowed=is_narrowed)
+            except duckdb.Error as error:
+                if self._views is not None and self._views.failure is not None:
+                    raise self._views.failure from None
+                if is_in_place and self._views is not None and self._views.has_lost_files():
+                    # Maintenance has replaced them. A stream goes on in the table's newest version.
+                    is_in_place = False
+                elif not is_narrowed and isinstance(error, duckdb.OutOfRangeException | duckdb.ConversionException):
+                    # DuckDB adds the scales of a product, so with 18 decimals `price * amount` overflows at 100.
+                    is_narrowed = True
+                elif isinstance(error, duckdb.CatalogException):
+                    tables = ", ".join(sorted(TABLES))
+                    raise SettingsError(f"the query failed: {error}; the tables are {tables}") from error
+                else:
+                    raise SettingsError(f"the query failed: {error}") from error
+
+    def _attempt(self, *, is_in_place: bool, is_narrowed: bool) -> pa.Table:
+        import pyarrow as pa
+
+        from relay_client.sql.views import Views
+
+        with (
+            tempfile.TemporaryDirectory(prefix="relay-sql-") as folder,
+            closing(self._duckdb.connect(config={"temp_directory": folder})) as database,
+        ):
+            database.execute(_SETUP)
+            self._views = Views(database, self._scope)
+            self._views.create(self._query, self._parameters, is_in_place=is_in_place, is_narrowed=is_narrowed)
+            result = database.sql(self._query, params=self._parameters)
             return pa.table({}) if result is None else result.to_arrow_table()
-        except duckdb.Error as error:
-            hint = f"; the tables are {', '.join(sorted(tables))}" * isinstance(error, duckdb.CatalogException)
-            raise SettingsError(f"the query failed: {error}{hint}") from error
-
-
-def _batches(
-    context: ClientContext,
-    kind: str,
-    patterns: Sequence[str],
-    span: Range,
-    needs: Sequence[Bounds],
-    timeout_s: float | None,
-) -> Iterator[pa.RecordBatch]:
-    if not needs:
-        return
-    since_ns = max(span.start_ns, min(need.start_ns for need in needs))
-    named = {ticker for need in needs for ticker in need.tickers or ("*",)}
-    if list(patterns) == ["*"] and "*" not in named:
-        patterns = sorted(named)
-    since = format_ns(since_ns) if TIME_NS_MIN <= since_ns <= TIME_NS_MAX else None
-    stored = {
-        (one.ticker, one.period_seconds): one.span
-        for pattern in patterns
-        for one in run(read_inventory(context, pattern, kind=kind, since=since, timeout_s=timeout_s))
-    }
-    for (ticker, period), whole in stored.items():
-        topic = f"{ticker}|{kind}" + f":{period}" * bool(period)
-        wanted = intersect(span, (Range(need.start_ns, need.end_ns) for need in needs if need.allows(ticker, period)))
-        for part in intersect(whole, wanted):
-            yield from run(
-                read_batches(
-                    context,
-                    stored_topics(topic)[0],
-                    start=part.start_ns,
-                    end=part.end_ns,
-                    last=None,
-                    unit="ns",
-                    timeout_s=timeout_s,
-                )
-            )
-
-
-def _create_view(database: Any, table: str, schema: pa.Schema, batches: Iterable[pa.RecordBatch], path: Path) -> None:
-    import pyarrow as pa
-    import pyarrow.parquet as pq
-
-    scales = {field.name: _SCALES[0] for field in schema if pa.types.is_decimal(field.type)}
-    with pq.ParquetWriter(path, schema, compression="lz4") as file:
-        for batch in batches:
-            file.write_batch(batch)
-            scales = {name: _scale_needed(batch[name], scale) for name, scale in scales.items()}
-    columns = (
-        f'"{name}"::DECIMAL(38, {scales[name]}) AS "{name}"' if name in scales else f'"{name}"' for name in schema.names
-    )
-    rows = f"SELECT {', '.join(columns)} FROM read_parquet('" + str(path).replace("'", "''") + "')"  # noqa: S608
-    database.execute(f'CREATE VIEW "{table}" AS {rows}; CREATE VIEW market."{table}" AS {rows}')
-
-
-def _scale_needed(column: pa.Array, least: int) -> int:
-    import pyarrow as pa
-
-    for scale in _SCALES[_SCALES.index(least) : -1]:
-        try:
-            column.cast(pa.decimal128(38, scale))
-        except pa.ArrowInvalid:
-            continue
-        return scale
-    return _SCALES[-1]

@@ -1,0 +1,116 @@
+"""Adds to stored trades the quote before each of them, and mid prices after it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from datetime import timedelta
+from functools import partial
+from typing import TYPE_CHECKING
+
+from relay.errors import SettingsError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import QUOTE, TICK
+from relay.protocol.ranges import Range, subtract
+from relay.protocol.time_arguments import SpanLike, checked_every
+from relay_client.common.arguments import flag, items
+from relay_client.common.flow import Flow, call
+from relay_client.history.record_pages import RecordPages
+from relay_client.history.stored_batches import StoredBatches
+from relay_client.history.stored_ticks import StoredTicks
+from relay_client.history.tick_flows import read_reports
+from relay_client.ticker_lists import ByTicker
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from relay.tables.quote_joins import QuoteJoin
+    from relay_client.connection.context import ClientContext
+
+__all__ = ["Markouts", "checked_join", "quoted_batches", "quoted_ticks"]
+
+Markouts = SpanLike | Iterable[SpanLike]
+_MARKOUTS_MAX = 32
+
+
+def checked_join(*, with_quote: bool, markouts: Markouts) -> QuoteJoin | None:
+    """Return what a call's arguments add to trades; None for nothing."""
+    given = [markouts] if isinstance(markouts, str | timedelta) else items("markouts", markouts)
+    if not (flag("with_quote", with_quote) or given):
+        return None
+    from relay.tables.quote_joins import QuoteJoin
+
+    if len(given) > _MARKOUTS_MAX:
+        raise SettingsError(f"expected at most {_MARKOUTS_MAX} markouts, got {len(given)}; ask for the others later")
+    return QuoteJoin(with_quote, dict(map(_markout, given)))
+
+
+def quoted_ticks(
+    context: ClientContext, reading: Flow[StoredTicks], join: QuoteJoin | None, *, timeout_s: float | None
+) -> Flow[StoredTicks | ByTicker[StoredTicks]]:
+    """Read the trades of one ticker or several, and add the columns of a join."""
+    found: StoredTicks | ByTicker[StoredTicks] = yield from reading
+    if join is None:
+        return found
+    if not isinstance(found, ByTicker):
+        return (yield from _quoted(context, found, join, timeout_s))
+    for ticker, ticks in found.items():
+        found[ticker] = yield from _quoted(context, ticks, join, timeout_s)
+    return found
+
+
+def quoted_batches(
+    context: ClientContext, reading: Flow[StoredBatches], join: QuoteJoin | None, *, timeout_s: float | None
+) -> Flow[StoredBatches]:
+    """Add the columns of a join to each batch of trades."""
+    import pyarrow as pa
+
+    batches = yield from reading
+    if join is None:
+        return batches
+    ticker, _, kind = batches.topic.partition("|")
+    if kind != TICK.name:
+        raise SettingsError(
+            f"expected trades for with_quote and markouts, got {batches.topic}; name only the ticker",
+            code=ErrorCode.INVALID_TOPIC,
+        )
+    add = yield from _adder(context, ticker, batches.span, join, timeout_s)
+    return batches.mapped(add, pa.schema([*batches.schema, *join.columns]))
+
+
+def _markout(given: SpanLike) -> tuple[str, int]:
+    """Return its column and its offset."""
+    if isinstance(given, timedelta):
+        milliseconds = given // timedelta(milliseconds=1)
+        given = f"{milliseconds}ms" if milliseconds % 1_000 else f"{milliseconds // 1_000}s"
+    text = given.strip() if isinstance(given, str) else ""
+    try:
+        offset_ns = checked_every(text.removeprefix("-"))
+    except SettingsError:
+        raise SettingsError(
+            f"markouts: expected spans such as 100ms, 1s, 5m or -1s, got {given!a:.80}", code=ErrorCode.INVALID_TIME
+        ) from None
+    return f"mid_{text}", -offset_ns if text.startswith("-") else offset_ns
+
+
+def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout_s: float | None) -> Flow[StoredTicks]:
+    add = yield from _adder(context, ticks.ticker, ticks.span, join, timeout_s)
+    rows = yield from call(partial(add, ticks.to_arrow()))
+    warnings = [ticks.warning] if ticks.warning else []
+    if without := rows["quote_clock"].null_count:
+        warnings.append(
+            f"{without:,} of {len(rows):,} trades have no quote: none is proved for their time, or trade and quote "
+            'share no clock; completeness(kind="quote") shows what is missing'
+        )
+    return replace(ticks, _rows=rows, warning="; ".join(warnings))
+
+
+def _adder(
+    context: ClientContext, ticker: str, span: Range, join: QuoteJoin, timeout_s: float | None
+) -> Flow[Callable[[pa.Table], pa.Table]]:
+    from relay.tables.quote_joins import QuoteLookup
+
+    report = (yield from read_reports(context, QUOTE, [ticker], join.quote_span(span), timeout_s=timeout_s))[ticker]
+    pages = RecordPages(context, (yield from context.located(timeout_s=timeout_s)), QUOTE)
+    quotes = QuoteLookup(partial(pages.each, ticker), subtract(report.span, report.missing_ranges))
+    return partial(join.apply, quotes=quotes)

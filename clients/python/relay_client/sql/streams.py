@@ -1,0 +1,161 @@
+"""The rows of a table as an Arrow stream, page by page and with only the columns that a query names."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+import pyarrow as pa
+
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.storage import STORED_TIME
+from relay.protocol.ranges import Range, intersect
+from relay.protocol.recordings import BARS
+from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN, format_ns
+from relay.tables.port import StoredSeries
+from relay.tables.quote_joins import ProvedTime
+from relay_client.common.flow import run
+from relay_client.history.inventory import read_inventory
+from relay_client.history.record_pages import PAGE_ROWS, RecordPages
+from relay_client.history.stored_batches import read_batches
+from relay_client.live.tick_player import stored_topics
+from relay_client.sql.bounds import Bounds
+
+if TYPE_CHECKING:
+    from relay_client.connection.context import ClientContext
+
+__all__ = ["VALIDITY_COLUMNS", "RowStream", "Scope", "stored_series"]
+
+VALIDITY_COLUMNS = pa.schema([("valid_until", STORED_TIME), ("valid_until_ns", pa.int64())])
+"""Of a quote: the time of the next one, or the end of the time that is proved after it, whichever comes first."""
+_TICKER = pa.field("ticker", pa.dictionary(pa.int8(), pa.string()))
+"""A page has one ticker, so it is neither read nor sent for each row."""
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """What limits every table of a query."""
+
+    context: ClientContext
+    patterns: tuple[str, ...]
+    span: Range
+    timeout_s: float | None
+    stopped: threading.Event
+
+
+def stored_series(scope: Scope, kind: str | None, bounds: Sequence[Bounds]) -> list[StoredSeries]:
+    """Return the series of a kind, or of all, that a query may need."""
+    since_ns = max(scope.span.start_ns, min(need.start_ns for need in bounds))
+    since = format_ns(since_ns) if TIME_NS_MIN <= since_ns <= TIME_NS_MAX else None
+    # One read of all tickers, because a query may name one that does not exist.
+    found = {
+        (one.ticker, one.kind, one.period_seconds): one
+        for pattern in scope.patterns
+        for one in run(read_inventory(scope.context, pattern, kind=kind, since=since, timeout_s=scope.timeout_s))
+    }
+    return [one for one in found.values() if any(need.allows(one.ticker, one.period_seconds) for need in bounds)]
+
+
+class RowStream:
+    """DuckDB opens it once for each place where the query reads the table.
+
+    Args:
+        kind: None for bars.
+        columns: all of the table.
+        names: those that the query may read.
+    """
+
+    def __init__(
+        self, scope: Scope, kind: Kind | None, columns: pa.Schema, names: Sequence[str], bounds: Sequence[Bounds]
+    ) -> None:
+        self._scope = scope
+        self._kind = kind
+        self._bounds = bounds
+        self._series = stored_series(scope, BARS if kind is None else kind.name, bounds)
+        self.schema = pa.schema([_TICKER, *(columns.field(name) for name in names if name != "ticker")])
+        self.failure: BaseException | None = None
+        self.sent_rows = 0
+        self.expected_rows = len(bounds) * sum(map(self._expected_rows, self._series))
+
+    def __arrow_c_schema__(self) -> Any:
+        return self.schema.__arrow_c_schema__()
+
+    def __arrow_c_stream__(self, requested_schema: Any = None) -> Any:
+        return pa.RecordBatchReader.from_batches(self.schema, self._batches()).__arrow_c_stream__(requested_schema)
+
+    def _spans(self, series: StoredSeries) -> list[Range]:
+        needs = [need for need in self._bounds if need.allows(series.ticker, series.period_seconds)]
+        wanted = intersect(self._scope.span, (Range(need.start_ns, need.end_ns) for need in needs))
+        return intersect(series.span, wanted)
+
+    def _expected_rows(self, series: StoredSeries) -> int:
+        wanted_ns = sum(span.end_ns - span.start_ns for span in self._spans(series))
+        return series.rows * wanted_ns // max(1, series.span.end_ns - series.span.start_ns)
+
+    def _batches(self) -> Iterator[pa.RecordBatch]:
+        try:
+            for series in self._series:
+                for span in self._spans(series):
+                    yield from self._batches_of(series, span)
+        except Exception as error:
+            self.failure = error
+            raise
+
+    def _batches_of(self, series: StoredSeries, span: Range) -> Iterator[pa.RecordBatch]:
+        for rows in self._pages(series, span):
+            if self._scope.stopped.is_set():
+                raise InterruptedError("the query was stopped")
+            tickers = pa.DictionaryArray.from_arrays(np.zeros(len(rows), np.int8), [series.ticker], safe=False)
+            self.sent_rows += len(rows)
+            columns = [tickers, *(rows[name] for name in self.schema.names[1:])]
+            yield from pa.Table.from_arrays(columns, schema=self.schema).to_batches()
+
+    def _pages(self, series: StoredSeries, span: Range) -> Iterator[pa.Table | pa.RecordBatch]:
+        context = self._scope.context
+        timeout_s = self._scope.timeout_s
+        if self._kind is None:
+            [topic] = stored_topics(f"{series.ticker}|{BARS}:{series.period_seconds}")
+            times: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "last": None, "unit": "ns"}
+            return iter(run(read_batches(context, topic, **times, timeout_s=timeout_s)))
+        pages = RecordPages(context, run(context.located(timeout_s=timeout_s)), self._kind)
+        names = [name for name in self.schema.names[1:] if name not in VALIDITY_COLUMNS.names]
+        if len(names) < len(self.schema) - 1:
+            return _with_validity(pages, series, span, names)
+        if not names:
+            return self._counted(self._kind, series.ticker, span)
+        return pages.each(series.ticker, span, names)
+
+    def _counted(self, kind: Kind, ticker: str, span: Range) -> Iterator[pa.Table]:
+        """The statistics of the files tell how many rows there are, so none is read."""
+        scope = self._scope
+        reading = scope.context.read(
+            lambda tables: tables.read_runs(kind, ticker, within=span), timeout_s=scope.timeout_s
+        )
+        runs, unnumbered = run(reading)
+        count = unnumbered + sum(one.last - one.first + 1 for one in runs)
+        for start in range(0, count, PAGE_ROWS):
+            yield pa.table({"none": pa.nulls(min(PAGE_ROWS, count - start))})
+
+
+def _with_validity(pages: RecordPages, series: StoredSeries, span: Range, names: Sequence[str]) -> Iterator[pa.Table]:
+    """Each page waits for the next one, whose first quote ends the validity of its last."""
+    proved = ProvedTime(series.covered)
+
+    def finished(quotes: pa.Table, next_ns: int) -> pa.Table:
+        times = quotes["time_ns"].to_numpy()
+        until_ns = np.minimum(np.append(times[1:], next_ns), proved.end_after(times))
+        quotes = quotes.append_column("valid_until", pa.array(until_ns // 1_000, STORED_TIME))
+        return quotes.append_column("valid_until_ns", pa.array(until_ns))
+
+    waiting = None
+    for page in pages.each(series.ticker, span, sorted({*names, "time_ns"})):
+        if waiting is not None:
+            yield finished(waiting, page["time_ns"][0].as_py())
+        waiting = page
+    if waiting is not None:
+        end_ns = int(proved.end_after(waiting["time_ns"][-1:].to_numpy())[0])
+        later = pages.each(series.ticker, Range(span.end_ns, max(span.end_ns, end_ns)), ["time_ns"], rows=1)
+        yield finished(waiting, next((page["time_ns"][0].as_py() for page in later), end_ns))

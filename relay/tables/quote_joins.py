@@ -1,0 +1,198 @@
+"""The quote strictly before a time, if the quotes up to that time are proved to be stored. Otherwise it is null.
+
+The SDK and the Spark jobs share this; each brings its own way to read pages.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
+from relay.protocol.kinds.storage import STORED_NUMBER
+from relay.protocol.ranges import Range
+
+__all__ = ["QUOTE_REACH_NS", "ProvedTime", "QuoteJoin", "QuoteLookup", "ReadQuotes", "mid_prices"]
+
+Times = npt.NDArray[np.int64]
+ReadQuotes = Callable[[Range, Sequence[str]], Iterator[pa.Table]]
+"""Yields the quotes of a range with these columns, ascending, in pages that are not empty."""
+
+QUOTE_REACH_NS = 86_400 * 10**9
+"""The oldest quote that is joined, and the longest that a trade may have taken to arrive."""
+_FIRST_LOOK_BACK_NS = 10**9
+_JUMP_NS = 300 * 10**9
+"""Between times that lie further apart, looking back from the later one reads less than reading on."""
+_TIMES = ("time_ns", "received_ns")
+_EXCHANGE, _RECEIPT = "exchange", "receipt"
+
+
+class ProvedTime:
+    """The ranges of which every row is stored, ascending and apart."""
+
+    def __init__(self, ranges: Sequence[Range]) -> None:
+        # An empty range before all times, so that every time has a range that starts no later.
+        self._starts = np.array([-1, *(one.start_ns for one in ranges)], np.int64)
+        self._ends = np.array([-1, *(one.end_ns for one in ranges)], np.int64)
+
+    def end_after(self, times: Times) -> Times:
+        """Return up to when no row is missing after each time; the time itself where nothing is proved."""
+        return np.maximum(times, self._ends[self._starts.searchsorted(times + 1, "right") - 1])
+
+    def start_before(self, time_ns: int) -> int:
+        """Return the time of the earliest row that can still be the valid one at a time."""
+        index = int(self._starts.searchsorted(time_ns, "right")) - 1
+        return int(self._starts[index]) - 1 if self._ends[index] >= time_ns else time_ns
+
+
+class QuoteLookup:
+    """Looks up the quotes of one ticker."""
+
+    def __init__(self, read: ReadQuotes, proved: Sequence[Range]) -> None:
+        self._read = read
+        self._proved = ProvedTime(proved)
+
+    def before(self, times: Times, names: Sequence[str]) -> pa.Table:
+        """Return one row for each time, in any order of times: these columns, ``time_ns`` and ``received_ns``."""
+        columns = [*_TIMES, *names]
+        order = None if (times[1:] >= times[:-1]).all() else np.argsort(times, kind="stable")
+        ascending = times if order is None else times[order]
+        jumps = np.flatnonzero(np.diff(ascending) > _JUMP_NS) + 1
+        parts = [part for close in np.split(ascending, jumps) if len(close) for part in self._walk(close, columns)]
+        found = pa.Table.from_batches(parts, _schema(columns))
+        if order is None:
+            return found
+        places = np.empty_like(order)
+        places[order] = np.arange(len(order))
+        return found.take(places)
+
+    def _walk(self, times: Times, columns: Sequence[str]) -> Iterator[pa.RecordBatch]:
+        """A batch of quotes answers the times up to the first quote of the next batch."""
+        first_ns = int(times[0])
+        current = self._last_before(first_ns, columns)
+        done = 0
+        for page in self._read(Range(first_ns, int(times[-1])), columns):
+            for batch in filter(len, page.to_batches()):
+                end = int(times.searchsorted(batch["time_ns"][0].as_py(), "right"))
+                yield self._answers(current, times[done:end], columns)
+                current = batch
+                done = end
+        yield self._answers(current, times[done:], columns)
+
+    def _answers(self, quotes: pa.RecordBatch | None, times: Times, columns: Sequence[str]) -> pa.RecordBatch:
+        schema = _schema(columns)
+        if quotes is None:
+            return pa.record_batch([pa.nulls(len(times), field.type) for field in schema], schema)
+        quoted = quotes["time_ns"].to_numpy()
+        rows = quoted.searchsorted(times) - 1
+        since = quoted[rows]
+        is_unknown = (times > self._proved.end_after(since)) | (times - since > QUOTE_REACH_NS)
+        indices = pa.array(rows, mask=is_unknown if is_unknown.any() else None)
+        return pa.record_batch([quotes[name].take(indices) for name in columns], schema)
+
+    def _last_before(self, time_ns: int, columns: Sequence[str]) -> pa.RecordBatch | None:
+        earliest_ns = max(0, self._proved.start_before(time_ns), time_ns - QUOTE_REACH_NS)
+        end_ns = time_ns
+        step_ns = _FIRST_LOOK_BACK_NS
+        while end_ns > earliest_ns:
+            start_ns = max(earliest_ns, end_ns - step_ns)
+            last = None
+            for page in self._read(Range(start_ns, end_ns), columns):
+                last = page.slice(len(page) - 1)
+            if last is not None:
+                return last.combine_chunks().to_batches()[0]
+            end_ns = start_ns
+            step_ns *= 16
+        return None
+
+
+@dataclass(frozen=True, slots=True)
+class QuoteJoin:
+    """What is added to trades.
+
+    Attributes:
+        markouts: by the name of its column, how long after the trade a mid price is taken.
+    """
+
+    with_quote: bool
+    markouts: Mapping[str, int]
+
+    @property
+    def columns(self) -> list[pa.Field]:
+        """The added columns."""
+        numbers = [*(QUOTE_NUMBERS if self.with_quote else ()), *self.markouts]
+        return [*(pa.field(name, STORED_NUMBER) for name in numbers), pa.field("quote_clock", pa.string())]
+
+    def quote_span(self, trades: Range) -> Range:
+        """Return the time whose quotes the trades of a range may need."""
+        offsets = [0, *self.markouts.values()]
+        start_ns = max(0, trades.start_ns + min(offsets) - QUOTE_REACH_NS)
+        return Range(start_ns, trades.end_ns + max(offsets) + QUOTE_REACH_NS)
+
+    def apply(self, trades: pa.Table, quotes: QuoteLookup) -> pa.Table:
+        """Return the trades with the added columns. ``quote_clock`` is null where all others are."""
+        added: dict[str, pa.ChunkedArray] = {}
+        clocks = []
+        if self.with_quote:
+            found, clock = _on_shared_clock(trades, quotes, 0, QUOTE_NUMBERS)
+            added |= {name: found[name] for name in QUOTE_NUMBERS}
+            clocks.append(clock)
+        for name, offset_ns in self.markouts.items():
+            found, clock = _on_shared_clock(trades, quotes, offset_ns, ("bid_price", "ask_price"))
+            added[name] = mid_prices(found["bid_price"], found["ask_price"])
+            clocks.append(clock)
+        added["quote_clock"] = pc.coalesce(*clocks)
+        for field in self.columns:
+            trades = trades.append_column(field, added[field.name])
+        return trades
+
+
+def mid_prices(bids: pa.ChunkedArray, asks: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Return the mean of two stored prices; null where a side is empty. A 19th decimal is rounded down."""
+    narrow = pa.decimal128(37, STORED_NUMBER.scale)
+    sums = pc.add(bids.combine_chunks().view(narrow), asks.combine_chunks().view(narrow))
+    halves = np.frombuffer(sums.buffers()[1], np.uint64, 2 * len(sums), 16 * sums.offset).reshape(-1, 2)
+    mids = np.empty_like(halves)
+    mids[:, 0] = (halves[:, 0] >> np.uint64(1)) | (halves[:, 1] << np.uint64(63))
+    mids[:, 1] = (halves[:, 1].view(np.int64) >> 1).view(np.uint64)
+    validity = sums.is_valid().buffers()[1] if sums.null_count else None
+    return pa.chunked_array([pa.Array.from_buffers(STORED_NUMBER, len(sums), [validity, pa.py_buffer(mids)])])
+
+
+def _on_shared_clock(
+    trades: pa.Table, quotes: QuoteLookup, offset_ns: int, names: Sequence[str]
+) -> tuple[pa.Table, pa.Array]:
+    """Return each trade's quote, and the clock that both have. A quote without the exchange's time has its receipt."""
+    times = trades["time_ns"].to_numpy()
+    found = quotes.before(times + offset_ns, names)
+    by_exchange = _flags(pc.not_equal(*(found[name] for name in _TIMES)))
+    if by_exchange.all():
+        return found, pa.repeat(_EXCHANGE, len(trades))
+    asked = np.flatnonzero(~by_exchange & _has_receipt(trades))
+    again = quotes.before(trades["received_ns"].to_numpy()[asked] + offset_ns, names)
+    is_shared = _flags(pc.equal(*(again[name] for name in _TIMES)))
+    rows = np.where(by_exchange, np.arange(len(trades)), -1)
+    rows[asked[is_shared]] = len(trades) + np.flatnonzero(is_shared)
+    is_null = rows < 0
+    clocks = pa.array([_RECEIPT, _EXCHANGE]).take(pa.array(by_exchange.astype(np.int8), mask=is_null))
+    return pa.concat_tables([found, again]).take(pa.array(rows, mask=is_null)), clocks
+
+
+def _has_receipt(trades: pa.Table) -> npt.NDArray[np.bool_]:
+    """A trade that was fetched, also into a gap, has the time of that fetch."""
+    received = trades["received_ns"].to_numpy()
+    is_live = ~_flags(trades["backfill"]) & _flags(trades["fetched_from"].is_null())
+    return np.asarray(is_live & (np.abs(received - trades["time_ns"].to_numpy()) < QUOTE_REACH_NS))
+
+
+def _flags(column: pa.ChunkedArray) -> npt.NDArray[np.bool_]:
+    return np.asarray(column.fill_null(fill_value=False).to_numpy(), np.bool_)
+
+
+def _schema(columns: Sequence[str]) -> pa.Schema:
+    return pa.schema((name, pa.int64() if name in _TIMES else STORED_NUMBER) for name in columns)

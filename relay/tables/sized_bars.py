@@ -1,0 +1,202 @@
+"""Bars that close at a count, an amount or a value of trades. The SDK and the Spark jobs share this.
+
+A bar takes whole trades and closes with the one that reaches its size; nothing is carried over. So each bar depends on
+all earlier trades, and a hole ends the bar before it and starts the series again.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Sequence
+from decimal import ROUND_CEILING, Context, Decimal
+from itertools import accumulate
+from typing import Any, Literal
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+
+from relay.protocol.decimal_columns import as_floats, as_scaled
+from relay.protocol.kinds.storage import STORED_NUMBER, STORED_TIME
+from relay.protocol.ranges import Range
+from relay.tables.trade_sums import joined_sums, stored_bars, trade_sums, trade_values
+
+__all__ = ["SIZED_BAR_COLUMNS", "BarMeasure", "sized_bars"]
+
+BarMeasure = Literal["count", "amount", "value"]
+SIZED_BAR_COLUMNS = pa.schema(
+    [
+        ("ticker", pa.string()),
+        ("start", STORED_TIME),
+        ("end", STORED_TIME),
+        *((name, STORED_NUMBER) for name in ("open", "high", "low", "close")),
+        ("vwap", pa.float64()),
+        *((name, STORED_NUMBER) for name in ("volume", "quote_volume", "buy_volume", "sell_volume")),
+        ("trades", pa.int64()),
+        ("closed_by", pa.string()),
+        ("incomplete", pa.bool_()),
+        ("start_ns", pa.int64()),
+        ("end_ns", pa.int64()),
+        ("first_trade_id", pa.int64()),
+        ("last_trade_id", pa.int64()),
+    ]
+)
+_Ints = npt.NDArray[np.int64]
+_EXACT = Context(prec=130)
+_SIZE, _HOLE, _END = "size", "hole", "end"
+_WEIGHTS = ("weighted", "weight")
+
+
+def sized_bars(
+    ticker: str, pages: Iterable[pa.Table], *, by: BarMeasure, size: Decimal, missing: Sequence[Range]
+) -> Iterator[pa.Table]:
+    """Yield the bars of a ticker's trades, those that each page closes together.
+
+    Args:
+        pages: not empty, ascending, with :data:`~relay.tables.trade_sums.TRADE_COLUMNS`.
+        missing: the time that is not proved to be stored in full, ascending and apart.
+    """
+    holes = _Holes(missing)
+    open_bar: pa.Table | None = None
+    needed = size
+    for page in pages:
+        trades = page.combine_chunks()
+        times = trades["time_ns"].to_numpy()
+        cuts = holes.cuts(times, None if open_bar is None else open_bar["last_ns"][0].as_py())
+        if open_bar is not None and cuts[:1] == [0]:
+            yield _finished(ticker, open_bar, [_HOLE], holes)
+            open_bar = None
+            needed = size
+        ends, reasons, needed = _ends(_totals(trades, by), [cut for cut in cuts if cut], size, needed)
+        firsts = np.array([0, *(end for end in ends if end < len(trades))], np.int64)
+        sums = _sums(trades, firsts)
+        if open_bar is not None:
+            sums = _with_first_part(open_bar, sums)
+        if ends:
+            yield _finished(ticker, sums.slice(0, len(ends)), reasons, holes)
+        open_bar = sums.slice(len(ends)) if len(sums) > len(ends) else None
+    if open_bar is not None:
+        is_before_hole = holes.begins_from(open_bar["last_ns"][0].as_py())
+        yield _finished(ticker, open_bar, [_HOLE if is_before_hole else _END], holes)
+
+
+class _Holes:
+    """The instants of the trades at a hole's edges belong to it, because a missing trade may share them."""
+
+    def __init__(self, missing: Sequence[Range]) -> None:
+        self._starts = np.array([one.start_ns for one in missing], np.int64)
+        self._ends = np.array([one.end_ns for one in missing], np.int64)
+        self._restarts = np.unique(np.concatenate([self._starts + 1, self._ends - 1]))
+
+    def cuts(self, times: _Ints, before_ns: int | None) -> list[int]:
+        """Return the indices of the first trades in and after each hole."""
+        after_ns = times[0] if before_ns is None else before_ns
+        first, end = self._restarts.searchsorted([after_ns, times[-1]], "right")
+        return [int(index) for index in np.unique(times.searchsorted(self._restarts[first:end]))]
+
+    def begins_from(self, time_ns: int) -> bool:
+        return bool(len(self._ends) and self._ends[-1] > time_ns + 1)
+
+    def overlap(self, first_ns: _Ints, last_ns: _Ints) -> npt.NDArray[np.bool_]:
+        """Return which bars have trades inside a hole, not only at its edge."""
+        if not len(self._starts):
+            return np.zeros(len(first_ns), np.bool_)
+        index = np.minimum(self._ends.searchsorted(first_ns + 1, "right"), len(self._ends) - 1)
+        return np.asarray((self._ends[index] > first_ns + 1) & (self._starts[index] < last_ns))
+
+
+class _Totals:
+    """The running total of a page's trades, in whole units of ``10^-decimals``."""
+
+    def __init__(self, totals: Sequence[int] | _Ints, decimals: int) -> None:
+        # A memoryview gives Python's integers, which cannot overflow, at the speed of a list.
+        self.values: Any = memoryview(totals) if isinstance(totals, np.ndarray) else totals
+        self.decimals = decimals
+
+    def units(self, number: Decimal) -> int:
+        return int(number.scaleb(self.decimals, _EXACT).to_integral_value(ROUND_CEILING))
+
+    def number(self, units: int) -> Decimal:
+        return Decimal(units).scaleb(-self.decimals, _EXACT)
+
+
+def _totals(trades: pa.Table, by: BarMeasure) -> _Totals:
+    if by == "count":
+        return _Totals(np.arange(1, len(trades) + 1), 0)
+    column = trades["amount" if by == "amount" else "quote_amount"].chunk(0)
+    if column.null_count:
+        column = trade_values(trades)
+        try:
+            column = column.cast(STORED_NUMBER)
+        except pa.ArrowInvalid:
+            return _slow_totals(column)
+    scaled = as_scaled(column)
+    if scaled is None:
+        return _slow_totals(column)
+    # A negative price trades a value too.
+    units = np.abs(scaled[0])
+    if units.sum(dtype=np.float64) >= 2.0**62:
+        return _Totals(list(accumulate(units.tolist())), scaled[1])
+    return _Totals(units.cumsum(), scaled[1])
+
+
+def _slow_totals(column: pa.Array) -> _Totals:
+    decimals = column.type.scale
+    return _Totals(list(accumulate(abs(int(one.scaleb(decimals, _EXACT))) for one in column.to_pylist())), decimals)
+
+
+def _ends(totals: _Totals, cuts: Sequence[int], size: Decimal, needed: Decimal) -> tuple[list[int], list[str], Decimal]:
+    """Return after how many trades each bar ends and why, and what the bar that stays open still needs."""
+    values = totals.values
+    size_units = totals.units(size)
+    ends: list[int] = []
+    reasons: list[str] = []
+    base = 0
+    target = totals.units(needed)
+    start = 0
+    for stop in (*cuts, len(values)):
+        while (index := bisect_left(values, target, start, stop)) < stop:
+            start = index + 1
+            ends.append(start)
+            reasons.append(_SIZE)
+            base = values[index]
+            target = base + size_units
+        if stop < len(values) and start < stop:
+            start = stop
+            ends.append(stop)
+            reasons.append(_HOLE)
+            base = values[stop - 1]
+            target = base + size_units
+    return ends, reasons, _EXACT.subtract(size if ends else needed, totals.number(values[-1] - base))
+
+
+def _sums(trades: pa.Table, firsts: _Ints) -> pa.Table:
+    amounts = as_floats(trades["amount"]).to_numpy()
+    weighted = np.add.reduceat(as_floats(trades["price"]).to_numpy() * amounts, firsts)
+    sums = trade_sums(trades, firsts).append_column("weighted", pa.array(weighted))
+    return sums.append_column("weight", pa.array(np.add.reduceat(amounts, firsts)))
+
+
+def _with_first_part(open_bar: pa.Table, sums: pa.Table) -> pa.Table:
+    parts = pa.concat_tables([open_bar, sums.slice(0, 1)])
+    first = joined_sums(parts.drop_columns(list(_WEIGHTS)), np.zeros(1, np.int64))
+    for name in _WEIGHTS:
+        first = first.append_column(name, pa.array([parts[name].to_numpy().sum()]))
+    return pa.concat_tables([first, sums.slice(1)])
+
+
+def _finished(ticker: str, sums: pa.Table, reasons: Sequence[str], holes: _Holes) -> pa.Table:
+    first_ns = sums["first_ns"].to_numpy()
+    last_ns = sums["last_ns"].to_numpy()
+    weight = sums["weight"].to_numpy()
+    columns = stored_bars(sums) | {
+        "ticker": pa.repeat(ticker, len(sums)),
+        "start": pa.array(first_ns // 1_000, STORED_TIME),
+        "end": pa.array(last_ns // 1_000, STORED_TIME),
+        "vwap": pa.array(sums["weighted"].to_numpy() / np.where(weight, weight, 1), mask=weight == 0),
+        "closed_by": pa.array(reasons, pa.string()),
+        "incomplete": pa.array(holes.overlap(first_ns, last_ns)),
+        "start_ns": first_ns,
+        "end_ns": last_ns,
+    }
+    return pa.table({name: columns[name] for name in SIZED_BAR_COLUMNS.names}, SIZED_BAR_COLUMNS)
