@@ -29,6 +29,7 @@ nav:
       - docs/web.md
       - docs/files.md
       - docs/export.md
+      - docs/research.md
       - docs/ccxt.md
   - Running a server:
       - docs/operations.md

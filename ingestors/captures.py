@@ -134,7 +134,7 @@ class _Reader:
                     numbers = from_scaled(one.price, one.price_decimals), from_scaled(one.amount, one.amount_decimals)
                     number = one.number if connection.has_trade_ids and not one.native_id else None
                     tick = CapturedTick(number, one.time_ns, *numbers, one.taker_buy, None, one.native_id)
-                    self._on_tick(connection, event.ticker, tick)
+                    self._on_tick(connection, event.ticker, tick._replace(received_ns=self._received_ns))
             case Messages():
                 self._on_messages(connection, kind, event)
             case BadTrade(ticker, text):

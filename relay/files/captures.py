@@ -56,6 +56,7 @@ class CapturedTick(NamedTuple):
     quote_amount: Decimal | None = None
     exchange_trade_id: str = ""
     is_block: bool | None = None
+    received_ns: int | None = None
 
 
 class CaptureSink(Protocol):

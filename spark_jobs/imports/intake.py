@@ -164,6 +164,7 @@ class Intake:
                 "order": order,
                 "exchange_trade_id": tick.exchange_trade_id or None,
                 "is_block": tick.is_block,
+                "received_ns": tick.received_ns,
             }
             for order, tick in enumerate(self._ticks.pop(ticker), before + 1)
         ]

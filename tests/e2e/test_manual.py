@@ -22,6 +22,7 @@ PAGES = (
     "docs/triggers.md",
     "docs/recordings.md",
     "docs/operations.md",
+    "docs/research.md",
 )
 
 
