@@ -28,12 +28,12 @@ from benchmarks.processes import RELAY, endpoint, running
 from benchmarks.release import RELEASE, install_release
 from benchmarks.report import Report
 from benchmarks.trades import DAY_NS, START_NS, announced, invented, tick_rows
-from relay.protocol.decimal_columns import as_floats
 from relay.protocol.scaled import plain_text
 from relay.tables import TableSettings
 from relay.tables.bulk import BulkWriter
 from relay.tables.compaction import ZSTD_LEVEL
 from relay.tables.data_files import write_file
+from relay.tables.decimal_columns import as_floats
 from relay.tables.files import SyncedFileIO, plain_path
 from relay.tables.filters import stored_time
 from relay.tables.schema import TICKS_TABLE

@@ -16,9 +16,9 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
-from relay.protocol.decimal_columns import as_floats, as_scaled
 from relay.protocol.kinds.storage import STORED_NUMBER, STORED_TIME
 from relay.protocol.ranges import Range
+from relay.tables.decimal_columns import as_floats, as_scaled
 from relay.tables.trade_sums import joined_sums, stored_bars, trade_sums, trade_values
 
 __all__ = ["SIZED_BAR_COLUMNS", "BarMeasure", "sized_bars"]

@@ -6,8 +6,8 @@ from decimal import Context, Decimal
 import pyarrow as pa
 import pytest
 
-from relay.protocol.decimal_columns import as_floats, as_scaled
 from relay.protocol.scaled import decimals_needed
+from relay.tables.decimal_columns import as_floats, as_scaled
 
 EXACT = Context(prec=60)
 
