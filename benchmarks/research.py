@@ -203,7 +203,8 @@ def _bars(report: Report, client: Client, files: _Files, rounds: int) -> None:
         bars = (client.trade_bars(ticker, by="value", size=10**6, **_RANGE).to_arrow() for ticker in _TICKERS)
         return sum(int(one["trades"].to_numpy().sum()) for one in bars)
 
-    works = {"1m bars: DuckDB": partial(_duckdb, _BARS, files), "1m bars: history()": by_minute}
+    works: dict[str, Callable[[], int]] = {"1m bars: DuckDB": partial(_duckdb, _BARS, files)}
+    works["1m bars: history()"] = by_minute
     plain, ours = _seconds(report, works, rounds)
     report.ratio("bars_of_a_minute_to_duckdb", ours / plain, goal_max=1.2)
     read, made = _seconds(report, {"reading the trades": trades, "bars by value": by_value}, rounds)

@@ -110,7 +110,7 @@ class _Totals:
 
     def __init__(self, totals: Sequence[int] | _Ints, decimals: int) -> None:
         # A memoryview gives Python's integers, which cannot overflow, at the speed of a list.
-        self.values: Any = memoryview(totals) if isinstance(totals, np.ndarray) else totals
+        self.values: Any = totals.data if isinstance(totals, np.ndarray) else totals
         self.decimals = decimals
 
     def units(self, number: Decimal) -> int:
