@@ -57,13 +57,14 @@ _BARS = """
     FROM ticks GROUP BY ALL ORDER BY ALL
 """
 _PEAK = """
-import json, resource, sys
+import json, re, sys
 from relay_client import Client, ClientSettings
 with Client(settings=ClientSettings(**json.loads(sys.argv[1]))) as client:
     span = {"start": int(sys.argv[3]), "end": int(sys.argv[4]), "unit": "ns"}
     sum(map(len, client.batches(sys.argv[2], **span, with_quote=True, markouts=["1s"])))
     sum(map(len, client.trade_bars(sys.argv[2], by="value", size=10**6, **span)))
-print(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024)
+# Not ru_maxrss, which a process inherits from its parent.
+print(int(re.search(r"VmHWM:\\s*(\\d+)", open("/proc/self/status").read())[1]) // 1024)
 """
 _PEER = "chdb"
 _Files = Mapping[str, list[str]]
