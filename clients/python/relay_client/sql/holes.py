@@ -1,4 +1,4 @@
-"""The table ``missing``: the holes of the inventory, and for books also the time that was withdrawn."""
+"""The table ``missing``: the holes of the inventory."""
 
 from __future__ import annotations
 
@@ -6,12 +6,8 @@ from collections.abc import Sequence
 
 import pyarrow as pa
 
-from relay.protocol.kinds.registry import BOOK
 from relay.protocol.kinds.storage import STORED_TIME
-from relay.protocol.ranges import Range, intersect, union
-from relay.tables.port import StoredSeries
-from relay_client.common.flow import run
-from relay_client.history.book_flows import read_withdrawn
+from relay.protocol.ranges import intersect
 from relay_client.sql.bounds import Bounds
 from relay_client.sql.streams import Scope, stored_series
 
@@ -36,16 +32,8 @@ def missing_rows(scope: Scope, bounds: Sequence[Bounds]) -> pa.Table:
     for series in stored_series(scope, None, bounds):
         if not any(need.kinds is None or series.kind in need.kinds for need in bounds):
             continue
-        for hole in intersect(scope.span, _holes(scope, series)):
+        for hole in intersect(scope.span, series.missing):
             rounded = (hole.start_ns // 1_000, -(-hole.end_ns // 1_000))
             values = (series.ticker, series.kind, series.period_seconds, *rounded, hole.start_ns, hole.end_ns)
             rows.append(dict(zip(MISSING_COLUMNS.names, values, strict=True)))
     return pa.Table.from_pylist(rows, MISSING_COLUMNS)
-
-
-def _holes(scope: Scope, series: StoredSeries) -> list[Range]:
-    if series.kind != BOOK.name or scope.stopped.is_set():
-        return series.missing
-    covered = intersect(scope.span, intersect(series.inner, series.covered))
-    withdrawn = run(read_withdrawn(scope.context, series.ticker, covered, timeout_s=scope.timeout_s))
-    return union([*series.missing, *withdrawn])
