@@ -17,6 +17,7 @@ __all__ = [
     "ColumnPlan",
     "Sample",
     "candidate_plans",
+    "check_one_market",
     "listed",
     "named_layout",
     "parse_roles",
@@ -340,11 +341,8 @@ def _check_trades(
                 f"expected one amount in the base asset, found {header[amount]!r} and {header[at]!r}; "
                 "pass --columns amount=NAME"
             )
-        if name in _MARKET_PARTS and "symbol" not in given and len(set(sample[at])) > len(set(_symbols(plan, sample))):
-            raise SettingsError(
-                f"expected trades of one market, found {listed(sorted(set(sample[at])))} in {header[at]!r}; "
-                f"pass --columns symbol={header[at]} and choose one with --symbol"
-            )
+    if "symbol" not in given:
+        check_one_market(plan, header, sample, "trades")
     if not (plan.positions.keys() | given.keys()) & SIDES.keys():
         for at, name in unused.items():
             values = {cell.lower() for cell in sample[at]}
@@ -355,6 +353,17 @@ def _check_trades(
                     f"expected a known column for the side, found {header[at]!r}; pass --columns ROLE={header[at]} "
                     f"with a role out of {', '.join(SIDES)}, or --columns side=none"
                 )
+
+
+def check_one_market(plan: ColumnPlan, header: Sequence[str], sample: Sample, noun: str) -> None:
+    """Refuse a file in which a column without a role tells markets apart that its symbols do not."""
+    for at, name in enumerate(header):
+        is_part = at not in plan.positions.values() and normal_name(name) in _MARKET_PARTS
+        if is_part and len(set(sample[at])) > len(set(_symbols(plan, sample))):
+            raise SettingsError(
+                f"expected {noun} of one market, found {listed(sorted(set(sample[at])))} in {name!r}; "
+                f"pass --columns symbol={name} and choose one with --symbol"
+            )
 
 
 def _symbols(plan: ColumnPlan, sample: Sample) -> Sequence[str]:

@@ -10,9 +10,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.files.columns import ColumnPlan
+from relay.files.columns import ColumnPlan, Sample
 from relay.files.layouts import normal_name
 from relay.protocol.kinds.form import Columns
+from relay.protocol.kinds.registry import OPEN_INTEREST
 from relay.protocol.tickers import ASSET_ALIASES, Ticker
 from relay.protocol.venues import AGGREGATE_MARK, EXCHANGES_WITH_VENUES, market_of_venue
 
@@ -22,6 +23,7 @@ __all__ = [
     "check_market",
     "check_tardis_market",
     "counts_contracts",
+    "doubles_rows",
     "has_other_ids",
     "has_own_size",
     "is_alike",
@@ -36,6 +38,9 @@ always did (binance/binance-public-data#491)."""
 _METRICS_NS = 300 * 10**9
 _ALL_LIQUIDATIONS_NS = 1_740_528_000 * 10**9
 """Tardis reads Bybit's complete channel from 26 February 2025 on (tardis-node, mappers/index.ts)."""
+_OF_BOTH_SIDES = ("bybit", "hyperliquid")
+"""Their open interest is the sum of longs and shorts."""
+_INTEREST_NAMES = ("openinterest", "openinterestamount", "oi", "openinterestvalue")
 _SPOT_WIDTHS = {"binance-trades": 7, "binance-aggtrades": 8}
 """Of archives without a header. Those of futures lack the last column."""
 _SINGLE = ["id", "price", "qty", "quote_qty", "time", "is_buyer_maker"]
@@ -83,7 +88,11 @@ def check_market(
     if is_tardis:
         venue, first = (next(iter(sample[normal.index(name)]), "") for name in ("exchange", "symbol"))
         check_tardis_market(venue.lower(), symbol or first, ticker)
+    _check_instrument(normal, sample, ticker, symbol)
     if plan.form is not None:
+        _check_interest_unit(header, sample, plan, ticker)
+        if ticker.exchange == "BINANCE" and not ticker.settle and {"bestbidqty", "transactiontime"} <= set(normal):
+            raise SettingsError(_is_of_contracts(ticker))
         return
     if ticker.exchange == "BYBIT" and not ticker.settle and "trdmatchid" in names:
         raise SettingsError(_is_of_contracts(ticker))
@@ -107,6 +116,33 @@ def check_market(
             f"expected aggregated trades, whose ids {ticker} has, found single trades; import the aggTrades file, or "
             "store these without their ids: --columns id=none"
         )
+
+
+def _check_instrument(normal: Sequence[str], sample: Sample, ticker: Ticker, symbol: str) -> None:
+    """OKX names a spot market ``BTC-USDT``. Read as a contract's, its amounts would count contracts."""
+    if ticker.exchange != "OKX" or not ticker.settle or symbol or not {"instrumentname", "createdtime"} <= set(normal):
+        return
+    if set(sample[normal.index("instrumentname")]) == {f"{ticker.base}-{ticker.quote}"}:
+        raise SettingsError(_is_of_spot(ticker))
+
+
+def _check_interest_unit(header: Sequence[str], sample: Sample, plan: ColumnPlan, ticker: Ticker) -> None:
+    """Many vendors give open interest as its value in dollars."""
+    role = "amount" if plan.data_kind == OPEN_INTEREST.name else "open_interest"
+    at = plan.positions.get(role)
+    counts_dollars = counts_contracts(ticker) and not has_own_size(ticker)
+    if at is None or not header or counts_dollars:
+        return
+    if any(re.search("[$€£]", text) for text in (header[at], *sample[at])):
+        raise SettingsError(
+            f"expected open interest in the unit of {ticker}'s amounts, found a currency sign in {header[at]!r}; "
+            f"choose a column of amounts with --columns {role}=NAME"
+        )
+
+
+def doubles_rows(plan: ColumnPlan) -> bool:
+    """Return whether a source writes each event twice (binance/binance-public-data#259)."""
+    return plan.layout == "binance-liquidations"
 
 
 def counts_contracts(ticker: Ticker) -> bool:
@@ -150,23 +186,46 @@ def is_alike(symbol: str, ticker: Ticker) -> bool:
     return bool(rests) and (ticker.quote in rests[0] or symbol.startswith(tuple(bases)))
 
 
-def adjusted(plan: ColumnPlan, ticker: Ticker, note: Callable[[str], None], rows: Columns) -> Columns:
+def adjusted(
+    plan: ColumnPlan, header: Sequence[str], ticker: Ticker, note: Callable[[str], None], rows: Columns
+) -> Columns:
     """Return the values of a kind's roles as the exchange's feed gives them, where a source is known to differ."""
     if plan.layout == "binance-metrics":
         return _metrics(ticker, note, rows)
     if "exchange" not in rows:
-        return rows
+        return _of_one_side(plan, header, ticker, note, rows)
     venues = pc.ascii_lower(rows["exchange"]).fill_null("")
-    has_both_sides = pc.is_in(venues, pa.array(["bybit", "hyperliquid"]))
+    has_both_sides = pc.is_in(venues, pa.array(_OF_BOTH_SIDES))
     if "open_interest" in rows and pc.any(has_both_sides).as_py():
         note("this exchange counts the open interest of both sides, so it is halved")
         interest = rows["open_interest"]
-        half = pc.round(pc.multiply(interest.cast(pa.decimal256(38, 18)), Decimal("0.5")), 18).cast(interest.type)
-        rows = rows | {"open_interest": pc.if_else(has_both_sides, half, interest)}
+        rows = rows | {"open_interest": pc.if_else(has_both_sides, _half(interest), interest)}
     if plan.form is not None and "is_sample" in plan.form.roles and "is_sample" not in rows:
         is_old_bybit = pc.and_(pc.equal(venues, "bybit"), pc.less(rows["time"], _ALL_LIQUIDATIONS_NS))
         rows = rows | {"is_sample": pc.or_(pc.match_substring_regex(venues, "^(binance|okex)"), is_old_bybit)}
     return rows
+
+
+def _of_one_side(
+    plan: ColumnPlan, header: Sequence[str], ticker: Ticker, note: Callable[[str], None], rows: Columns
+) -> Columns:
+    """Halve open interest under the exchange's own names. Only our own files have the column ``time_ns``."""
+    names = [normal_name(name) for name in header]
+    if ticker.exchange.lower() not in _OF_BOTH_SIDES or not names or "timens" in names:
+        return rows
+    halves = {}
+    for role, at in plan.positions.items():
+        if names[at] in _INTEREST_NAMES and role not in plan.stated:
+            note(
+                f"this exchange counts the open interest of both sides, so {header[at]!r} is halved; a column that "
+                "--columns names is stored as it is"
+            )
+            halves[role] = _half(rows[role])
+    return rows | halves
+
+
+def _half(values: pa.Array) -> pa.Array:
+    return pc.round(pc.multiply(values.cast(pa.decimal256(38, 18)), Decimal("0.5")), 18).cast(values.type)
 
 
 def _metrics(ticker: Ticker, note: Callable[[str], None], rows: Columns) -> Columns:

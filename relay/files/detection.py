@@ -29,6 +29,11 @@ _CANDLE_KINDS = [one.kind.name for one in FORMS if one.form.is_candles]
 _ZERO = re.compile(r"[-+]?[0.,]+([eE].*)?")
 _BIDS = ("bid", "b", "bids")
 _ASKS = ("ask", "a", "asks")
+_TYPE_COLUMNS = ("type", "kind", "action", "event", "eventtype", "datatype", "pricetype", "candletype")
+_ORDER_ACTIONS = ({"a", "c"}, {"add", "cancel"}, {"insert", "delete"}, {"partial", "update"}, {"make", "take"})
+"""Both of a pair occur where a file lists the orders or levels that enter and leave a book."""
+_LADDER_LEVELS = 3
+_EXCHANGE_VOLUMES = ("quote_volume", "buy_quote_volume")
 
 
 def stated_kind(options: ReadOptions) -> str:
@@ -85,6 +90,10 @@ def detect(
         SettingsError: the evidence is contrary, or columns are lacking.
     """
     return _Detector(path, header, sample, ticker, options, note).plans()
+
+
+def _is_ladder(prices: Sequence[float]) -> bool:
+    return len(set(prices)) == len(prices) >= _LADDER_LEVELS
 
 
 class _Detector:
@@ -206,7 +215,7 @@ class _Detector:
             if named is not None and named.form.is_candles and self._ticker.settle:
                 raise doubt(f"{named.form.noun}, as the name says", "volumes", BARS, self._named)
             return False
-        if re.search("premium_?index", "/".join(self._path.absolute().parts[-4:]).lower()):
+        if re.search("premium[-_ ]?index", "/".join(self._path.absolute().parts[-4:]).lower()):
             raise SettingsError(
                 "expected prices, found the name of a premium index, for which there is no data kind; pass --kind "
                 f"{BARS} if these are the market's bars"
@@ -220,10 +229,34 @@ class _Detector:
         in_open = next((one for one in FORMS if one.form.role_in_open), None)
         if in_open is not None and closes and self._is_zero(roles["close"]) and not self._is_zero(roles["open"]):
             raise doubt("bars of trades", "values only in the column of the open", in_open.kind.name, BARS)
-        has_count = "trades" in roles and not self._is_zero(roles["trades"])
-        if self._ticker.settle and has_count and "volume" in roles and self._sample[roles["volume"]]:
-            raise doubt("bars of trades", "counts of trades but no volume", " or ".join(_CANDLE_KINDS), BARS)
+        for one in FORMS:
+            if one.form.is_candles and (word := self._word_of(one)):
+                raise doubt("bars of trades", f"no volume, and the type {word!r}", one.kind.name, BARS)
+        if "volume" in roles and self._sample[roles["volume"]]:
+            self._check_computed(roles)
         return False
+
+    def _check_computed(self, roles: dict[str, int]) -> None:
+        """Refuse candles whose volumes are all zero, if the file shows that it would have those of trades."""
+        likely = " or ".join(_CANDLE_KINDS)
+        if self._ticker.settle and "trades" in roles and not self._is_zero(roles["trades"]):
+            raise doubt("bars of trades", "counts of trades but no volume", likely, BARS)
+        has_all_volumes = all(self._sample[roles[role]] if role in roles else () for role in _EXCHANGE_VOLUMES)
+        if has_all_volumes and self._sample[roles["high"]] != self._sample[roles["low"]]:
+            raise doubt("bars of trades", "prices that move without a volume", likely, BARS)
+
+    def _types(self) -> list[set[str]]:
+        """Return the values of each column that tells what a row is."""
+        columns = (self._sample[at] for at, name in enumerate(self._names) if name in _TYPE_COLUMNS)
+        return [set(map(plain_name, cells)) for cells in columns if cells]
+
+    def _word_of(self, one: KindForm) -> str:
+        """Return a row's type that hints at a form. Some trades are liquidations, so there all rows must have it."""
+        words = set(one.form.words.split())
+        for values in self._types():
+            if values <= words or (one.form.is_levels and values & words):
+                return min(values & words)
+        return ""
 
     def _is_zero(self, position: int) -> bool:
         return all(map(_ZERO.fullmatch, self._sample[position]))
@@ -246,6 +279,12 @@ class _Detector:
                 raise doubt("trades", f"the column {column!r:.40}", one.kind.name, TICK.name)
             if is_named and not has_ids and "trades" not in self._path.name.lower() and (is_alike or self._fits(one)):
                 raise doubt("trades", f"no trade ids, and a name of {one.form.noun}", one.kind.name, TICK.name)
+        for one in FORMS:
+            # Feeds of trades begin with a snapshot too.
+            if not (has_ids or "exchange_trade_id" in roles or one.form.is_candles) and (word := self._word_of(one)):
+                raise doubt("trades", f"no trade ids, and the type {word!r}", one.kind.name, TICK.name)
+        if any(pair <= values for values in self._types() for pair in _ORDER_ACTIONS):
+            raise doubt("trades", "orders that enter and leave a book", BOOK.name, TICK.name)
         if not has_ids and self._are_levels(roles):
             raise doubt("trades", "bids and asks that rest side by side", BOOK.name, TICK.name)
         return self._usual_plans()
@@ -253,18 +292,24 @@ class _Detector:
     def _are_levels(self, roles: dict[str, int]) -> bool:
         """Some sources call a taker's purchase a bid. Its price is then the higher one, and no amount is zero."""
         side = next((roles[role] for role in SIDES if role in roles), None)
+        if side is None and "type" in self._names:
+            side = self._names.index("type")
         sides = [] if side is None else [cell.lower() for cell in self._sample[side]]
-        if not sides or not set(sides) <= {*_BIDS, *_ASKS} or set(sides) == {"b"}:
+        has_book_words = set(sides) <= {*_BIDS, *_ASKS} and set(sides) != {"b"}
+        if not sides or not (has_book_words or set(sides) == {"buy", "sell"}):
             return False
         times, prices, amounts = (self._sample[roles[role]] for role in ("time", "price", "amount"))
-        if any(map(_ZERO.fullmatch, amounts)) or (len(sides) >= 5 and len(set(times)) == 1):
+        if has_book_words and (any(map(_ZERO.fullmatch, amounts)) or (len(sides) >= 5 and len(set(times)) == 1)):
             return True
         moments: defaultdict[str, tuple[list[float], list[float]]] = defaultdict(lambda: ([], []))
         with suppress(ValueError):
             for time, word, price in zip(times, sides, prices, strict=True):
-                moments[time][word in _ASKS].append(float(price.replace(",", ".")))
-        is_resting = [max(bids) < min(asks) for bids, asks in moments.values() if bids and asks]
-        return 2 * sum(is_resting) > len(moments) > 0
+                moments[time][word in (*_ASKS, "sell")].append(float(price.replace(",", ".")))
+        resting = [(bids, asks) for bids, asks in moments.values() if bids and asks and max(bids) < min(asks)]
+        if not has_book_words:
+            # Where the side is the maker's, purchases are the lower trades too.
+            resting = [both for both in resting if all(map(_is_ladder, both))]
+        return 2 * len(resting) > len(moments) > 0
 
     def _of_other_columns(self) -> list[ColumnPlan]:
         is_export = {"timens", "number"} <= set(self._names)

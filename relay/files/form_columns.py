@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from relay.errors import SettingsError
-from relay.files.columns import ColumnPlan, Sample, listed, named_layout, parse_roles, roles_by_name
+from relay.files.columns import ColumnPlan, Sample, check_one_market, listed, named_layout, parse_roles, roles_by_name
 from relay.files.contracts import TARDIS_NAMES
 from relay.files.forms import TIME_ALIASES, KindForm, plain_name
 from relay.files.layouts import ALIASES, LAYOUTS, Layout, normal_name
@@ -16,6 +16,7 @@ from relay.protocol.tickers import Ticker
 __all__ = ["form_plan", "form_roles", "takes_columns"]
 
 _SHARED = ("time", "clock", "symbol")
+_MARKET_NAMES = ("contract", "contracts", "coin")
 _CANDLE = {"open", "high", "low", "close"}
 
 
@@ -52,7 +53,7 @@ def form_plan(
             raise SettingsError(f"expected one column {names[at]!r}, found several; pass --columns {role}=POSITION")
     if names[-1] == "\0" and sample[-1]:
         raise SettingsError(f"expected {len(names) - 1} columns as in the header, but row 1 has {len(names)}")
-    return ColumnPlan(
+    plan = ColumnPlan(
         layout.name,
         one.kind.name,
         positions,
@@ -61,6 +62,9 @@ def form_plan(
         is_export="number" in positions,
         zone=layout.zone,
     )
+    if "symbol" not in given:
+        check_one_market(plan, names, sample, one.form.noun)
+    return plan
 
 
 def form_roles(
@@ -75,8 +79,8 @@ def form_roles(
         layout = _layout(one, header, len(names), options)
         if header is not None and (not layout.roles or "=" in layout.roles):
             roles = _by_name(one, header, sample, ticker, given)
-        elif layout.roles:
-            roles = _given(one, layout.roles, names)
+        if layout.roles:
+            roles |= _given(one, layout.roles, names)
     return layout, {role: at for role, at in (roles | given).items() if at is not None}
 
 
@@ -136,5 +140,9 @@ def _by_name(
         if name in free:
             shared.setdefault("time", free[name])
     usual = roles_by_name(header, sample, ticker, shared)
+    for at in (free[name] for name in _MARKET_NAMES if name in free):
+        # A column of such a name may also count contracts.
+        if sample[at] and all(any(map(str.isalpha, cell)) for cell in sample[at]):
+            usual.setdefault("symbol", at)
     taken = set(roles.values())
     return {role: usual.get(role) for role in _SHARED if role in shared or usual.get(role) not in taken} | roles

@@ -112,6 +112,7 @@ LAYOUTS: Final = (
     Layout("binance-fundingrate", "time,interval_hours,rate", kind="funding"),
     Layout("freqtrade-funding", "time,rate,-,-,-,-", kind="funding"),
     Layout("binance-metrics", "time=create_time,amount=sum_open_interest", kind="openinterest", zone="UTC"),
+    Layout("binance-liquidations", "price=average_price,amount=accumulated_fill_quantity", kind="liquidation"),
 )
 
 

@@ -264,7 +264,7 @@ class MarketFile:
         common = plan.kind, self.columns, parser(zone, turns=turns), mark, self._note
         self._converter = Converter(*common, keeps_empty=plan.is_export)
         if plan.form is not None and self._has_form:
-            adjust = partial(adjusted, plan, self._ticker, self._note)
+            adjust = partial(adjusted, plan, self.source.header or (), self._ticker, self._note)
             self._converter = RecordConverter(*common, form=plan.form, adjust=adjust)
         if plan.kind == "trades":
             self._find_sides(sample)

@@ -16,6 +16,7 @@ from pyarrow.fs import LocalFileSystem
 
 from relay.errors import SettingsError
 from relay.files.books import BookReader
+from relay.files.contracts import doubles_rows
 from relay.files.forms import KindForm
 from relay.files.reader import DUPLICATES, MarketFile
 from relay.files.rows import OFF_GRID, UNFINISHED, any_of, grid_offsets, off_grid_error
@@ -139,11 +140,11 @@ class SeriesReader:
         return _table(self._form.kind, self._ticker, rows.filter(~is_repeat), numbers[~is_repeat])
 
     def _repeats(self, joined: pa.Table) -> Any:
-        """Return which rows equal the one before. Only a state says nothing new then: two events can be alike."""
+        """Return which rows equal the one before. A state says nothing new then, but two events can be alike."""
         early, late = joined[:-1], joined[1:]
         if self._file.plan.is_export:
             return np.array(pc.equal(early["number"], late["number"]))
-        if not self._form.kind.has_state:
+        if not (self._form.kind.has_state or doubles_rows(self._file.plan)):
             return np.zeros(len(late), bool)
         names = ["time", "key", *(column.name for column in own_columns(self._form.kind))]
         masks = [pc.not_equal(early[name], late[name]) for name in names]

@@ -71,6 +71,7 @@ class FileForm:
     Attributes:
         noun: what the rows are, in the plural.
         marks: column names, written like aliases, of which one shows that a file is of this kind.
+        words: cell values, written like aliases, that hint at the same in a column such as ``type``.
         names, folders: patterns that show the same, within a file's name and as the whole name of a folder.
         time_aliases: names of the time column that take precedence.
         finish: returns the kind's own columns, given the values by role; None if the roles are those columns.
@@ -89,6 +90,7 @@ class FileForm:
     noun: str
     roles: tuple[Role, ...] = ()
     marks: str = ""
+    words: str = ""
     names: str = ""
     folders: str = ""
     time_aliases: str = ""

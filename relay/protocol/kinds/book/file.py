@@ -25,6 +25,7 @@ _CHANGES = FileForm(
         Role("previous", Cell.INTEGER, "pu"),
     ),
     marks="issnapshot updatetype firstupdateid lastupdateid level depth pricelevel",
+    words="snapshot snap partial l2update delta",
     names=r"(?<![a-z])(depth|book|l2|lob)(?![a-z])(?!_?ticker)|order_?book|bookdepth",
     folders=r"incremental_book_l2|bookdepth|t_depth",
     is_levels=True,

@@ -30,7 +30,8 @@ def candle_form(word: str) -> FileForm:
     compound = rf"{word}[-_ ]?(price|kline|candle)"
     return FileForm(
         f"candles of the {word} price",
-        names=rf"(?<![a-z])({word}(?![a-z])|{compound})",
+        words=f"{word} {word}price",
+        names=rf"(?<![a-z]){word}(?![a-z])|(?<!bench){compound}",
         folders=rf"{compound}.*",
         is_candles=True,
         number=_number,

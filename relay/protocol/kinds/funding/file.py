@@ -15,6 +15,7 @@ from relay.protocol.scaled import stored_number
 __all__ = ["FORMS"]
 
 _MINUTE_NS = 60 * 10**9
+_IS_SPECIAL = (("true", "1", "t", "yes", "wahr", "special"), ("false", "0", "f", "no", "falsch", "regular"))
 
 
 def _finish(values: Columns) -> Columns:
@@ -51,7 +52,7 @@ FORMS = (
             ),
             Role("interval_seconds", Cell.INTEGER),
             Role("interval_hours", Cell.INTEGER, "fundingintervalhours"),
-            Role("is_special", Cell.FLAG),
+            Role("is_special", Cell.FLAG, "ratetype", words=_IS_SPECIAL),
         ),
         marks="fundingrate lastfundingrate realfundingrate ratetext",
         names=r"funding|swaprate",

@@ -12,7 +12,7 @@ from relay.protocol.kinds.openinterest.value import SAMPLE_SECONDS
 
 __all__ = ["FORMS"]
 
-_AMOUNTS = "sumopeninterest openinterestamount openinterest oi"
+_AMOUNTS = "singleopeninterest sumopeninterest openinterestamount openinterest oi"
 
 
 def _proved(rows: pa.Table, is_complete: bool) -> tuple[Any, Any]:
@@ -28,7 +28,7 @@ FORMS = (
         "samples of open interest",
         (
             Role("amount", Cell.NUMBER, _AMOUNTS, is_needed=True),
-            Role("quote_amount", Cell.NUMBER, "sumopeninterestvalue openinterestvalue oiusd"),
+            Role("quote_amount", Cell.NUMBER, "singleopeninterestvalue sumopeninterestvalue openinterestvalue oiusd"),
         ),
         marks=_AMOUNTS,
         names=r"open[-_ ]?interest|(?<![a-z])(oi|metrics)(?![a-z])",

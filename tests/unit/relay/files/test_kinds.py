@@ -34,6 +34,8 @@ RATE_IN_OPEN = table("date,open,high,low,close,volume", lambda n: f"{T + 8 * n *
 BOOK_TICKER = "update_id,best_bid_price,best_bid_qty,best_ask_price,best_ask_qty,transaction_time,event_time"
 METRICS = "create_time,symbol,sum_open_interest,sum_open_interest_value,count_long_short_ratio"
 FUNDING = table("calc_time,funding_interval_hours,last_funding_rate", lambda n: f"{T + 8 * n * HOUR + n},8,0.0001")
+SIDES = ("buy", "sell")
+TYPES = ("liquidation", "trade")
 PLAIN_TRADES = table("time,side,price,amount", lambda n: f"{T + n},sell,100,2")
 DEPTH = table(
     "symbol,timestamp,first_update_id,last_update_id,side,update_type,price,qty,pu",
@@ -105,6 +107,11 @@ def steps(rows):
             "trades",
         ),
         ("a.csv", table("Symbol,Date,Funding Rate", lambda n: f"BTCUSDT,1{n} Jan 2024,\u22120.0001"), "funding"),
+        ("BTCUSDTMarkPrice.json", NO_VOLUME, "mark"),
+        ("benchmark_prices.json", NO_VOLUME, "bars"),
+        ("a.csv", table("time,funding_rate,next_funding_time", lambda n: f"{T + n * HOUR},0.1,{T}"), "derivative"),
+        ("a.csv", table("time,type,side,price,qty", lambda n: f"{T + n},{TYPES[n > 0]},buy,9,1"), "trades"),
+        ("a.csv", table("time,side,price,qty", lambda n: f"{T},{SIDES[n % 2]},{9 + n % 2},1", 8), "trades"),
         ("funding_arbitrage.csv", PLAIN_TRADES, "trades"),
         ("liquidations.csv", PLAIN_TRADES, "liquidation"),
         ("a.csv", DEPTH, "book"),
@@ -131,6 +138,18 @@ def test_columns_values_and_name_show_the_kind(opened, name, text, kind):
         ("BTCUSDT-1h-2024-01-01.csv", COMPUTED.partition("\n")[2], "kind mark or index"),
         ("BTC-1h-mark.csv", TRADED, "kind ohlc"),
         ("premiumIndexKlines/BTCUSDT/1h/a.csv", COMPUTED, "premium index"),
+        ("BTCUSDT premium index.json", NO_VOLUME, "premium index"),
+        ("a.csv", COMPUTED.replace(",3600,", ",0,"), "kind mark or index"),
+        (
+            "a.csv",
+            table("time,type,open,high,low,close,volume", lambda n: f"{T + n * HOUR},mark,5,7,4,6,0"),
+            "kind mark",
+        ),
+        ("a.csv", table("time,type,price,qty", lambda n: f"{T},{'ba'[n % 2]},{9 + n % 2},1"), "kind book"),
+        ("a.csv", table("time,side,price,qty", lambda n: f"{T},{SIDES[n > 2]},{9 + n},1", 6), "kind book"),
+        ("a.csv", table("time,type,side,price,qty", lambda n: f"{T + n},l2update,buy,9,1"), "kind book"),
+        ("a.csv", table("time,id,action,side,price,qty", lambda n: f"{T + n},{n},{'AC'[n % 2]},B,9,1"), "kind book"),
+        ("a.csv", table("time,type,side,price,qty", lambda n: f"{T + n},liquidation,buy,9,1"), "kind liquidation"),
         ("open_interest.json", NO_VOLUME, "kind openinterest"),
         ("a.csv", RATE_IN_OPEN, "kind funding"),
         ("a.csv", table("time,funding_rate", lambda n: f"{T + 1_000 * n},0.0001"), "kind derivative"),
@@ -195,6 +214,49 @@ def test_open_interest_is_stored_at_the_time_of_its_state(opened, ticker, label,
     symbol = "BTCUSDT" if ticker == PERPETUAL else "BTCUSD_PERP"
     rows = rows_of(opened("a.csv", f"{METRICS}\n{label},{symbol},7.5,750,1\n", ticker), ticker)
     assert (rows["time_ns"], rows["quote_amount"]) == ([stored_ns * 10**9], [value])
+
+
+@pytest.mark.parametrize(
+    ("header", "cells", "options", "column"),
+    [
+        ("timestamp,openInterest", "161", {}, "amount"),
+        ("timestamp,openInterest,singleOpenInterest", "161,80.5", {}, "amount"),
+        ("timestamp,openInterest", "80.5", {"columns": "amount=openInterest", "kind": "openinterest"}, "amount"),
+        ("timestamp,markPrice,indexPrice,openInterest", "9,9,161", {}, "open_interest"),
+        ("time_ns,mark_price,index_price,open_interest", "9,9,80.5", {}, "open_interest"),
+    ],
+)
+def test_open_interest_from_a_file_counts_one_side_like_the_fetched_one(opened, header, cells, options, column):
+    ticker = "BTC/USDT:USDT.BYBIT"
+    file = opened("a.csv", f"{header}\n{T * 10**6},{cells}\n", ticker, **options)
+    assert rows_of(file, ticker)[column] == [Decimal("80.5")]
+
+
+@pytest.mark.parametrize(
+    ("text", "ticker", "message"),
+    [
+        (f"time,Open Interest ($)\n{T},2360916466\n", PERPETUAL, "currency sign"),
+        (f"time,open_interest\n{T},$2360916466\n", PERPETUAL, "currency sign"),
+        (f"Time,Contracts,Funding Rate\n{T},ETHUSDT Perpetual,0.01%\n", PERPETUAL, "found ETHUSDT Perpetual"),
+        (f"time,coin,mark_px\n{T},BTC,61000\n{T},ETH,3000\n", PERPETUAL, "found BTC, ETH"),
+        (f"time,exchange,mark_price\n{T},binance,61000\n{T},okx,61001\n", PERPETUAL, "of one market"),
+        (f"{BOOK_TICKER}\n1,1,2,3,4,{T},{T}\n", SPOT, "found one of contracts"),
+        (
+            f"instrument_name,trade_id,side,price,size,created_time\nBTC-USDT,9,buy,61000,3,{T}\n",
+            "BTC/USDT:USDT.OKX",
+            "found one of a spot market",
+        ),
+    ],
+)
+def test_values_of_another_market_or_unit_are_refused(opened, text, ticker, message):
+    with pytest.raises(SettingsError, match=message):
+        rows_of(opened("a.csv", text, ticker), ticker)
+
+
+def test_binances_liquidations_count_once_and_at_the_price_of_their_fills(opened):
+    header = "time,side,original_quantity,price,average_price,last_fill_quantity,accumulated_fill_quantity"
+    rows = rows_of(opened("a.csv", table(header, lambda n: f"{T + n // 2},SELL,8,99,100.5,2,7")))
+    assert (rows["price"], rows["amount"]) == ([Decimal("100.5")] * 2, [7, 7])
 
 
 def test_a_settlement_proves_the_time_of_its_interval_only(opened):
