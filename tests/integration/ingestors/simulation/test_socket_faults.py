@@ -316,7 +316,8 @@ def test_the_server_sends_no_pings() -> None:
     limits = SessionLimits(ping_ms=1, heartbeat_ms=1, pong_within_ms=60_000)
 
     async def steps(conversation: Conversation) -> None:
-        async with conversation.listen("binance", "/ws/btcusdt@trade", autoping=False) as listener:
+        # Without a stream, so that no trade is taken for an answer.
+        async with conversation.listen("binance", "/ws", autoping=False) as listener:
             assert (await listener.frame()).type == aiohttp.WSMsgType.PING
             await conversation.control("socket-faults", {"kind": "no_ping"})
             await listener.say({"method": "LIST_SUBSCRIPTIONS", "id": 1})
