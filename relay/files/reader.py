@@ -91,11 +91,14 @@ class MarketFile:
 
     @property
     def period_seconds(self) -> int | None:
-        """The bars' period once the file has been read: as stated, else their most common distance, else None."""
+        """The bars' period once the file has been read: as stated, else their most common distance, else None.
+
+        Candles of another kind may state several, as their exports do. Then it is the shortest.
+        """
         stated = self._periods | ({parse_period(self._options.period)} if self._options.period else set())
-        if len(stated) > 1:
+        if len(stated) > 1 and (self.plan.form is None or self._options.period):
             raise SettingsError(f"{self.path}: expected bars of one period, found {sorted(stated)} seconds")
-        return next(iter(stated), None) or usual_period(self._distances)
+        return min(stated, default=None) or usual_period(self._distances)
 
     def batches(self) -> Iterator[pa.Table]:
         """Yield the rows in the file's order; memory stays bounded.
@@ -405,6 +408,8 @@ class MarketFile:
             flags = [rows[name] for name in ("incomplete", "is_provisional") if name in rows]
             flags += [pc.invert(rows["is_final"])] if "is_final" in rows else []
             rows["is_unfinished"] = any_of([pc.greater(rows["time"], closed_ns), *flags])
+        if self.plan.form is not None:
+            columns = columns.append(pa.field("period_seconds", pa.int64()))
         values = [rows[f.name] if f.name in rows else pa.nulls(count, f.type) for f in columns]
         return pa.table(values, schema=columns), batch
 

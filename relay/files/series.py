@@ -111,7 +111,14 @@ class SeriesReader:
         file = self._file
         if file.period_seconds is None:
             raise SettingsError(f"{file.path}: expected --period, because a single candle does not show it")
-        period = check_period(file.period_seconds)
+        periods = rows["period_seconds"].fill_null(file.period_seconds)
+        rows = rows.drop_columns("period_seconds")
+        stated = pc.unique(periods).to_pylist()
+        parts = [self._finished(rows.filter(pc.equal(periods, period)), check_period(period)) for period in stated]
+        return pa.concat_tables(parts).sort_by([("time", "ascending"), ("period_seconds", "ascending")])
+
+    def _finished(self, rows: pa.Table, period: int) -> pa.Table:
+        file = self._file
         is_off_grid = grid_offsets(rows["time"], period) != 0
         if is_off_grid.any() and (not self._options.skip_off_grid or 2 * is_off_grid.sum() >= len(rows)):
             raise off_grid_error(rows.append_column("imported_from", pa.repeat(file.path.name, len(rows))), period)

@@ -21,6 +21,7 @@ from pyiceberg.table import Table
 from pyiceberg.types import LongType
 
 from relay.protocol.evidence import SpanSource, source_of
+from relay.protocol.kinds.form import SAME_RECORD_NS, identity_of
 from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.kinds.storage import PROVENANCE
 from relay.protocol.periods import NANOSECONDS
@@ -196,9 +197,11 @@ class TableDeleter(TableRewriter):
             if one.period_seconds:
                 cuts[one.ticker, one.kind, one.period_seconds] = subtract(one.span, self._other_bars(deletion, one))
         for name in SERIES_TABLES:
+            # Another source may vouch for the same record at a slightly other time.
+            near_ns = 0 if identity_of(KINDS[KIND_OF_TABLE[name]]) is None else SAME_RECORD_NS
             for ticker, _, _, first_ns, last_ns in self._tallies(name, deletion):
                 key = ticker, KIND_OF_TABLE[name], 0
-                cuts[key] = union([*cuts[key], Range(first_ns, last_ns + 1)])
+                cuts[key] = union([*cuts[key], Range(first_ns - near_ns, last_ns + near_ns + 1)])
         return cuts.__getitem__
 
     def _other_bars(self, deletion: Deletion, taken: DeletedRows) -> Iterator[Range]:

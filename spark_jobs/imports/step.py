@@ -24,7 +24,7 @@ from relay.files.rows import (
     unique_trades,
 )
 from relay.files.staging import Chunk
-from relay.protocol.kinds.form import forms_of
+from relay.protocol.kinds.form import SAME_RECORD_NS, identity_of
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
@@ -47,8 +47,6 @@ __all__ = ["EDGE_IDS", "ChunkResult", "ImportParameters", "InputFile", "import_s
 
 EDGE_IDS = 200
 """How far trade ids may be out of order between neighboring chunks."""
-_NEAR_NS = 60 * NANOSECONDS
-"""Two sources may give one record times that differ by this much."""
 _PAGE_ROWS = 16_384
 _CLOCK_SLACK_NS = 300 * NANOSECONDS
 
@@ -210,7 +208,7 @@ def _feed_rows(parameters: ImportParameters, parts: dict[int, pa.Table], result:
 def _timed_rows(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> Resolution:
     """Rows of a kind without a feed, each of which its time identifies."""
     kind = KINDS[parameters.kind]
-    identity = forms_of(kind)[0].identity
+    identity = identity_of(kind)
 
     def identified(table: pa.Table) -> pa.Table:
         keys = table["number"] if identity is None else pa.array(identity(table), pa.int64())
@@ -234,6 +232,6 @@ def _timed_rows(parameters: ImportParameters, rows: pa.Table, result: ChunkResul
     edges = np.array([result.span.start_ns - 1, *np.sort(unique["time_ns"].to_numpy()), result.span.end_ns])
     for at in np.unique(np.searchsorted(edges, clashes["time_ns"].to_numpy())).tolist():
         result.unsettled.append(Range(int(edges[at - 1]) + 1, int(edges[at])))
-    near = Range(result.span.start_ns - _NEAR_NS, result.span.end_ns + _NEAR_NS)
+    near = Range(result.span.start_ns - SAME_RECORD_NS, result.span.end_ns + SAME_RECORD_NS)
     stored = parameters.view.read(near) if parameters.view else kind.storage.columns.empty_table()
     return resolve_rows(unique, identified(stored), result.span, replace=parameters.replace)

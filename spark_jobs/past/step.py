@@ -7,13 +7,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode, RejectReason
 from relay.protocol.envelope import EnvelopeError
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.form import SAME_RECORD_NS, identity_of
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1.market_pb2 import PastRows
@@ -105,12 +108,24 @@ def _store(
         rows = rows.set_column(at, rows.schema.field(at), pc.add(rows[writer.number], base))
         if len(rows) and has_other_ids(writer, rows):
             return _OTHER_IDS
+    rows = _without_imported(rows, KINDS[first.kind], first.ticker, writer)
     if written:
         rows = rows.filter(pc.invert(pc.is_in(rows[writer.number], pa.concat_arrays(written))))
     written += rows[writer.number].chunks
     result.files.setdefault(writer.name, []).append(writer.write(rows))
     result.spans.extend(span_rows(messages, deleted=_deleted_since(first, writer)))
     return None
+
+
+def _without_imported(rows: pa.Table, kind: Kind, ticker: str, writer: SeriesFileWriter) -> pa.Table:
+    """Drop the rows that a file has given under slightly other times, and so under other numbers."""
+    identity = identity_of(kind)
+    if identity is None or not len(rows):
+        return rows
+    times = pc.min_max(rows["time_ns"]).as_py()
+    near = Range(times["min"] - SAME_RECORD_NS, times["max"] + SAME_RECORD_NS)
+    imported = writer.snapshot(kind.storage).read(ticker, near).filter(pc.field("imported_from").is_valid())
+    return rows.filter(~np.isin(identity(rows), identity(imported)))
 
 
 def _deleted_since(record: PastRows, writer: SeriesFileWriter) -> list[Range]:

@@ -15,9 +15,21 @@ import pyarrow as pa
 from relay.protocol.kinds.kind import Kind, time_number
 from relay.protocol.kinds.storage import LOG_POSITION, SOURCE_COLUMNS
 
-__all__ = ["Cell", "Columns", "FileForm", "Role", "forms_of", "own_columns", "stored_roles"]
+__all__ = [
+    "SAME_RECORD_NS",
+    "Cell",
+    "Columns",
+    "FileForm",
+    "Role",
+    "forms_of",
+    "identity_of",
+    "own_columns",
+    "stored_roles",
+]
 
 Columns = dict[str, pa.Array]
+SAME_RECORD_NS = 60 * 10**9
+"""Two sources may give one record times that differ by this much, where a form has an ``identity``."""
 _COMMON = {"ticker", "number", "time", "time_ns", "received_ns"}
 _COMMON |= {column.name for column in (*LOG_POSITION, *SOURCE_COLUMNS)}
 
@@ -126,6 +138,11 @@ def forms_of(kind: Kind) -> tuple[FileForm, ...]:
     roles = stored_roles(own_columns(kind))
     marks = " ".join(role.name.replace("_", "").lower() for role in roles)
     return (FileForm(kind.storage.table.replace("_", " "), roles, marks),)
+
+
+def identity_of(kind: Kind) -> Callable[[pa.Table], Any] | None:
+    """Return what matches the table rows of two sources; None if their numbers do."""
+    return forms_of(kind)[0].identity if kind.no_feed else None
 
 
 def _cell_of(stored: pa.DataType) -> Cell:

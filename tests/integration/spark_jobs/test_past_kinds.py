@@ -20,14 +20,18 @@ from relay.manager.engine.model import Job, JobKind, JobState
 from relay.manager.lookups import gather_evidence
 from relay.protocol.envelope import encode_record
 from relay.protocol.evidence import source_of
+from relay.protocol.kinds.kind import time_number
 from relay.protocol.kinds.registry import KINDS, MARK, OPEN_INTEREST
 from relay.protocol.ranges import Range
+from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1.contract_pb2 import Funding, PastFunding
+from relay.protocol.v1.market_pb2 import PastRows
 from relay.protocol.v1.work_pb2 import DataRequest
 from relay.tables.deleted import Deletion
 from relay.tables.deletion import TableDeleter
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
+from spark_jobs.imports.job import ImportRequest, run_import
 from tests.integration.spark_jobs.test_past_trades import ALWAYS, DAY, Lake, S
 from tests.support.ingestors import bench
 from tests.support.simulated import GENEROUS
@@ -172,6 +176,25 @@ def test_rows_that_were_fetched_before_a_deletion_leave_neither_rows_nor_evidenc
     lake.past.turn()
     rows, proved = stored(lake, MARK)
     assert (len(rows), proved) == (5, [Range(middle_ns, span.end_ns)])
+
+
+@pytest.mark.parametrize("shift_ms", [-40, 40])
+def test_a_fetch_does_not_double_imported_settlements_and_their_undoing_leaves_them_missing(lake, shift_ms):
+    times = list(range(YESTERDAY.start_ns + DAY // 6, YESTERDAY.end_ns, DAY // 3))
+    path = lake.folder / "rates.csv"
+    path.write_text("time,funding_rate\n" + "".join(f"{at // 10**6 + shift_ms},0.0001\n" for at in times[:2]))
+    run_import(ImportRequest([path], parse_ticker(BINANCE)), lake.settings.tables())
+    settlements = [Funding(timestamp=at, number=time_number(at), rate="0.0001") for at in times]
+    record = rows_record("api", settlements, [YESTERDAY])
+    record.MergeFrom(PastRows(ticker=BINANCE, kind="funding", job_id="job", fetched_at=TODAY))
+    lake.log.append(PAST_TOPIC, key=BINANCE.encode(), value=encode_record(record))
+    lake.past.turn()
+    rows, proved = stored(lake, KINDS["funding"])
+    assert ([row["imported_from"] for row in rows], proved) == (["rates.csv", "rates.csv", None], [YESTERDAY])
+    with closing(TableDeleter(lake.settings.tables())) as tables:
+        tables.order("one", Deletion(BINANCE, "", 0, 0, TODAY, time.time_ns(), imported_from="rates.csv"))
+    _, proved = stored(lake, KINDS["funding"])
+    assert [at for at in times for one in proved if one.start_ns <= at < one.end_ns] == times[2:]
 
 
 def test_funding_that_an_ingestor_of_0_3_0_has_logged_is_stored(lake):

@@ -5,6 +5,7 @@ import pytest
 
 from relay.errors import SettingsError
 from relay.protocol.evidence import Span, SpanSource, source_of
+from relay.protocol.kinds.form import SAME_RECORD_NS
 from relay.protocol.kinds.kind import time_number
 from relay.protocol.kinds.registry import FUNDING
 from relay.protocol.ranges import Range
@@ -73,7 +74,8 @@ def test_a_source_loses_its_evidence_with_its_rows_and_another_keeps_both(lake):
     assert sources(lake, "funding") == {"api": 8, "archive:binance": 4}
     lake.delete("--source", "api", *between(hours(2, 10)), "--yes")
     [series] = lake.reader.inventory(BTC, kind="funding")
-    assert (series.rows, series.covered) == (8, (hours(0, 2), hours(4, 8), hours(10, 12)))
+    other = Range(hours(4, 8).start_ns, hours(4, 8).end_ns - SAME_RECORD_NS)
+    assert (series.rows, series.covered) == (8, (hours(0, 2), other, hours(10, 12)))
     spans = lake.reader.read_spans(FUNDING, BTC, within=EVERYTHING).sort_by("start_ns")
     assert list(map(source_of, spans.to_pylist())) == ["api", "archive:binance", "api"]
 

@@ -9,6 +9,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.protocol.kinds.form import Cell, Columns, FileForm, Role
+from relay.protocol.kinds.kind import time_number
 from relay.protocol.kinds.storage import STORED_NUMBER
 from relay.protocol.scaled import stored_number
 
@@ -25,6 +26,13 @@ def _finish(values: Columns) -> Columns:
         rows["interval_seconds"] = pc.multiply(values["interval_hours"], 3_600)
     rows["is_special"] = values.get("is_special", pa.nulls(len(texts), pa.bool_())).fill_null(False)
     return rows
+
+
+def _number(rows: pa.Table) -> Any:
+    """A special settlement follows a regular one of the same time, as a fetch numbers it."""
+    times = rows["time_ns"].to_numpy()
+    is_special = rows["is_special"].to_numpy()
+    return time_number(times) + (is_special & np.isin(times, times[~is_special]))
 
 
 def _identity(rows: pa.Table) -> Any:
@@ -62,6 +70,7 @@ FORMS = (
         role_in_open="rate",
         distance_ns=30 * _MINUTE_NS,
         if_denser="derivative",
+        number=_number,
         identity=_identity,
         proved=_proved,
     ),

@@ -259,6 +259,19 @@ def test_binances_liquidations_count_once_and_at_the_price_of_their_fills(opened
     assert (rows["price"], rows["amount"]) == ([Decimal("100.5")] * 2, [7, 7])
 
 
+def test_a_special_settlement_stands_beside_the_regular_one_of_its_time(opened):
+    rows = rows_of(opened("a.csv", f"fundingTime,fundingRate,rateType\n{T},0.0001,Regular\n{T},0.01,Special\n"))
+    assert (rows["is_special"], steps(rows)) == ([False, True], [0, 1])
+
+
+def test_an_export_of_candles_keeps_the_period_of_each(opened):
+    periods = [60, 3_600, 60, 60]
+    starts = [T, T, T + 60_000, T + 120_000]
+    header = "kind,time_ns,period_seconds,open,high,low,close"
+    rows = rows_of(opened("a.csv", table(header, lambda n: f"mark,{starts[n]}000000,{periods[n]},5,7,4,6")))
+    assert (rows["period_seconds"], len(set(rows["number"]))) == (periods, 4)
+
+
 def test_a_settlement_proves_the_time_of_its_interval_only(opened):
     lines = FUNDING.splitlines(keepends=True)
     reader = SeriesReader(opened("a.csv", "".join(lines[:3] + lines[4:])), parse_ticker(PERPETUAL), SeriesOptions())
