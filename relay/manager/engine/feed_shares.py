@@ -1,8 +1,8 @@
 """Which wanted feeds may have a slot, so that one user cannot take all of them. No I/O.
 
 A user gets another slot of an exchange while they hold fewer than three times as many as are free. So the first user
-can take three quarters, the next one three quarters of the rest, and so on. A feed that is admitted is not pushed out
-by a later one: its recording would get a hole.
+can take three quarters, the next one three quarters of the rest, and so on. The last slot is for somebody who has
+none. A feed that is admitted is not pushed out by a later one: its recording would get a hole.
 """
 
 from __future__ import annotations
@@ -34,18 +34,18 @@ def has_share(table: AccessTable, mark: str) -> bool:
 
 def is_within_share(held: int, *, free: int) -> bool:
     """Return whether somebody who holds so many may take one more."""
-    return held < _HELD_PER_FREE * free
+    return held < _HELD_PER_FREE * free and (free > 1 or not held)
 
 
 class FeedShares:
-    """Remembers the order in which feeds were admitted.
+    """Remembers the order in which feeds were admitted, and the mark that each is charged to.
 
     Attributes:
         reasons: why each feed that was left out is waiting.
     """
 
     def __init__(self) -> None:
-        self._admitted: dict[str, None] = {}
+        self._admitted: dict[str, str] = {}
         self.reasons: dict[str, str] = {}
 
     def admit(
@@ -61,18 +61,18 @@ class FeedShares:
         Args:
             holders: by wanted feed, the marks of those who want it. A mark of no user has no limit.
             slots: the live slots of each exchange, busy or free.
-            is_running: after a restart of the manager, the feeds that have a slot keep it.
+            is_running: an admitted feed that has a slot keeps it, also if the shares have shrunk. After a restart of
+                the manager, those that have one come first.
         """
-        earlier = [feed for feed in self._admitted if feed in holders]
+        earlier = sorted((feed for feed in self._admitted if feed in holders), key=lambda feed: not is_running(feed))
         new = sorted(holders.keys() - self._admitted.keys(), key=lambda feed: (not is_running(feed), feed))
         tally = _Tally(table, slots)
-        self._admitted = {}
         self.reasons = {}
         for feed in (*earlier, *new):
-            if reason := tally.take(feed, holders[feed]):
+            payer = self._admitted.get(feed)
+            if reason := tally.take(feed, holders[feed], payer, has_slot=payer is not None and is_running(feed)):
                 self.reasons[feed] = reason
-            else:
-                self._admitted[feed] = None
+        self._admitted = tally.payers
         return frozenset(self._admitted)
 
 
@@ -84,26 +84,28 @@ class _Tally:
         self._taken: Counter[str] = Counter()
         self._held: Counter[str] = Counter()
         self._held_by_exchange: Counter[tuple[str, str]] = Counter()
+        self.payers: dict[str, str] = {}
 
-    def take(self, feed: str, marks: Collection[str]) -> str:
-        """Charge a feed to the first of its holders who has room; if none has, return why the first has not."""
+    def take(self, feed: str, marks: Collection[str], payer: str | None, *, has_slot: bool) -> str:
+        """Charge a feed to its payer so far, or else to a holder who has room; if none has, return why not."""
         exchange = split_feed(feed)[0].rpartition(".")[2]
         # A feed that the operator wants anyway costs no user anything.
-        ordered = sorted(marks, key=lambda mark: (self._has_share(mark), mark))
-        refusals = [self._refusal(mark, exchange) for mark in ordered]
+        ordered = sorted(marks, key=lambda mark: (self._has_share(mark), mark != payer, mark))
+        refusals = [self._refusal(mark, exchange, has_slot=has_slot) for mark in ordered]
         if all(refusals):
             return refusals[0]
         mark = ordered[refusals.index("")]
+        self.payers[feed] = mark
         self._taken[exchange] += 1
         self._held[mark] += 1
         self._held_by_exchange[mark, exchange] += 1
         return ""
 
-    def _refusal(self, mark: str, exchange: str) -> str:
+    def _refusal(self, mark: str, exchange: str, *, has_slot: bool) -> str:
         user = self._users.get(mark)
         if user is not None and self._held[mark] >= user.user.limits.feeds:
             return str(user.over_limit("feeds", "stop some subscriptions, triggers or recordings"))
-        if not self._has_share(mark):
+        if has_slot or not self._has_share(mark):
             return ""
         slots = self._slots.get(exchange, 0)
         held = self._held_by_exchange[mark, exchange]

@@ -1,5 +1,6 @@
 """One user among several cannot take every slot."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -52,6 +53,35 @@ def test_after_a_restart_the_running_feeds_keep_their_slots():
     wanted = feeds(ANN, 500)
     running = set(sorted(wanted)[-150:])
     assert admit(FeedShares(), wanted, running=running) == running
+
+
+@pytest.mark.parametrize(("slots", "taken"), [(1, 1), (2, 1), (3, 2), (4, 3)])
+def test_of_few_slots_one_is_left_too(slots, taken):
+    assert len(admit(FeedShares(), feeds(ANN, 9), slots=slots)) == taken
+
+
+def test_joining_a_colleagues_feeds_costs_none_of_ones_own():
+    shares = FeedShares()
+    admit(shares, feeds(BOB, 150))
+    both = admit(shares, feeds(BOB, 150) | feeds(ANN, 38))
+    joined = {feed: {ANN, BOB} for feed in feeds(BOB, 150)}
+    assert admit(shares, joined | feeds(ANN, 38)) == both
+
+
+def test_running_feeds_outlast_a_new_colleague_and_the_loss_of_other_slots():
+    shares = FeedShares()
+    running = admit(shares, feeds(ANN, 180), users=SOLO)
+    assert admit(shares, feeds(ANN, 190), running=running) == running
+    left = set(sorted(running)[-90:])
+    assert admit(shares, feeds(ANN, 190), slots=100, running=left) == left
+
+
+def test_a_feed_that_runs_only_for_its_grace_needs_room_like_a_new_one():
+    shares = FeedShares()
+    running = admit(shares, feeds(ANN, 150))
+    others = {f"X{feed}": marks for feed, marks in feeds(ANN, 50).items()}
+    running |= admit(shares, others, running=running)
+    assert len(admit(shares, feeds(ANN, 150) | others, running=running)) == 150
 
 
 @given(st.lists(st.tuples(st.sampled_from([ANN, BOB, ROOT, ANONYMOUS]), st.integers(0, 30)), max_size=12))
