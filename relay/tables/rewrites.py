@@ -10,7 +10,7 @@ from typing import NamedTuple
 import pyarrow as pa
 from pyiceberg.expressions import BooleanExpression
 from pyiceberg.manifest import DataFile
-from pyiceberg.table import Table
+from pyiceberg.table import FileScanTask, Table
 
 from relay.errors import RetryableError
 from relay.tables.bulk import BULK_WRITE_PROPERTY
@@ -20,6 +20,7 @@ from relay.tables.file_rewrites import rewritten
 from relay.tables.scan_cache import plan_files
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE
 from relay.tables.transaction import commit
+from relay.tables.turns import take_turn
 
 __all__ = ["Removal", "TableRewriter"]
 
@@ -61,16 +62,34 @@ class TableRewriter:
 
     def _rewrite(self, name: str, removal: Removal, is_due: Callable[[Table], bool]) -> None:
         """Files are rewritten before their commit starts, which would otherwise hold up a busy job."""
-        matching, keep, is_gone = removal
-        for _ in range(_TRIES):
+        planned = set[str]()
+        clean = set[str]()
+
+        def plan(table: Table) -> list[FileScanTask]:
+            return [task for task in plan_files(table.scan(removal.matching)) if task.file.file_path not in clean]
+
+        def replace(table: Table, tasks: Sequence[FileScanTask]) -> bool:
+            for at in range(0, len(tasks), _FILES_PER_COMMIT):
+                part = tasks[at : at + _FILES_PER_COMMIT]
+                old, new = rewritten(table, part, removal.keep, removal.is_gone)
+                if old and not self._commit(name, old=old, new=new, is_due=is_due):
+                    return False
+                clean.update(file.file_path for file in (*new, *(task.file for task in part)))
+            return True
+
+        for tries in range(_TRIES):
             with storage_errors(f"removing rows from market.{name}"):
-                table = self._table(name)
-                if not is_due(table):
-                    return
-                tasks = plan_files(table.scan(matching))
-                parts = (tasks[at : at + _FILES_PER_COMMIT] for at in range(0, len(tasks), _FILES_PER_COMMIT))
-                changes = (rewritten(table, part, keep, is_gone) for part in parts)
-                if all(not old or self._commit(name, old=old, new=new, is_due=is_due) for old, new in changes):
+                # A job may replace its newest files with every commit. They go first, while it waits.
+                with take_turn(self._catalog, name) if tries else contextlib.nullcontext():
+                    table = self._table(name)
+                    if not is_due(table):
+                        return
+                    tasks = plan(table)
+                    newest = {task.file.file_path for task in tasks} - planned if tries else set()
+                    planned.update(task.file.file_path for task in tasks)
+                    if not replace(table, [task for task in tasks if task.file.file_path in newest]):
+                        continue
+                if replace(table, [task for task in tasks if task.file.file_path not in newest]):
                     return
         raise RetryableError(f"other writers kept changing market.{name}; try again, or stop the platform first")
 

@@ -13,32 +13,50 @@ import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from contextvars import ContextVar
 from functools import partial
 
 from pyiceberg.catalog import Catalog
 from pyiceberg.catalog.sql import SqlCatalog
 from sqlalchemy import func, select
 
-__all__ = ["give_way", "take_turn"]
+__all__ = ["give_way", "one_thread_at_a_time", "take_turn"]
 
 _WAIT_S = 10.0
 _POLL_S = 0.02
 _OWN_LOCKS = defaultdict[str, threading.Lock](threading.Lock)
 """A REST catalog has no locks, so there only the jobs of one driver take turns."""
+_QUEUES = defaultdict[str, threading.Lock](threading.Lock)
+_TAKEN = ContextVar[frozenset[str]]("turns", default=frozenset())
+"""The tables whose turn this thread has taken. It must not wait for itself."""
 
 
 @contextmanager
 def take_turn(catalog: Catalog, name: str) -> Iterator[None]:
     """Make the other committers of a table wait before they start."""
     with ExitStack() as held:
-        _wait_for(_lock(catalog, name, held, is_taking=True))
+        if name not in _TAKEN.get():
+            _wait_for(_lock(catalog, name, held, is_taking=True))
+            held.callback(_TAKEN.reset, _TAKEN.set(_TAKEN.get() | {name}))
         yield
 
 
 def give_way(catalog: Catalog, name: str) -> None:
     """Wait while another committer of a table has the turn."""
+    if name in _TAKEN.get():
+        return
     with ExitStack() as held:
         _wait_for(_lock(catalog, name, held, is_taking=False))
+
+
+@contextmanager
+def one_thread_at_a_time(name: str) -> Iterator[None]:
+    """Queue the regular writers of a table in this process. If they took the turn, nobody else might ever get it."""
+    with ExitStack() as held:
+        lock = _QUEUES[name]
+        if lock.acquire(timeout=_WAIT_S):
+            held.callback(lock.release)
+        yield
 
 
 def _wait_for(acquire: Callable[[], bool]) -> None:

@@ -45,6 +45,7 @@ from relay.tables.schema import (
 )
 from relay.tables.series_files import SeriesFiles, SeriesFileWriter
 from relay.tables.spans import SPAN_KEY, days_of, latest_spans
+from relay.tables.turns import one_thread_at_a_time
 
 __all__ = ["IcebergTables", "open_writable_tables"]
 
@@ -145,14 +146,16 @@ class IcebergTables:
 
     def merge_spans(self, rows: pa.Table) -> None:
         """Store spans of one source. Each replaces the earlier ones of its origin and day, so the table stays small."""
-        self._replace(
-            SPANS_TABLE,
-            lambda existing, marks: latest_spans(pa.concat_tables([existing, without_simulated(rows, marks)])),
-            matching=spans_of_days_filter(SpanSource(rows["source"][0].as_py()), days_of(rows)),
-            key=SPAN_KEY,
-            kept={},
-            fence=None,
-        )
+        # The sinks of all kinds come at the same moment, and those that lost would have written their files in vain.
+        with one_thread_at_a_time(SPANS_TABLE):
+            self._replace(
+                SPANS_TABLE,
+                lambda existing, marks: latest_spans(pa.concat_tables([existing, without_simulated(rows, marks)])),
+                matching=spans_of_days_filter(SpanSource(rows["source"][0].as_py()), days_of(rows)),
+                key=SPAN_KEY,
+                kept={},
+                fence=None,
+            )
 
     def append(
         self,

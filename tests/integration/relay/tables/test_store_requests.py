@@ -5,8 +5,10 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from itertools import count, takewhile
 
 import numpy as np
+import pyarrow as pa
 import pytest
 
 from relay.protocol.kinds.registry import QUOTE
@@ -21,7 +23,7 @@ from relay.tables.scan_cache import files_in
 from relay.tables.transaction import commit
 from relay.tables.writer import open_writable_tables
 from spark_jobs.runtime.settings import JobSettings
-from tests.support.feed_rows import SECOND_NS, feed_rows, some_tickers
+from tests.support.feed_rows import FEEDS, SECOND_NS, feed_rows, feed_spans, some_tickers
 from tests.support.lake import DAY_NS, FIRST_DAY_NS, lake_in
 from tests.support.s3_proxy import round_trips
 
@@ -159,6 +161,37 @@ def test_compaction_deletion_and_retention_get_through_beside_an_archive_that_ne
     assert done.commits
     assert not done.files_given_up
     assert [one.rows for one in open_tables(settings).inventory("*")] == [40] * 19
+
+
+def test_a_deletion_gets_through_although_every_commit_of_a_sink_replaces_the_file_of_its_spans(tmp_path):
+    settings = lake_in(tmp_path)
+    tables = open_writable_tables(settings)
+    deleter = TableDeleter(settings)
+    weeks = Range(FIRST_DAY_NS - 20 * DAY_NS, DAY.end_ns)
+    days = range(weeks.start_ns, weeks.end_ns, DAY_NS)
+    tables.merge_spans(pa.concat_tables(feed_spans("quote", TICKERS, 0, at_ns, f"{at_ns}") for at_ns in days))
+    ended = threading.Event()
+
+    def keep_committing():
+        for number in takewhile(lambda _: not ended.is_set(), count(10)):
+            tables.merge_spans(feed_spans("quote", TICKERS[1:], number, FIRST_DAY_NS + number * SECOND_NS))
+
+    with ThreadPoolExecutor(1) as pool:
+        busy = pool.submit(keep_committing)
+        try:
+            deleter.order("one", Deletion(TICKERS[0], "quote", 0, weeks.start_ns, weeks.end_ns, time.time_ns()))
+        finally:
+            ended.set()
+        busy.result()
+    spans = open_tables(settings).read_spans_of(QUOTE, TICKERS, within=weeks)
+    assert set(spans["ticker"].to_pylist()) == set(TICKERS[1:])
+
+
+def test_sinks_that_store_their_spans_at_the_same_moment_write_nothing_twice(tmp_path):
+    sinks = {kind: open_writable_tables(lake_in(tmp_path)) for kind in FEEDS}
+    with ThreadPoolExecutor(len(sinks)) as pool:
+        list(pool.map(lambda kind: sinks[kind].merge_spans(feed_spans(kind, TICKERS, 0, FIRST_DAY_NS)), sinks))
+    assert len(list(tmp_path.rglob("*.parquet"))) == len(sinks)
 
 
 def test_an_object_store_gets_fewer_commits_unless_the_setting_is_given():
