@@ -19,8 +19,8 @@ from tests.support.stream_jobs import DrivenJob
 class OffsetsJob(StreamJob):
     """Collects the offsets of its records."""
 
-    def __init__(self, context: JobContext, seen: list[int]) -> None:
-        spec = StreamSpec("job", (TICK_TOPIC,), trigger_ms=0, batch_records_max=20, driver_records_max=10)
+    def __init__(self, context: JobContext, seen: list[int], trigger_ms: int = 0) -> None:
+        spec = StreamSpec("job", (TICK_TOPIC,), trigger_ms, batch_records_max=20, driver_records_max=10)
         super().__init__(context, spec, lambda state, _, records: (state, records["offset"].to_pylist()))
         self.seen = seen
 
@@ -57,6 +57,21 @@ def test_a_backlog_goes_to_executors_and_its_rest_returns_to_the_driver(driven):
         driven.turn(cut=lambda start, end: min(start + 20, end))
     assert driven.job.seen == list(range(55))
     assert counted(driven, "batches.in_driver", "batches.in_executors", "records.followed", "records") == [2, 2, 15, 55]
+
+
+@pytest.mark.parametrize(
+    ("trigger_ms", "left", "has_backlog"), [(25_000, 0, False), (25_000, 2, False), (25_000, 3, True), (5_000, 1, True)]
+)
+def test_with_rare_commits_a_small_rest_waits_for_the_next_one(trigger_ms, left, has_backlog):
+    context = JobContext(JobSettings(topic_partitions=1), MemoryEventLog(), None, Counters())
+    seen = []
+    driven = DrivenJob(lambda: OffsetsJob(context, seen, trigger_ms))
+    append(driven, 20 + left)
+    driven.turn(cut=lambda start, _: start + 20)
+    assert driven.runner.has_backlog == has_backlog
+    driven.turn()
+    assert seen == list(range(20 + left))
+    assert not driven.runner.has_backlog
 
 
 def test_spark_reads_a_small_micro_batch_that_the_driver_cannot(driven, monkeypatch):
