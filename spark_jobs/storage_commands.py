@@ -14,7 +14,7 @@ from relay.supervisor.backup import Server, back_up
 from relay.supervisor.data_folder import check_data_folder
 from relay.supervisor.restore import restore_server
 from relay.supervisor.settings import UpSettings
-from spark_jobs.runtime.data_folder import written_config
+from relay.tables.settings import folder_tables
 from spark_jobs.runtime.settings import JobSettings
 
 __all__ = ["backup", "rebuild", "restore"]
@@ -83,8 +83,11 @@ def rebuild(data: Path | None, config: Path | None, *, dry_run: bool) -> None:
     """Rebuild a lost or outdated catalog from the files of the tables. The platform may be running."""
     from relay.tables.rebuild import rebuild_catalog
 
-    settings = load_settings(JobSettings, config_file=config or written_config(data, is_batch=True))
-    repairs = rebuild_catalog(settings.tables(), dry_run=dry_run)
+    server = _server(config) if config is not None or data is None else None
+    lake = _data_folder(data) / "lake"
+    if server is None and not lake.is_dir():
+        raise SettingsError(f"expected a data folder with tables at {lake.parent}, found none; check --data")
+    repairs = rebuild_catalog(server.tables if server else folder_tables(lake), dry_run=dry_run)
     for repair in repairs:
         state = "outdated" if repair.was else "missing"
         click.echo(f"{repair.table}: {state}; {'would use' if dry_run else 'now at'} version {repair.version.number}")

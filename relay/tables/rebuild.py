@@ -6,17 +6,19 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
-from pyiceberg.exceptions import NamespaceAlreadyExistsError, TableAlreadyExistsError
+from pyiceberg.exceptions import NamespaceAlreadyExistsError
 from pyiceberg.io import FileIO, load_file_io
 from pyiceberg.serializers import FromInputFile
+from pyiceberg.table.snapshots import Snapshot
 
 from relay.errors import SettingsError, StorageError
 from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
-from relay.tables.files import plain_path
-from relay.tables.recovery import DAMAGE, catalog_rows, is_whole_avro, point_to
+from relay.tables.files import is_local, plain_path
+from relay.tables.recovery import DAMAGE, add_table, catalog_rows, files_of, is_whole_avro, point_to
 from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings, catalog_timeout_s
 from relay.tables.versions import Version, stored_files, stored_tables, stored_versions, table_location
@@ -89,34 +91,47 @@ def _needed(settings: TableSettings, name: str, row: CatalogRow | None) -> Repai
 
 
 def _is_same(location: str, named: str | None) -> bool:
-    return named is not None and plain_path(location) == plain_path(named)
+    """By the name, which is random: in a folder that was moved, the catalog has the old path."""
+    return named is not None and _file_name(location) == _file_name(named)
+
+
+def _file_name(location: str) -> str:
+    return location.rpartition("/")[2]
 
 
 def _is_whole(io: FileIO, version: Version, sizes: dict[str, int]) -> bool:
     try:
-        snapshot = FromInputFile.table_metadata(io.new_input(version.location)).current_snapshot()
-        if snapshot is None:
-            return True
-        with io.new_input(snapshot.manifest_list).open() as manifest_list:
-            if not is_whole_avro(manifest_list.read()):
-                return False
-        for manifest in snapshot.manifests(io):
-            if sizes.get(plain_path(manifest.manifest_path)) != manifest.manifest_length:
-                return False
-            files = [entry.data_file for entry in manifest.fetch_manifest_entry(io)]
-            if any(sizes.get(plain_path(file.file_path)) != file.file_size_in_bytes for file in files):
-                return False
+        metadata = FromInputFile.table_metadata(io.new_input(version.location))
+        if is_local(version.location):
+            folder = Path(plain_path(version.location)).parents[1]
+            files = files_of(metadata, newest_only=False, folder=folder)
+            return all(size in (None, sizes.get(str(file))) for file, size in files)
+        return _has_its_objects(io, metadata.current_snapshot(), sizes)
     except DAMAGE:
         return False
+
+
+def _has_its_objects(io: FileIO, snapshot: Snapshot | None, sizes: dict[str, int]) -> bool:
+    if snapshot is None:
+        return True
+    with io.new_input(snapshot.manifest_list).open() as manifest_list:
+        if not is_whole_avro(manifest_list.read()):
+            return False
+    for manifest in snapshot.manifests(io):
+        if sizes.get(plain_path(manifest.manifest_path)) != manifest.manifest_length:
+            return False
+        files = [entry.data_file for entry in manifest.fetch_manifest_entry(io)]
+        if any(sizes.get(plain_path(file.file_path)) != file.file_size_in_bytes for file in files):
+            return False
     return True
 
 
 def _apply(catalog: SqlCatalog, repair: Repair, row: CatalogRow | None) -> bool:
     """Return False if a writer has moved the table's entry meanwhile."""
+    found = repair.version.location
+    metadata = FromInputFile.table_metadata(load_file_io(catalog.properties, found).new_input(found))
+    # Where the table says that it is. If its folder was moved, `relay up` notices that, and relocates it.
+    location = f"{metadata.location}/metadata/{_file_name(found)}"
     if row is not None:
-        return point_to(catalog, row, repair.version.location)
-    try:
-        catalog.register_table((NAMESPACE, repair.table), repair.version.location)
-    except TableAlreadyExistsError:
-        return False
-    return True
+        return point_to(catalog, row, location)
+    return add_table(catalog, NAMESPACE, repair.table, location)

@@ -20,6 +20,7 @@ from pyiceberg.serializers import FromInputFile
 from pyiceberg.table import Table
 from pyiceberg.table.metadata import TableMetadata
 from sqlalchemy import delete, insert, select, update
+from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import Session
 
 from relay.tables.files import SyncedFileIO, is_local, plain_path, sync_path
@@ -28,6 +29,7 @@ from relay.tables.versions import version_number
 
 __all__ = [
     "DAMAGE",
+    "add_table",
     "catalog_rows",
     "check_avro",
     "earlier_versions",
@@ -59,6 +61,17 @@ def catalog_rows(catalog: SqlCatalog) -> list[CatalogRow]:
 def local_tables(catalog: SqlCatalog) -> list[CatalogRow]:
     """Return the catalog's rows of the tables on this machine's file system."""
     return [row for row in catalog_rows(catalog) if _ABSOLUTE.match(row.metadata_location or "")]
+
+
+def add_table(catalog: SqlCatalog, namespace: str, name: str, metadata_location: str) -> bool:
+    """Enter a table without opening it; return False if another process has done so meanwhile."""
+    place = {"catalog_name": catalog.name, "table_namespace": namespace, "table_name": name}
+    try:
+        with catalog.engine.begin() as connection:
+            connection.execute(insert(CatalogRow).values(**place, metadata_location=metadata_location))
+    except IntegrityError:
+        return False
+    return True
 
 
 def set_tables(catalog: SqlCatalog, namespace: str, locations: Mapping[str, str]) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 
 import pyarrow as pa
@@ -59,11 +59,11 @@ class SimulatedRows(TableRewriter):
                     found[row["ticker"]] = mark.with_trades(row["time_ns_min"], row["time_ns_max"])
         return found
 
-    def count(self, ticker: str) -> dict[str, int]:
-        """Return how many bars and ticks of a ticker were not imported, by table."""
+    def count(self, ticker: str, names: Sequence[str] = (OHLC_TABLE, TICKS_TABLE)) -> dict[str, int]:
+        """Return how many rows of a ticker were not imported, by table."""
         counts = {}
         with storage_errors("counting simulated rows"):
-            for name in (OHLC_TABLE, TICKS_TABLE):
+            for name in names:
                 batches = self._table(name).scan(_logged(ticker), ("ticker",)).to_arrow_batch_reader()
                 counts[name] = sum(map(len, batches))
         return counts

@@ -5,7 +5,6 @@ Without it, a table's busiest writer could win every race. Nobody waits for long
 
 from __future__ import annotations
 
-import fcntl
 import os
 import threading
 import time
@@ -19,6 +18,8 @@ from functools import partial
 from pyiceberg.catalog import Catalog
 from pyiceberg.catalog.sql import SqlCatalog
 from sqlalchemy import func, select
+
+from relay.access.locks import lock_file
 
 __all__ = ["give_way", "one_thread_at_a_time", "take_turn"]
 
@@ -83,7 +84,7 @@ def _lock(catalog: Catalog, name: str, held: ExitStack, *, is_taking: bool) -> C
 
 def _flock(descriptor: int) -> bool:
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        lock_file(descriptor, waits=False)
     except BlockingIOError:
         return False
     return True

@@ -229,7 +229,7 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
         if deletion.imported_from and len(kinds) > 1:
             raise SettingsError(f"files of this name were imported as {', '.join(kinds)}; choose one with --kind")
         deletion = replace(deletion, ticker=tickers[0])
-        _show_tables(settings, [deletion])
+        _show_tables(settings, [replace(deletion, kind=one.kind) for one in plan])
         for one in plan:
             click.echo(_line(one))
         if deletion.imported_from and tables.has_replaced(deletion):

@@ -115,15 +115,18 @@ class SimulatedCounts:
     bars: int = 0
     ticks: int = 0
     is_removed: bool = True
+    other_rows: int = 0
+    """Of every other data kind."""
 
     def line(self, ticker: str) -> str:
         """Return it for people."""
         text = f"the simulation does not serve {ticker} in this folder"
-        if not (self.bars or self.ticks):
+        if not (self.bars or self.ticks or self.other_rows):
             return text
+        others = f", and {self.other_rows} rows of other kinds" if self.other_rows else ""
         if self.is_removed:
-            return f"removed {self.bars} simulated bars and {self.ticks} simulated trades; {text}"
-        return f"kept {self.bars} bars and {self.ticks} trades that may be simulated (mixed sources); {text}"
+            return f"removed {self.bars} simulated bars and {self.ticks} simulated trades{others}; {text}"
+        return f"kept {self.bars} bars and {self.ticks} trades that may be simulated (mixed sources){others}; {text}"
 
 
 @dataclass(slots=True)

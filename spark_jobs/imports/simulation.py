@@ -5,7 +5,7 @@ from __future__ import annotations
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
 from relay.tables.imported import ImportMark
-from relay.tables.schema import OHLC_TABLE, TICKS_TABLE
+from relay.tables.schema import OHLC_TABLE, SERIES_TABLES, TICKS_TABLE
 from relay.tables.simulated_rows import SimulatedRows
 from spark_jobs.imports.report import ImportReport, SimulatedCounts
 
@@ -34,8 +34,9 @@ class SimulatedTicker:
             self._rows.mark({ticker: mark})
         if mark.is_clean:
             return SimulatedCounts()
-        counts = self._rows.count(ticker)
+        counts = self._rows.count(ticker, (OHLC_TABLE, *SERIES_TABLES))
         if not self._source.is_mixed:
             self._rows.remove(ticker)
             self._rows.mark({ticker: mark._replace(is_clean=True)})
-        return SimulatedCounts(counts[OHLC_TABLE], counts[TICKS_TABLE], is_removed=not self._source.is_mixed)
+        others = sum(counts[name] for name in SERIES_TABLES if name != TICKS_TABLE)
+        return SimulatedCounts(counts[OHLC_TABLE], counts[TICKS_TABLE], not self._source.is_mixed, others)

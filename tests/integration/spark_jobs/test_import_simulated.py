@@ -35,7 +35,7 @@ def test_the_first_import_removes_the_tickers_simulated_rows_and_no_others(tmp_p
     report = lake.load(bar_file([0, 1, 3]))
     lake.writer.merge_spans(spans_table(fed))
     assert contents(lake.settings, "spans", key=("ticker",))["ticker"].to_pylist() == [ETH]
-    assert (report["added"], report["simulated"]) == (3, {"bars": 9, "ticks": 30, "is_removed": True})
+    assert (report["added"], report["simulated"]) == (3, {"bars": 9, "ticks": 30, "is_removed": True, "other_rows": 0})
     assert (lake.bars("close"), lake.ticks("price"), lake.covered()) == ([2] * 3, [], [span(0, 2), span(3, 4)])
     assert lake.reader.count_bars(ETH, 60, within=EVERYTHING) == 9
     assert lake.reader.imported_tickers() == {BTC}
@@ -84,7 +84,7 @@ def test_rows_of_unknown_origin_stay_and_the_marks_go_when_the_folder_becomes_li
     lake = Folder(tmp_path, "")
     lake.fetch(range(5, 9))
     claim_source(lake.up)
-    assert lake.load(bar_file([0, 1]))["simulated"] == {"bars": 4, "ticks": 0, "is_removed": False}
+    assert lake.load(bar_file([0, 1]))["simulated"] == {"bars": 4, "ticks": 0, "is_removed": False, "other_rows": 0}
     assert not lake.reader.is_imported(BTC)
     (tmp_path / "source").unlink()
     claim_source(UpSettings(data_folder=tmp_path, live=True))

@@ -12,6 +12,7 @@ from relay.errors import SettingsError, StorageError
 from relay.manager.engine.commands import SaveRealtime
 from relay.manager.engine.model import RealtimeJob
 from relay.manager.store_sqlite import SqliteJobStore
+from relay.supervisor.moved_tables import adopt_moved_tables
 from relay.tables.catalog import open_catalog, open_table
 from relay.tables.errors import DamagedTableError
 from relay.tables.files import plain_path
@@ -204,3 +205,17 @@ def test_of_two_commits_with_one_number_the_catalog_decides_or_the_user_is_warne
     set_heads(settings, {})
     [repair] = [one for one in rebuild_catalog(settings, wait=at_once) if one.table == "ticks"]
     assert (repair.version, repair.rival) == (first, second)
+
+
+def test_the_catalog_of_a_data_folder_is_rebuilt_also_at_another_path(tmp_path):
+    (tmp_path / "data" / "lake").mkdir(parents=True)
+    add_ticks(open_writable_tables(lake_in(tmp_path / "data" / "lake")), range(5))
+    (tmp_path / "data").rename(tmp_path / "moved")
+    (tmp_path / "moved" / "lake" / "catalog.db").unlink()
+    output = CliRunner().invoke(rebuild, ["--data", str(tmp_path / "moved")], catch_exceptions=False).output
+    assert "ticks: missing; now at" in output
+    settings = lake_in(tmp_path / "moved" / "lake")
+    assert not rebuild_catalog(settings, wait=at_once)
+    adopt_moved_tables(settings, report=print)
+    add_ticks(open_writable_tables(settings), range(5, 8))
+    assert stored(settings) == list(range(8))
