@@ -33,6 +33,10 @@ def _busy_market(platform):
     platform.simulation("/control/drive", market | {"per_second": 20})
     yield
     platform.simulation("/control/drive", market | {"per_second": 0})
+    # Other modules share the platform.
+    with platform.client() as client:
+        for recording in client.recordings.list():
+            client.recordings.remove(recording.name)
 
 
 @pytest.mark.parametrize("page", PAGES)
