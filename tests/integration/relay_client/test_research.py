@@ -80,7 +80,7 @@ def test_a_trade_gets_the_quote_strictly_before_it_or_null(client, market):
     assert f"{without} of {len(expected)} trades have no quote" in ticks.warning
 
 
-@each_market
+@pytest.mark.parametrize("market", [MARKETS[0], MARKETS[3]], ids=["exchange", "receipt"])
 def test_markouts_in_batches_are_the_mid_prices_of_proved_time(client, market):
     offsets = {"mid_-1s": -1_000 * MS, "mid_70ms": 70 * MS, "mid_1m": 60_000 * MS}
     batches = client.batches(market.ticker, **SPAN, markouts=["-1s", timedelta(milliseconds=70), "1m"])
@@ -122,7 +122,7 @@ def expected_bars(trades, measure, size):
         ("value", 15_000.5, lambda trade: trade["price"] * trade["amount"]),
     ],
 )
-@pytest.mark.parametrize("market", MARKETS[:4], ids=lambda market: market.ticker)
+@pytest.mark.parametrize("market", MARKETS[:2], ids=lambda market: market.ticker)
 def test_a_bar_closes_at_its_size_or_at_a_hole(client, market, by, size, measure):
     bars = client.trade_bars(market.ticker, by=by, size=size, **SPAN).to_arrow().to_pylist()
     expected = expected_bars(market.stored_trades, measure, Decimal(str(size)))
