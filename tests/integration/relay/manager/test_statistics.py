@@ -235,8 +235,10 @@ def test_a_restarted_manager_publishes_the_newest_again_and_answers_from_the_log
     wait_until(lambda: epoch_heard(relay) != before, what="the subscription at the new manager")
     ingestor.offer()
     wait_until(lambda: manager.counters.get("manager.work.received.WorkerReady") > known, what="the offer")
-    # The manager of before may have published these, too.
-    published = next(message for _ in range(2) if (message := relay.published(TOPIC)).stamp.publisher_epoch != before)
+    # The manager of before may have published any of the records, too.
+    published = relay.published(TOPIC)
+    while published.stamp.publisher_epoch == before:
+        published = relay.published(TOPIC)
     assert isinstance(published, Ticker24h)
     assert published.generated_at == at
     assert relay.ask(ASK, Ticker24h).part_count == 2
