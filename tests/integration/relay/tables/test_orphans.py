@@ -149,10 +149,12 @@ def test_every_way_to_write_a_location_is_one_path(location, path):
     assert plain_path(location) == path
 
 
-def test_files_of_another_catalogs_table_in_the_same_folder_are_left_alone(tmp_path):
+def test_files_of_another_catalogs_table_in_the_same_folder_are_left_alone(tmp_path, monkeypatch):
     first, second = (TableSettings(f"sqlite:///{tmp_path}/{name}.db", f"file://{tmp_path}/warehouse") for name in "ab")
     add_ticks(open_writable_tables(first), range(10))
     rows = contents(first, TICKS_TABLE, key=("ticker", "trade_number"))
+    # Earlier releases and other engines create such a table without looking.
+    monkeypatch.setattr("relay.tables.catalog._check_not_lost", lambda *_: None)
     add_ticks(open_writable_tables(second), range(20))
     for settings in (first, second):
         catalog = open_catalog(settings)
