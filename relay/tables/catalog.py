@@ -168,7 +168,7 @@ def check_catalog_name(catalog: Catalog) -> None:
 
 
 def _check_not_lost(catalog: Catalog, name: str) -> None:
-    """A new table in the folder of a lost one would hide its rows, and maintenance would delete them as orphans."""
+    """A new table in the folder of a lost one would hide its rows, and recording would go on beside them."""
     if not isinstance(catalog, SqlCatalog):
         return
     location = table_location(catalog.properties["warehouse"], name)
