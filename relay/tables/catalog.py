@@ -177,7 +177,7 @@ def _check_not_lost(catalog: Catalog, name: str) -> None:
     if has_commits and not catalog.table_exists((NAMESPACE, name)):
         raise SettingsError(
             f"expected the catalog to name the table in {location}, but it does not; check catalog_uri, or if the "
-            "catalog was lost, run `relay data rebuild-catalog`"
+            "catalog was lost, run `relay data rebuild-catalog`. If the table was dropped on purpose, remove its folder"
         )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from decimal import Decimal
 from pathlib import Path
 
@@ -16,8 +17,10 @@ from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables import TableSettings
 from relay.tables.catalog import open_catalog
+from relay.tables.files import plain_path
 from relay.tables.reader import LakeTables, open_tables
 from relay.tables.schema import NAMESPACE, SYMBOL_CHANGES_TABLE, SYMBOL_TABLE
+from relay.tables.versions import table_location
 from relay.tables.writer import IcebergTables, open_writable_tables
 from relay_client.values.symbols import states_of
 from spark_jobs.history.committer import Committed, HistoryCommitter
@@ -146,6 +149,7 @@ def test_a_lake_of_before_gets_the_columns_and_its_rows_are_the_beginning(job):
         for column in columns:
             change.delete_column(column)
     catalog.drop_table((NAMESPACE, SYMBOL_CHANGES_TABLE))
+    shutil.rmtree(plain_path(table_location(job.settings.warehouse, SYMBOL_CHANGES_TABLE)))
     found, _ = job.lake().markets(exchange="BINANCE")
     assert [m.HasField("valid_from") for m in found] == [False, False]
     assert job.lake().market_changes(BTC) == []

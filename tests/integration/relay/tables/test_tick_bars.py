@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -15,9 +16,11 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.ranges import Range
 from relay.tables import TableSettings
 from relay.tables.catalog import open_catalog
+from relay.tables.files import plain_path
 from relay.tables.offsets import HISTORY_JOB
 from relay.tables.reader import LakeTables, open_tables
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, TICK_BARS_TABLE
+from relay.tables.versions import table_location
 from relay.tables.writer import IcebergTables, open_writable_tables
 from spark_jobs.history.committer import HistoryCommitter
 from spark_jobs.history.contradictions import ContradictionLog
@@ -186,6 +189,7 @@ def test_a_lake_without_bars_made_from_ticks_starts_where_it_did(job):
 
 def test_the_table_is_made_in_a_lake_from_before_it(job):
     open_catalog(job.settings).drop_table((NAMESPACE, TICK_BARS_TABLE))
+    shutil.rmtree(plain_path(table_location(job.settings.warehouse, TICK_BARS_TABLE)))
     lake = job.lake()
     assert len(lake.last_tick_bars(BTC, 60, starts_ns([1]))) == 0
     assert lake.offsets(TICK_BARS_TABLE, **LOG).end_offsets == {}
