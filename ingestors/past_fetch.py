@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 
 from ingestors.clock import Clock
@@ -38,6 +39,7 @@ class PastFetch:
         self._covered = list(from_wire(request.covered))
         self._rows = 0
         self._records = 0
+        self._awaited: Lack | None = None
 
     async def run(self) -> JobResult:
         """Return the result; the last record of a fetch says the same.
@@ -52,6 +54,8 @@ class PastFetch:
             result = await (self._estimate(sources, task) if is_estimate else self._fetch(sources, task))
         except PeerError as error:
             result = JobResult(False, self._rows, error.code, str(error))
+        if self._awaited is not None and self._missing():
+            result = replace(result, expected_ns=self._awaited.expected_ns)
         if not is_estimate:
             last = PastRows(is_last=True, total_rows=self._rows, error_code=result.code)
             last.error_message = result.message[:500]
@@ -104,10 +108,14 @@ class PastFetch:
                 lack = await plan.run()
             except PeerError as error:
                 failures.append(error)
+            if lack and lack.expected_ns and (self._awaited is None or lack.expected_ns < self._awaited.expected_ns):
+                self._awaited = lack
         # A source that failed may have what the later ones lack, so its failure is the reason.
         if failures and self._missing():
             raise failures[-1]
-        return JobResult(True, self._rows, *lack) if lack else JobResult(True, self._rows)
+        if self._awaited is not None and self._missing():
+            lack = self._awaited
+        return JobResult(True, self._rows, lack.code, lack.text) if lack else JobResult(True, self._rows)
 
     async def _emit(self, record: PastRows) -> None:
         record.ticker = self._request.ticker

@@ -42,6 +42,7 @@ class JobResult:
     code: str = ""
     message: str = ""
     bar: market_pb2.OHLC | None = None
+    expected_ns: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -170,6 +170,7 @@ class SlotEngine:
             error_message=result.message,
             rows=result.rows,
             bar=result.bar,
+            expected_at=result.expected_ns,
         )
         return self._end(key, message, now_ns)
 

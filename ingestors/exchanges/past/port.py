@@ -46,10 +46,16 @@ class PastTask:
 
 
 class Lack(NamedTuple):
-    """Why a source has left something out."""
+    """Why a source has left something out.
+
+    Attributes:
+        expected_ns: when the source should have more of it, as for a day whose file is not published yet. A recording
+            asks again then, and backs off if that time has passed. 0 says that the rest will never come.
+    """
 
     code: str
     text: str
+    expected_ns: int = 0
 
 
 class PastPlan(NamedTuple):
