@@ -16,6 +16,7 @@ import pyarrow.compute as pc
 from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
 from relay.protocol.kinds.storage import STORED_NUMBER
 from relay.protocol.ranges import Range
+from relay.tables.receipts import has_receipt
 
 __all__ = ["QUOTE_REACH_NS", "ProvedTime", "QuoteJoin", "QuoteLookup", "ReadQuotes", "mid_prices"]
 
@@ -173,7 +174,7 @@ def _on_shared_clock(
     by_exchange = _flags(pc.not_equal(*(found[name] for name in _TIMES)))
     if by_exchange.all():
         return found, pa.repeat(_EXCHANGE, len(trades))
-    asked = np.flatnonzero(~by_exchange & _has_receipt(trades))
+    asked = np.flatnonzero(~by_exchange & has_receipt(trades))
     again = quotes.before(trades["received_ns"].to_numpy()[asked] + offset_ns, names)
     is_shared = _flags(pc.equal(*(again[name] for name in _TIMES)))
     rows = np.where(by_exchange, np.arange(len(trades)), -1)
@@ -181,13 +182,6 @@ def _on_shared_clock(
     is_null = rows < 0
     clocks = pa.array([_RECEIPT, _EXCHANGE]).take(pa.array(by_exchange.astype(np.int8), mask=is_null))
     return pa.concat_tables([found, again]).take(pa.array(rows, mask=is_null)), clocks
-
-
-def _has_receipt(trades: pa.Table) -> npt.NDArray[np.bool_]:
-    """A trade that was fetched, also into a gap, has the time of that fetch."""
-    received = trades["received_ns"].to_numpy()
-    is_live = ~_flags(trades["backfill"]) & _flags(trades["fetched_from"].is_null())
-    return np.asarray(is_live & (np.abs(received - trades["time_ns"].to_numpy()) < QUOTE_REACH_NS))
 
 
 def _flags(column: pa.ChunkedArray) -> npt.NDArray[np.bool_]:

@@ -1,0 +1,26 @@
+"""Which stored rows say when they arrived. Joins and replays on the time of receipt all ask here."""
+
+from __future__ import annotations
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+
+__all__ = ["DELAY_MAX_NS", "RECEIPT_COLUMNS", "has_receipt"]
+
+DELAY_MAX_NS = 86_400 * 10**9
+"""A row whose two times lie further apart did not arrive live, whatever its file says."""
+RECEIPT_COLUMNS = ("time_ns", "received_ns", "fetched_from", "backfill")
+"""What :func:`has_receipt` reads. Only trades have the last."""
+
+
+def has_receipt(rows: pa.Table) -> npt.NDArray[np.bool_]:
+    """Return for each row of any kind whether ``received_ns`` is the time at which it arrived live.
+
+    A row without such a time has 0. One that was fetched, also into a gap, may have the time of that fetch.
+    """
+    received = rows["received_ns"].to_numpy()
+    is_live = rows["fetched_from"].is_null().to_numpy()
+    if "backfill" in rows.column_names:
+        is_live = is_live & ~rows["backfill"].to_numpy()
+    return np.asarray(is_live & (np.abs(received - rows["time_ns"].to_numpy()) < DELAY_MAX_NS), np.bool_)
