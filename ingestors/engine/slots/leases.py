@@ -152,6 +152,8 @@ class SlotEngine:
         job = self._jobs.get(key)
         if job is not None:
             job.rows, job.covered, job.last_event_ns = rows, tuple(covered), last_event_ns
+            # Until the manager has a trade id, a successor would begin afresh and leave the time between unfilled.
+            job.has_news |= bool(logged.trade_id) and not job.logged.trade_id
             job.logged = logged
 
     def on_finished(self, key: JobKey, result: JobResult, now_ns: int) -> list[SlotCommand]:

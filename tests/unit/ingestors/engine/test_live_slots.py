@@ -4,6 +4,7 @@ import pytest
 
 from ingestors.engine.slots.job_state import ExchangeSlots, JobKey, JobResult
 from ingestors.engine.slots.leases import SlotEngine
+from ingestors.engine.slots.log_watermark import Logged
 from ingestors.engine.slots.table import LIVE_OFFERS_MAX
 from ingestors.live.numbered_feed import takeover_wait_ns
 from relay.protocol.v1 import work_pb2
@@ -86,3 +87,15 @@ def test_only_the_answer_to_its_own_heartbeat_renews_a_lease():
     renewed = work_pb2.RenewedLease(job_id=KEY.job_id, attempt=KEY.attempt, sent_at=5 * S)
     engine.on_message(work_pb2.BrokerPing(broker_epoch=1, names_leases=True, renewed=renewed), 12 * S)
     assert (engine.is_confirmed(KEY), engine.holds(KEY, 20 * S - 1), engine.holds(KEY, 20 * S)) == (True, True, False)
+
+
+def test_the_first_logged_trade_is_reported_at_once_and_later_ones_in_their_turn():
+    engine = live_engine(1)
+    engine.on_message(_request(_offers(engine.on_timer(0))[0], type=LIVE), 0)
+
+    def reported(trade_id, now_ns):
+        engine.on_progress(KEY, rows=1, last_event_ns=1, logged=Logged(trade_id, 1, 1))
+        sent = [command.message for command in engine.on_timer(now_ns)]
+        return [one.last_logged_trade_id for one in sent if isinstance(one, work_pb2.WorkHeartbeat)]
+
+    assert [reported("7", S), reported("8", 2 * S), reported("9", 6 * S)] == [["7"], [], ["9"]]

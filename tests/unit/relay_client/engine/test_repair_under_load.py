@@ -10,7 +10,7 @@ from relay_client.connection.buffer import BufferPolicy, ItemBuffer
 from relay_client.connection.dispatcher import LiveFeed, LiveFeeds
 from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.rules import FeedRules
-from relay_client.values.feed_events import Loss
+from relay_client.values.feed_events import Gap, Loss
 
 BTC, SECOND = "BTC/USDT.BINANCE", 10**9
 
@@ -128,3 +128,15 @@ def test_repairs_wait_for_room_in_the_buffer_and_are_not_given_up_meanwhile():
     live.on_timer(2**61)
     assert len(asked) == 5
     assert not [one for one in feed.buffer.take(timeout_s=0, items_max=1_000) if isinstance(one, Loss)]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "reported"),
+    [((), (), []), ((), (10,), []), ((8, 9), (), []), ((1, 2), (), [("3", "9")]), ((1, 2), (10, 11), [("3", "9")])],
+)
+def test_an_ingestor_that_takes_a_ticker_for_new_leaves_no_silent_hole(before, after, reported):
+    group = subscribed()
+    receive(group, *before, *after)
+    first = market_pb2.Gap(ticker=BTC, state="UNFILLABLE", cause="DISCONNECT", to_trade_id="9")
+    group.handlers[f"{BTC}|gap".encode()](first, 0)
+    assert [(one.from_trade_id, one.to_trade_id) for one in group.out if isinstance(one, Gap)] == reported

@@ -273,6 +273,8 @@ class FeedGroup:
 
     def _begin_line(self, name: str, now_ns: int) -> _Line:
         def on_gap(message: market_pb2.Gap, now_ns: int) -> None:
+            if line.ticks is not None:
+                message = line.ticks.with_start(message)
             # A ticker's first gap only says when its recording began, which is no news to those who want live data.
             is_beginning = message.cause == market_pb2.Gap.DISCONNECT and not message.from_trade_id
             if not is_beginning or self._has_start or gap_topic in self._gap_topics:

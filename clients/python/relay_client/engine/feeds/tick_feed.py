@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from copy import copy
 from itertools import chain
 from typing import Any, Protocol
 
@@ -113,6 +114,22 @@ class TickFeed:
         """Take the stamp of any message about the ticker. The first one dates the subscription by the relay's clock."""
         if self._since_ns is None and published_ns:
             self._since_ns = published_ns - _HEARTBEAT_NS
+
+    def with_start(self, gap: market_pb2.Gap) -> market_pb2.Gap:
+        """Return a gap without a first id as an outage, if this subscription has had trades before its end.
+
+        An ingestor takes a ticker for new if its predecessor died before the manager had heard of any trade.
+        """
+        last = number_of(gap.to_trade_id)
+        if gap.from_trade_id or last is None:
+            return gap
+        self._close_lane()
+        known = self._ids.last_known(last)
+        if known is None or known == last:
+            return gap
+        outage = copy(gap)
+        outage.from_trade_id = str(known + 1)
+        return outage
 
     def on_gap(self, gap: market_pb2.Gap, now_ns: int) -> None:
         """Note a gap that the ingestor declares. Its ids arrive as backfill or never, so they are not a loss."""

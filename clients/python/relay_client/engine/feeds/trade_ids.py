@@ -77,6 +77,13 @@ class TradeIds:
         self._forgotten.add(number)
         self.declared.remove(number)
 
+    def last_known(self, until: int) -> int | None:
+        """Return the highest number up to this one that was seen, or that a heartbeat named before any was."""
+        if self.newest is not None and self.newest <= until:
+            return self.newest
+        seen = self._seen.present(0, until)
+        return seen[-1][1] if seen else None
+
     def wanted(self, first: int, last: int) -> list[Span]:
         """Return the numbers from first to last that are neither seen nor declared missing."""
         return [span for low, high in self._seen.absent(first, last) for span in self.declared.absent(low, high)]
