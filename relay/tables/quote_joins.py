@@ -17,18 +17,19 @@ from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
 from relay.protocol.kinds.storage import STORED_NUMBER
 from relay.protocol.ranges import Range
 from relay.tables.receipts import has_receipt
+from relay.tables.rows_before import Times
 
 __all__ = ["QUOTE_REACH_NS", "ProvedTime", "QuoteJoin", "QuoteLookup", "ReadQuotes", "mid_prices"]
 
-Times = npt.NDArray[np.int64]
-ReadQuotes = Callable[[Range, Sequence[str]], Iterator[pa.Table]]
-"""Yields the quotes of a range with these columns, ascending, in pages that are not empty."""
+ReadQuotes = Callable[[Range, Times, Sequence[str]], tuple[pa.Table, int]]
+"""Does what :meth:`SeriesSnapshot.before` does, for a range, ascending times and the names of columns."""
 
 QUOTE_REACH_NS = 86_400 * 10**9
 """The oldest quote that is joined, and the longest that a trade may have taken to arrive."""
 _FIRST_LOOK_BACK_NS = 10**9
 _JUMP_NS = 300 * 10**9
 """Between times that lie further apart, looking back from the later one reads less than reading on."""
+_NO_TIMES = np.empty(0, np.int64)
 _TIMES = ("time_ns", "received_ns")
 _EXCHANGE, _RECEIPT = "exchange", "receipt"
 
@@ -65,51 +66,59 @@ class QuoteLookup:
         ascending = times if order is None else times[order]
         jumps = np.flatnonzero(np.diff(ascending) > _JUMP_NS) + 1
         parts = [part for close in np.split(ascending, jumps) if len(close) for part in self._walk(close, columns)]
-        found = pa.Table.from_batches(parts, _schema(columns))
+        found = pa.concat_tables(list(filter(len, parts)) or [_schema(columns).empty_table()])
         if order is None:
             return found
         places = np.empty_like(order)
         places[order] = np.arange(len(order))
         return found.take(places)
 
-    def _walk(self, times: Times, columns: Sequence[str]) -> Iterator[pa.RecordBatch]:
-        """A batch of quotes answers the times up to the first quote of the next batch."""
-        first_ns = int(times[0])
-        current = self._last_before(first_ns, columns)
-        done = 0
-        for page in self._read(Range(first_ns, int(times[-1])), columns):
-            for batch in filter(len, page.to_batches()):
-                end = int(times.searchsorted(batch["time_ns"][0].as_py(), "right"))
-                yield self._answers(current, times[done:end], columns)
-                current = batch
-                done = end
-        yield self._answers(current, times[done:], columns)
+    def _walk(self, times: Times, columns: Sequence[str]) -> Iterator[pa.Table]:
+        """The last quote of a page answers the times up to the first quote of the next."""
+        start_ns = int(times[0])
+        last_ns = int(times[-1])
+        carried = self._last_before(start_ns, columns)
+        while start_ns < last_ns:
+            found, start_ns = self._read(Range(start_ns, last_ns), times, columns)
+            answered, times = np.split(times, [times.searchsorted(start_ns, "right")])
+            early, later = np.split(answered, [len(answered) - max(0, len(found) - 1)])
+            yield self._carried_to(carried, early, columns)
+            if len(found):
+                yield self._proved_only(found[:-1], later)
+                carried = found[-1:]
+        yield self._carried_to(carried, times, columns)
 
-    def _answers(self, quotes: pa.RecordBatch | None, times: Times, columns: Sequence[str]) -> pa.RecordBatch:
-        schema = _schema(columns)
-        if quotes is None:
-            return pa.record_batch([pa.nulls(len(times), field.type) for field in schema], schema)
-        quoted = quotes["time_ns"].to_numpy()
-        rows = quoted.searchsorted(times) - 1
-        since = quoted[rows]
-        is_unknown = (times > self._proved.end_after(since)) | (times - since > QUOTE_REACH_NS)
-        indices = pa.array(rows, mask=is_unknown if is_unknown.any() else None)
-        return pa.record_batch([quotes[name].take(indices) for name in columns], schema)
+    def _carried_to(self, quote: pa.Table | None, times: Times, columns: Sequence[str]) -> pa.Table:
+        if quote is None:
+            schema = _schema(columns)
+            return pa.table([pa.nulls(len(times), field.type) for field in schema], schema)
+        return self._proved_only(quote.take(np.zeros(len(times), np.int64)), times)
 
-    def _last_before(self, time_ns: int, columns: Sequence[str]) -> pa.RecordBatch | None:
+    def _proved_only(self, quotes: pa.Table, times: Times) -> pa.Table:
+        """Return each time's quote, or nulls where a later one may be missing."""
+        quotes = pa.Table.from_arrays(quotes.columns, schema=_schema(quotes.column_names))
+        if not len(times):
+            return quotes
+        since = quotes["time_ns"].to_numpy()
+        is_unknown = times - since > QUOTE_REACH_NS
+        if times[-1] > self._proved.end_after(since[:1])[0]:
+            is_unknown |= times > self._proved.end_after(since)
+        return quotes.take(pa.array(np.arange(len(times)), mask=is_unknown)) if is_unknown.any() else quotes
+
+    def _last_before(self, time_ns: int, columns: Sequence[str]) -> pa.Table | None:
         earliest_ns = max(0, self._proved.start_before(time_ns), time_ns - QUOTE_REACH_NS)
         end_ns = time_ns
         step_ns = _FIRST_LOOK_BACK_NS
-        while end_ns > earliest_ns:
+        last = None
+        while last is None and end_ns > earliest_ns:
             start_ns = max(earliest_ns, end_ns - step_ns)
-            last = None
-            for page in self._read(Range(start_ns, end_ns), columns):
-                last = page.slice(len(page) - 1)
-            if last is not None:
-                return last.combine_chunks().to_batches()[0]
+            reached_ns = start_ns
+            while reached_ns < end_ns:
+                found, reached_ns = self._read(Range(reached_ns, end_ns), _NO_TIMES, columns)
+                last = found if len(found) else last
             end_ns = start_ns
             step_ns *= 16
-        return None
+        return last
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,6 +186,8 @@ def _on_shared_clock(
     asked = np.flatnonzero(~by_exchange & has_receipt(trades))
     again = quotes.before(trades["received_ns"].to_numpy()[asked] + offset_ns, names)
     is_shared = _flags(pc.equal(*(again[name] for name in _TIMES)))
+    if not is_shared.any() and found["time_ns"].null_count == np.count_nonzero(~by_exchange):
+        return found, pc.if_else(by_exchange, _EXCHANGE, None)
     rows = np.where(by_exchange, np.arange(len(trades)), -1)
     rows[asked[is_shared]] = len(trades) + np.flatnonzero(is_shared)
     is_null = rows < 0

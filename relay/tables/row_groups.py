@@ -3,23 +3,34 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 
+import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.parquet as pq
 from cachetools import LRUCache, cached
 from pyiceberg.io import FileIO
 
 from relay.protocol.evidence import Run
+from relay.protocol.kinds.storage import STORED_NUMBER
 from relay.tables.data_files import ORDERED_KEY
+from relay.tables.decimal_pages import may_be_one_page, read_decimal_page
+from relay.tables.files import is_local
 
 __all__ = ["RowGroup", "row_groups"]
 
+Indices = npt.NDArray[np.int64]
+Choose = Callable[[npt.NDArray[np.int64]], Indices]
+
 _GROUPS_MAX = 4_000
 _FIELD_ID = b"PARQUET:field_id"
-_CONSTANT_ROWS_MIN = 2_048
-"""Below this, decoding a column is cheaper than asking its statistics."""
+_LARGE_ROWS_MIN = 2_048
+"""Below this, pyarrow decodes a column in less time than it takes to ask its statistics."""
+_SHARED_ROWS = 40_960
+"""The largest row group that the platform writes."""
 _CONSTANT_TYPES = (pa.string(), pa.int32(), pa.int64(), pa.bool_())
 
 
@@ -29,6 +40,7 @@ class RowGroup:
 
     Attributes:
         run: all its rows, if the statistics prove that they are one run of one ticker.
+        numbers: the places of the columns that the file holds as stored numbers.
     """
 
     path: str
@@ -42,36 +54,68 @@ class RowGroup:
     footer: pq.FileMetaData | None = None
     index: int = 0
     places: Mapping[str, int | None] | None = None
+    numbers: Mapping[str, int] | None = None
 
     @property
     def ticker(self) -> str | None:
         """The ticker of all its rows, if they have the same."""
         return self.tickers[0] if self.tickers and self.tickers[0] == self.tickers[1] else None
 
-    def read(self, io: FileIO, columns: pa.Schema) -> pa.Table:
-        """Return all rows. Columns that hold one value are not decoded."""
+    def read(self, io: FileIO, columns: pa.Schema, choose: Choose | None = None) -> pa.Table:
+        """Return all rows, or those that are chosen by their ``time_ns``. Columns of one value are not decoded."""
         found = {field.name: self._constant(field) for field in columns}
+        pages = self._number_pages(name for name, values in found.items() if values is None)
         with io.new_input(self.path).open() as source:
-            file = pq.ParquetFile(source, metadata=self.footer, pre_buffer=not self.path.startswith(("file:", "/")))
-            names = [name for name, values in found.items() if values is None]
+            file = pq.ParquetFile(source, metadata=self.footer, pre_buffer=not is_local(self.path))
+            names = [name for name, values in found.items() if values is None and name not in pages]
             found |= zip(names, file.read_row_group(self.index, names, use_threads=False).columns, strict=True)
+            rows = None if choose is None else choose(found["time_ns"].to_numpy())
+            found = {name: _taken(values, rows) for name, values in found.items() if name not in pages}
+            for name, chunk in pages.items():
+                found[name] = read_decimal_page(source, chunk, rows)
+                if found[name] is None:
+                    found[name] = _taken(file.read_row_group(self.index, [name], use_threads=False)[0], rows)
         arrays = [found[f.name] if found[f.name].type == f.type else found[f.name].cast(f.type) for f in columns]
         return pa.Table.from_arrays(arrays, schema=columns)
 
+    def _number_pages(self, names: Iterable[str]) -> dict[str, pq.ColumnChunkMetaData]:
+        """In an object store, pyarrow's one request for all columns saves more."""
+        if self.footer is None or self.numbers is None or self.rows < _LARGE_ROWS_MIN or not is_local(self.path):
+            return {}
+        group = self.footer.row_group(self.index)
+        chunks = {name: group.column(self.numbers[name]) for name in names if name in self.numbers}
+        return {name: chunk for name, chunk in chunks.items() if may_be_one_page(chunk)}
+
     def _constant(self, field: pa.Field) -> pa.Array:
         if self.places is None or self.footer is None or field.name not in self.places:
-            return pa.nulls(self.rows, field.type)
-        if self.rows < _CONSTANT_ROWS_MIN or (place := self.places[field.name]) is None:
+            return _repeated(None, field.type, self.rows)
+        if self.rows < _LARGE_ROWS_MIN or (place := self.places[field.name]) is None:
             return None
         statistics = self.footer.row_group(self.index).column(place).statistics
         if statistics is None or not statistics.has_null_count:
             return None
         if statistics.null_count == self.rows:
-            return pa.nulls(self.rows, field.type)
+            return _repeated(None, field.type, self.rows)
         is_plain = field.type in _CONSTANT_TYPES and statistics.has_min_max and not statistics.null_count
         if is_plain and statistics.min_raw == statistics.max_raw:
-            return pa.repeat(pa.scalar(statistics.min, field.type), self.rows)
+            return _repeated(statistics.min, field.type, self.rows)
         return None
+
+
+def _taken(values: pa.Array, rows: Indices | None) -> pa.Array:
+    return values if rows is None else values.take(rows)
+
+
+def _repeated(value: object, kind: pa.DataType, count: int) -> pa.Array:
+    """The groups of a long read share their constant columns."""
+    if not _LARGE_ROWS_MIN <= count <= _SHARED_ROWS:
+        return pa.nulls(count, kind) if value is None else pa.repeat(pa.scalar(value, kind), count)
+    return _shared(value, kind).slice(0, count)
+
+
+@lru_cache(32)
+def _shared(value: object, kind: pa.DataType) -> pa.Array:
+    return pa.nulls(_SHARED_ROWS, kind) if value is None else pa.repeat(pa.scalar(value, kind), _SHARED_ROWS)
 
 
 @cached(
@@ -90,6 +134,7 @@ def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], .
         return []
     leaves = {path[0]: place for place, path in enumerate(file.reader.column_paths) if len(path) == 1}
     places = {name: leaves.get(name) for name in stored}
+    numbers = {field.name: leaves[field.name] for field in fields if field.type == STORED_NUMBER}
     is_ordered, groups = ORDERED_KEY in (footer.metadata or {}), []
     for index in range(footer.num_row_groups):
         group = footer.row_group(index)
@@ -100,5 +145,5 @@ def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], .
         rows = group.num_rows
         is_run = is_ordered and tickers[0] == tickers[1] and first >= 0 and last - first + 1 == rows
         run, share = Run(first, last, *times) if is_run else None, size_bytes * rows / footer.num_rows
-        groups.append(RowGroup(path, rows, share, *times, tickers, run, is_ordered, footer, index, places))
+        groups.append(RowGroup(path, rows, share, *times, tickers, run, is_ordered, footer, index, places, numbers))
     return groups

@@ -8,6 +8,7 @@ from functools import cached_property, partial
 from itertools import accumulate, islice
 from typing import TypeVar
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from pyiceberg.expressions import AlwaysTrue
@@ -22,6 +23,7 @@ from relay.tables.catalog import storage_errors
 from relay.tables.files import is_local, plain_path
 from relay.tables.parallel import REQUESTS_MAX, in_parallel, read_each
 from relay.tables.row_groups import RowGroup, row_groups
+from relay.tables.rows_before import Times, lone_groups, page_before, places_before, times_until
 from relay.tables.scan_cache import manifests_of
 from relay.tables.schema import fitted
 from relay.tables.series_index import IndexedFile, indexed_files
@@ -83,6 +85,26 @@ class SeriesSnapshot:
                 # A group that spans many pages must not keep them all small.
                 count += group.rows if group.first_ns >= within.start_ns else 0
             return self._sorted(taken, ticker, Range(within.start_ns, end_ns), columns or self._storage.columns), end_ns
+
+    def before(self, ticker: str, within: Range, times: Times, rows: int, columns: pa.Schema) -> tuple[pa.Table, int]:
+        """Return for a range's first page the last row before each time, and the time up to which it reaches.
+
+        The last returned row is the one before that end. The first times get none if the range has no row before them.
+        """
+        with storage_errors(self._what):
+            lone, end_ns = lone_groups(self.groups(ticker, within), ticker, within)
+            if self._table is None or not lone:
+                page, end_ns = self.page(ticker, within, rows, columns)
+                return page_before(page, times, end_ns), end_ns
+            io = self._table.io
+            asked = times_until(times, end_ns)
+            cuts = asked.searchsorted([group.first_ns for group in lone[1:]], "right")
+            work = [(group, own) for group, own in zip(lone, np.split(asked, cuts), strict=True) if len(own)]
+
+            def read(one: tuple[RowGroup, Times]) -> pa.Table:
+                return one[0].read(io, columns, partial(places_before, times=one[1], start_ns=within.start_ns))
+
+            return pa.concat_tables(read_each(read, work, location=lone[0].path)), end_ns
 
     def runs(self, ticker: str, within: Range) -> tuple[list[Run], int]:
         """Return the runs in a range, and how many rows have no id. Rows are read only where statistics do not tell."""

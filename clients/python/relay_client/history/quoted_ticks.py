@@ -112,5 +112,5 @@ def _adder(
 
     report = (yield from read_reports(context, QUOTE, [ticker], join.quote_span(span), timeout_s=timeout_s))[ticker]
     pages = RecordPages(context, (yield from context.located(timeout_s=timeout_s)), QUOTE)
-    quotes = QuoteLookup(partial(pages.each, ticker), subtract(report.span, report.missing_ranges))
+    quotes = QuoteLookup(partial(pages.before, ticker), subtract(report.span, report.missing_ranges))
     return partial(join.apply, quotes=quotes)

@@ -16,6 +16,7 @@ from relay_client.connection.context import ClientContext
 if TYPE_CHECKING:
     import pyarrow as pa
 
+    from relay.tables.rows_before import Times
     from relay.tables.series_snapshot import SeriesSnapshot
 
 __all__ = ["PAGE_ROWS", "RecordPages"]
@@ -41,6 +42,19 @@ class RecordPages:
                 return tables.read_page(self.kind, ticker, within=span, rows=rows, columns=columns)
         self._snapshot = snapshot
         return snapshot.page(ticker, span, rows, columns)
+
+    def before(self, ticker: str, span: Range, times: Times, names: Sequence[str]) -> tuple[pa.Table, int]:
+        """Return what :meth:`SeriesSnapshot.before` does, also through the reader."""
+        import pyarrow as pa
+
+        from relay.tables.rows_before import page_before
+
+        columns = pa.schema(map(self.kind.storage.columns.field, names))
+        with suppress(RetryableError):
+            if self._snapshot is not None:
+                return self._snapshot.before(ticker, span, times, PAGE_ROWS, columns)
+        page, end_ns = self.read(ticker, span, PAGE_ROWS, columns)
+        return page_before(page, times, end_ns), end_ns
 
     def each(
         self, ticker: str, span: Range, names: Sequence[str] | None = None, *, rows: int | None = None
