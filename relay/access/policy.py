@@ -9,6 +9,7 @@ from relay.access.table import Caller, Limits, Role
 from relay.errors import AccessError, PeerError, RetryableError
 from relay.patterns.compile import check_registration
 from relay.protocol.codes import ErrorCode
+from relay.protocol.recordings import has_fetched_series, live_kinds
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, wanted_topic
 from relay.protocol.v1 import recording_pb2, request_pb2, trigger_pb2
@@ -129,9 +130,9 @@ def _authorize_recording(caller: Caller, message: recording_pb2.RecordingRequest
         return
     if not (entry.notify_user and (Role.PROXY in caller.user.roles or caller.may_notify(entry.notify_user))):
         entry.notify_user = caller.name
-    if entry.kinds or not entry.periods:
+    if live_kinds(entry) or not has_fetched_series(entry):
         caller.require(Role.SUBSCRIBE)
-    if entry.periods or entry.since:
+    if has_fetched_series(entry) or entry.since:
         caller.require(Role.SUBMIT)
     # The manager narrows a pattern to the ticker list.
     if "*" not in entry.name:

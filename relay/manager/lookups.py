@@ -283,7 +283,13 @@ def _proved(
 
 def _deleted(tables: TableReader, jobs: Sequence[Job]) -> dict[str, Sequence[Range]]:
     """Return what the manager's own jobs must not bring back."""
-    found = tables.deleted_of([SeriesRange(job.ticker, job.period_seconds, job.fetch) for job in jobs]) if jobs else []
+    wanted = [
+        FeedRange(job.ticker, job.data_kind, job.fetch)
+        if job.data_kind
+        else SeriesRange(job.ticker, job.period_seconds, job.fetch)
+        for job in jobs
+    ]
+    found = tables.deleted_of(wanted) if jobs else []
     return {job.job_id: ranges for job, ranges in zip(jobs, found, strict=True)}
 
 

@@ -7,16 +7,15 @@ from functools import partial
 
 import structlog
 
-from relay.access.table import Caller
 from relay.errors import PeerError, RelayError
-from relay.manager.engine.backfill import Backfill, wanted_ranges
-from relay.manager.engine.commands import Command, SendReply
-from relay.manager.engine.model import Job, JobKind, Route
+from relay.manager.engine.commands import Command, EndJob, SendReply
+from relay.manager.engine.model import JobKind, Route
+from relay.manager.engine.promises import Promise, Series, promises_of
+from relay.manager.engine.reconciler import Reconciler
 from relay.manager.engine.recording_health import FeedStates, RecordingHealth, restart_event
-from relay.manager.engine.recordings import ActiveMarkets, Entry, RecordingList
+from relay.manager.engine.recordings import ActiveMarkets, EndedMarkets, Entry, RecordingList
 from relay.manager.engine.sink_watch import SinkWatch
 from relay.manager.workers import Lane
-from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.v1.market_pb2 import Market
@@ -34,7 +33,7 @@ _COMPARE_EVERY_NS = 20 * NANOSECONDS
 _LISTINGS_EVERY_NS = 3_600 * NANOSECONDS
 _MARKETS_MAX = 1_000_000
 _REPLY_BYTES_MAX = 200_000
-"""A page ends with the entry that passes this. One entry stays below 800 kB, and a frame holds a megabyte."""
+"""A page ends with the entry that passes this. One entry stays below 840 kB, and a frame holds a megabyte."""
 
 
 class RecorderReads:
@@ -44,20 +43,28 @@ class RecorderReads:
         self.lane, self._open_tables = lane, open_tables
         self._tables: TableReader | None = None
 
-    def markets(self) -> ActiveMarkets:
-        markets, _ = self._opened().markets(limit=_MARKETS_MAX)
+    def markets(self) -> tuple[ActiveMarkets, EndedMarkets]:
         # An alias would record the same trades a second time.
-        active = (one for one in markets if one.status == Market.ACTIVE and not one.alias_of)
-        return {market.market_id: {one.kind: one.reason for one in market.unserved} for market in active}
+        markets = [one for one in self._opened().markets(limit=_MARKETS_MAX)[0] if not one.alias_of]
+        active = {
+            market.market_id: {one.kind: one.reason for one in market.unserved}
+            for market in markets
+            if market.status == Market.ACTIVE
+        }
+        gone = (one for one in markets if one.status in (Market.HALTED, Market.DELISTED))
+        return active, {one.market_id: one.valid_from or one.updated_at for one in gone}
 
-    def coverage(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
-        """What was deleted counts as stored, so that it is not fetched again."""
+    def stored(self, questions: Mapping[Series, Range]) -> Sequence[Sequence[Range]]:
+        """What was deleted or has expired counts as stored, so that it is not fetched again."""
         tables = self._opened()
-        bars = [one for one in wanted if one.period_seconds]
-        stored = dict(zip(bars, tables.coverage_of(bars) if bars else (), strict=True))
-        trades = [one for one in wanted if not one.period_seconds]
-        proved = tables.proved_of([FeedRange(one.ticker, TICK.name, one.within) for one in trades])
-        stored.update(zip(trades, proved, strict=True))
+        wanted = [
+            SeriesRange(ticker, period, within) if period else FeedRange(ticker, kind, within)
+            for (ticker, kind, period), within in questions.items()
+        ]
+        bars = [one for one in wanted if isinstance(one, SeriesRange)]
+        feeds = [one for one in wanted if isinstance(one, FeedRange)]
+        stored: dict[SeriesRange | FeedRange, Sequence[Range]] = dict(zip(feeds, tables.proved_of(feeds), strict=True))
+        stored.update(zip(bars, tables.coverage_of(bars) if bars else (), strict=True))
         return [[*stored[one], *deleted] for one, deleted in zip(wanted, tables.deleted_of(wanted), strict=True)]
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:
@@ -79,7 +86,7 @@ class Recorder:
     def __init__(
         self,
         recordings: RecordingList,
-        backfill: Backfill,
+        reconciler: Reconciler,
         reads: RecorderReads,
         *,
         feeds: FeedStates,
@@ -87,18 +94,21 @@ class Recorder:
         fetch_symbols: Callable[[str, int], list[Command]],
         now_ns: int,
     ) -> None:
-        self.recordings, self._backfill, self._reads = recordings, backfill, reads
+        self.recordings = recordings
+        self._reconciler = reconciler
+        self._reads = reads
         self._feeds = feeds
         self._sink = SinkWatch(lag_max_ns)
         self._compare_due_ns = 0
         self._is_comparing = False
-        self.health = RecordingHealth(feeds, self._sink, backfill.failures)
+        self.health = RecordingHealth(feeds, self._sink, reconciler.failures)
         self._fetch_symbols = fetch_symbols
         self._markets: ActiveMarkets | None = None
+        self._ended: EndedMarkets = {}
         self._served: frozenset[str] = frozenset()
         self._version = self._read_due_ns = self._check_due_ns = 0
         self._listings_due_ns = now_ns + _LISTINGS_EVERY_NS
-        recordings.resolve(None)
+        recordings.resolve(None, {})
 
     def take_demand_change(self) -> bool:
         """Return whether the recorded feeds have changed since the last call."""
@@ -123,8 +133,9 @@ class Recorder:
             return [SendReply(routing, refusal)]
         if commands:
             self._version, self._read_due_ns = self._version + 1, 0
-            self._backfill.clear()
-            self.recordings.resolve(self._markets)
+            self.recordings.resolve(self._markets, self._ended)
+            added = entries if request.action == RecordingRequest.ADD else []
+            self._reconciler.changed(added, has_entries=bool(self.recordings.entries))
         return [*commands, SendReply(routing, self._page(request, entries, now_ns))]
 
     def tick(self, now_ns: int) -> list[Command]:
@@ -137,7 +148,7 @@ class Recorder:
         if now_ns >= self._compare_due_ns:
             self._compare_due_ns = now_ns + _COMPARE_EVERY_NS
             self._compare(now_ns)
-        commands = self._backfill.start(now_ns)
+        commands = self._reconciler.start(now_ns)
         if now_ns >= self._listings_due_ns:
             self._listings_due_ns = now_ns + _LISTINGS_EVERY_NS
             patterns = {one.recording.name for one in self.recordings.entries.values() if "*" in one.recording.name}
@@ -164,11 +175,12 @@ class Recorder:
             if ticker in entry.feeds
         ]
 
-    def ended(self, job: Job, *, now_ns: int) -> None:
+    def ended(self, end: EndJob, *, now_ns: int) -> None:
         """Take the end of any job."""
-        if job.kind is JobKind.SYMBOLS:
+        if end.job.kind is JobKind.SYMBOLS:
             self._read_due_ns = min(self._read_due_ns, now_ns + _READ_SOON_NS)
-        self._backfill.ended(job)
+        if end.evidence is not None:
+            self._reconciler.ended(end.job, end.evidence, now_ns=now_ns)
 
     def _page(self, request: RecordingRequest, entries: Iterable[Entry], now_ns: int) -> RecordingReply:
         reply, size = RecordingReply(action=request.action), 0
@@ -177,6 +189,7 @@ class Recorder:
                 reply.next_offset = request.offset + index if request.action == RecordingRequest.LIST else 0
                 break
             reply.states.append(self.health.state(entry, now_ns))
+            reply.states[-1].holes.CopyFrom(self._reconciler.holes_of(entry))
             size += reply.states[-1].ByteSize()
         return reply
 
@@ -196,28 +209,31 @@ class Recorder:
         else:
             self._sink.found(result)
 
-    def _on_markets(self, result: ActiveMarkets | RelayError, now_ns: int) -> None:
+    def _on_markets(self, result: tuple[ActiveMarkets, EndedMarkets] | RelayError, now_ns: int) -> None:
         if isinstance(result, RelayError):
             _log.warning("tables_not_read", error_code=result.code, error=str(result))
             self.health.read_error = str(result)
         else:
-            self._markets = result or None
-        self.recordings.resolve(self._markets)
+            active, self._ended = result
+            self._markets = active or None
+        self.recordings.resolve(self._markets, self._ended)
         # A new platform stores the markets of one exchange after the other, some seconds after it has fetched them.
         stored = {ticker.rpartition(".")[2] for ticker in self._markets or ()}
         names = (one.recording.name for one in self.recordings.entries.values() if "*" in one.recording.name)
         if any(stored.isdisjoint(self.recordings.exchanges_of(name)) for name in names):
             self._read_due_ns = min(self._read_due_ns, now_ns + _READ_SOON_NS)
-        if wanted := wanted_ranges(self.recordings.entries.values(), now_ns=now_ns):
-            done = partial(self._on_coverage, self._version, wanted)
-            self._reads.lane.submit(partial(self._reads.coverage, list(wanted)), done)
+        promises = promises_of(self.recordings.entries.values(), now_ns=now_ns)
+        if questions := self._reconciler.questions(promises, now_ns=now_ns):
+            done = partial(self._on_stored, self._version, promises, questions)
+            self._reads.lane.submit(partial(self._reads.stored, questions), done)
         elif not isinstance(result, RelayError):
-            self.health.read_error = ""
+            self._on_stored(self._version, promises, questions, [], now_ns)
 
-    def _on_coverage(
+    def _on_stored(
         self,
         version: int,
-        wanted: dict[SeriesRange, Caller | None],
+        promises: Mapping[Series, Promise],
+        questions: Mapping[Series, Range],
         result: Sequence[Sequence[Range]] | RelayError,
         now_ns: int,
     ) -> None:
@@ -225,4 +241,4 @@ class Recorder:
         if isinstance(result, RelayError):
             _log.warning("tables_not_read", error_code=result.code, error=str(result))
         elif version == self._version:
-            self._backfill.take(wanted, result, now_ns=now_ns)
+            self._reconciler.compare(promises, questions, result, now_ns=now_ns)

@@ -13,7 +13,6 @@ import structlog
 from relay.errors import StorageError
 from relay.eventlog import TRIGGER_TOPIC
 from relay.manager.control_publisher import ControlPublisher
-from relay.manager.engine.backfill import Backfill
 from relay.manager.engine.broker import Broker
 from relay.manager.engine.commands import Command, EndJob, PublishOutcome, SendReply
 from relay.manager.engine.demand import PeriodGrace
@@ -23,6 +22,7 @@ from relay.manager.engine.feed_shares import ANONYMOUS, FeedShares
 from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Route
 from relay.manager.engine.realtime import RealtimeTable
+from relay.manager.engine.reconciler import Reconciler
 from relay.manager.engine.recordings import RecordingList
 from relay.manager.engine.refetch import repair_jobs
 from relay.manager.engine.triggers import TriggerRegistry
@@ -186,12 +186,11 @@ class ManagerService:
         self._symbols = SymbolService(self._table, self._exchanges, _new_job_id, self._symbol_schedule)
         self._recordings = recordings = RecordingList(state.recordings, exchanges=self._exchanges, quotas=self._quotas)
         self._configured = recordings.configure([one.message() for one in self._settings.recordings], now_ns=now_ns)
-        self._realtime.is_recorded = recordings.names_feed
         self._shares = shares = FeedShares()
         self._realtime.why_barred = lambda feed: self._imported.reason(feed) or shares.reasons.get(feed, "")
         self._recorder = Recorder(
             recordings,
-            Backfill(self._table, self._quotas, _new_job_id),
+            Reconciler(self._table, self._quotas, _new_job_id, self._realtime.newest_of),
             self._recorder_reads,
             feeds=self._realtime,
             lag_max_ns=self._settings.archive_lag_seconds * NANOSECONDS,
@@ -422,10 +421,11 @@ class ManagerService:
             self._executor.refuse(commands)
             self._start_engines(now_ns=now_ns)
             return
-        for job in (c.job for c in commands if isinstance(c, EndJob)):
+        for end in (c for c in commands if isinstance(c, EndJob)):
+            job = end.job
             report_end(self._counters, job)
             self._symbols.ended(job, now_ns=now_ns)
-            self._recorder.ended(job, now_ns=now_ns)
+            self._recorder.ended(end, now_ns=now_ns)
             self._execute(self._statistics.ended(job, now_ns=now_ns), now_ns=now_ns)
         for request in unreachable:
             self._counters.add("manager.slots.unreachable")

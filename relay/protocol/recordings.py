@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.feeds import feed_fault
-from relay.protocol.kinds.registry import TICK, series_kind
+from relay.protocol.kinds.feeds import market_fault
+from relay.protocol.kinds.registry import KINDS, TICK, series_kind
 from relay.protocol.periods import WANTED_PERIODS_MAX, check_bar_count, check_period
 from relay.protocol.tickers import check_ticker_pattern
 from relay.protocol.times import check_time_ns, format_ns
 from relay.protocol.user_events import check_user
 from relay.protocol.v1.recording_pb2 import Recording
 
-__all__ = ["BARS", "FEED_STARTING", "FROM_SETTINGS", "checked_recording"]
+__all__ = ["BARS", "FEED_STARTING", "FROM_SETTINGS", "checked_recording", "has_fetched_series", "live_kinds"]
 
 BARS = "ohlc"
 """Stands for bars where a data kind is expected."""
@@ -31,7 +31,7 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
     name = check_ticker_pattern(entry.name)
     kinds, periods = sorted({series_kind(kind).name for kind in entry.kinds}), sorted(set(entry.periods))
     for kind in kinds:
-        if fault := feed_fault(name, kind):
+        if fault := market_fault(name, kind):
             raise PeerError(fault, code=ErrorCode.INVALID_TOPIC)
     if len(periods) > WANTED_PERIODS_MAX:
         raise PeerError(
@@ -40,7 +40,7 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
     for period in periods:
         check_period(period)
     if entry.since:
-        _check_since(entry.since, periods, has_trades=TICK.name in kinds or not (kinds or periods), now_ns=now_ns)
+        _check_since(entry.since, periods, now_ns=now_ns)
     if entry.notify_user:
         check_user(entry.notify_user)
     return Recording(
@@ -54,13 +54,17 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
     )
 
 
-def _check_since(since_ns: int, periods: list[int], *, has_trades: bool, now_ns: int) -> None:
-    if not (periods or has_trades):
-        raise PeerError(
-            "since applies to trades and bars, but the entry has neither. Other kinds are recorded from now on, and "
-            "earlier data come from files with `relay import`",
-            code=ErrorCode.INVALID_RANGE,
-        )
+def live_kinds(entry: Recording) -> list[str]:
+    """Return the kinds of an entry that a feed brings. An unknown one counts, and is refused later."""
+    return [kind for kind in entry.kinds if kind not in KINDS or not KINDS[kind].no_feed]
+
+
+def has_fetched_series(entry: Recording) -> bool:
+    """Return whether an entry names bars, or a kind without a feed."""
+    return bool(entry.periods) or len(live_kinds(entry)) < len(entry.kinds)
+
+
+def _check_since(since_ns: int, periods: list[int], *, now_ns: int) -> None:
     if check_time_ns(since_ns, what="since") > now_ns:
         raise PeerError(f"expected since in the past, got {format_ns(since_ns)}", code=ErrorCode.INVALID_RANGE)
     for period in periods[:1]:

@@ -6,14 +6,9 @@ from relay.errors import SettingsError
 from relay.logserver.cli import require_accelerator
 from relay.supervisor.settings import UpSettings
 
-__all__ = ["choose_event_log", "has_event_log"]
+__all__ = ["choose_event_log"]
 
 _FOLDERS = {"kafka": "kafka", "embedded": "eventlog"}
-
-
-def has_event_log(settings: UpSettings) -> bool:
-    """Return whether the data folder holds the files of a log."""
-    return any((settings.data_folder / folder).is_dir() for folder in _FOLDERS.values())
 
 
 def choose_event_log(settings: UpSettings) -> str:

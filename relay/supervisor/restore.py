@@ -1,4 +1,4 @@
-"""Restores a backup: on a server, or by starting it as a data folder. Neither has the backup's event log."""
+"""Restores a backup on a server. It has no event log, so recordings fetch what was only there."""
 
 from __future__ import annotations
 
@@ -9,37 +9,17 @@ import sqlite3
 import time
 from collections.abc import Callable
 from contextlib import closing
-from dataclasses import replace
 from pathlib import Path
 
 from relay.access.folder import KeysFolder
 from relay.errors import SettingsError, StorageError
-from relay.manager.engine.commands import SaveRealtime
-from relay.manager.store_sqlite import SqliteJobStore
 from relay.supervisor.backup import Server, job_tables
 from relay.supervisor.data_folder import read_state
-from relay.supervisor.event_log import has_event_log
-from relay.supervisor.settings import UpSettings
 from relay.tables.folder_source import FolderSource
-from relay.tables.settings import TableSettings
 
-__all__ = ["restore_server", "resume_from_tables"]
+__all__ = ["restore_server"]
 
 _MODEL_FILE = "market-model"
-
-
-def resume_from_tables(settings: UpSettings, *, report: Callable[[str], None]) -> None:
-    """Set the feeds back to what the tables hold. The job table says how far they had written to the lost log.
-
-    Raises:
-        StorageError, RetryableError: the job table or the tables cannot be read.
-    """
-    path = settings.data_folder / "manager" / "jobs.sqlite"
-    if has_event_log(settings) or not path.exists():
-        return
-    count = _set_feeds_back(path, settings.tables())
-    if count:
-        report(f"the folder has no event log; feeds that fetch again what was only there: {count}")
 
 
 def restore_server(
@@ -62,7 +42,7 @@ def restore_server(
     copied = upload_tables(backup / "lake", server.tables, replace=replace_tables)
     report(f"restored the tables in {server.tables.warehouse}; copied {copied / 1e6:,.1f} MB")
     try:
-        _restore_job_table(backup, folder, server.tables, report)
+        _restore_job_table(backup, folder, report)
         _restore_keys(backup, server, report)
         if server.keys is not None:
             KeysFolder(server.keys).audit.record("backup_restored", who=f"shell:{os.getuid()}", detail=str(backup))
@@ -104,7 +84,7 @@ def _check_stopped(folder: Path) -> None:
                 ) from None
 
 
-def _restore_job_table(backup: Path, folder: Path, tables: TableSettings, report: Callable[[str], None]) -> None:
+def _restore_job_table(backup: Path, folder: Path, report: Callable[[str], None]) -> None:
     """The job table that was there calls requests done whose rows may be gone now, so it is set aside in any case."""
     suffix = f".old-{time.time_ns() // 10**9}"
     for pattern in ("jobs.sqlite", "jobs.sqlite-wal", "jobs.raft", "jobs.replica", "jobs.replica-wal"):
@@ -119,9 +99,8 @@ def _restore_job_table(backup: Path, folder: Path, tables: TableSettings, report
     draft.unlink(missing_ok=True)
     with closing(sqlite3.connect(saved)) as source, closing(sqlite3.connect(draft)) as copy:
         source.backup(copy)
-    count = _set_feeds_back(draft, tables)
     draft.replace(draft.with_name("jobs.sqlite"))
-    report(f"restored recordings and triggers; feeds that fetch again what the tables lack: {count}")
+    report("restored recordings and triggers")
 
 
 def _restore_keys(backup: Path, server: Server, report: Callable[[str], None]) -> None:
@@ -156,22 +135,3 @@ def _restore_audit(saved: Path, folder: Path) -> None:
         path.rename(aside / path.name)
     if saved.is_dir():
         shutil.copytree(saved, folder, dirs_exist_ok=True)
-
-
-def _set_feeds_back(path: Path, settings: TableSettings) -> int:
-    """Return how many feeds now resume from an earlier trade."""
-    # Imported late: PyIceberg would add a second to every start.
-    from relay.tables.reader import open_tables
-    from relay.tables.resume_points import resume_point
-
-    changes = []
-    with closing(SqliteJobStore(path)) as store, closing(open_tables(settings)) as tables:
-        for job in store.load().realtime:
-            if not job.resume_after:
-                continue
-            logged_ns = job.resume_after_ns or time.time_ns()
-            point = resume_point(tables, job.ticker, logged=int(job.resume_after), logged_ns=logged_ns)
-            if point is not None:
-                changes.append(SaveRealtime(replace(job, resume_after=str(point[0]), resume_after_ns=point[1])))
-        store.commit(changes)
-    return len(changes)

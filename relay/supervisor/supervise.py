@@ -28,7 +28,6 @@ from relay.supervisor.managers import check_manager_count, cluster_ports
 from relay.supervisor.moved_tables import adopt_moved_tables
 from relay.supervisor.optional_ports import OPTIONAL_PORTS, with_free_ports
 from relay.supervisor.plan import archive_part, class_archive, part_settings, platform_parts
-from relay.supervisor.restore import resume_from_tables
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.spark_cluster import LocalSparkCluster
 from relay.supervisor.status_page import query_errors
@@ -92,7 +91,6 @@ class Supervisor:
         adopt_moved_tables(settings.tables(), report=self._report)
         claim_source(settings, self._report)
         remove_pins(self._folder)
-        resume_from_tables(settings, report=self._report)
         java = find_java()
         groups = ("kafka", "spark") if uses_kafka else ("spark",)
         jars = {group: ensure_jars(group, java, report=self._report) for group in groups}

@@ -191,7 +191,7 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
 
 
 def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int) -> Iterator[tuple[str, _Tally, list[Range]]]:
-    """Yield each ticker's rows and proved time. Both may reach beyond the range."""
+    """Yield each ticker's rows and proved time. Both may reach beyond the range's end."""
     # The rows are read last. What is committed between the reads can then only leave the answer too cautious.
     matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))
     spans = tables.by_ticker(SPANS_TABLE, matching, SPANS_COLUMNS.names)
@@ -200,17 +200,19 @@ def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int) -> Iterato
     tallies = tables.tallies(kind.storage.table, within.start_ns, lead_ns, within.end_ns)
     for ticker in {*spans, *(ticker for ticker, _ in tallies)}:
         tally = tallies.get((ticker, 0), _Tally())
-        yield ticker, tally, proved(joined(tally.runs), spans_of_rows(spans[ticker], gaps[ticker]))
+        ranges = proved(joined(tally.runs), spans_of_rows(spans[ticker], gaps[ticker]))
+        known = intersect(Range(within.start_ns, 2**63 - 1), ranges)
+        if doubted := [part for part in known if part.end_ns in tally.losses_ns]:
+            withdrawn = _withdrawn(tables, kind, ticker, doubted)
+            known = [left for part in known for left in subtract(part, withdrawn)]
+        yield ticker, tally, known
 
 
 def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
     for ticker, tally, ranges in _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS):
         if not (tally.rows or tally.runs):
             continue
-        known = tuple(intersect(Range(since_ns, 2**63 - 1), ranges))
-        if doubted := [part for part in known if part.end_ns in tally.losses_ns]:
-            withdrawn = _withdrawn(tables, kind, ticker, doubted)
-            known = tuple(left for part in known for left in subtract(part, withdrawn))
+        known = tuple(ranges)
         span = Range(tally.first_ns, tally.last_ns + 1) if tally.rows else Range(since_ns, since_ns)
         if tally.rows or known:
             yield StoredSeries(

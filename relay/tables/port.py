@@ -164,8 +164,8 @@ class TableReader(Protocol):
         A partition that is left out has not been read as far as is known; a log of another identity reaches nothing.
         """
 
-    def deleted_of(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
-        """Return what of each range was deleted or has expired. The period 0 stands for trades."""
+    def deleted_of(self, wanted: Sequence[SeriesRange | FeedRange]) -> Sequence[Sequence[Range]]:
+        """Return what of each range of bars or of a data kind was deleted or has expired."""
         return [() for _ in wanted]
 
     def proved_of(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:

@@ -10,7 +10,6 @@ import pyarrow.compute as pc
 from pyiceberg.expressions import AlwaysTrue, BooleanExpression
 from pyiceberg.table import Table
 
-from relay.protocol.kinds.registry import TICK
 from relay.protocol.market_names import matches_search
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS
@@ -45,7 +44,7 @@ from relay.tables.imported_markets import ImportedMarkets
 from relay.tables.markets import market_of_row
 from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask, latest_tick_bars, series_spans
 from relay.tables.offsets import HISTORY_JOB, SourceOffsets, covered_offsets, stored_offsets
-from relay.tables.port import CoverageRow, PrematureRange, SeriesRange
+from relay.tables.port import CoverageRow, FeedRange, PrematureRange, SeriesRange
 from relay.tables.scan_cache import read_cached
 from relay.tables.scans import read_scan
 from relay.tables.schema import (
@@ -300,17 +299,17 @@ class LakeTables(FeedReads):
             found = found.filter(pa.array([matches_search(text, *pair) for pair in names], pa.bool_()))
         return [market_of_row(row) for row in found.slice(0, limit).to_pylist()], snapshot.snapshot_id
 
-    def deleted_of(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
+    def deleted_of(self, wanted: Sequence[SeriesRange | FeedRange]) -> Sequence[Sequence[Range]]:
         with storage_errors("reading market.coverage"):
             table = open_table(self._catalog.current(), COVERAGE_TABLE)
         found = [one for one in deletions(table.properties if table else {}).values() if not one.of_source]
 
-        def kept_empty(ticker: str, period: int) -> list[Range]:
-            kind = BARS if period else TICK.name
-            own = (one for one in found if one.concerns(ticker, kind, period))
+        def kept_empty(asked: SeriesRange | FeedRange) -> list[Range]:
+            kind, period = (asked.kind, 0) if isinstance(asked, FeedRange) else (BARS, asked.period_seconds)
+            own = (one for one in found if one.concerns(asked.ticker, kind, period))
             return [span for one in own for span in one.kept_empty(kind, period)]
 
-        return [intersect(within, kept_empty(ticker, period)) for ticker, period, within in wanted]
+        return [intersect(asked.within, kept_empty(asked)) for asked in wanted]
 
     def imported_markets(self) -> frozenset[str]:
         return self._imported_markets.tickers(self._catalog.current())

@@ -67,6 +67,23 @@ def progress(world, from_ns, end_ns):
             yield f"progress: the listing of {ticker} has not been noticed in two hourly fetches"
 
 
+def repair(world, until_ns):
+    """Every trade that a recording promises and the exchange still serves is stored. The other holes are listed."""
+    recorder = world.manager.service._recorder
+    for entry in recorder.recordings.entries.values():
+        listed = recorder._reconciler.holes_of(entry)
+        for hole in listed.newest:
+            if hole.state == hole.FETCHING and hole.end < until_ns - 2 * MINUTE:
+                yield f"repair: {hole.ticker} {hole.kind} at {_at(hole.start)} is still being fetched"
+        start_ns = entry.recording.added_at + 30 * SECOND
+        for ticker in entry.tickers if entry.recording.name.endswith(".BINANCE") else ():
+            stored = {row.amount for row in world.tables.rows[ticker].values()}
+            due = _between(world.markets[ticker].served, start_ns, until_ns)
+            lacking = [trade for trade in due if trade.serial not in stored]
+            if lacking := [one for one in lacking if not _may_be_mute(world, ticker, one.time_ns)]:
+                yield f"repair: {ticker} lacks {len(lacking)} trades from {_at(lacking[0].time_ns)} on"
+
+
 def growth(world):
     """No queue, table of leases or other record of a process is longer than its work explains."""
     roots = [world.manager.service, *(one.worker for one in world.ingestors)]

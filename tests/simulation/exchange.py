@@ -87,6 +87,7 @@ class Exchange:
         self.handshake = 50 * MS
         self.rest_latency = 50 * MS
         self.is_rest_down = False
+        self.is_rest_refusing = False
         self.scheduler = scheduler
         self._random = random
 
@@ -153,7 +154,7 @@ class Exchange:
         await asyncio.sleep(self.rest_latency / SECOND)
         if self.is_rest_down:
             raise ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, "HTTP 502"))
-        if not self.markets[ticker].is_listed:
+        if self.is_rest_refusing or not self.markets[ticker].is_listed:
             raise ExchangeError(CallOutcome(OutcomeKind.BAD_SYMBOL, "invalid symbol"))
         return self.markets[ticker]
 
@@ -175,6 +176,11 @@ class Exchange:
     async def newest(self, wanted):
         served = (await self._rest(str(wanted.ticker))).served
         return served[-1].trade_id if served else None
+
+    async def first_at(self, wanted, time_ns):
+        served = (await self._rest(str(wanted.ticker))).served
+        at = bisect_left(served, time_ns, key=lambda trade: trade.time_ns)
+        return served[at][:2] if at < len(served) else None
 
     async def recent(self, wanted):
         return self._read((await self._rest(str(wanted.ticker))).served[-_PAGE:])

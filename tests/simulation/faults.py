@@ -90,6 +90,16 @@ class Faults:
         yield exchange.name
         exchange.is_rest_down = False
 
+    def rest_refusal(self, exchange=None):
+        """A feed gives its gap up at once, so only the recording can come back to it."""
+        exchange = exchange or self._exchange()
+        exchange.is_rest_refusing = True
+        for socket in exchange.sockets:
+            if socket.kind == "tick" and exchange.has_ids:
+                socket.skipped = 2
+        yield exchange.name
+        exchange.is_rest_refusing = False
+
     def slow_rest(self):
         exchange = self._exchange()
         exchange.rest_latency = self._random.randint(1, 10) * SECOND

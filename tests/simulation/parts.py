@@ -35,6 +35,7 @@ from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.work_pb2 import DataRequest
 from relay.transport import SendOutcome
 from tests.simulation.exchange import Socket, WireProtocol
+from tests.simulation.past import fetch_past
 from tests.simulation.scheduler import MS, SECOND, Host, Pipe, Process
 from tests.simulation.storage import LogClient
 from tests.support.store_memory import MemoryJobStore
@@ -393,7 +394,10 @@ class Ingestor:
         return LiveMarket(connections, ordering, exchange.find)
 
     async def _fetch(self, request, _progress, _notice):
-        """Of the jobs that are no feeds, only the list of markets matters here."""
+        """Of the jobs that are no feeds, only the past and the list of markets matter here."""
+        if request.type == DataRequest.PAST:
+            exchange = self._world.exchanges[request.ticker.rpartition(".")[2]]
+            return await fetch_past(exchange, request, LogClient(self._world.log, self.process), self.process.clock)
         exchange = self._world.exchanges[request.ticker]
         await asyncio.sleep(exchange.rest_latency / SECOND)
         if exchange.is_rest_down:
@@ -408,4 +412,5 @@ def store_markets(tables, exchange):
         status = Market.ACTIVE if market.is_listed else Market.DELISTED
         if ticker not in tables.listed or tables.listed[ticker].status != status:
             tables.changed_ns[ticker] = exchange.scheduler.now
-        tables.listed[ticker] = Market(market_id=ticker, exchange_id=exchange.name, status=status)
+        since_ns = tables.changed_ns[ticker]
+        tables.listed[ticker] = Market(market_id=ticker, exchange_id=exchange.name, status=status, valid_from=since_ns)

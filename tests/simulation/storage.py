@@ -5,13 +5,19 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections import defaultdict, deque
 
+import numpy as np
 import pyarrow as pa
 
 from relay.errors import AccessError, RetryableError
-from relay.protocol.evidence import SpanSource, joined, proved, runs_of, spans_of
+from relay.eventlog import PAST_TOPIC
+from relay.protocol.evidence import SpanSource, joined, proved, runs_of, spans_of_rows
 from relay.protocol.kinds.registry import KINDS
+from relay.protocol.ranges import intersect
 from relay.protocol.topics import feed_name
 from relay.protocol.v1 import market_pb2
+from relay.tables.coverage import coverage_row
+from spark_jobs.past.decode import read_fetched, receipt_of, span_rows
+from spark_jobs.past.series import fit_to_stored
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import messages_of
 from tests.simulation.scheduler import MS, SECOND, Pipe
@@ -55,7 +61,7 @@ class LogClient:
         if topic in self._log.refused:
             done(AccessError("not authorized for this topic"))
             return
-        self._log.records.append((key, value))
+        self._log.records.append((topic, key, value))
         done(None)
 
 
@@ -77,6 +83,7 @@ class Tables(MemoryTables):
         self.is_lagging = False
         self._times = defaultdict(list)
         self._spans = defaultdict(dict)
+        self._fetched_spans = defaultdict(list)
         self._gaps = defaultdict(list)
         self._log = log
         scheduler.every(5 * SECOND, self._archive)
@@ -93,6 +100,10 @@ class Tables(MemoryTables):
             for one in wanted
             if self.has_row(feed_name(one.ticker, one.kind), one.within.start_ns, one.within.end_ns)
         ]
+
+    def proved_of(self, wanted):
+        self._check()
+        return [intersect(one.within, self.complete_time(feed_name(one.ticker, one.kind))) for one in wanted]
 
     def has_row(self, feed, start_ns, end_ns):
         times = self._times[feed]
@@ -115,19 +126,34 @@ class Tables(MemoryTables):
             {"start_ns": start, "end_ns": end, "first_number": None, "last_number": last, "source": SpanSource.FEED}
             for last, (start, end) in self._spans[feed].items()
         ]
-        gaps = {
-            "first_number": [first for first, _ in self._gaps[feed]],
-            "cause": [cause for _, cause in self._gaps[feed]],
-        }
-        return proved(self.runs(feed), spans_of(pa.Table.from_pylist(spans), pa.table(gaps)))
+        gaps = [{"first_number": first, "cause": cause} for first, cause in self._gaps[feed]]
+        return proved(self.runs(feed), spans_of_rows([*spans, *self._fetched_spans[feed]], gaps))
 
     def _archive(self):
         if self.is_lagging or self.is_away or self._log.is_away:
             return
         while self._log.records:
-            key, value = self._log.records.popleft()
-            for message in messages_of(RawRecord._make(_record_fields(key, value))):
+            topic, key, value = self._log.records.popleft()
+            record = RawRecord._make(_record_fields(key, value))
+            if topic == PAST_TOPIC:
+                self._store_fetched(read_fetched(record))
+                continue
+            for message in messages_of(record):
                 self._store(message)
+
+    def _store_fetched(self, fetched):
+        """As the job for fetched rows does it, a record at a time."""
+        message = fetched.message
+        base = fit_to_stored([message], _StoredTrades(self, message.ticker))
+        refusal = ("REQUEST_CONFLICT", "of an earlier listing") if base is None else None
+        if refusal is None:
+            times = np.frombuffer(message.times, "<i8").tolist()
+            amounts = np.frombuffer(message.amounts, "<i8").tolist()
+            for number, (time_ns, amount) in enumerate(zip(times, amounts, strict=True), message.first_number):
+                trade = {"trade_id": str(number), "timestamp": time_ns, "amount": amount}
+                self._store_row(market_pb2.Tick(ticker=message.ticker, **trade))
+            self._fetched_spans[feed_name(message.ticker, message.kind)] += span_rows([message])
+        self.commit(coverage_row(receipt_of([fetched], refusal=refusal)), with_bars=False)
 
     def _store(self, message):
         if isinstance(message, market_pb2.Heartbeat):
@@ -149,6 +175,21 @@ class Tables(MemoryTables):
             insort(self._times[feed], message.timestamp)
         elif is_trade and stored.amount != message.amount:
             self.conflicts.append(f"{feed}: the number {number} is given to two trades")
+
+
+class _StoredTrades:
+    """What ``fit_to_stored`` asks of a table."""
+
+    def __init__(self, tables, ticker):
+        self._tables = tables
+        self._ticker = ticker
+
+    def having_rows(self, wanted):
+        return [one for one in wanted if self._tables.has_row(self._ticker, one[1].start_ns, one[1].end_ns)]
+
+    def neighbors(self, _ticker, _within):
+        rows = self._tables.rows[self._ticker]
+        return pa.table({"trade_number": list(rows), "time_ns": [row.timestamp for row in rows.values()]})
 
 
 def _record_fields(key, value):

@@ -10,12 +10,15 @@ from ingestors.engine.slots.leases import SlotEngine
 from ingestors.live.service import LiveService
 from relay.manager.engine.feed_watchdog import FeedWatchdog
 from relay.manager.engine.realtime import RealtimeTable
+from relay.manager.engine.reconciler import Reconciler
 from relay.manager.engine.sink_watch import SinkWatch
 from relay.manager.service import ManagerService
 from relay.protocol.id_series import SERIES_STEP
+from relay.protocol.v1.recording_pb2 import RecordingHole
 from tests.simulation.checks import progress
+from tests.simulation.parts import store_markets
 from tests.simulation.scheduler import HOUR, MINUTE, SECOND
-from tests.simulation.world import World
+from tests.simulation.world import PATTERN, World
 
 BUSY = "BUSY/USDT.BINANCE"
 
@@ -104,6 +107,33 @@ def _no_watchdog(monkeypatch):
     monkeypatch.setattr(FeedWatchdog, "overdue", lambda *_: [])
 
 
+def _a_gap_is_refused_once(world):
+    world.scheduler.run(3 * MINUTE)
+    world.faults.begin("rest_refusal", 20 * SECOND, exchange=world.exchanges["BINANCE"])
+    world.scheduler.run(20 * SECOND)
+
+
+def _a_market_is_noticed_late(world):
+    exchange = world.exchanges["BINANCE"]
+    world.scheduler.run(30 * SECOND)
+    exchange.list_market("NEW", 3 * SECOND)
+    world.scheduler.run(MINUTE)
+    store_markets(world.tables, exchange)
+
+
+def _the_log_is_lost(world):
+    """As when a backup is restored: the feeds resume after trades that never reach the tables."""
+    world.scheduler.run(30 * SECOND)
+    world.tables.is_lagging = True
+    world.scheduler.run(MINUTE)
+    world.log.records.clear()
+    world.tables.is_lagging = False
+
+
+def _recordings_do_not_come_back(monkeypatch):
+    monkeypatch.setattr(Reconciler, "start", lambda *_: [])
+
+
 def _sockets_are_half_open(world):
     for socket in world.exchanges["BINANCE"].sockets:
         socket.down.is_cut = True
@@ -121,6 +151,7 @@ CASES = [
     (_the_archive_lags, _health_ignores_the_tables, "health: "),
     (_an_ingestor_dies_after_the_clock_is_set_back, _the_manager_ignores_clock_steps, "progress: "),
     (_attempts_hang_for_an_unknown_reason, _no_watchdog, "progress: NEW/USDT.BYBIT"),
+    (_a_gap_is_refused_once, _recordings_do_not_come_back, "repair: BUSY/USDT.BINANCE lacks"),
 ]
 _IDS = [scenario.__name__.strip("_") for scenario, _, _ in CASES]
 
@@ -142,6 +173,19 @@ def test_the_fault_is_caught(scenario, put_back, violation, monkeypatch):
     put_back(monkeypatch)
     with pytest.raises(AssertionError, match=violation):
         _run(scenario)
+
+
+def test_a_new_listing_is_stored_from_its_first_trade():
+    world = _run(_a_market_is_noticed_late)
+    market = world.markets["NEW/USDT.BINANCE"]
+    assert min(world.tables.rows[market.ticker]) == market.trades[0].trade_id
+
+
+def test_trades_that_were_only_in_a_lost_log_are_fetched_and_lost_books_are_listed():
+    recorder = _run(_the_log_is_lost).manager.service._recorder
+    [entry] = recorder.recordings.find(PATTERN, "")
+    holes = recorder._reconciler.holes_of(entry).newest
+    assert {(one.kind, one.state) for one in holes} == {("book", RecordingHole.LOST), ("quote", RecordingHole.LOST)}
 
 
 def test_the_old_and_the_new_trades_of_a_relisted_market_are_all_stored():

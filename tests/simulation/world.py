@@ -120,6 +120,7 @@ class World:
             *self.scheduler.errors,
             *checks.safety(self),
             *checks.progress(self, watched_from, watched_until),
+            *checks.repair(self, watched_from),
             *checks.growth(self),
             *self.health.violations,
             *self.live_books.violations,

@@ -75,7 +75,7 @@ from relay_client.values.feed_events import (
     Skipped,
     StateChanged,
 )
-from relay_client.values.recording import Recording, RecordingProblem
+from relay_client.values.recording import HoleTotal, Recording, RecordingHole, RecordingProblem
 from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics, TickerStatistics, UsdRate
 from relay_client.values.symbols import Symbol, SymbolList, SymbolState
@@ -121,6 +121,7 @@ __all__ = [
     "Histories",
     "History",
     "HistoryJoined",
+    "HoleTotal",
     "Inventory",
     "KnownGap",
     "Lagging",
@@ -142,6 +143,7 @@ __all__ = [
     "Record",
     "RecordFetch",
     "Recording",
+    "RecordingHole",
     "RecordingProblem",
     "RelayInfo",
     "Repaired",

@@ -85,7 +85,8 @@ class TradesFetch:
         for piece in pieces:
             await self._fetch(piece)
         if self._restarted:
-            return Lack(ErrorCode.NO_DATA, self._restarted)
+            # One side of the restart is fetched now, and the other can follow at once.
+            return Lack(ErrorCode.NO_DATA, self._restarted, expected_ns=pieces[0].within.end_ns if pieces else 0)
         if self._skipped:
             return Lack(ErrorCode.NO_DATA, f"{self._exchange.name} did not send {self._skipped:,} of the trades")
         if self._unserved:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from google.protobuf.message import Message
 
+from relay.manager.engine.evidence import Evidence
 from relay.manager.engine.model import HistoryRequest, Job, RealtimeJob, Route, StoredOutcome, StoredTrigger
 
 __all__ = [
@@ -60,11 +61,12 @@ class SaveJob:
 
 @dataclass(frozen=True, slots=True)
 class EndJob:
-    """A job's end, with the outcome of each of its requests."""
+    """A job's end, with the outcome of each of its requests. The evidence is not stored."""
 
     job: Job
     outcomes: tuple[StoredOutcome, ...]
     ended_ns: int
+    evidence: Evidence | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

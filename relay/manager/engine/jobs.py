@@ -337,7 +337,7 @@ class JobTable:
         outcomes = tuple(outcome_of(job, request, evidence, now_ns=now_ns) for request in requests)
         # Programs poll for running bars, and nobody asks for an old answer, so those go at the next pruning.
         ended_ns = 0 if job.kind is JobKind.RUNNING_BAR else now_ns
-        ended = EndJob(replace(job, state=JobState.ENDED, assignment=None), outcomes, ended_ns)
+        ended = EndJob(replace(job, state=JobState.ENDED, assignment=None), outcomes, ended_ns, evidence)
         # Committed together with the end, so that a restart cannot lose it.
         refetch = next_refetch(job, evidence, now_ns=now_ns)
         return [ended, *(self.schedule(refetch) if refetch else ()), *cancel, *map(PublishOutcome, outcomes)]

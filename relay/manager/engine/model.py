@@ -122,6 +122,7 @@ class Job:
         refetch_round: 0 for a client's job; from 1 for one that the manager started to fetch settled data.
         partial_code: of a SYMBOLS job that has ended well: why a segment is missing from its list. Never stored.
         data_kind: of PAST and PAST_COST.
+        expected_ns: of PAST: when a source should have more of what is missing. Never stored.
     """
 
     job_id: str
@@ -155,6 +156,7 @@ class Job:
     trade_ns: int = 0
     partial_code: str = ""
     data_kind: str = ""
+    expected_ns: int = 0
 
     @property
     def bars(self) -> int:

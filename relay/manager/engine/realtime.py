@@ -24,8 +24,6 @@ _State = RealtimeState
 _NO_DEMAND = "nobody has subscribed to it for a while"
 _NOT_WORKING = "it has not worked for too long, and is started afresh"
 _NO_SLOT = "waiting for a slot; start an ingestor for this exchange, or raise its realtime_slots"
-_RECORDED_FILL_TRADES = 10_000_000
-"""Days of a busy market. A subscriber does not want to wait for that many, but a recording does."""
 _BRIEF_NS = 5 * NANOSECONDS
 """An attempt that is lost sooner than this has failed, so that losses in a row are spaced out."""
 
@@ -72,7 +70,6 @@ class RealtimeTable:
         self._watchdog = FeedWatchdog()
         self.restart_count = 0
         self.new_series: dict[str, str] = {}
-        self.is_recorded: Callable[[str], bool] = lambda _: False
         """Whether a standing recording names a feed."""
         self.why_barred: Callable[[str], str] = lambda _: ""
         """Why a feed is kept out of the demand; empty if it is not."""
@@ -235,8 +232,6 @@ class RealtimeTable:
             message.realtime.resume_until_time = job.resume_until_ns
         epoch, left_ns = self._broker.predecessor_of(lease)
         message.realtime.predecessor_epoch, message.realtime.predecessor_lease_ms = epoch, -(-left_ns // 10**6)
-        if job.kind == TICK.name and self.is_recorded(job.feed):
-            message.realtime.fill_trades_min = _RECORDED_FILL_TRADES
         return SendWork(lease.route, message, job.job_id, lease.attempt)
 
     def on_heartbeat(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:

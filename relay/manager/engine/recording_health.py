@@ -8,11 +8,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
+from relay.manager.engine.promises import Series
 from relay.manager.engine.recordings import Entry
 from relay.manager.engine.sink_watch import SinkWatch
-from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.recordings import BARS
+from relay.protocol.recordings import BARS, has_fetched_series, live_kinds
 from relay.protocol.times import format_ns
 from relay.protocol.topics import feed_name
 from relay.protocol.user_events import LOCAL_USER
@@ -36,7 +36,7 @@ class Cause(StrEnum):
     BEHIND = "behind"
     """What it has received is not in the tables."""
     UNFETCHED = "unfetched"
-    """Markets, bars or past trades cannot be fetched."""
+    """Markets, bars or past rows cannot be fetched."""
 
 
 class _Place(NamedTuple):
@@ -77,7 +77,7 @@ class RecordingHealth:
     """Times each problem, and reports each stall once. Every view of a recording's health comes from here.
 
     Args:
-        fetch_failures: by ticker and period; the period 0 stands for past trades.
+        fetch_failures: why a series cannot be fetched.
 
     Attributes:
         problems: of each entry at the last :meth:`check`, by its key, oldest first.
@@ -85,7 +85,7 @@ class RecordingHealth:
         read_error: why the tables could not tell what is to be fetched; empty if they could.
     """
 
-    def __init__(self, feeds: FeedStates, sink: SinkWatch, fetch_failures: Mapping[tuple[str, int], str]) -> None:
+    def __init__(self, feeds: FeedStates, sink: SinkWatch, fetch_failures: Mapping[Series, str]) -> None:
         self._feeds = feeds
         self._sink = sink
         self._fetch_failures = fetch_failures
@@ -137,17 +137,20 @@ class RecordingHealth:
         recording = entry.recording
         if entry.problem:
             yield Problem(_Place(), Cause.UNFETCHED, entry.problem, now_ns)
-        elif self.read_error and (recording.periods or recording.since or "*" in recording.name):
+        elif self.read_error and (has_fetched_series(recording) or recording.since or "*" in recording.name):
             yield Problem(_Place(), Cause.UNFETCHED, f"the tables cannot be read: {self.read_error}", now_ns)
+        live = live_kinds(recording)
         for ticker in entry.tickers:
-            past = self._fetch_failures.get((ticker, 0), "") if recording.since else ""
             for kind in entry.kinds_of(ticker):
-                if (problem := self._of_feed(_Place(ticker, kind), now_ns)) is not None:
+                place = _Place(ticker, kind)
+                problem = self._of_feed(place, now_ns) if kind in live else None
+                reason = self._fetch_failures.get(Series(ticker, kind))
+                if problem is not None:
                     yield problem
-                elif past and kind == TICK.name:
-                    yield Problem(_Place(ticker, kind), Cause.UNFETCHED, past, now_ns)
+                elif reason and (recording.since or kind not in live):
+                    yield Problem(place, Cause.UNFETCHED, reason, now_ns)
             for period in entry.periods_of(ticker):
-                if reason := self._fetch_failures.get((ticker, period)):
+                if reason := self._fetch_failures.get(Series(ticker, BARS, period)):
                     yield Problem(_Place(ticker, BARS, period), Cause.UNFETCHED, reason, now_ns)
 
     def _of_feed(self, place: _Place, now_ns: int) -> Problem | None:

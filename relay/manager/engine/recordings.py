@@ -16,14 +16,16 @@ from relay.manager.engine.requests import ADD_EXCHANGE
 from relay.protocol.codes import ErrorCode
 from relay.protocol.contracts import matches_market
 from relay.protocol.kinds.feeds import unserved_text
-from relay.protocol.recordings import BARS, FROM_SETTINGS, checked_recording
-from relay.protocol.topics import feed_name, split_feed
+from relay.protocol.recordings import BARS, FROM_SETTINGS, checked_recording, has_fetched_series, live_kinds
+from relay.protocol.topics import feed_name
 from relay.protocol.v1.recording_pb2 import Recording
 
-__all__ = ["ActiveMarkets", "Entry", "RecordingList"]
+__all__ = ["ActiveMarkets", "EndedMarkets", "Entry", "RecordingList"]
 
 ActiveMarkets = Mapping[str, Mapping[str, str]]
 """By ticker, the kinds that the exchange does not serve for a market, each with the reason."""
+EndedMarkets = Mapping[str, int]
+"""By ticker, when a market was found halted or delisted."""
 
 ENTRIES_MAX = 10_000
 _PATTERNS_MAX = 200
@@ -40,6 +42,7 @@ class Entry:
         owner: None without keys, and for an entry of the settings.
         problem: why it has no tickers, or not all that match.
         unserved: the tickers and kinds that a pattern skips.
+        ended: its markets that are no longer traded, each with the time at which that was noticed.
     """
 
     recording: Recording
@@ -47,6 +50,7 @@ class Entry:
     tickers: list[str] = field(default_factory=list)
     problem: str = ""
     unserved: frozenset[tuple[str, str]] = frozenset()
+    ended: Mapping[str, int] = field(default_factory=dict)
 
     @property
     def key(self) -> str:
@@ -54,10 +58,11 @@ class Entry:
 
     @property
     def feeds(self) -> list[str]:
-        return [feed_name(ticker, kind) for ticker in self.tickers for kind in self.kinds_of(ticker)]
+        live = live_kinds(self.recording)
+        return [feed_name(ticker, kind) for ticker in self.tickers for kind in self.kinds_of(ticker) if kind in live]
 
     def kinds_of(self, ticker: str) -> list[str]:
-        """Return the live kinds that are recorded of one of its tickers."""
+        """Return the kinds that are recorded of one of its tickers."""
         return [kind for kind in self.recording.kinds if (ticker, kind) not in self.unserved]
 
     def periods_of(self, ticker: str) -> list[int]:
@@ -139,16 +144,8 @@ class RecordingList:
         _, dot, exchange = name.rpartition(".")
         return [known for known in self._exchanges if fnmatchcase(known, exchange if dot else "*")]
 
-    def names_feed(self, feed: str) -> bool:
-        """Return whether an entry names a feed. Unlike :attr:`feeds`, this is known before the markets are read."""
-        ticker, kind = split_feed(feed)
-        recordings = (entry.recording for entry in self.entries.values())
-        return feed in self.feeds or any(
-            "*" in one.name and kind in one.kinds and matches_market(ticker, one.name) for one in recordings
-        )
-
-    def resolve(self, markets: ActiveMarkets | None) -> None:
-        """Find each entry's tickers among the active markets; None while those are unknown."""
+    def resolve(self, markets: ActiveMarkets | None, ended: EndedMarkets) -> None:
+        """Find each entry's tickers among the active markets, which are None while unknown, and the ended ones."""
         live: defaultdict[str, set[str]] = defaultdict(set)
         former = self._quotas.former_marks
         owners = {
@@ -162,6 +159,7 @@ class RecordingList:
             refusal = ""
             if "*" in name:
                 matching, refusal = _skip_unserved(entry, matching, markets or {})
+            entry.ended = {} if mark in former else _ended_of(entry, ended)
             if mark in former:
                 entry.tickers, entry.problem = [], "its owner was removed; add it again with another key"
             elif refusal and not matching:
@@ -173,7 +171,7 @@ class RecordingList:
             else:
                 entry.tickers, entry.problem = _admitted(entry, matching, live[mark])
                 entry.problem = entry.problem or refusal
-                live[mark].update(entry.tickers if entry.recording.kinds else ())
+                live[mark].update(entry.tickers if live_kinds(entry.recording) else ())
         self.feeds = frozenset(feed for entry in self.entries.values() for feed in entry.feeds)
 
     def _merged(self, new: Recording) -> Entry:
@@ -217,16 +215,39 @@ def _skip_unserved(entry: Entry, matching: list[str], markets: ActiveMarkets) ->
     return served, ""
 
 
+def _lacking_roles(owner: Caller, recording: Recording) -> list[Role]:
+    needed = []
+    if live_kinds(recording):
+        needed.append(Role.SUBSCRIBE)
+    if has_fetched_series(recording):
+        needed.append(Role.SUBMIT)
+    return [role for role in needed if role not in owner.user.roles]
+
+
+def _ended_of(entry: Entry, ended: EndedMarkets) -> dict[str, int]:
+    """Return the ended markets of an entry that may have traded in its time."""
+    recording = entry.recording
+    owner = entry.owner
+    if owner is not None and _lacking_roles(owner, recording):
+        return {}
+    if "*" not in recording.name:
+        matching = [recording.name] if recording.name in ended else []
+    else:
+        start_ns = recording.since or recording.added_at
+        matching = [one for one in ended if ended[one] > start_ns and matches_market(one, recording.name)]
+    allowed = [ticker for ticker in matching if owner is None or owner.may_use(ticker)]
+    return {ticker: ended[ticker] for ticker in allowed[:_TICKERS_MAX]}
+
+
 def _admitted(entry: Entry, matching: list[str], live: Collection[str]) -> tuple[list[str], str]:
     """Return the tickers that an entry's owner may record beside those in ``live``, and why any are left out."""
     owner, recording = entry.owner, entry.recording
     if owner is not None:
-        needed = [Role.SUBSCRIBE] * bool(recording.kinds) + [Role.SUBMIT] * bool(recording.periods)
-        if lacking := [role for role in needed if role not in owner.user.roles]:
+        if lacking := _lacking_roles(owner, recording):
             return [], f"its owner lacks the role {lacking[0]}"
         if not (matching := [ticker for ticker in matching if owner.may_use(ticker)]):
             return [], str(owner.outside_list(recording.name))
-        room = max(0, owner.user.limits.live_tickers - len(live)) if recording.kinds else len(matching)
+        room = max(0, owner.user.limits.live_tickers - len(live)) if live_kinds(recording) else len(matching)
         if left := set([ticker for ticker in matching if ticker not in live][room:]):
             error = owner.over_limit("live_tickers", f"{len(left)} tickers are left out, from {min(left)} on")
             return [ticker for ticker in matching if ticker not in left][:_TICKERS_MAX], str(error)

@@ -6,7 +6,7 @@ import uuid
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 
-from relay.manager.engine.evidence import Evidence, can_pass
+from relay.manager.engine.evidence import Evidence
 from relay.manager.engine.model import Job, JobKind
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
@@ -22,7 +22,6 @@ _CLOCK_SLACK_NS = NANOSECONDS
 _REPAIR_INTERVAL_NS = 2 * NANOSECONDS
 _REPAIR_BARS_MAX = 1_000
 """About one page of candles, so that a repair holds a slot only briefly."""
-_EXHAUSTED = ErrorCode.ATTEMPTS_EXHAUSTED
 _PERMANENT = frozenset({ErrorCode.UNKNOWN_SYMBOL, ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.BEFORE_LISTING})
 
 
@@ -38,11 +37,12 @@ def provisional_of(rows: Sequence[CoverageRow]) -> tuple[tuple[Range, ...], int]
 
 def next_refetch(ended: Job, evidence: Evidence, *, now_ns: int) -> Job | None:
     """Return the job that fetches what an ended job left provisional, or what a refetch failed to get."""
+    if ended.kind is JobKind.PAST:
+        # These rows are never provisional, and a recording asks again by itself.
+        return None
     left = list(evidence.provisional)
     code = ended.error_code or (evidence.last.error_code if evidence.last else "")
-    # Rows that an exchange does not have stay missing, so only a failure is worth another try.
-    is_final = code in _PERMANENT or (ended.kind is JobKind.PAST and not can_pass(code) and code != _EXHAUSTED)
-    if ended.is_refetch and not is_final:
+    if ended.is_refetch and code not in _PERMANENT:
         left = union([*left, *subtract(ended.fetch, evidence.covered)])
     if not left or ended.refetch_round >= ROUNDS_MAX:
         return None
@@ -58,7 +58,6 @@ def next_refetch(ended: Job, evidence: Evidence, *, now_ns: int) -> Job | None:
         not_before_ns=max(evidence.settles_ns + _CLOCK_SLACK_NS, now_ns + backoff_ns),
         refresh=ended.refresh,
         refetch_round=ended.refetch_round + 1,
-        data_kind=ended.data_kind,
     )
 
 

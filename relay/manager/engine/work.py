@@ -19,6 +19,7 @@ from relay.manager.engine.slots import offer_of
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import from_wire, to_wire, union
+from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1 import work_pb2
 
 __all__ = ["WorkEngine", "is_sound"]
@@ -170,6 +171,7 @@ class WorkEngine:
         if lease is None or job is None:
             return []
         self._charge(job, message.rows, now_ns=now_ns)
+        job = replace(job, expected_ns=min(message.expected_at, TIME_NS_MAX))
         if message.success:
             bar = message.bar if message.HasField("bar") else None
             if job.kind is JobKind.SYMBOLS:

@@ -15,7 +15,7 @@ SPOT, PERPETUAL = "BTC/USDT.BINANCE", "BTC/USDT:USDT.BINANCE"
         (lambda client: client.subscribe(f"{PERPETUAL}|funding"), "fetches past settlements"),
         (lambda client: client.triggers.register(when(SPOT).mark_price.crosses(1)), "expected a contract"),
         (lambda client: client.recordings.add("*.BINANCE", kinds="liquidation"), "expected a contract"),
-        (lambda client: client.recordings.add(PERPETUAL, kinds="funding"), "fetches past settlements"),
+        (lambda client: client.recordings.add("*.BINANCE", kinds="funding"), "expected a contract"),
     ],
 )
 def test_it_is_refused_before_the_relay_is_asked(call, words, world):

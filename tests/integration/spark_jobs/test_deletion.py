@@ -12,6 +12,7 @@ from click.testing import CliRunner
 
 from relay.errors import AccessError, PeerError, SettingsError
 from relay.manager.engine.model import Job, JobKind
+from relay.manager.engine.promises import Series
 from relay.manager.lookups import gather_evidence
 from relay.manager.recorder import RecorderReads
 from relay.observability import Counters
@@ -19,7 +20,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
 from relay.tables.deleted import Deletion
 from relay.tables.deletion import TableDeleter
-from relay.tables.port import SeriesRange
+from relay.tables.port import FeedRange
 from relay.tables.rewrites import TableRewriter
 from relay_client.cli.data import command as data
 from spark_jobs.deletion.upkeep import tend_deletions
@@ -112,11 +113,9 @@ def test_neither_the_log_nor_the_managers_own_jobs_bring_rows_back_but_a_client_
     assert (lake.ticks("trade_number"), lake.bars("close")) == ([50, 51, 52], [])
 
     day = Range(FIRST_DAY_NS, FIRST_DAY_NS + DAY_NS)
-    wanted = [
-        SeriesRange(name, period, Range(day.start_ns, day.end_ns + DAY_NS))
-        for name, period in ((BTC, 60), (BTC, 0), (ETH, 60))
-    ]
-    assert RecorderReads(None, lambda: lake.reader).coverage(wanted) == [
+    recorded = Series(BTC, "ohlc", 60), Series(BTC, "tick"), Series(ETH, "ohlc", 60)
+    wanted = dict.fromkeys(recorded, Range(day.start_ns, day.end_ns + DAY_NS))
+    assert RecorderReads(None, lambda: lake.reader).stored(wanted) == [
         [span(0, 5)],
         [*lake.proved(), traded(0, 29)],
         [],
@@ -175,7 +174,7 @@ def test_a_wrong_import_is_undone_and_other_rows_stay_covered(lake):
     with pytest.raises(SettingsError, match="--ticker"):
         lake.run(importing, "--undo", "trades.csv", "--yes")
     assert "cannot be restored" not in lake.run(importing, "--undo", "trades.csv", "--ticker", BTC, "--yes")
-    assert (lake.ticks("price"), lake.proved(), lake.reader.deleted_of([SeriesRange(BTC, 0, EVERYTHING)])) == (
+    assert (lake.ticks("price"), lake.proved(), lake.reader.deleted_of([FeedRange(BTC, "tick", EVERYTHING)])) == (
         [],
         [],
         [[]],
@@ -210,7 +209,7 @@ def test_retention_takes_whole_days_of_one_kind_and_is_off_by_default(lake):
             MaintenanceRunner(JobSettings(**lake.job, keep_days=keep_days), Counters(), now=lambda: now)
         ) as runner:
             assert runner.run(MaintenanceWork(False, False), stopping=threading.Event())
-        [expired] = lake.reader.deleted_of([SeriesRange(BTC, 0, EVERYTHING)])
+        [expired] = lake.reader.deleted_of([FeedRange(BTC, "tick", EVERYTHING)])
         return len(lake.ticks("price")), len(lake.bars("close")), expired
 
     assert maintain() == (40, 3, [])

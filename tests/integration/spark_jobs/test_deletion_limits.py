@@ -15,7 +15,7 @@ from relay.protocol.times import format_ns
 from relay.protocol.v1.recording_pb2 import Recording
 from relay.tables.deleted import Deletion
 from relay.tables.deletion import TableDeleter
-from relay.tables.port import SeriesRange
+from relay.tables.port import FeedRange, SeriesRange
 from relay.tables.rewrites import TableRewriter
 from relay_client.cli.data import command as data
 from spark_jobs.deletion.promises import ask_recordings, is_promised
@@ -70,7 +70,8 @@ def fill(lake, numbers, *, ahead_ns=0):
 
 
 def kept_empty(lake, period=0):
-    return lake.reader.deleted_of([SeriesRange(BTC, period, EVERYTHING)])[0]
+    asked = SeriesRange(BTC, period, EVERYTHING) if period else FeedRange(BTC, "tick", EVERYTHING)
+    return lake.reader.deleted_of([asked])[0]
 
 
 def test_an_import_after_an_interrupted_deletion_stays_also_where_it_repeats_deleted_rows(lake, tables):
@@ -148,7 +149,7 @@ def test_records_are_listed_and_dropped_also_those_of_format_4(lake, tables):
     assert "no deletion" in lake.run(data, "deletions")
     old = Deletion(ETH, "tick", 0, 0, FIRST_DAY_NS, 1)
     tables.delete("old", old)
-    assert lake.reader.deleted_of([SeriesRange(ETH, 0, EVERYTHING)]) == [[Range(0, FIRST_DAY_NS)]]
+    assert lake.reader.deleted_of([FeedRange(ETH, "tick", EVERYTHING)]) == [[Range(0, FIRST_DAY_NS)]]
     add_ticks(lake.writer, range(5))
     lake.delete("--yes")
     listed = json.loads(lake.run(data, "deletions", "--json"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
 import click
@@ -21,6 +21,7 @@ __all__ = ["command"]
 
 _START_S = 15
 _PROBLEMS_SHOWN = 5
+_HOLES_SHOWN = 3
 _Shares = Mapping[str, float | None]
 
 
@@ -36,11 +37,9 @@ def command() -> None:
 
 @command.command("add")
 @click.argument("tickers", nargs=-1, required=True)
-@click.option(
-    "--kind", "kinds", multiple=True, help="Data kind to record live. [default: tick, unless --bars is given]"
-)
+@click.option("--kind", "kinds", multiple=True, help="Data kind to record. [default: tick, unless --bars is given]")
 @click.option("--bars", multiple=True, metavar="PERIODS", help="Keep these bars fetched: 1m, or 1m,1h,1d.")
-@click.option("--since", help="Fetch trades and those bars back to this date or time.")
+@click.option("--since", help="Also fetch the past, back to this date or time.")
 @connection_options
 def add(
     tickers: Sequence[str],
@@ -87,10 +86,10 @@ def remove(tickers: Sequence[str], timeout: int | None, **options: Any) -> None:
 @json_option
 @connection_options
 def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
-    """Show each recording, how complete it is, and which of its feeds are waiting.
+    """Show each recording, how complete it is, its holes, and which of its feeds are waiting.
 
-    Live kinds are judged over the last 24 hours; bars, and trades with --since, from their start. Exit code 1 if a
-    recording has stalled, and 4 if the tables cannot be read just now.
+    A hole is being fetched, waiting for a source, or lost for good. Exit code 1 if a recording has stalled, and 4 if
+    the tables cannot be read just now.
     """
     with open_client(**options) as client:
         entries = client.recordings.list(timeout=timeout)
@@ -136,7 +135,7 @@ def _show(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> Non
 
     from relay.observability.console import table_console
 
-    table = Table("recording", "data", "markets", "added", "by", "complete", "state", box=box.SIMPLE_HEAD)
+    table = Table("recording", "data", "markets", "added", "by", "complete", "holes", "state", box=box.SIMPLE_HEAD)
     for entry, share in zip(entries, shares, strict=True):
         table.add_row(
             entry.name,
@@ -145,10 +144,12 @@ def _show(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> Non
             f"{entry.added_at:%Y-%m-%d %H:%M}",
             "settings" if entry.is_from_settings else entry.user,
             _completeness(share),
+            entry.hole_summary,
             "[red]stalled[/red]" if entry.is_stalled else "waiting" if entry.problems else "running",
         )
     table_console().print(table)
     for entry in entries:
+        _show_holes(entry)
         _show_problems(entry)
 
 
@@ -158,10 +159,23 @@ def _completeness(share: _Shares | None) -> str:
     return ", ".join(f"{name} {'too new' if one is None else percent(one)}" for name, one in share.items())
 
 
+def _show_holes(entry: Recording) -> None:
+    for total in entry.hole_totals:
+        shown = [hole for hole in entry.holes if hole.state == total.state][:_HOLES_SHOWN]
+        for hole in shown:
+            click.echo(_printable(str(hole)))
+        if total.count > len(shown):
+            click.echo(f"{entry.name}: and {replace(total, count=total.count - len(shown))}; see list --json")
+
+
+def _printable(text: str) -> str:
+    return "".join(one if one.isprintable() else " " for one in text)
+
+
 def _show_problems(entry: Recording) -> None:
     for problem in entry.problems[:_PROBLEMS_SHOWN]:
         what = f"bars of {format_period(problem.period_seconds)}" if problem.period_seconds else problem.kind
-        reason = "".join(one if one.isprintable() else " " for one in problem.reason)
+        reason = _printable(problem.reason)
         click.echo(f"{problem.ticker or entry.name} {what}".rstrip() + f": {reason}", err=True)
     if entry.problem_count > _PROBLEMS_SHOWN:
         click.echo(f"{entry.name}: {entry.problem_count - _PROBLEMS_SHOWN} more wait; see list --json", err=True)

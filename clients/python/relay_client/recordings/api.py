@@ -33,9 +33,9 @@ class Recordings:
 
         Args:
             ticker: a ticker, or a pattern such as ``*/USDT.BINANCE``, which follows new listings.
-            kinds: data kinds to record live, such as ``"tick"``.
+            kinds: data kinds to record, such as ``"tick"``. Those without a feed, such as ``"funding"``, are fetched.
             bars: periods to fetch from the exchange, such as ``["1m", "1d"]``.
-            since: fetch trades and those bars back to this time.
+            since: also fetch the past, back to this time.
             notify_user: who gets its stall events. With keys it is you, unless this is one of your recipients.
 
         Raises:
@@ -54,7 +54,7 @@ class Recordings:
     def completeness(self, recording: Recording, *, timeout: float | None = None) -> dict[str, float | None]:
         """Return the share of time that is proved to be stored, such as ``{"tick": 1.0, "ohlc:1m": 0.42}``.
 
-        Live kinds are judged over the last 24 hours, and bars from their start. A share is None while nothing is due.
+        Without ``since``, data kinds are judged over the last 24 hours. A share is None while nothing is due.
         """
         return run(flows.completeness(self._context, recording, timeout_s=timeout))
 

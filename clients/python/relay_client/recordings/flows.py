@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from relay.errors import AccessError, PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, format_period
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS, checked_recording
@@ -100,12 +100,13 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
         found = {}
         for kind in entry.kinds:
             start_ns = max(added_ns + _STARTING_NS, now_ns - _RECENT_NS)
-            if kind == TICK.name and entry.since is not None:
+            if entry.since is not None:
                 start_ns = parse_time_ns(entry.since)
+            lag_ns = _FETCHING_NS if kind in KINDS and KINDS[kind].no_feed else _STORING_NS
             found[kind] = (
                 list(tables.inventory(entry.name, kind=kind, since_ns=_midnight_ns(start_ns))),
                 start_ns,
-                now_ns - _STORING_NS,
+                now_ns - lag_ns,
             )
         since_ns = added_ns if entry.since is None else parse_time_ns(entry.since)
         bars = tables.inventory(entry.name, kind=BARS, since_ns=_midnight_ns(since_ns)) if entry.periods else []

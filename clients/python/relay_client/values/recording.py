@@ -4,12 +4,78 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime
+from typing import Literal
 
+from relay.protocol.periods import format_period
 from relay.protocol.recordings import FROM_SETTINGS
+from relay.protocol.v1 import recording_pb2
 from relay.protocol.v1.recording_pb2 import RecordingState
 from relay_client.common.times import from_ns
 
-__all__ = ["Recording", "RecordingProblem"]
+__all__ = ["HoleTotal", "Recording", "RecordingHole", "RecordingProblem"]
+
+
+HoleState = Literal["fetching", "waiting", "lost"]
+_STATES: dict[int, HoleState] = {
+    recording_pb2.RecordingHole.FETCHING: "fetching",
+    recording_pb2.RecordingHole.WAITING: "waiting",
+    recording_pb2.RecordingHole.LOST: "lost",
+}
+_WORDS = {"fetching": "being fetched", "waiting": "waiting for a source", "lost": "lost for good"}
+
+
+@dataclass(frozen=True, slots=True)
+class RecordingHole:
+    """Time that a recording promises and the tables do not prove.
+
+    Attributes:
+        state: "fetching", "waiting" for a source, or "lost" because no source has it.
+        expected: of a waiting hole, when it is asked for again.
+        reason: why it waits or is lost.
+    """
+
+    ticker: str
+    kind: str
+    period_seconds: int
+    start: datetime
+    end: datetime
+    state: HoleState
+    expected: datetime | None
+    reason: str
+
+    @classmethod
+    def of(cls, hole: recording_pb2.RecordingHole) -> RecordingHole:
+        """Convert a protobuf message."""
+        return cls(
+            hole.ticker,
+            hole.kind,
+            hole.period_seconds,
+            from_ns(hole.start),
+            from_ns(hole.end),
+            _STATES[hole.state],
+            from_ns(hole.expected_at) if hole.expected_at else None,
+            hole.reason,
+        )
+
+    def __str__(self) -> str:
+        what = f"bars of {format_period(self.period_seconds)}" if self.period_seconds else self.kind
+        text = f"{self.ticker} {what}, {self.start:%Y-%m-%d %H:%M:%S} to {self.end:%Y-%m-%d %H:%M:%S}"
+        text += f": {_WORDS[self.state]}"
+        if self.expected is not None:
+            text += f" until {self.expected:%Y-%m-%d %H:%M}"
+        return f"{text} ({self.reason})" if self.reason else text
+
+
+@dataclass(frozen=True, slots=True)
+class HoleTotal:
+    """How many holes of a recording are in one state, and their length summed over its tickers and kinds."""
+
+    state: HoleState
+    count: int
+    seconds: float
+
+    def __str__(self) -> str:
+        return f"{self.count:,} {_WORDS[self.state]}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,13 +95,16 @@ class Recording:
 
     Attributes:
         name: a ticker, or a pattern with ``*``.
-        kinds: the data kinds that are recorded live.
+        kinds: the data kinds that are recorded.
         periods: of the bars that are fetched, in seconds.
-        since: the first bar; None for ``added_at``.
+        since: from when everything is to be stored; None for ``added_at``.
         user: who added it and is notified when it stalls; empty for an entry of the settings.
         tickers: the markets that it matches now.
         problems: the oldest 100 of ``problem_count``.
         is_stalled: a problem has lasted for two minutes.
+        holes: the newest 20 of each state.
+        hole_totals: of each state that has holes.
+        compared_at: when the holes were found; None while they are unknown.
     """
 
     name: str
@@ -49,6 +118,9 @@ class Recording:
     problems: tuple[RecordingProblem, ...]
     problem_count: int
     is_stalled: bool
+    holes: tuple[RecordingHole, ...] = ()
+    hole_totals: tuple[HoleTotal, ...] = ()
+    compared_at: datetime | None = None
 
     @classmethod
     def of(cls, state: RecordingState) -> Recording:
@@ -69,4 +141,12 @@ class Recording:
             ),
             state.problem_count,
             state.is_stalled,
+            tuple(map(RecordingHole.of, state.holes.newest)),
+            tuple(HoleTotal(_STATES[one.state], one.count, one.seconds) for one in state.holes.totals),
+            from_ns(state.holes.compared_at) if state.holes.compared_at else None,
         )
+
+    @property
+    def hole_summary(self) -> str:
+        """The totals in words, such as "2 being fetched, 1 lost for good"."""
+        return ", ".join(map(str, self.hole_totals)) or ("none" if self.compared_at else "unknown")

@@ -12,7 +12,7 @@ from relay.protocol.ranges import Range, intersect, union
 from relay.tables.port import StoredSeries
 from relay_client.async_client import AsyncClient
 from relay_client.common.times import from_ns
-from relay_client.values.recording import RecordingProblem
+from relay_client.values.recording import RecordingHole, RecordingProblem
 from relay_client.web.problems import ApiError, parameter
 from relay_client.web.queries import SpanQuery
 from relay_client.web.rights import require
@@ -59,13 +59,15 @@ class NewRecording(BaseModel):
 
 
 class RecordingSummary(BaseModel):
-    """A standing recording; `periods` are in seconds."""
+    """A standing recording; `periods` are in seconds. `holes` has the newest 20 of each state."""
 
     name: str
     kinds: tuple[str, ...]
     periods: tuple[int, ...]
     markets: int
     problems: list[str]
+    hole_summary: str
+    holes: tuple[RecordingHole, ...]
 
 
 class FetchedTicks(BaseModel):
@@ -118,6 +120,8 @@ def data_routes(client: AsyncClient) -> APIRouter:
                 periods=one.periods,
                 markets=len(one.tickers),
                 problems=[_problem_text(problem) for problem in one.problems],
+                hole_summary=one.hole_summary,
+                holes=one.holes,
             )
             for one in await client.recordings.list()
         ]

@@ -11,27 +11,20 @@ from contextlib import closing
 from dataclasses import replace
 from types import SimpleNamespace
 
-import pyarrow as pa
 import pytest
 
 from relay.errors import SettingsError, StorageError
 from relay.eventlog import TICK_TOPIC
-from relay.manager.engine.commands import SaveRealtime
-from relay.manager.engine.model import RealtimeJob
-from relay.manager.store_sqlite import SqliteJobStore
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1.market_pb2 import Tick
 from relay.supervisor.backup import back_up
-from relay.supervisor.restore import resume_from_tables
-from relay.supervisor.settings import UpSettings
 from relay.tables.reader import open_tables
 from relay.tables.relocation import relocate_tables
-from relay.tables.schema import GAPS_COLUMNS
 from relay.tables.writer import open_writable_tables
 from spark_jobs.run import STREAMING_JOBS
-from tests.integration.spark_jobs.test_deletion import ETH, Server
+from tests.integration.spark_jobs.test_deletion import Server
 from tests.integration.spark_jobs.test_import import BTC, bar_file
-from tests.support.lake import FIRST_DAY_NS, TICKS, add_ticks, lake_in
+from tests.support.lake import FIRST_DAY_NS, add_ticks, lake_in
 from tests.support.sharded_feeds import FeedLog
 from tests.support.stream_jobs import DrivenJob
 
@@ -193,41 +186,8 @@ def test_a_damaged_original_does_not_replace_a_good_backup(data, lake, tmp_path)
     assert rows_in(tmp_path / "copy")["tick"] == 30
 
 
-def gap(first, state):
-    numbers = {"first_number": first, "last_number": first + 4, "log_partition": 0, "log_offset": first + len(state)}
-    times = {"from_ns": at(first - 1), "to_ns": at(first + 5), "said_ns": at(first + 5)}
-    return {"ticker": ETH, "state": state, "cause": "DROPPED", **numbers, **times}
-
-
 def at(number):
     return FIRST_DAY_NS + number * 10**6
-
-
-def test_without_the_log_feeds_resume_from_what_the_tables_hold(data, lake):
-    for numbers in (range(10), range(15, 20), range(25, 30)):
-        add_ticks(lake.writer, numbers, ticker=ETH)
-    add_ticks(lake.writer, range(30), ticker="SOL/USDT.BINANCE")
-    gaps = pa.Table.from_pylist([gap(10, "OPEN"), gap(10, "UNFILLABLE"), gap(20, "OPEN")], GAPS_COLUMNS)
-    lake.writer.append("gaps", gaps, reached=TICKS, batch_id=1)
-    logged = {BTC: 500_000, ETH: 29, "SOL/USDT.BINANCE": 20, "NEW/USDT.BINANCE": 7}
-    jobs = [
-        RealtimeJob(ticker, ticker, "BINANCE", 1, resume_after=str(number), resume_after_ns=at(number))
-        for ticker, number in logged.items()
-    ]
-    path = data / "manager" / "jobs.sqlite"
-    with closing(SqliteJobStore(path)) as store:
-        store.commit([SaveRealtime(job) for job in jobs])
-
-    def resumed():
-        resume_from_tables(UpSettings(data_folder=data), report=print)
-        with closing(SqliteJobStore(path)) as store:
-            return {job.ticker: (int(job.resume_after), job.resume_after_ns) for job in store.load().realtime}
-
-    unchanged = {ticker: (number, at(number)) for ticker, number in logged.items()}
-    (data / "eventlog").mkdir()
-    assert resumed() == unchanged
-    (data / "eventlog").rmdir()
-    assert resumed() == unchanged | {BTC: (29, at(29)), ETH: (19, at(19))}
 
 
 def test_with_a_new_log_the_archive_asks_for_what_lies_between_old_trades_and_the_first_new_one(tmp_path):

@@ -102,7 +102,7 @@ def test_a_running_server_is_backed_up_and_restored_on_a_new_one(team_tables, ot
     with closing(open_tables(replace(new.settings, properties=other_tables.reader_properties))) as tables:
         assert [one.rows for one in tables.inventory(BTC)] == [45]
     with closing(SqliteJobStore(new.job_table)) as store:
-        assert [job.resume_after for job in store.load().realtime] == ["39"]
+        assert [job.resume_after for job in store.load().realtime] == ["900"]
     assert "alice" in new.keys.folder.table().users
 
     # The same backup is a data folder, which knows that its prices are real.

@@ -11,11 +11,11 @@ from relay.access.policy import authorize_request
 from relay.access.table import AccessTable, Caller, Limits, User
 from relay.config.recordings import RecordingSetting
 from relay.errors import AccessError, RetryableError
-from relay.manager.engine.backfill import Backfill
 from relay.manager.engine.commands import SendReply
 from relay.manager.engine.quotas import Quotas
+from relay.manager.engine.reconciler import Reconciler
 from relay.manager.engine.recordings import RecordingList
-from relay.manager.recorder import Recorder
+from relay.manager.recorder import Recorder, RecorderReads
 from relay.manager.reports import engine_gauges, recording_failures
 from relay.protocol.id_series import SERIES_STEP
 from relay.protocol.ranges import Range, union
@@ -36,6 +36,7 @@ class Desk(LiveWorld):
         self.access, self.refreshed, self.events = AccessTable(users=users or {}), [], []
         self.stored_ns = 0
         self.unserved = {}
+        self.delisted = {}
         super().__init__()
 
     def restart(self):
@@ -43,10 +44,9 @@ class Desk(LiveWorld):
         quotas = Quotas(lambda: self.access)
         self.list = RecordingList(self.store.load().recordings, exchanges=self.exchanges, quotas=quotas)
         self.run(self.list.configure([one.message() for one in self.configured], now_ns=self.now_ns))
-        self.realtime.is_recorded = self.list.names_feed
         self.recorder = Recorder(
             self.list,
-            Backfill(self.table, quotas, lambda: str(uuid.uuid4())),
+            Reconciler(self.table, quotas, lambda: str(uuid.uuid4()), self.realtime.newest_of),
             self,
             feeds=self.realtime,
             lag_max_ns=60 * SECOND,
@@ -58,10 +58,10 @@ class Desk(LiveWorld):
         self.tasks.append((work, done))
 
     def markets(self):
-        return {ticker: self.unserved.get(ticker, {}) for ticker in self.listed}
+        return {ticker: self.unserved.get(ticker, {}) for ticker in self.listed}, self.delisted
 
-    def coverage(self, wanted):
-        return self.tables.coverage_of(wanted)
+    def stored(self, questions):
+        return RecorderReads(self, lambda: self.tables).stored(questions)
 
     def having_rows(self, wanted):
         if isinstance(self.stored_ns, Exception):
@@ -77,9 +77,9 @@ class Desk(LiveWorld):
 
     def turn(self, seconds=0):
         self.now_ns += seconds * SECOND
-        for job in self.ended:
-            self.recorder.ended(job, now_ns=self.now_ns)
-        self.ended.clear()
+        for end in self.ends:
+            self.recorder.ended(end, now_ns=self.now_ns)
+        self.ends.clear()
         self.run(self.recorder.tick(self.now_ns))
         while self.tasks:
             work, done = self.tasks.popleft()
@@ -119,9 +119,6 @@ def test_a_pattern_follows_listings_and_survives_a_restart():
     desk.turn(3_600)
     assert (desk.list.feeds, desk.refreshed) == ({BTC, "NEW/USDT.BINANCE"}, ["BINANCE"])
     desk.restart()
-    desk.slot()
-    [resumed] = desk.started()
-    assert resumed.realtime.fill_trades_min == 10_000_000, "known before the markets are read"
     desk.turn()
     assert desk.list.feeds == {BTC, "NEW/USDT.BINANCE"}
     assert len(desk.ask("REMOVE", "*/USDT.BINANCE").states) == 1
@@ -137,7 +134,7 @@ def test_a_pattern_skips_what_a_market_does_not_serve_and_records_the_rest():
     desk.ask("ADD", "*/USDT.BINANCE", kinds=["book"])
     desk.turn()
     assert desk.list.feeds == {BTC, feed_name(BTC, "book"), feed_name(ETH, "book")}
-    assert {job.ticker for job in desk.table.jobs.values()} == {BTC}
+    assert {job.data_kind for job in desk.table.jobs.values() if job.ticker == ETH} == {"book"}
     assert [one.kind for one in desk.ask("LIST").states[0].problems if one.ticker == ETH] == ["book"]
     desk.unserved = {}
     desk.turn(60)

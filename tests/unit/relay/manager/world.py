@@ -63,6 +63,7 @@ class World:
     sent: list[SendWork] = field(default_factory=list)
     published: dict[str, Notification] = field(default_factory=dict)
     ended: list[Job] = field(default_factory=list)
+    ends: list[EndJob] = field(default_factory=list)
     sequence: int = 0
     log_ends: LogEnds | None = None
 
@@ -91,6 +92,7 @@ class World:
                 self.sent.append(command)
             elif isinstance(command, EndJob):
                 self.ended.append(command.job)
+                self.ends.append(command)
             elif isinstance(command, PublishOutcome):
                 notification = Notification.FromString(command.outcome.notification)
                 assert command.outcome.request_id not in self.published

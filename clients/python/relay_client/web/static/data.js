@@ -6,6 +6,7 @@ import { bytes, periodName, whole } from "./numbers.js";
 import { iso, now, seconds } from "./time.js";
 
 const DAY = 86_400;
+const HOLE_STATES = { fetching: "being fetched", waiting: "waiting for a source", lost: "lost for good" };
 /** @param {number} time */
 const dayOf = (time) => iso(time).slice(0, 10);
 /** @param {StoredSeries} series */
@@ -110,11 +111,22 @@ async function fetchRange() {
 }
 
 async function drawRecordings() {
-  const rows = (await get("recordings")).map(({ name, kinds, periods, markets, problems }) => {
+  const recordings = await get("recordings");
+  const rows = recordings.map(({ name, kinds, periods, markets, problems, hole_summary }) => {
     const stop = element("button", { "aria-label": `Stop ${name}` }, "Stop");
     stop.onclick = () => attempt("record", () => send("DELETE", `recordings?${new URLSearchParams({ name })}`).then(drawRecordings));
     const data = [...kinds, ...periods.map((period) => `${periodName(period)} bars`)].join(", ");
-    return [name, data, whole(markets), toned(problems[0] ?? "no problems", !problems.length), stop];
+    return [name, data, whole(markets), hole_summary, toned(problems[0] ?? "no problems", !problems.length), stop];
   });
   fillTable("recording-list", rows, "Nothing is recorded without a subscriber.");
+  const holes = recordings.flatMap((recording) => recording.holes);
+  byId("holes").hidden = !holes.length;
+  fillTable("hole-list", holes.map(holeRow), "");
+}
+
+/** @param {Hole} hole */
+function holeRow({ ticker, kind, period_seconds, start, end, state, expected, reason }) {
+  const shown = (/** @type {string} */ time) => time.slice(0, 19).replace("T", " ");
+  const words = expected ? `${HOLE_STATES[state]} until ${shown(expected)}` : HOLE_STATES[state];
+  return [ticker, period_seconds ? `${periodName(period_seconds)} bars` : kind, shown(start), shown(end), words, reason];
 }

@@ -15,7 +15,8 @@ interface DerivativeTicker {
 interface Liquidation { time: string; price: string; amount: string; position_side: string }
 interface StoredSeries { ticker: string; kind: string; period_seconds: number; start: string; end: string; rows: number; days: number[] }
 interface Calendar { first_day: string; count: number; rows: number; size_bytes: number; series: StoredSeries[] }
-interface Recording { name: string; kinds: string[]; periods: number[]; markets: number; problems: string[] }
+interface Recording { name: string; kinds: string[]; periods: number[]; markets: number; problems: string[]; hole_summary: string; holes: Hole[] }
+interface Hole { ticker: string; kind: string; period_seconds: number; start: string; end: string; state: "fetching" | "waiting" | "lost"; expected: string | null; reason: string }
 interface Market { ticker: string; status: string; contract_size: string | null; contract_asset: string | null }
 interface Statistics {
   ticker: string; base: string; last: string | null; change_percent: string | null; high: string | null;

@@ -1,0 +1,338 @@
+"""What one promised series lacks, what its sources have said about that, and when to ask them again. No I/O.
+
+::
+
+    a fetch leaves time missing, and             the hole is   and is asked for again
+    a source names a time                        WAITING       then, backing off if the time has passed
+    the sources lack it, but it is very recent   WAITING       once it has settled
+    the sources lack it                          LOST          when it is twice as old, after a day at the earliest
+    there is no source for the series            LOST          after a day, with one request for all its holes
+    it has failed                                WAITING       after a minute, doubling to six hours
+    it was refused six times in a row            LOST          as if the sources lacked it
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import NamedTuple
+
+from relay.manager.engine.evidence import can_pass
+from relay.manager.engine.promises import Promise, Series
+from relay.protocol.backoff import backoff_ns
+from relay.protocol.codes import ErrorCode
+from relay.protocol.intervals import IntervalSet
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, intersect, subtract, union
+from relay.protocol.times import TIME_NS_MAX
+
+__all__ = ["Fetch", "Hole", "HoleState", "Outcome", "SeriesHoles"]
+
+_MINUTE_NS = 60 * NANOSECONDS
+_DAY_NS = 86_400 * NANOSECONDS
+_TAIL_NS = 15 * _MINUTE_NS
+"""The newest time is fetched once so much has gathered, which keeps a pattern within the exchange's rate limit."""
+_SETTLING_NS = 10 * _MINUTE_NS
+_WAIT_MAX_NS = 360 * _MINUTE_NS
+_PAUSE_MAX_NS = 15 * _MINUTE_NS
+_REFUSALS_MAX = 6
+_STRIDE_MAX = 32
+_REASON_MAX = 300
+_ALL_TIME = Range(0, TIME_NS_MAX)
+_LACKS = ("", ErrorCode.NO_DATA, ErrorCode.NOT_CLOSED_YET, ErrorCode.BEFORE_LISTING)
+_PASSING = (ErrorCode.ATTEMPTS_EXHAUSTED, ErrorCode.QUOTA)
+
+
+class HoleState(StrEnum):
+    """The names are those of ``RecordingHole.State``."""
+
+    FETCHING = "FETCHING"
+    WAITING = "WAITING"
+    LOST = "LOST"
+
+
+class Hole(NamedTuple):
+    """Promised time that the tables do not prove. ``expected_ns`` is when a waiting one is asked for again."""
+
+    span: Range
+    state: HoleState
+    reason: str = ""
+    expected_ns: int = 0
+
+
+class Fetch(NamedTuple):
+    """An unfinished job. One that is not due replaces provisional bars, or repeats a fetch of bars."""
+
+    span: Range
+    is_due: bool = True
+
+
+class Outcome(NamedTuple):
+    """How a job has ended.
+
+    Attributes:
+        is_empty: the sources were asked, and sent no row.
+        expected_ns: when a source should have more; 0 if none has said so.
+    """
+
+    asked: Range
+    covered: Sequence[Range]
+    code: str = ""
+    text: str = ""
+    is_empty: bool = False
+    expected_ns: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class _Answer:
+    """Why a fetch has left a range missing."""
+
+    span: Range
+    state: HoleState
+    reason: str
+    retry_ns: int
+    tries: int = 1
+    is_failure: bool = False
+
+
+class SeriesHoles:
+    """The holes of one series.
+
+    Attributes:
+        compared_ns: the time before it has been compared with the tables.
+        stride: how many days a job may take. It grows while jobs find nothing, as before a listing.
+        is_served: its last job has worked, so several may run at once.
+    """
+
+    def __init__(self, series: Series, promise: Promise) -> None:
+        self.series = series
+        self.promise = promise
+        self.compared_ns = 0
+        self.stride = 1
+        self.is_served = False
+        self._missing: list[Range] = []
+        self._answers: list[_Answer] = []
+        self._fetches: dict[str, Fetch] = {}
+        self._pause: _Answer | None = None
+        self._sorted: list[Hole] | None = None
+        self._idle_until_ns = 0
+
+    @property
+    def is_fetching(self) -> bool:
+        return any(one.is_due for one in self._fetches.values())
+
+    @property
+    def failure(self) -> str:
+        """Why something that is missing could not be fetched; empty if the sources have answered."""
+        if self._pause is not None and self._pause.retry_ns:
+            return self._pause.reason
+        return next((one.reason for one in reversed(self._answers) if one.is_failure), "")
+
+    def compare(
+        self, read: Range, stored: Iterable[Range], fetches: Mapping[str, Fetch], *, received_ns: int, now_ns: int
+    ) -> None:
+        """Take what the tables hold of the end of the promise. What is known of earlier time stays.
+
+        Args:
+            fetches: the unfinished jobs of the series, by id.
+            received_ns: the time of the newest message of its feed.
+        """
+        if fetches != self._fetches:
+            self._fetches = dict(fetches)
+            self._changed()
+        found = subtract(read, stored)
+        self.compared_ns = read.end_ns
+        if found and found[-1].end_ns == read.end_ns and not self.promise.has_ended:
+            tail = found.pop()
+            self.compared_ns = self._due_end(tail, received_ns=received_ns, now_ns=now_ns)
+            found.append(Range(tail.start_ns, self.compared_ns))
+        earlier = intersect(Range(self.promise.within.start_ns, read.start_ns), self._missing) if self._missing else []
+        missing = union(filter(None, (*earlier, *found)))
+        if missing != self._missing:
+            self._set_missing(missing)
+
+    def due(self, now_ns: int) -> list[Range]:
+        """Return what is to be fetched now, ascending."""
+        if now_ns < self._idle_until_ns or (self._pause is not None and now_ns < self._pause.retry_ns):
+            return []
+        resting = [one for one in self._answers if now_ns < one.retry_ns]
+        due = _without(self._missing, [*(one.span for one in resting), *(one.span for one in self._fetches.values())])
+        if not due:
+            self._end_pause()
+            self._idle_until_ns = min((one.retry_ns for one in resting), default=TIME_NS_MAX)
+        return due
+
+    def holes(self) -> list[Hole]:
+        """Return the holes, ascending."""
+        if self._sorted is None:
+            self._sorted = _joined(self._sort())
+        return self._sorted
+
+    def started(self, job_id: str, span: Range) -> None:
+        """Take a new job."""
+        self._fetches[job_id] = Fetch(span)
+        self._end_pause()
+        self._changed()
+
+    def hold(self, reason: str, *, now_ns: int) -> None:
+        """Start no job for a minute, because of a limit."""
+        self._pause = _Answer(_ALL_TIME, HoleState.WAITING, reason, now_ns + _MINUTE_NS, tries=0, is_failure=True)
+        self._changed()
+
+    def ended(self, job_id: str, outcome: Outcome, *, now_ns: int) -> None:
+        """Take the end of a job."""
+        self._fetches.pop(job_id, None)
+        left = subtract(outcome.asked, outcome.covered)
+        earlier = [one for one in self._answers if intersect(one.span, left)]
+        tries = 1 + max((one.tries for one in earlier if not outcome.expected_ns or not one.is_failure), default=0)
+        answers = [self._answer(span, outcome, tries, now_ns) for span in left]
+        # An answer about all of a series stands for each range that was left.
+        answers = list({one.span: one for one in answers}.values())
+        replaced = [outcome.asked, *(one.span for one in answers)]
+        kept = [one for one in self._answers if one.span != _ALL_TIME]
+        self._answers = [replace(one, span=rest) for one in kept for rest in subtract(one.span, replaced)] + answers
+        self._note_health(next((one for one in answers if one.is_failure), None), now_ns)
+        self.is_served = self.is_served and all(one.span != _ALL_TIME for one in answers)
+        is_barren = outcome.is_empty and self.is_served and not outcome.expected_ns
+        self.stride = min(2 * self.stride, _STRIDE_MAX) if is_barren else 1
+        self._set_missing(_without(self._missing, outcome.covered))
+
+    def forget_answers(self) -> None:
+        """Ask for everything again."""
+        self._answers = []
+        self._pause = None
+        self._changed()
+
+    def _due_end(self, tail: Range, *, received_ns: int, now_ns: int) -> int:
+        """Return where the part of the newest missing time ends that counts as a hole."""
+        ends_ns = [one.span.end_ns for one in self._fetches.values()]
+        ends_ns += [one.span.end_ns for one in self._answers if now_ns < one.retry_ns and one.span != _ALL_TIME]
+        asked_ns = min(tail.end_ns, max([tail.start_ns, *ends_ns]))
+        if not self.series.is_live:
+            is_first = asked_ns == self.promise.within.start_ns
+            return tail.end_ns if is_first or tail.end_ns - asked_ns >= self._tail_ns else asked_ns
+        asked_ns = max(asked_ns, min(tail.end_ns, self.promise.added_ns))
+        # What a feed has received is on its way to the tables, and a fetch could double it.
+        if received_ns > asked_ns or tail.end_ns - asked_ns < _TAIL_NS:
+            return asked_ns
+        return tail.end_ns - _MINUTE_NS
+
+    @property
+    def _tail_ns(self) -> int:
+        return _TAIL_NS if self.series.period_seconds else max(_TAIL_NS, self.series.row_seconds * NANOSECONDS)
+
+    def _answer(self, span: Range, outcome: Outcome, tries: int, now_ns: int) -> _Answer:
+        """See the table above."""
+        code = outcome.code
+        age_ns = now_ns - span.end_ns
+        wait_ns = backoff_ns(_MINUTE_NS, tries - 1, max_ns=_WAIT_MAX_NS)
+        if code in _LACKS:
+            reason = outcome.text[:_REASON_MAX] or "no source has it"
+        else:
+            reason = f"{code}: {outcome.text}"[:_REASON_MAX]
+        waiting = _Answer(span, HoleState.WAITING, reason, now_ns + wait_ns, tries)
+        lost = _Answer(span, HoleState.LOST, reason, now_ns + max(_DAY_NS, age_ns), tries=0)
+        if can_pass(code) or code in _PASSING:
+            return replace(waiting, is_failure=True)
+        if outcome.expected_ns:
+            return replace(waiting, retry_ns=outcome.expected_ns, tries=0) if outcome.expected_ns > now_ns else waiting
+        if self._lacks_source(code):
+            return replace(lost, span=_ALL_TIME, retry_ns=now_ns + _DAY_NS, is_failure=self._needs_source)
+        if code not in _LACKS:
+            return replace(lost if tries >= _REFUSALS_MAX else waiting, tries=tries, is_failure=True)
+        if code == ErrorCode.BEFORE_LISTING and self.series.period_seconds and span.start_ns == outcome.asked.start_ns:
+            return replace(lost, span=Range(0, span.end_ns))
+        settling_ns = self._settling_ns(age_ns)
+        return replace(waiting, retry_ns=now_ns + settling_ns, tries=0) if settling_ns else lost
+
+    def _settling_ns(self, age_ns: int) -> int:
+        """Return how long to wait for rows that may only be late; 0 if they are too old for that."""
+        if self.series.is_live:
+            return max(_MINUTE_NS, age_ns) if age_ns < _SETTLING_NS else 0
+        return self._tail_ns if age_ns < _SETTLING_NS + self._tail_ns else 0
+
+    def _lacks_source(self, code: str) -> bool:
+        if code == ErrorCode.UNKNOWN_SYMBOL:
+            return self.promise.has_ended
+        if code == ErrorCode.UNSUPPORTED_PERIOD:
+            return self.series.period_seconds > 0
+        return code == ErrorCode.NOT_IMPLEMENTED
+
+    @property
+    def _needs_source(self) -> bool:
+        """Whether nothing of it is recorded without one."""
+        return not self.series.is_live and not self.promise.has_ended
+
+    def _note_health(self, failure: _Answer | None, now_ns: int) -> None:
+        """Pause the series after a failure. The pause ends before the failed range is due, so others get a turn."""
+        self.is_served = failure is None
+        if failure is None or failure.state is HoleState.LOST:
+            self._pause = None
+        elif self._pause is None or self._pause.retry_ns <= now_ns:
+            tries = 1 + (self._pause.tries if self._pause else 0)
+            pause_ns = backoff_ns(_MINUTE_NS // 2, tries - 1, max_ns=_PAUSE_MAX_NS)
+            self._pause = replace(failure, span=_ALL_TIME, retry_ns=now_ns + pause_ns, tries=tries)
+
+    def _end_pause(self) -> None:
+        """Its count stays, so that the next one is longer."""
+        if self._pause is not None and self._pause.retry_ns:
+            self._pause = replace(self._pause, retry_ns=0)
+            self._changed()
+
+    def _set_missing(self, missing: list[Range]) -> None:
+        self._missing = missing
+        lacking = _as_set(missing)
+        self._answers = [one for one in self._answers if one.span == _ALL_TIME or _overlaps(one.span, lacking)]
+        self._changed()
+
+    def _changed(self) -> None:
+        self._sorted = None
+        self._idle_until_ns = 0
+
+    def _sort(self) -> Iterable[Hole]:
+        running = [one.span for one in self._fetches.values() if one.is_due]
+        rest = _without(self._missing, running)
+        lacking = _as_set(rest)
+        for answer in self._answers:
+            expected_ns = answer.retry_ns if answer.state is HoleState.WAITING else 0
+            for span in subtract(answer.span, _absent(answer.span, lacking)):
+                yield Hole(span, answer.state, answer.reason, expected_ns)
+        # A job that is not due and has no answer replaces provisional bars, which are stored.
+        known = [*(one.span for one in self._answers), *(one.span for one in self._fetches.values())]
+        queued = _without(rest, known)
+        if self._pause is not None and self._pause.retry_ns:
+            yield from (Hole(span, HoleState.WAITING, self._pause.reason, self._pause.retry_ns) for span in queued)
+            queued = []
+        for span in union([*_without(self._missing, rest), *queued]):
+            yield Hole(span, HoleState.FETCHING)
+
+
+def _joined(holes: Iterable[Hole]) -> list[Hole]:
+    """Join the neighbors that several jobs have left for one reason."""
+    joined: list[Hole] = []
+    for hole in sorted(holes):
+        last = joined[-1] if joined else None
+        if last and last.span.end_ns == hole.span.start_ns and (last.state, last.reason) == (hole.state, hole.reason):
+            span = Range(last.span.start_ns, hole.span.end_ns)
+            joined[-1] = last._replace(span=span, expected_ns=max(last.expected_ns, hole.expected_ns))
+        else:
+            joined.append(hole)
+    return joined
+
+
+def _as_set(ranges: Iterable[Range]) -> IntervalSet:
+    return IntervalSet((one.start_ns, one.end_ns - 1) for one in ranges)
+
+
+def _absent(span: Range, present: IntervalSet) -> list[Range]:
+    return [Range(first, last + 1) for first, last in present.absent(span.start_ns, span.end_ns - 1)]
+
+
+def _overlaps(span: Range, present: IntervalSet) -> bool:
+    return _absent(span, present) != [span]
+
+
+def _without(ranges: Iterable[Range], others: Iterable[Range]) -> list[Range]:
+    taken = _as_set(others)
+    return [rest for span in ranges for rest in _absent(span, taken)]

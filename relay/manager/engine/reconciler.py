@@ -1,0 +1,260 @@
+"""Closes the difference between what recordings promise and what the tables prove, by jobs of low priority. No I/O."""
+
+from __future__ import annotations
+
+import heapq
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+
+from relay.access.owners import user_id
+from relay.access.table import Caller
+from relay.manager.engine.commands import Command
+from relay.manager.engine.evidence import Evidence
+from relay.manager.engine.holes import Fetch, Hole, HoleState, Outcome, SeriesHoles
+from relay.manager.engine.jobs import JobTable
+from relay.manager.engine.model import Job, JobKind
+from relay.manager.engine.promises import Promise, Series, series_of, start_of
+from relay.manager.engine.quotas import Quotas
+from relay.manager.engine.recordings import Entry
+from relay.protocol.kinds.registry import TICK
+from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
+from relay.protocol.ranges import Range
+from relay.protocol.recordings import BARS
+from relay.protocol.topics import feed_name
+from relay.protocol.v1.recording_pb2 import RecordingHoles
+
+__all__ = ["Reconciler"]
+
+_JOBS_MAX = 8
+"""At once for each exchange."""
+_JOB_ROWS_MAX = 5_000
+"""Of bars and the kinds without a feed. That is a few pages, so a client's request soon gets the slot."""
+_DAY_SECONDS = 86_400
+_RECENT_NS = 3_600 * NANOSECONDS
+"""Each comparison reads so much time. All that is promised is read as often, for what imports and deletions change."""
+_LISTED_MAX = 20
+"""Holes of each state in one reply."""
+
+
+class Reconciler:
+    """Call :meth:`questions`, read those ranges, and pass the result to :meth:`compare`.
+
+    It stores nothing: the tables say what is missing, and the sources say why.
+
+    Args:
+        received_ns: returns the time of a feed's newest message.
+
+    Attributes:
+        failures: why a series that rests on fetches cannot be fetched.
+    """
+
+    def __init__(
+        self, table: JobTable, quotas: Quotas, new_id: Callable[[], str], received_ns: Callable[[str], int]
+    ) -> None:
+        self._table = table
+        self._quotas = quotas
+        self._new_id = new_id
+        self._received_ns = received_ns
+        self._series: dict[Series, SeriesHoles] = {}
+        self._turns: defaultdict[str, deque[SeriesHoles]] = defaultdict(deque)
+        self._running: dict[str, str] = {}
+        self._created_ns = 0
+        self._compared_ns = 0
+        self._all_compared_ns = 0
+        self.failures: dict[Series, str] = {}
+
+    def questions(self, promises: Mapping[Series, Promise], *, now_ns: int) -> dict[Series, Range]:
+        """Return the ranges to read: the end of each promise, and all of it if it is new or once an hour."""
+        is_whole = abs(now_ns - self._all_compared_ns) >= _RECENT_NS
+        questions = {}
+        for series, promise in promises.items():
+            known = self._series.get(series)
+            within = promise.within
+            if not is_whole and known is not None and _is_continued(known.promise, promise):
+                start_ns = min(known.compared_ns, now_ns - _RECENT_NS)
+                if promise.has_ended and known.compared_ns >= within.end_ns:
+                    continue
+                within = Range(max(within.start_ns, start_ns), within.end_ns)
+            questions[series] = within
+        return questions
+
+    def compare(
+        self,
+        promises: Mapping[Series, Promise],
+        questions: Mapping[Series, Range],
+        stored: Sequence[Sequence[Range]],
+        *,
+        now_ns: int,
+    ) -> None:
+        """Take what the tables hold of each question, deleted time included."""
+        fetches: defaultdict[Series, dict[str, Fetch]] = defaultdict(dict)
+        for job in self._table.jobs.values():
+            if not job.is_of_exchange:
+                is_due = job.attempt > 0 or job.not_before_ns <= now_ns
+                fetches[_series_of(job)][job.job_id] = Fetch(job.fetch, is_due)
+        self._series = {series: self._renewed(series, promise) for series, promise in promises.items()}
+        for (series, read), found in zip(questions.items(), stored, strict=True):
+            received_ns = self._received_ns(feed_name(series.ticker, series.kind)) if series.is_live else 0
+            self._series[series].compare(read, found, fetches[series], received_ns=received_ns, now_ns=now_ns)
+        if all(questions.get(series) == promise.within for series, promise in promises.items()):
+            self._all_compared_ns = now_ns
+        self._compared_ns = now_ns
+        self._turns.clear()
+        self.failures.clear()
+        for series, holes in self._series.items():
+            if holes.due(now_ns):
+                self._turns[series.exchange].append(holes)
+            self._note_failure(holes)
+
+    def changed(self, added: Iterable[Entry], *, has_entries: bool) -> None:
+        """Start no job until the next comparison. What was lost of an entry that is added again is asked for anew."""
+        self._turns.clear()
+        if not has_entries:
+            self._series.clear()
+        self._all_compared_ns = 0
+        for series in (series for entry in added for series in series_of(entry)):
+            if series in self._series:
+                self._series[series].forget_answers()
+
+    def start(self, now_ns: int) -> list[Command]:
+        """Schedule jobs as far as there is room. The series take turns, so each gets its newest rows first."""
+        commands: list[Command] = []
+        self._running = {job_id: name for job_id, name in self._running.items() if job_id in self._table.jobs}
+        running = Counter(self._running.values())
+        for exchange, turns in self._turns.items():
+            while turns and running[exchange] < _JOBS_MAX:
+                holes = turns.popleft()
+                if (job := self._next_job(holes, now_ns)) is None:
+                    continue
+                if not (scheduled := self._table.schedule(job)):
+                    continue
+                commands += scheduled
+                holes.started(job.job_id, job.fetch)
+                self._running[job.job_id] = exchange
+                running[exchange] += 1
+                turns.append(holes)
+        return commands
+
+    def ended(self, job: Job, evidence: Evidence, *, now_ns: int) -> None:
+        """Take the end of any job. A client's says nothing here, because it may have a limit, or be cancelled."""
+        holes = self._series.get(_series_of(job)) if job.is_refetch else None
+        if holes is None:
+            return
+        last = evidence.last
+        outcome = Outcome(
+            job.fetch,
+            evidence.covered,
+            code=job.error_code or (last.error_code if last else ""),
+            text=job.error_message or (last.error_message if last else ""),
+            is_empty=last is not None and not evidence.bars,
+            expected_ns=job.expected_ns,
+        )
+        holes.ended(job.job_id, outcome, now_ns=now_ns)
+        self._note_failure(holes)
+        turns = self._turns[job.exchange]
+        if self._all_compared_ns and holes not in turns:
+            turns.append(holes)
+
+    def holes_of(self, entry: Entry) -> RecordingHoles:
+        """Return an entry's holes as clients see them: the totals, and the newest of each state."""
+        report = RecordingHoles(compared_at=self._compared_ns if self._all_compared_ns else 0)
+        found: defaultdict[HoleState, list[tuple[Hole, Series]]] = defaultdict(list)
+        for hole, series in self._holes(entry):
+            found[hole.state].append((hole, series))
+        for state in HoleState:
+            if not found[state]:
+                continue
+            length_ns = sum(hole.span.end_ns - hole.span.start_ns for hole, _ in found[state])
+            report.totals.add(state=state.value, count=len(found[state]), seconds=length_ns / NANOSECONDS)
+            for hole, series in heapq.nlargest(_LISTED_MAX, found[state], key=lambda one: one[0].span.end_ns):
+                listed = report.newest.add(**series._asdict(), state=state.value, reason=hole.reason)
+                listed.start = hole.span.start_ns
+                listed.end = hole.span.end_ns
+                listed.expected_at = hole.expected_ns
+        return report
+
+    def _holes(self, entry: Entry) -> Iterator[tuple[Hole, Series]]:
+        """Another entry may promise more of the same series."""
+        for series in series_of(entry):
+            start_ns = start_of(entry, series)
+            for hole in self._series[series].holes() if series in self._series else ():
+                if hole.span.start_ns >= start_ns:
+                    yield hole, series
+                elif hole.span.end_ns > start_ns:
+                    yield hole._replace(span=Range(start_ns, hole.span.end_ns)), series
+
+    def _renewed(self, series: Series, promise: Promise) -> SeriesHoles:
+        holes = self._series.get(series) or SeriesHoles(series, promise)
+        if holes.promise.has_ended != promise.has_ended:
+            holes.forget_answers()
+        holes.promise = promise
+        return holes
+
+    def _note_failure(self, holes: SeriesHoles) -> None:
+        """A feed's hole that cannot be fetched just now is no fault of its recording, which goes on."""
+        is_needed = (holes.promise.has_past or not holes.series.is_live) and not holes.promise.has_ended
+        if is_needed and (failure := holes.failure):
+            self.failures[holes.series] = failure
+        else:
+            self.failures.pop(holes.series, None)
+
+    def _next_job(self, holes: SeriesHoles, now_ns: int) -> Job | None:
+        # One job finds out whether there is a source, or whether it works again.
+        if (holes.is_fetching and not holes.is_served) or not (due := holes.due(now_ns)):
+            return None
+        series = holes.series
+        owner = holes.promise.owner
+        # The queue orders jobs of the same age by their random ids.
+        self._created_ns = max(now_ns, self._created_ns + 1)
+        job = Job(
+            self._new_id(),
+            JobKind.HISTORICAL if series.period_seconds else JobKind.PAST,
+            series.ticker,
+            series.exchange,
+            self._created_ns,
+            client_id="" if owner is None else user_id(owner.user.mark),
+            period_seconds=series.period_seconds,
+            fetch=_newest_piece(holes, due),
+            not_before_ns=now_ns,
+            refetch_round=1,
+            data_kind="" if series.period_seconds else series.kind,
+        )
+        if owner is not None and (limit := self._limit_reached(owner, job, now_ns)):
+            holes.hold(str(owner.over_limit(limit, "the rest follows later")), now_ns=now_ns)
+            self._note_failure(holes)
+            return None
+        return job
+
+    def _limit_reached(self, owner: Caller, job: Job, now_ns: int) -> str:
+        """Return the name of the limit that a job has to wait for; if there is none, charge the job."""
+        if job.data_kind == TICK.name and self._quotas.trades_refusal(owner, now_ns=now_ns):
+            return "trades_per_day"
+        return "rows_per_day" if self._quotas.take_rows(owner, job.bars, now_ns=now_ns) else ""
+
+
+def _series_of(job: Job) -> Series:
+    return Series(job.ticker, job.data_kind or BARS, job.period_seconds)
+
+
+def _is_continued(before: Promise, after: Promise) -> bool:
+    return before.within.start_ns == after.within.start_ns and before.has_ended == after.has_ended
+
+
+def _newest_piece(holes: SeriesHoles, due: Sequence[Range]) -> Range:
+    """Return the range of the next job. All holes of a day share one, because a day is what an archive's file holds."""
+    series = holes.series
+    owner = holes.promise.owner
+    row_ns = series.row_seconds * NANOSECONDS
+    end_ns = due[-1].end_ns
+    if series.period_seconds:
+        end_ns = align_up_ns(end_ns, series.period_seconds)
+        start_ns = max(align_down_ns(due[-1].start_ns, series.period_seconds), end_ns - _JOB_ROWS_MAX * row_ns)
+    else:
+        if series.is_live:
+            earliest_ns = align_down_ns(end_ns - 1, _DAY_SECONDS) - (holes.stride - 1) * _DAY_SECONDS * NANOSECONDS
+        else:
+            earliest_ns = align_down_ns(end_ns - holes.stride * _JOB_ROWS_MAX * row_ns, _DAY_SECONDS)
+        start_ns = next(max(one.start_ns, earliest_ns) for one in due if one.end_ns > earliest_ns)
+    if owner is not None:
+        start_ns = max(start_ns, end_ns - owner.user.limits.rows_per_day * row_ns)
+    return Range(start_ns, end_ns)
