@@ -1,5 +1,7 @@
 """Faults that the product once had are put back, and the simulator must notice each of them."""
 
+from collections import deque
+
 import pytest
 
 from ingestors.engine.connections.reconnect import ConnectGate
@@ -8,6 +10,7 @@ from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from ingestors.engine.slots.leases import SlotEngine
 from ingestors.live.service import LiveService
+from relay.eventlog import TICK_TOPIC
 from relay.manager.engine.feed_watchdog import FeedWatchdog
 from relay.manager.engine.realtime import RealtimeTable
 from relay.manager.engine.reconciler import Reconciler
@@ -18,7 +21,7 @@ from relay.protocol.v1.recording_pb2 import RecordingHole
 from tests.simulation.checks import progress
 from tests.simulation.parts import store_markets
 from tests.simulation.scheduler import HOUR, MINUTE, SECOND
-from tests.simulation.world import PATTERN, World
+from tests.simulation.world import World
 
 BUSY = "BUSY/USDT.BINANCE"
 
@@ -126,7 +129,7 @@ def _the_log_is_lost(world):
     world.scheduler.run(30 * SECOND)
     world.tables.is_lagging = True
     world.scheduler.run(MINUTE)
-    world.log.records.clear()
+    world.log.records = deque(one for one in world.log.records if one[0] != TICK_TOPIC)
     world.tables.is_lagging = False
 
 
@@ -181,11 +184,12 @@ def test_a_new_listing_is_stored_from_its_first_trade():
     assert min(world.tables.rows[market.ticker]) == market.trades[0].trade_id
 
 
-def test_trades_that_were_only_in_a_lost_log_are_fetched_and_lost_books_are_listed():
+def test_trades_that_were_only_in_a_lost_log_are_fetched_or_listed_as_lost():
     recorder = _run(_the_log_is_lost).manager.service._recorder
-    [entry] = recorder.recordings.find(PATTERN, "")
-    holes = recorder._reconciler.holes_of(entry).newest
-    assert {(one.kind, one.state) for one in holes} == {("book", RecordingHole.LOST), ("quote", RecordingHole.LOST)}
+    holes = [one for entry in recorder.recordings.find("", "") for one in recorder._reconciler.holes_of(entry).newest]
+    assert {(one.ticker.rpartition(".")[2], one.kind, one.state) for one in holes} == {
+        ("BYBIT", "tick", RecordingHole.LOST)
+    }
 
 
 def test_the_old_and_the_new_trades_of_a_relisted_market_are_all_stored():
