@@ -7,7 +7,7 @@ from collections import Counter
 from relay.access.table import Caller, Role
 from relay.protocol.times import format_ns
 from relay.protocol.v1.read_pb2 import ReadRequest
-from relay.reader.reads import ACROSS_TICKERS
+from relay.reader.reads import ACROSS_TICKERS, NARROWED
 
 __all__ = ["ReadPolicy"]
 
@@ -24,7 +24,7 @@ class ReadPolicy:
     def check(self, caller: Caller, request: ReadRequest, now_ns: int) -> None:
         """Raise ``AccessError`` unless the caller may start this read."""
         caller.require(Role.READ)
-        if request.kind == ReadRequest.INVENTORY:
+        if request.kind in NARROWED:
             request.allowed[:] = caller.user.tickers
         elif (request.kind not in ACROSS_TICKERS or request.kind == ReadRequest.MARKETS) and request.ticker:
             caller.require_ticker(request.ticker)

@@ -14,12 +14,17 @@ from relay.protocol.recordings import BARS
 from relay.protocol.tickers import check_ticker_pattern, parse_ticker
 from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
 
-__all__ = ["ACROSS_TICKERS", "SILENCE_NS", "WINDOW", "Read", "ReadQueue", "check_read"]
+__all__ = ["ACROSS_TICKERS", "NARROWED", "SILENCE_NS", "WINDOW", "Read", "ReadQueue", "check_read"]
 
 ACROSS_TICKERS = frozenset(
-    map(ReadRequest.Kind.Value, ("MARKETS", "SNAPSHOT", "PREMATURE_RANGES", "JOB_COVERAGE", "LOG_REACHED", "INVENTORY"))
+    map(
+        ReadRequest.Kind.Value,
+        ("MARKETS", "MARKETS_AT", "SNAPSHOT", "PREMATURE_RANGES", "JOB_COVERAGE", "LOG_REACHED", "INVENTORY"),
+    )
 )
 """Every other kind of read is about one ticker."""
+NARROWED = (ReadRequest.INVENTORY, ReadRequest.MARKETS_AT)
+"""These answer with the tickers of the user's list, where other reads across tickers are refused."""
 WINDOW = 8
 SILENCE_NS = 15_000_000_000
 _STALL_NS = 120_000_000_000
@@ -37,6 +42,7 @@ def check_read(request: ReadRequest) -> None:
         check_period(request.period_seconds)
     if request.kind == ReadRequest.INVENTORY:
         request.text = check_ticker_pattern(request.text)
+    if request.kind in NARROWED:
         request.allowed[:] = ["*"]
     if request.data_kind and (request.kind, request.data_kind) != (ReadRequest.INVENTORY, BARS):
         series_kind(request.data_kind)

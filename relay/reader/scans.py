@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict
 from typing import Any
 
@@ -143,13 +143,8 @@ def _read_whole(tables: PagedTables, request: ReadRequest, header: ReadPart) -> 
             rows = pa.table(
                 {"is_stored": [tables.is_stored(request.ticker)], "is_imported": [tables.is_imported(request.ticker)]}
             )
-        case ReadRequest.MARKET_CHANGES:
-            rows = _markets(tables.market_changes(request.ticker))
-        case ReadRequest.MARKETS:
-            found, header.snapshot_id = tables.markets(
-                ticker=request.ticker, exchange=request.exchange, text=request.text, limit=request.limit
-            )
-            rows = _markets(found)
+        case ReadRequest.MARKET_CHANGES | ReadRequest.MARKETS_AT | ReadRequest.MARKETS:
+            rows = _markets(_read_markets(tables, request, header))
         case ReadRequest.PREMATURE_RANGES if request.unproven:
             rows = _records(tables.unproven_ranges())
         case ReadRequest.PREMATURE_RANGES:
@@ -163,6 +158,17 @@ def _read_whole(tables: PagedTables, request: ReadRequest, header: ReadPart) -> 
         case _:
             rows, header.snapshot_id = _records([]), tables.bars_snapshot_id()
     return rows
+
+
+def _read_markets(tables: PagedTables, request: ReadRequest, header: ReadPart) -> Sequence[Market]:
+    if request.kind == ReadRequest.MARKET_CHANGES:
+        return tables.market_changes(request.ticker)
+    if request.kind == ReadRequest.MARKETS_AT:
+        return tables.markets_at(request.start, exchange=request.exchange, allowed=request.allowed)
+    found, header.snapshot_id = tables.markets(
+        ticker=request.ticker, exchange=request.exchange, text=request.text, limit=request.limit
+    )
+    return found
 
 
 def _kind(request: ReadRequest) -> Kind:

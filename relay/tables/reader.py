@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from fnmatch import fnmatchcase
 from functools import cached_property
 
 import pyarrow as pa
@@ -320,14 +321,36 @@ class LakeTables(FeedReads):
 
     def market_changes(self, ticker: str) -> Sequence[market_pb2.Market]:
         """Return what was known of a market, each state since its ``valid_from``, oldest first."""
+        return [market_of_row(row) for row in self._changes(tickers_filter([ticker])).to_pylist()]
+
+    def markets_at(
+        self, at_ns: int, *, exchange: str = "", allowed: Sequence[str] = ("*",)
+    ) -> Sequence[market_pb2.Market]:
+        """Return each market's first state and its last one up to a time, oldest first.
+
+        Args:
+            allowed: a user's ticker list.
+        """
+        changes = self._changes(markets_filter("", exchange))
+        firsts: dict[str, int] = {}
+        lasts: dict[str, int] = {}
+        pairs = zip(changes["ticker"].to_pylist(), changes["valid_from_ns"].to_pylist(), strict=True)
+        for index, (ticker, from_ns) in enumerate(pairs):
+            firsts.setdefault(ticker, index)
+            if from_ns <= at_ns:
+                lasts[ticker] = index
+        wanted = [ticker for ticker in firsts if any(fnmatchcase(ticker, pattern) for pattern in allowed)]
+        kept = {index for ticker in wanted for index in (firsts[ticker], lasts.get(ticker, firsts[ticker]))}
+        return [market_of_row(row) for row in changes.take(pa.array(sorted(kept), pa.int64())).to_pylist()]
+
+    def _changes(self, matching: BooleanExpression) -> pa.Table:
         with storage_errors("reading market.symbol_changes"):
             table = open_table(self._catalog.current(), SYMBOL_CHANGES_TABLE)
             if table is None:
-                return []
-            found = table.scan(row_filter=tickers_filter([ticker])).to_arrow()
+                return SYMBOL_COLUMNS.empty_table()
+            found = table.scan(row_filter=matching).to_arrow()
         order = ("valid_from_ns", "updated_at_ns", "log_partition", "log_offset")
-        ordered = fitted(found, SYMBOL_COLUMNS).sort_by([(name, "ascending") for name in order])
-        return [market_of_row(row) for row in ordered.to_pylist()]
+        return fitted(found, SYMBOL_COLUMNS).sort_by([(name, "ascending") for name in order])
 
     def _coverage_rows(self, matching: BooleanExpression, fields: tuple[str, ...]) -> pa.Table:
         columns = pa.schema([COVERAGE_COLUMNS.field(name) for name in fields])

@@ -1,13 +1,25 @@
 """A made-up market whose truth is known, with holes in what is stored of it."""
 
+import json
 import random
+from bisect import bisect_right
 from dataclasses import dataclass
 from decimal import Decimal
+from fractions import Fraction
 
 import pyarrow as pa
 
-from relay.protocol.kinds.registry import QUOTE, TICK
+from relay.protocol.books.journal import BookJournal
+from relay.protocol.books.levels import PriceLevels
+from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
+from relay.protocol.v1.market_pb2 import Market as Listing
 from relay.tables.bulk import BulkWriter
+from relay.tables.listings import merge_listings
+from relay.tables.markets import row_of_market
+from relay.tables.offsets import SourceOffsets
+from relay.tables.schema import SYMBOL_CHANGES_TABLE, SYMBOL_COLUMNS
+from relay.tables.writer import open_writable_tables
+from tests.support.books import table_of
 from tests.support.lake import FIRST_DAY_NS
 
 MS = 10**6
@@ -70,3 +82,124 @@ def store(tables, markets, *, files=5):
             for start in range(0, len(table), step):
                 written += view.write(table.slice(start, step))
         writer.commit(view, written)
+
+
+@dataclass
+class BookState:
+    """The exchange's levels after one update, best first. ``run`` changes at each outage."""
+
+    time_ns: int
+    received_ns: int
+    bids: list[tuple[Decimal, Decimal]]
+    asks: list[tuple[Decimal, Decimal]]
+    run: int
+
+
+@dataclass
+class BookMarket:
+    """A book's true states, and the rows that a journal has made of them."""
+
+    ticker: str
+    states: list[BookState]
+    rows: pa.Table
+
+    def at(self, time_ns):
+        """Return the state at a time; None outside the runs."""
+        index = bisect_right(self.states, time_ns, key=lambda state: state.time_ns) - 1
+        if index < 0:
+            return None
+        state = self.states[index]
+        goes_on = index + 1 < len(self.states) and self.states[index + 1].run == state.run
+        return state if goes_on or time_ns == state.time_ns else None
+
+
+def made_up_book(ticker, seed, *, delay_ms=5, has_receipts=True, count=200):
+    """The feed has outages and a pause of 20 minutes. It is known only from 95 to 105, and has levels beyond."""
+    chance = random.Random(seed)
+    bodies = []
+    journal = BookJournal(ticker, store=bodies.append)
+    states = []
+    sides = ({}, {})
+    time_ns = START_NS
+    received_ns = 0
+    for step in range(count):
+        time_ns += 1_200_000 * MS if step == count // 2 else chance.choice([1, 70, 300]) * MS
+        received_ns = max(received_ns + 1, time_ns + (delay_ms + chance.randrange(200)) * MS)
+        changes = [{}, {}]
+        for changed, sign in zip(changes, (-1, 1), strict=True):
+            changed[100 + Decimal(sign * chance.randrange(2, 30)) / 4] = Decimal(chance.choice([0, 1, 15, 70])) / 10
+            changed[100 + Decimal(sign) / 4] = Decimal(step + 1) / 100
+        for side, changed in zip(sides, changes, strict=True):
+            side.update(changed)
+        if not step or (step != count // 2 and chance.random() < 0.03):
+            journal.invalidate("the connection ended", received_ns)
+            levels = PriceLevels(2, 2)
+            levels.apply_json(*map(_json_levels, sides), 0)
+            journal.snapshot(levels, time_ns, received_ns, step, (9_500, 10_500))
+        else:
+            journal.advance(time_ns)
+            journal.levels.apply_json(*map(_json_levels, changes), 0)
+            journal.delta(journal.levels, time_ns, received_ns, step)
+        bids, asks = (sorted(one for one in side.items() if one[1] and 95 <= one[0] <= 105) for side in sides)
+        states.append(BookState(time_ns, received_ns, bids[::-1], asks, journal.runs))
+    rows = table_of(bodies)
+    if not has_receipts:
+        at = rows.schema.get_field_index("received_ns")
+        rows = rows.set_column(at, rows.schema.field(at), pa.repeat(0, len(rows)))
+    return BookMarket(ticker, states, rows)
+
+
+def _json_levels(side):
+    return json.dumps([[str(price), str(amount)] for price, amount in side.items()]).encode()
+
+
+def store_books(tables, books, *, files=4):
+    """Write each book as several files."""
+    writer = BulkWriter(tables)
+    view = writer.view(BOOK.storage.table, books[0].ticker)
+    written = []
+    for book in books:
+        step = len(book.rows) // files + 1
+        for start in range(0, len(book.rows), step):
+            written += view.write(book.rows.slice(start, step))
+    writer.commit(view, written)
+
+
+def store_listings(tables, listings):
+    """Store market lists, each a time and the facts of one exchange's tickers, as the history job does."""
+    present = SYMBOL_COLUMNS.empty_table()
+    writer = open_writable_tables(tables)
+    for number, (time_ns, facts) in enumerate(listings):
+        common = {"updated_at": time_ns, "listing_id": str(number), "listing_count": len(facts), "status": "ACTIVE"}
+        markets = [
+            Listing(market_id=name, exchange_id=name.rpartition(".")[2], **common | facts[name]) for name in facts
+        ]
+        place = {"log_partition": 0, "log_offset": number}
+        rows = pa.Table.from_pylist([row_of_market(market) | place for market in markets], SYMBOL_COLUMNS)
+        merged = merge_listings(present, rows)
+        present = merged.present
+        reached = SourceOffsets("history", "cluster", "symbols", {0: number + 1})
+        writer.append(SYMBOL_CHANGES_TABLE, merged.changes, reached=reached, batch_id=number)
+        writer.merge_markets(rows, reached=reached, batch_id=number)
+
+
+def order_price(levels, *, size=1, is_inverse=False, **wanted):
+    """Return the mean price of an order by ``amount``, ``base`` or ``value`` as a fraction; None if not filled."""
+    [(measure, left)] = ((name, Fraction(str(number))) for name, number in wanted.items())
+    base = value = 0
+    for price, amount in (map(Fraction, level) for level in levels):
+        sized = amount * Fraction(size)
+        whole = {"base": sized / price, "value": sized} if is_inverse else {"base": sized, "value": sized * price}
+        whole["amount"] = amount
+        share = min(1, left / whole[measure])
+        base += share * whole["base"]
+        value += share * whole["value"]
+        left -= share * whole[measure]
+        if not left:
+            return value / base
+    return None
+
+
+def rounded(fraction):
+    """Return a fraction with 18 decimals."""
+    return None if fraction is None else Decimal(f"{round(fraction * 10**18)}e-18")

@@ -28,6 +28,7 @@ from relay_client.engine.feeds.trigger_feed import MatchedEvent, TriggerEvent, T
 from relay_client.events.producer import UserEvents
 from relay_client.events.stream import AsyncEventStream, EventStream
 from relay_client.events.values import EventType, Priority, UserEvent
+from relay_client.history.book_samples import BookBatches
 from relay_client.history.checks import Disagreement
 from relay_client.history.fetching import RecordFetch, TickFetch
 from relay_client.history.inventory import Inventory
@@ -58,7 +59,7 @@ from relay_client.released import install_aliases
 from relay_client.ticker_lists import ByTicker
 from relay_client.triggers.api import AsyncTriggerEvents, AsyncTriggers, TriggerEvents, Triggers
 from relay_client.triggers.flows import Trigger
-from relay_client.values.book import Book, BookUnavailableError
+from relay_client.values.book import Book, BookUnavailableError, Cost
 from relay_client.values.completeness import Completeness, KnownGap, MissingIds
 from relay_client.values.feed_events import (
     BookUnavailable,
@@ -97,6 +98,7 @@ __all__ = [
     "AsyncTriggers",
     "Bar",
     "Book",
+    "BookBatches",
     "BookSamples",
     "BookUnavailable",
     "BookUnavailableError",
@@ -108,6 +110,7 @@ __all__ = [
     "Client",
     "ClientSettings",
     "Completeness",
+    "Cost",
     "DerivativeTicker",
     "Disagreement",
     "EventStream",

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import weakref
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from relay.errors import PeerError
+from relay.protocol.times import TimeUnit
 from relay_client.calls.bars import AsyncBarCalls
 from relay_client.calls.books import AsyncBookCalls
 from relay_client.calls.contracts import AsyncContractCalls
@@ -23,6 +25,7 @@ from relay_client.connection.context import ClientContext, open_context
 from relay_client.events.stream import AsyncEventCalls
 from relay_client.history.checks import AsyncBarChecks
 from relay_client.history.inventory import Inventory, read_inventory
+from relay_client.history.past_symbols import read_symbols_at
 from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
 from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
@@ -115,10 +118,13 @@ class AsyncClient(
         contracts: bool = False,
         limit: int = SYMBOLS_MAX,
         timeout: float | None = None,
+        at: TimeLike | None = None,
+        unit: TimeUnit | None = None,
     ) -> SymbolList:
         """Return markets that match; see :meth:`relay_client.Client.symbols`."""
+        read = find_symbols if at is None else partial(read_symbols_at, at=at, unit=unit)
         return await run_async(
-            find_symbols(
+            read(
                 self._context,
                 contracts=contracts,
                 ticker=ticker,

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from relay.errors import PeerError
+from relay.protocol.times import TimeUnit
 from relay_client.calls.bars import BarCalls
 from relay_client.calls.books import BookCalls
 from relay_client.calls.contracts import ContractCalls
@@ -21,6 +23,7 @@ from relay_client.connection.context import ClientContext, open_context
 from relay_client.events.stream import EventCalls
 from relay_client.history.checks import BarChecks
 from relay_client.history.inventory import Inventory, read_inventory
+from relay_client.history.past_symbols import read_symbols_at
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
 from relay_client.live.subscription import Subscription
 from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
@@ -135,6 +138,8 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         contracts: bool = False,
         limit: int = SYMBOLS_MAX,
         timeout: float | None = None,
+        at: TimeLike | None = None,
+        unit: TimeUnit | None = None,
     ) -> SymbolList:
         """Return the markets that match, ascending by ticker. The list is empty if none does.
 
@@ -143,13 +148,16 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
             refresh: ask the exchange again first.
             contracts: list perpetuals and futures too. A ticker, or a colon in ``text``, implies it.
             limit, timeout: the maximum number of markets, and seconds to wait (default ``request_timeout_seconds``).
+            at, unit: a past time, as in :meth:`history`. Each market is returned as it was listed then, also one that
+                was delisted since. The result's ``known_from_ns`` says how far back the stored lists reach.
 
         Raises:
-            PeerError: UNKNOWN_EXCHANGE.
+            PeerError: UNKNOWN_EXCHANGE; NO_DATA if ``at`` lies before every stored list.
             RetryableError: a service is unavailable, or the exchange's list did not come in time.
         """
+        read = find_symbols if at is None else partial(read_symbols_at, at=at, unit=unit)
         return run(
-            find_symbols(
+            read(
                 self._context,
                 contracts=contracts,
                 ticker=ticker,

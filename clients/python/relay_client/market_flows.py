@@ -27,6 +27,7 @@ _SYMBOLS_MAX = 100_000
 __all__ = [
     "check_readable",
     "check_tickers",
+    "checked_symbol_query",
     "find_symbols",
     "is_stored",
     "noting_unknown",
@@ -108,6 +109,20 @@ def read_symbol_history(context: ClientContext, ticker: str, *, timeout_s: float
     return states
 
 
+def checked_symbol_query(
+    *, ticker: str, exchange: str, text: str, refresh: bool, limit: int, contracts: bool
+) -> request_pb2.SymbolQuery:
+    """Return the arguments of ``symbols`` as a query."""
+    return request_pb2.SymbolQuery(
+        ticker=upper_case(checked_text("ticker", ticker)),
+        exchange=upper_case(checked_text("exchange", exchange)),
+        text=checked_text("text", text),
+        refresh=flag("refresh", refresh),
+        with_contracts=flag("contracts", contracts),
+        limit=whole("limit", limit, low=1, high=_SYMBOLS_MAX, code=ErrorCode.INVALID_LIMIT),
+    )
+
+
 def find_symbols(
     context: ClientContext,
     *,
@@ -121,13 +136,8 @@ def find_symbols(
 ) -> Flow[SymbolList]:
     """Ask for markets; while they are being fetched, wait for the update and ask again."""
     deadline = Deadline(seconds("timeout", timeout_s, context.settings.request_timeout_seconds))
-    query = request_pb2.SymbolQuery(
-        ticker=upper_case(checked_text("ticker", ticker)),
-        exchange=upper_case(checked_text("exchange", exchange)),
-        text=checked_text("text", text),
-        refresh=flag("refresh", refresh),
-        with_contracts=flag("contracts", contracts),
-        limit=whole("limit", limit, low=1, high=_SYMBOLS_MAX, code=ErrorCode.INVALID_LIMIT),
+    query = checked_symbol_query(
+        ticker=ticker, exchange=exchange, text=text, refresh=refresh, limit=limit, contracts=contracts
     )
     while True:
         # Awaited before the question: the update may come between the answer and the wait.

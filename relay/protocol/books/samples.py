@@ -1,19 +1,39 @@
-"""The best levels of a stored book on a time grid, in the columns of Tardis's ``book_snapshot`` files."""
+"""The best levels of a stored book at given times, in the columns of Tardis's ``book_snapshot`` files."""
 
 from __future__ import annotations
 
 from array import array
-from itertools import chain
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from itertools import chain, pairwise
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
+from relay.protocol.books.cost import OrderSize, order_cost
+from relay.protocol.books.journal import CHECKPOINT_NS
 from relay.protocol.books.levels import UNBOUNDED, known_counts, narrowed
-from relay.protocol.books.stored import ReadPage, sampled, stretches_of
-from relay.protocol.kinds.storage import STORED_TIME, stored_numbers
+from relay.protocol.books.stored import BookCursor, ReadPage, sampled, stretches_of
+from relay.protocol.contracts import AmountUnit
+from relay.protocol.kinds.storage import STORED_NUMBER, STORED_TIME, stored_numbers
 from relay.protocol.ranges import Range
 
-__all__ = ["grid_of", "sample_table"]
+__all__ = ["PricedOrder", "grid_of", "in_base_asset", "sample_table", "sample_tables"]
+
+_JUMP_NS = 2 * CHECKPOINT_NS
+"""Between times that lie further apart, starting at a checkpoint reads less than playing on."""
+_WIDE_NUMBER = pa.decimal256(37, STORED_NUMBER.scale)
+"""The widest type whose products and quotients Arrow computes."""
+
+
+@dataclass(frozen=True, slots=True)
+class PricedOrder:
+    """A market order whose mean price each sample gets, as ``buy_price`` and ``sell_price``."""
+
+    size: OrderSize
+    unit: AmountUnit
 
 
 def grid_of(span: Range, every_ns: int) -> range:
@@ -21,15 +41,72 @@ def grid_of(span: Range, every_ns: int) -> range:
     return range(-(-span.start_ns // every_ns) * every_ns, span.end_ns, every_ns)
 
 
-def sample_table(read: ReadPage, ticker: str, grid: range, depth: int) -> pa.Table:
-    """Return a row for each time. Its levels are null unless ``is_valid``: the book is known and complete.
+def sample_table(
+    read: ReadPage, ticker: str, times: Sequence[int], depth: int, order: PricedOrder | None = None
+) -> pa.Table:
+    """Return a row for each ascending time. Its levels are null unless ``is_valid``: the book is known and complete.
 
     Levels beyond the book's known range are null too. ``complete_from`` and ``complete_to`` are the prices up to which
-    a row lacks no level, or null if it has the whole side.
+    a row lacks no level, or null if it has the whole side. An order takes all known levels, whatever the depth.
     """
+    return _table(_cursors(read, times), ticker, times, depth, order)
+
+
+def sample_tables(
+    read: ReadPage, ticker: str, times: Sequence[int], depth: int, order: PricedOrder | None, *, rows: int
+) -> Iterator[pa.Table]:
+    """Yield the rows of :func:`sample_table`, so many at a time."""
+    cursors = _cursors(read, times)
+    for start in range(0, len(times), rows):
+        yield _table(cursors, ticker, times[start : start + rows], depth, order)
+
+
+def in_base_asset(samples: pa.Table, unit: AmountUnit) -> pa.Table:
+    """Return samples with their amounts converted as :meth:`AmountUnit.base_amount` does."""
+    if unit.is_base:
+        return samples
+    size = pa.scalar(unit.size, _WIDE_NUMBER)
+    columns = dict(zip(samples.column_names, samples.columns, strict=True))
+    for name in samples.column_names:
+        if not name.endswith(".amount"):
+            continue
+        amounts = _rounded(pc.multiply(columns[name].cast(_WIDE_NUMBER), size))
+        if unit.is_inverse:
+            prices = columns[name.replace(".amount", ".price")].cast(_WIDE_NUMBER)
+            prices = pc.if_else(pc.equal(prices, pa.scalar(0, _WIDE_NUMBER)), None, prices)
+            amounts = _rounded(pc.divide(amounts, prices))
+        columns[name] = amounts.cast(STORED_NUMBER)
+    return pa.table(columns)
+
+
+def _rounded(numbers: pa.ChunkedArray) -> pa.ChunkedArray:
+    return pc.round(numbers, STORED_NUMBER.scale, "half_to_even").cast(_WIDE_NUMBER)
+
+
+def _cursors(read: ReadPage, times: Sequence[int]) -> Iterator[BookCursor | None]:
+    for start, end in pairwise(_jumps(times)):
+        if start < end:
+            close = times[start:end]
+            yield from sampled(stretches_of(read, Range(close[0], close[-1] + 1)), close)
+
+
+def _jumps(times: Sequence[int]) -> Sequence[int]:
+    """Return 0, the indexes of the times that lie far after the one before, and the count."""
+    if isinstance(times, range):
+        return range(len(times) + 1) if times.step > _JUMP_NS else (0, len(times))
+    return [0, *(np.flatnonzero(np.diff(times) > _JUMP_NS) + 1).tolist(), len(times)]
+
+
+def _table(
+    cursors: Iterator[BookCursor | None], ticker: str, times: Sequence[int], depth: int, order: PricedOrder | None
+) -> pa.Table:
     edges: list[int | None] = []
-    units, scales, sequences, empty = array("q"), array("q"), list[int | None](), array("q", bytes(16 * depth))
-    for cursor in sampled(stretches_of(read, Range(grid[0], grid[-1] + 1)) if grid else (), grid):
+    sequences: list[int | None] = []
+    order_prices: dict[str, list[Decimal | None]] = {"buy_price": [], "sell_price": []} if order else {}
+    units = array("q")
+    scales = array("q")
+    empty = array("q", bytes(16 * depth))
+    for _, cursor in zip(times, cursors, strict=False):
         known = cursor if cursor is not None and cursor.is_complete else None
         bounds = narrowed(known.levels, known.bounds, depth) if known else UNBOUNDED
         counts = known_counts(known.levels.copy(depth), bounds) if known else (0, 0)
@@ -40,13 +117,15 @@ def sample_table(read: ReadPage, ticker: str, grid: range, depth: int) -> pa.Tab
             units.extend(empty[2 * len(levels) :])
         scales.extend((*known.levels.decimals, 1) if known else (0, 0, 0))
         sequences.append(known.value("sequence") if known else None)
-    cells, of_rows = (
-        np.array(units, np.int64).reshape(len(grid), 2, depth, 2),
-        np.array(scales, np.int64).reshape(-1, 3),
-    )
+        if order is not None:
+            order_prices["buy_price"].append(_order_price(known, order, is_buy=True))
+            order_prices["sell_price"].append(_order_price(known, order, is_buy=False))
+    cells = np.array(units, np.int64).reshape(len(times), 2, depth, 2)
+    of_rows = np.array(scales, np.int64).reshape(-1, 3)
+    times_ns = np.array(times, np.int64)
     columns = {
-        "ticker": pa.repeat(pa.scalar(ticker), len(grid)),
-        "time": pa.array(np.array(grid, np.int64) // 1000, STORED_TIME),
+        "ticker": pa.repeat(pa.scalar(ticker), len(times)),
+        "time": pa.array(times_ns // 1000, STORED_TIME),
         "is_valid": pa.array(of_rows[:, 2] == 1),
         "sequence": pa.array(sequences, pa.int64()),
     }
@@ -59,4 +138,19 @@ def sample_table(read: ReadPage, ticker: str, grid: range, depth: int) -> pa.Tab
         prices = np.array([edge or 0 for edge in edges[side::2]], np.int64)
         is_null = np.array([edge is None for edge in edges[side::2]], bool)
         columns[name] = stored_numbers(prices, of_rows[:, 0], is_null)
-    return pa.table(columns)
+    columns["time_ns"] = pa.array(times_ns)
+    columns["mid"] = _mids(columns["bids[0].price"], columns["asks[0].price"])
+    return pa.table(columns | {name: pa.array(prices, STORED_NUMBER) for name, prices in order_prices.items()})
+
+
+def _mids(bids: pa.Array, asks: pa.Array) -> pa.Array:
+    """A 19th decimal is rounded down, as in markouts."""
+    halves = pc.multiply(pc.add(bids.cast(_WIDE_NUMBER), asks.cast(_WIDE_NUMBER)), Decimal("0.5"))
+    return pc.round(halves, STORED_NUMBER.scale, "down").cast(STORED_NUMBER)
+
+
+def _order_price(cursor: BookCursor | None, order: PricedOrder, *, is_buy: bool) -> Decimal | None:
+    if cursor is None:
+        return None
+    cost = order_cost(cursor.levels, cursor.bounds, order.unit, order.size, is_buy=is_buy)
+    return None if cost is None else cost.price

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import time
 from contextlib import suppress
+from decimal import Decimal
 from functools import partial
-from typing import cast
+from typing import cast, overload
 
 from relay.errors import PeerError
 from relay.protocol.contracts import AmountUnit
@@ -18,7 +19,15 @@ from relay_client.common.arguments import checked_ticker, seconds
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
 from relay_client.connection.context import ClientContext
-from relay_client.history.book_flows import checked_depth, read_book, read_book_samples, read_book_updates
+from relay_client.history.book_flows import checked_depth, read_book, read_book_updates
+from relay_client.history.book_samples import (
+    Amounts,
+    BookBatches,
+    SampleTimes,
+    Sampling,
+    read_book_batches,
+    read_book_samples,
+)
 from relay_client.history.stored_books import BookSamples, BookUpdates
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.tick_flows import read_records
@@ -26,7 +35,7 @@ from relay_client.history.units import read_unit
 from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.options import Plan, TopicsLike, books_plan
 from relay_client.live.subscription import Subscription
-from relay_client.ticker_lists import expand_topics
+from relay_client.ticker_lists import ByTicker, expand_topics
 from relay_client.values.book import Book, BookUnavailableError
 from relay_client.values.feed_events import BookUnavailable
 
@@ -93,6 +102,7 @@ class BookCalls:
             reasons = [event.reason for event in books.events() if isinstance(event, BookUnavailable)]
         raise _none_live(ticker, timeout_s, reasons[-1] if reasons else _SILENT)
 
+    @overload
     def book_samples(
         self,
         ticker: str,
@@ -104,15 +114,102 @@ class BookCalls:
         every: SpanLike = "1s",
         depth: int = 10,
         timeout: float | None = None,
-    ) -> BookSamples:
-        """Return the stored book's best levels at regular times.
+        at: SampleTimes | None = None,
+        amounts: Amounts = "market",
+        cost_amount: int | float | str | Decimal | None = None,
+        cost_value: int | float | str | Decimal | None = None,
+    ) -> BookSamples: ...
+    @overload
+    def book_samples(
+        self,
+        ticker: list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        depth: int = 10,
+        timeout: float | None = None,
+        at: SampleTimes | None = None,
+        amounts: Amounts = "market",
+        cost_amount: int | float | str | Decimal | None = None,
+        cost_value: int | float | str | Decimal | None = None,
+    ) -> ByTicker[BookSamples]: ...
+    def book_samples(
+        self,
+        ticker: str | list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        depth: int = 10,
+        timeout: float | None = None,
+        at: SampleTimes | None = None,
+        amounts: Amounts = "market",
+        cost_amount: int | float | str | Decimal | None = None,
+        cost_value: int | float | str | Decimal | None = None,
+    ) -> BookSamples | ByTicker[BookSamples]:
+        """Return the stored book's best levels and mid price at regular times, or at given ones.
 
         Args:
+            ticker: one; or a list or a pattern, whose books are all sampled at the same times.
             start, end, last, unit: as in :meth:`history`.
             every: such as ``100ms``, ``1s`` or ``1m``. The times are its multiples.
+            at: exchange times instead of a range, in any order, which the result keeps.
+            amounts: ``base`` converts the frame's amounts, and takes ``cost_amount``, in the base asset.
+            cost_amount, cost_value: add to the frame ``buy_price`` and ``sell_price``, the mean prices of a market
+                order as in :meth:`Book.cost`. It takes every known level, whatever ``depth`` is.
         """
-        span = _span(start, end, last, unit)
-        return run(read_book_samples(self._context, ticker, span, every, depth, timeout_s=timeout))
+        sampling = Sampling.of(
+            start=start,
+            end=end,
+            last=last,
+            unit=unit,
+            every=every,
+            at=at,
+            depth=depth,
+            amounts=amounts,
+            cost_amount=cost_amount,
+            cost_value=cost_value,
+        )
+        return run(read_book_samples(self._context, ticker, sampling, timeout_s=timeout))
+
+    def book_batches(
+        self,
+        ticker: str | list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        depth: int = 10,
+        timeout: float | None = None,
+        at: SampleTimes | None = None,
+        amounts: Amounts = "market",
+        cost_amount: int | float | str | Decimal | None = None,
+        cost_value: int | float | str | Decimal | None = None,
+    ) -> BookBatches:
+        """Return the rows of :meth:`book_samples` as Arrow batches, in flat memory and without a limit.
+
+        The arguments are the same, but the times of ``at`` must ascend.
+        """
+        sampling = Sampling.of(
+            start=start,
+            end=end,
+            last=last,
+            unit=unit,
+            every=every,
+            at=at,
+            depth=depth,
+            amounts=amounts,
+            cost_amount=cost_amount,
+            cost_value=cost_value,
+        )
+        return run(read_book_batches(self._context, ticker, sampling, timeout_s=timeout))
 
     def book_updates(
         self,
@@ -199,6 +296,7 @@ class AsyncBookCalls:
                         reason = item.reason if isinstance(item, BookUnavailable) else reason
         raise _none_live(ticker, timeout_s, reason)
 
+    @overload
     async def book_samples(
         self,
         ticker: str,
@@ -210,10 +308,89 @@ class AsyncBookCalls:
         every: SpanLike = "1s",
         depth: int = 10,
         timeout: float | None = None,
-    ) -> BookSamples:
-        """Return the stored book's best levels at regular times; see :meth:`relay_client.Client.book_samples`."""
-        span = _span(start, end, last, unit)
-        return await run_async(read_book_samples(self._context, ticker, span, every, depth, timeout_s=timeout))
+        at: SampleTimes | None = None,
+        amounts: Amounts = "market",
+        cost_amount: int | float | str | Decimal | None = None,
+        cost_value: int | float | str | Decimal | None = None,
+    ) -> BookSamples: ...
+    @overload
+    async def book_samples(
+        self,
+        ticker: list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        depth: int = 10,
+        timeout: float | None = None,
+        at: SampleTimes | None = None,
+        amounts: Amounts = "market",
+        cost_amount: int | float | str | Decimal | None = None,
+        cost_value: int | float | str | Decimal | None = None,
+    ) -> ByTicker[BookSamples]: ...
+    async def book_samples(
+        self,
+        ticker: str | list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        depth: int = 10,
+        timeout: float | None = None,
+        at: SampleTimes | None = None,
+        amounts: Amounts = "market",
+        cost_amount: int | float | str | Decimal | None = None,
+        cost_value: int | float | str | Decimal | None = None,
+    ) -> BookSamples | ByTicker[BookSamples]:
+        """Return the stored book's best levels at some times; see :meth:`relay_client.Client.book_samples`."""
+        sampling = Sampling.of(
+            start=start,
+            end=end,
+            last=last,
+            unit=unit,
+            every=every,
+            at=at,
+            depth=depth,
+            amounts=amounts,
+            cost_amount=cost_amount,
+            cost_value=cost_value,
+        )
+        return await run_async(read_book_samples(self._context, ticker, sampling, timeout_s=timeout))
+
+    async def book_batches(
+        self,
+        ticker: str | list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        depth: int = 10,
+        timeout: float | None = None,
+        at: SampleTimes | None = None,
+        amounts: Amounts = "market",
+        cost_amount: int | float | str | Decimal | None = None,
+        cost_value: int | float | str | Decimal | None = None,
+    ) -> BookBatches:
+        """Return samples of books for ``async for``; see :meth:`relay_client.Client.book_batches`."""
+        sampling = Sampling.of(
+            start=start,
+            end=end,
+            last=last,
+            unit=unit,
+            every=every,
+            at=at,
+            depth=depth,
+            amounts=amounts,
+            cost_amount=cost_amount,
+            cost_value=cost_value,
+        )
+        return await run_async(read_book_batches(self._context, ticker, sampling, timeout_s=timeout))
 
     async def book_updates(
         self,

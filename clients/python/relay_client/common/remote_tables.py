@@ -164,6 +164,10 @@ class RemoteTables(TableReader):
     def market_changes(self, ticker: str) -> Sequence[Market]:
         return [Market.FromString(one) for one in self._read("MARKET_CHANGES", ticker)[0]["market"].to_pylist()]
 
+    def markets_at(self, at_ns: int, *, exchange: str = "") -> Sequence[Market]:
+        rows, _ = self._read("MARKETS_AT", within=Range(at_ns, at_ns), exchange=exchange)
+        return [Market.FromString(one) for one in rows["market"].to_pylist()]
+
     def _read(
         self, kind: str, ticker: str = "", within: Range | None = None, **fields: Any
     ) -> tuple[pa.Table, ReadPart]:

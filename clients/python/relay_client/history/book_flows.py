@@ -5,21 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from relay.errors import SettingsError
 from relay.protocol.books.journal import CHECKPOINT_NS
 from relay.protocol.books.levels import LEVELS_MAX
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range, subtract, union
-from relay.protocol.time_arguments import checked_every
 from relay.protocol.times import TIME_NS_MAX, format_ns
 from relay.protocol.v1 import request_pb2
 from relay_client.common.arguments import checked_ticker, whole
 from relay_client.common.flow import Flow, call
-from relay_client.common.times import SpanLike
 from relay_client.connection.context import ClientContext
 from relay_client.history.record_pages import RecordPages
-from relay_client.history.stored_books import BookSamples, BookUpdates
+from relay_client.history.stored_books import BookUpdates
 from relay_client.history.units import read_unit_text
 from relay_client.market_flows import check_readable
 from relay_client.values.book import Book, BookUnavailableError
@@ -35,16 +32,16 @@ __all__ = [
     "SAMPLE_DEPTH_MAX",
     "UpdatePages",
     "checked_depth",
+    "is_simulated_book",
+    "open_book_rows",
     "read_book",
     "read_book_missing",
-    "read_book_samples",
     "read_book_updates",
     "read_update_pages",
     "read_withdrawn",
 ]
 
 SAMPLE_DEPTH_MAX = 1_000
-_SAMPLED_LEVELS_MAX = 10_000_000
 _PAGE_ROWS = 16_384
 
 
@@ -80,7 +77,7 @@ def read_book(context: ClientContext, ticker: str, at_ns: int, depth: int, *, ti
     """Read the book at a time."""
     from relay.protocol.books.stored import last_update_ns, sampled, stretches_of
 
-    ticker, read = yield from _opened(context, ticker, timeout_s)
+    ticker, read = yield from open_book_rows(context, ticker, timeout_s)
     [cursor] = yield from call(lambda: list(sampled(stretches_of(read, Range(at_ns, at_ns + 1)), [at_ns])))
     if cursor is None:
         error = yield from context.read(lambda tables: _unavailable(tables, ticker, at_ns), timeout_s=timeout_s)
@@ -99,7 +96,7 @@ def read_book_missing(
     """Read the parts of a range in which the book is not known. Row numbers alone do not show withdrawn time."""
     from relay.protocol.books.stored import missing_of
 
-    ticker, read = yield from _opened(context, ticker, timeout_s)
+    ticker, read = yield from open_book_rows(context, ticker, timeout_s)
     return (yield from call(lambda: missing_of(read, span)))
 
 
@@ -109,7 +106,7 @@ def read_withdrawn(
     """Read the parts of covered ranges that a lost update has withdrawn."""
     from relay.protocol.books.stored import withdrawn_of
 
-    ticker, read = yield from _opened(context, ticker, timeout_s)
+    ticker, read = yield from open_book_rows(context, ticker, timeout_s)
     return (yield from call(lambda: withdrawn_of(read, covered, until_ns=until_ns)))
 
 
@@ -121,8 +118,8 @@ def read_book_updates(
 
     from relay.protocol.books.updates import update_pages
 
-    ticker, read = yield from _opened(context, ticker, timeout_s)
-    is_simulated = yield from _is_simulated(context, ticker, timeout_s)
+    ticker, read = yield from open_book_rows(context, ticker, timeout_s)
+    is_simulated = yield from is_simulated_book(context, ticker, timeout_s)
     pages = yield from call(lambda: list(update_pages(read, span)))
     rows = pa.concat_tables([BOOK.storage.columns.empty_table(), *(updates for updates, _, _ in pages)])
     if not len(rows):
@@ -138,44 +135,20 @@ def read_update_pages(
     """Open the updates of a range, which are read a page at a time while they are iterated."""
     from relay.protocol.books.updates import update_pages
 
-    ticker, read = yield from _opened(context, ticker, timeout_s)
+    ticker, read = yield from open_book_rows(context, ticker, timeout_s)
     return (updates for updates, _, _ in update_pages(read, span))
 
 
-def read_book_samples(
-    context: ClientContext, ticker: str, span: Range, every: SpanLike, depth: int, *, timeout_s: float | None
-) -> Flow[BookSamples]:
-    """Read the book at each multiple of an interval."""
-    from relay.protocol.books.samples import grid_of, sample_table
-
-    grid = grid_of(span, checked_every(every))
-    depth = whole("depth", depth, low=1, high=SAMPLE_DEPTH_MAX, code=ErrorCode.INVALID_LIMIT)
-    if len(grid) * depth > _SAMPLED_LEVELS_MAX:
-        raise SettingsError(
-            f"expected at most {_SAMPLED_LEVELS_MAX:,} samples times depth, got {len(grid):,} times {depth}; "
-            "read the range in parts, or run `relay job sample-books`",
-            code=ErrorCode.TOO_MANY_ROWS,
-        )
-    ticker, read = yield from _opened(context, ticker, timeout_s)
-    is_simulated = yield from _is_simulated(context, ticker, timeout_s)
-    rows = yield from call(lambda: sample_table(read, ticker, grid, depth))
-    unknown = [time_ns for time_ns, is_valid in zip(grid, rows["is_valid"].to_pylist(), strict=True) if not is_valid]
-    missing = union(Range(time_ns, min(time_ns + grid.step, span.end_ns)) for time_ns in unknown)
-    if len(unknown) == len(grid):
-        yield from check_readable(context, ticker, timeout_s=timeout_s)
-        missing = [span] if grid else []
-    unit = yield from read_unit_text(context, ticker, timeout_s=timeout_s)
-    return BookSamples(ticker, span, tuple(missing), is_simulated, rows, unit)
-
-
-def _opened(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[tuple[str, ReadPage]]:
+def open_book_rows(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[tuple[str, ReadPage]]:
+    """Return the checked ticker, and the reader of its stored rows."""
     context.session.check_usable()
     ticker = checked_ticker(ticker)
     reply = yield from context.located(timeout_s=timeout_s)
     return ticker, UpdatePages(context, reply).rows_of(ticker)
 
 
-def _is_simulated(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[bool]:
+def is_simulated_book(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[bool]:
+    """Return whether a ticker's rows come from a simulated exchange."""
     if not RelayInfo.of((yield from context.located(timeout_s=timeout_s))).simulates(ticker):
         return False
     return not (yield from context.read(lambda tables: tables.is_imported(ticker), timeout_s=timeout_s))

@@ -12,7 +12,8 @@ from relay.errors import SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import QUOTE, TICK
 from relay.protocol.ranges import Range, subtract
-from relay.protocol.time_arguments import SpanLike, checked_every
+from relay.protocol.research_arguments import checked_markouts
+from relay.protocol.time_arguments import SpanLike
 from relay_client.common.arguments import flag, items
 from relay_client.common.flow import Flow, call
 from relay_client.history.record_pages import RecordPages
@@ -30,7 +31,6 @@ if TYPE_CHECKING:
 __all__ = ["Markouts", "checked_join", "quoted_batches", "quoted_ticks"]
 
 Markouts = SpanLike | Iterable[SpanLike]
-_MARKOUTS_MAX = 32
 
 
 def checked_join(*, with_quote: bool, markouts: Markouts) -> QuoteJoin | None:
@@ -40,9 +40,7 @@ def checked_join(*, with_quote: bool, markouts: Markouts) -> QuoteJoin | None:
         return None
     from relay.tables.quote_joins import QuoteJoin
 
-    if len(given) > _MARKOUTS_MAX:
-        raise SettingsError(f"expected at most {_MARKOUTS_MAX} markouts, got {len(given)}; ask for the others later")
-    return QuoteJoin(with_quote, dict(map(_markout, given)))
+    return QuoteJoin(with_quote, checked_markouts(given))
 
 
 def quoted_ticks(
@@ -76,21 +74,6 @@ def quoted_batches(
         )
     add = yield from _adder(context, ticker, batches.span, join, timeout_s)
     return batches.mapped(add, pa.schema([*batches.schema, *join.columns]))
-
-
-def _markout(given: SpanLike) -> tuple[str, int]:
-    """Return its column and its offset."""
-    if isinstance(given, timedelta):
-        milliseconds = given // timedelta(milliseconds=1)
-        given = f"{milliseconds}ms" if milliseconds % 1_000 else f"{milliseconds // 1_000}s"
-    text = given.strip() if isinstance(given, str) else ""
-    try:
-        offset_ns = checked_every(text.removeprefix("-"))
-    except SettingsError:
-        raise SettingsError(
-            f"markouts: expected spans such as 100ms, 1s, 5m or -1s, got {given!a:.80}", code=ErrorCode.INVALID_TIME
-        ) from None
-    return f"mid_{text}", -offset_ns if text.startswith("-") else offset_ns
 
 
 def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout_s: float | None) -> Flow[StoredTicks]:

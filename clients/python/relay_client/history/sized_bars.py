@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
-from decimal import Decimal, InvalidOperation
 from functools import partial
 from typing import TYPE_CHECKING
 
-from relay.errors import SettingsError
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range, describe
-from relay.protocol.scaled import is_storable
+from relay.protocol.research_arguments import checked_size
 from relay_client.common.arguments import check_choice, checked_ticker
 from relay_client.common.flow import Flow, call, run_async
 from relay_client.common.frames import Tabular
@@ -83,7 +81,7 @@ def read_trade_bars(
     from relay.tables.trade_sums import TRADE_COLUMNS
 
     check_choice("by", by, ("count", "amount", "value"))
-    exact = _checked_size(size, is_whole=by == "count")
+    exact = checked_size("size", size, is_whole=by == "count")
     ticker = checked_ticker(ticker)
     report = (yield from read_reports(context, TICK, [ticker], span, timeout_s=timeout_s))[ticker]
     yield from check_reported(context, report, timeout_s=timeout_s)
@@ -94,15 +92,3 @@ def read_trade_bars(
         return sized_bars(ticker, trades, by=by, size=exact, missing=report.missing_ranges)
 
     return TradeBars(ticker, span, report.missing_ranges, tables)
-
-
-def _checked_size(size: object, *, is_whole: bool) -> Decimal:
-    try:
-        exact = Decimal(str(size))
-        is_valid = exact > 0 and is_storable(exact) and not (is_whole and exact % 1)
-    except InvalidOperation:
-        is_valid = False
-    if not is_valid:
-        what = "a whole number of trades" if is_whole else "a number with at most 18 decimals"
-        raise SettingsError(f"size: expected {what}, above 0 and below 10^20, got {size!a:.80}")
-    return exact

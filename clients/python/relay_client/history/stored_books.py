@@ -7,15 +7,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from relay.protocol.books.levels import PriceLevels
-from relay.protocol.contracts import AmountUnit, parse_unit
+from relay.protocol.contracts import BASE_UNIT, AmountUnit, parse_unit
 from relay.protocol.kinds.book.value import BookUpdate
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range, describe
 from relay.protocol.scaled import decimals_needed, plain_text, to_scaled
 from relay_client.common.frames import Tabular, row_at
-from relay_client.common.times import parse_time_ns
 from relay_client.history.outcome import RequestStatus
-from relay_client.values.book import Book
+from relay_client.values.book import Book, known_unit
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -94,14 +93,22 @@ class BookUpdates(_StoredBooks[BookUpdate]):
         return cast("BookUpdate", BOOK.value(BOOK, BOOK.message(**BOOK.storage.series_fields(row))))
 
 
+@dataclass(frozen=True, slots=True, repr=False, eq=False)
 class BookSamples(_StoredBooks[Book | None]):
-    """The book at each time of a grid; None, or a row of nulls, where it is not known or not complete."""
+    """The book at each of some times; None, or a row of nulls, where it is not known or not complete."""
 
-    __slots__ = ()
+    _is_in_base: bool = False
+
+    @property
+    def amount_unit(self) -> AmountUnit | None:
+        """What an amount of 1 is in the frame; None for a contract whose size is not known."""
+        return BASE_UNIT.named(self.ticker) if self._is_in_base else parse_unit(self.ticker, self._unit)
 
     def to_arrow(self) -> pa.Table:
-        """Return ``time``, ``is_valid``, ``sequence``, ``asks[0].price`` to ``bids[N].amount``, and the known range."""
-        return self._rows
+        """Return ``time``, ``is_valid``, ``sequence``, ``asks[0].price`` to ``bids[N].amount``, and ``mid``."""
+        from relay.protocol.books.samples import in_base_asset
+
+        return in_base_asset(self._rows, known_unit(self.ticker, self._unit)) if self._is_in_base else self._rows
 
     def _value(self, row: Mapping[str, Any]) -> Book | None:
         if not row["is_valid"]:
@@ -117,6 +124,5 @@ class BookSamples(_StoredBooks[Book | None]):
             )
 
         levels.apply_json(side("bids"), side("asks"), 0)
-        time_ns = parse_time_ns(row["time"])
         low, high = (None if edge is None else to_scaled(edge, levels.decimals[0]) for edge in edges)
-        return Book(self.ticker, levels, depth, time_ns, 0, row["sequence"], (low, high), self._unit)
+        return Book(self.ticker, levels, depth, row["time_ns"], 0, row["sequence"], (low, high), self._unit)

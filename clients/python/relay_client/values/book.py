@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, overload
+from typing import TYPE_CHECKING, Any, Literal, overload
 
-from relay.errors import PeerError
+from relay.errors import PeerError, SettingsError
+from relay.protocol.books.cost import Cost, OrderSize, order_cost
 from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, known_counts, narrowed
 from relay.protocol.codes import ErrorCode
 from relay.protocol.contracts import AmountUnit, parse_unit
 from relay.protocol.kinds.book.value import Level
 from relay.protocol.kinds.quote.value import mid_price
 from relay.protocol.ranges import Range
+from relay.protocol.research_arguments import checked_size
 from relay.protocol.scaled import from_scaled, plain_text
 from relay.protocol.times import format_ns
 from relay_client.common.frames import Tabular
@@ -21,7 +23,7 @@ from relay_client.common.frames import Tabular
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["Book", "BookUnavailableError", "Side"]
+__all__ = ["Book", "BookUnavailableError", "Cost", "Side", "known_unit"]
 
 
 class BookUnavailableError(PeerError):
@@ -161,6 +163,32 @@ class Book(Tabular):
         low, high = (None if one is None else from_scaled(one, self._levels.decimals[0]) for one in bounds)
         return low, high
 
+    def cost(
+        self,
+        side: Literal["buy", "sell"],
+        *,
+        amount: int | float | str | Decimal | None = None,
+        value: int | float | str | Decimal | None = None,
+    ) -> Cost | None:
+        """Return what a market order would cost; None if the levels within :attr:`complete_range` do not fill it.
+
+        Args:
+            side: ``buy`` takes the asks, and ``sell`` the bids.
+            amount, value: its size, either in :attr:`amount_unit` or in the quote asset.
+
+        Raises:
+            SettingsError: an argument is wrong, or the size of the contract is not known.
+        """
+        if side not in ("buy", "sell"):
+            raise SettingsError(f"expected side 'buy' or 'sell', got {side!a:.80}")
+        if (amount is None) == (value is None):
+            raise SettingsError(f"expected either amount or value, got {'neither' if amount is None else 'both'}")
+        if amount is None:
+            size = OrderSize("value", checked_size("value", value))
+        else:
+            size = OrderSize("amount", checked_size("amount", amount))
+        return order_cost(self._levels, self._bounds, known_unit(self.ticker, self._unit), size, is_buy=side == "buy")
+
     def as_dict(self) -> dict[str, Any]:
         """Return it for JSON, with numbers as text."""
         sides = {"bids": self.bids, "asks": self.asks}
@@ -214,6 +242,17 @@ class Book(Tabular):
 
     def _index(self) -> list[str]:
         return ["side", "level"]
+
+
+def known_unit(ticker: str, text: str) -> AmountUnit:
+    """Return the unit that a message names, for a result that would be wrong without it."""
+    unit = parse_unit(ticker, text)
+    if unit is None:
+        raise SettingsError(
+            f"expected a known contract size for {ticker}, but no stored market list states it; "
+            f"fetch the list with `relay symbols {ticker}`, or use the amounts as they are"
+        )
+    return unit
 
 
 def _unpickled(ticker: str, decimals: tuple[int, int], parts: list[bytes], rest: tuple[Any, ...]) -> Book:

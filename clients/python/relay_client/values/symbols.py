@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields
 from decimal import Decimal
 from itertools import pairwise
+from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from relay.errors import RelayError
@@ -122,6 +123,8 @@ class SymbolList(list[Symbol], Tabular):
     notices: tuple[str, ...] = ()
     error: RelayError | None = None
     """Set while contracts were asked for and their host has not answered, so that some may be missing."""
+    known_from_ns: Mapping[str, int] = MappingProxyType({})
+    """With ``at``: by exchange, from when its markets are known. ``notices`` names those known only after ``at``."""
 
     def to_arrow(self) -> pa.Table:
         """Return one row for each market."""

@@ -1,0 +1,282 @@
+"""Flows that sample the stored books of one ticker or several: whole, or in batches."""
+
+from __future__ import annotations
+
+import time
+from array import array
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal
+
+from relay.errors import PeerError, SettingsError
+from relay.protocol.books.cost import OrderSize
+from relay.protocol.codes import ErrorCode
+from relay.protocol.contracts import AmountUnit, parse_unit
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.ranges import Range, union
+from relay.protocol.research_arguments import checked_size
+from relay.protocol.time_arguments import checked_every
+from relay.protocol.times import TimeUnit
+from relay_client.common.arguments import check_choice, whole
+from relay_client.common.flow import Flow, call, run_async
+from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
+from relay_client.history.book_flows import SAMPLE_DEPTH_MAX, is_simulated_book, open_book_rows
+from relay_client.history.stored_books import BookSamples
+from relay_client.history.units import read_unit_text
+from relay_client.market_flows import check_readable, noting_unknown, warn_unknown
+from relay_client.ticker_lists import ByTicker, expand_tickers, is_several
+from relay_client.values.book import known_unit
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from relay.protocol.books.samples import PricedOrder
+    from relay.protocol.books.stored import ReadPage
+    from relay_client.connection.context import ClientContext
+
+__all__ = ["Amounts", "BookBatches", "SampleTimes", "Sampling", "read_book_batches", "read_book_samples"]
+
+Amounts = Literal["market", "base"]
+SampleTimes = TimeLike | Iterable[TimeLike]
+_SAMPLED_LEVELS_MAX = 10_000_000
+_BATCH_LEVELS = 200_000
+
+
+@dataclass(frozen=True, slots=True)
+class Sampling:
+    """The checked arguments of a call.
+
+    Attributes:
+        times: in the caller's order.
+        step_ns: the time that a sample stands for.
+    """
+
+    span: Range
+    times: Sequence[int]
+    step_ns: int
+    depth: int
+    is_in_base: bool
+    order: OrderSize | None
+
+    @classmethod
+    def of(
+        cls,
+        *,
+        start: TimeLike | None,
+        end: TimeLike | None,
+        last: SpanLike | None,
+        unit: TimeUnit | None,
+        every: SpanLike,
+        at: SampleTimes | None,
+        depth: int,
+        amounts: Amounts,
+        cost_amount: object,
+        cost_value: object,
+    ) -> Sampling:
+        """Check them."""
+        from relay.protocol.books.samples import grid_of
+
+        depth = whole("depth", depth, low=1, high=SAMPLE_DEPTH_MAX, code=ErrorCode.INVALID_LIMIT)
+        check_choice("amounts", amounts, ("market", "base"))
+        is_in_base = amounts == "base"
+        order = _order(cost_amount, cost_value, is_in_base=is_in_base)
+        if at is None:
+            span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
+            grid = grid_of(span, checked_every(every))
+            return cls(span, grid, grid.step, depth, is_in_base, order)
+        if any(one is not None for one in (start, end, last)) or every != "1s":
+            raise SettingsError(
+                "expected either at, or a range with every, got both; leave one out", code=ErrorCode.INVALID_RANGE
+            )
+        times = _times(at, unit)
+        return cls(Range(min(times, default=0), max(times, default=-1) + 1), times, 1, depth, is_in_base, order)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class BookBatches:
+    """Samples of books as Arrow batches, in flat memory. Iterate it with ``for`` or ``async for``.
+
+    The rows ascend by time, and those of one time are in one batch, in the order of ``tickers``.
+
+    Attributes:
+        schema: of every batch: the columns of :class:`BookSamples`.
+        unknown: the tickers that were left out, because they are neither listed nor stored.
+    """
+
+    tickers: tuple[str, ...]
+    span: Range
+    schema: pa.Schema
+    unknown: tuple[str, ...]
+    _batches: Callable[[], Iterator[pa.RecordBatch]]
+
+    def __iter__(self) -> Iterator[pa.RecordBatch]:
+        return self._batches()
+
+    async def __aiter__(self) -> AsyncIterator[pa.RecordBatch]:
+        batches = iter(self)
+        while (batch := await run_async(call(partial(next, batches, None)))) is not None:
+            yield batch
+
+    def to_reader(self) -> pa.RecordBatchReader:
+        """Return the batches as a stream, which DuckDB, polars and pyarrow's writers accept."""
+        import pyarrow as pa
+
+        return pa.RecordBatchReader.from_batches(self.schema, iter(self))
+
+
+@dataclass(frozen=True, slots=True)
+class _Source:
+    """One ticker's stored book. ``converted`` is the unit of its amounts, if they are wanted in the base asset."""
+
+    ticker: str
+    read: ReadPage
+    unit_text: str
+    converted: AmountUnit | None
+    order: PricedOrder | None
+
+
+def read_book_samples(
+    context: ClientContext, tickers: str | Iterable[str], sampling: Sampling, *, timeout_s: float | None
+) -> Flow[BookSamples | ByTicker[BookSamples]]:
+    """Read the books at the same times."""
+    names = yield from _names(context, tickers, sampling, timeout_s)
+    count = len(sampling.times) * len(names)
+    if count * sampling.depth > _SAMPLED_LEVELS_MAX:
+        raise SettingsError(
+            f"expected at most {_SAMPLED_LEVELS_MAX:,} samples times depth, got {count:,} times {sampling.depth}; "
+            "read the range in parts or with book_batches(), or run `relay job sample-books`",
+            code=ErrorCode.TOO_MANY_ROWS,
+        )
+    if not is_several(tickers):
+        return (yield from _samples(context, names[0], sampling, timeout_s))
+    found = ByTicker[BookSamples]()
+    unknown: dict[str, PeerError] = {}
+    for name in names:
+        with noting_unknown(name, unknown):
+            found[name] = yield from _samples(context, name, sampling, timeout_s)
+    found.unknown = _left_out(unknown, names)
+    return found
+
+
+def read_book_batches(
+    context: ClientContext, tickers: str | Iterable[str], sampling: Sampling, *, timeout_s: float | None
+) -> Flow[BookBatches]:
+    """Open the books, which are sampled while the batches are iterated."""
+    from relay.protocol.books.samples import sample_table
+
+    if _ascending_order(sampling.times) is not None:
+        raise SettingsError("at: expected ascending times for batches; sort them", code=ErrorCode.INVALID_TIME)
+    names = yield from _names(context, tickers, sampling, timeout_s)
+    sources: list[_Source] = []
+    unknown: dict[str, PeerError] = {}
+    for name in names:
+        with noting_unknown(name, unknown):
+            source = yield from _source(context, name, sampling, timeout_s)
+            yield from check_readable(context, source.ticker, timeout_s=timeout_s)
+            sources.append(source)
+    left_out = _left_out(unknown, names)
+    schema = sample_table(sources[0].read, "", (), sampling.depth, sources[0].order).schema
+    kept = tuple(source.ticker for source in sources)
+    return BookBatches(kept, sampling.span, schema, left_out, partial(_batches, sources, sampling))
+
+
+def _order(amount: object, value: object, *, is_in_base: bool) -> OrderSize | None:
+    if amount is not None and value is not None:
+        raise SettingsError("expected cost_amount or cost_value, got both; leave one out")
+    if amount is not None:
+        return OrderSize("base" if is_in_base else "amount", checked_size("cost_amount", amount))
+    return None if value is None else OrderSize("value", checked_size("cost_value", value))
+
+
+def _times(at: SampleTimes, unit: TimeUnit | None) -> Sequence[int]:
+    import pyarrow as pa
+
+    given = at.to_pylist() if isinstance(at, pa.Array | pa.ChunkedArray) else at
+    several: Iterable[Any] = given if isinstance(given, Iterable) and not isinstance(given, str | bytes) else [given]
+    return array("q", (parse_time_ns(one, unit=unit, what="at") for one in several))
+
+
+def _ascending_order(times: Sequence[int]) -> pa.Array | None:
+    """Return the indexes that sort the times; None if they ascend already."""
+    import numpy as np
+    import pyarrow as pa
+
+    if isinstance(times, range) or (np.diff(times) >= 0).all():
+        return None
+    return pa.array(np.argsort(times, kind="stable"))
+
+
+def _names(
+    context: ClientContext, tickers: str | Iterable[str], sampling: Sampling, timeout_s: float | None
+) -> Flow[list[str]]:
+    if not is_several(tickers):
+        return [tickers]  # type: ignore[list-item]
+    since_ns = sampling.span.start_ns
+    return (yield from expand_tickers(context, tickers, kind=BOOK.name, since_ns=since_ns, timeout_s=timeout_s))
+
+
+def _left_out(unknown: dict[str, PeerError], names: Sequence[str]) -> tuple[str, ...]:
+    if len(unknown) == len(names):
+        raise unknown[names[0]]
+    warn_unknown(unknown)
+    return tuple(unknown)
+
+
+def _source(context: ClientContext, ticker: str, sampling: Sampling, timeout_s: float | None) -> Flow[_Source]:
+    from relay.protocol.books.samples import PricedOrder
+
+    ticker, read = yield from open_book_rows(context, ticker, timeout_s)
+    text = yield from read_unit_text(context, ticker, timeout_s=timeout_s)
+    if not sampling.is_in_base and sampling.order is None:
+        return _Source(ticker, read, text, None, None)
+    if parse_unit(ticker, text) is None:
+        yield from check_readable(context, ticker, timeout_s=timeout_s)
+    unit = known_unit(ticker, text)
+    order = None if sampling.order is None else PricedOrder(sampling.order, unit)
+    return _Source(ticker, read, text, unit if sampling.is_in_base else None, order)
+
+
+def _samples(context: ClientContext, ticker: str, sampling: Sampling, timeout_s: float | None) -> Flow[BookSamples]:
+    source = yield from _source(context, ticker, sampling, timeout_s)
+    is_simulated = yield from is_simulated_book(context, source.ticker, timeout_s)
+    rows = yield from call(partial(_rows, source, sampling))
+    span = sampling.span
+    pairs = zip(sampling.times, rows["is_valid"].to_pylist(), strict=True)
+    unknown = [time_ns for time_ns, is_valid in pairs if not is_valid]
+    missing = union(Range(time_ns, min(time_ns + sampling.step_ns, span.end_ns)) for time_ns in unknown)
+    if len(unknown) == len(rows):
+        yield from check_readable(context, source.ticker, timeout_s=timeout_s)
+        missing = [span] if unknown else []
+    is_converted = source.converted is not None
+    return BookSamples(source.ticker, span, tuple(missing), is_simulated, rows, source.unit_text, is_converted)
+
+
+def _rows(source: _Source, sampling: Sampling) -> pa.Table:
+    import pyarrow.compute as pc
+
+    from relay.protocol.books.samples import sample_table
+
+    order = _ascending_order(sampling.times)
+    times = sampling.times if order is None else sorted(sampling.times)
+    rows = sample_table(source.read, source.ticker, times, sampling.depth, source.order)
+    return rows if order is None else rows.take(pc.sort_indices(order))
+
+
+def _batches(sources: Sequence[_Source], sampling: Sampling) -> Iterator[pa.RecordBatch]:
+    import numpy as np
+    import pyarrow as pa
+
+    from relay.protocol.books.samples import in_base_asset, sample_tables
+
+    rows = max(1, _BATCH_LEVELS // (max(sampling.depth, 10) * len(sources)))
+    each = [
+        sample_tables(one.read, one.ticker, sampling.times, sampling.depth, one.order, rows=rows) for one in sources
+    ]
+    for tables in zip(*each, strict=True):
+        pairs = zip(tables, sources, strict=True)
+        whole = pa.concat_tables(
+            in_base_asset(table, one.converted) if one.converted else table for table, one in pairs
+        )
+        by_time = np.arange(len(whole)).reshape(len(sources), -1).T.ravel()
+        yield from whole.take(by_time).combine_chunks().to_batches()

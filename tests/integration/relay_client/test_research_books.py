@@ -1,0 +1,210 @@
+"""Samples of books, the cost of orders and past market lists, against plain loops over a truth that has holes."""
+
+import asyncio
+import random
+from decimal import Decimal
+from fractions import Fraction
+
+import pandas as pd
+import pyarrow as pa
+import pytest
+
+from relay.errors import PeerError, SettingsError
+from relay.tables.reader import open_tables
+from relay_client import AsyncClient
+from relay_client.history import book_flows, book_samples
+from tests.support.books import levels_of
+from tests.support.client_world import ready_world
+from tests.support.reader import running_reader
+from tests.support.research import MS, START_NS, made_up_book, order_price, rounded, store_books, store_listings
+
+SPOT, LINEAR, INVERSE, UNSIZED = "B/USDT.BINANCE", "B/USDT:USDT.OKX", "B/USD:B.OKX", "C/USDT:USDT.OKX"
+UNITS = {SPOT: {}, LINEAR: {"size": "0.01"}, INVERSE: {"size": 100, "is_inverse": True}}
+BOOKS = {ticker: made_up_book(ticker, seed) for seed, ticker in enumerate([*UNITS, UNSIZED])}
+GRID = {"start": START_NS - 1_000 * MS, "end": START_NS + 14_000 * MS, "unit": "ns", "every": "100ms"}
+TIMES = range(GRID["start"], GRID["end"], 100 * MS)
+DAY_NS = 86_400 * 10**9
+CONTRACTS = {
+    LINEAR: {"contract_size": "0.01", "contract_asset": "B", "segment": "swap"},
+    INVERSE: {"contract_size": "100", "contract_asset": "USD", "is_inverse": True, "segment": "swap"},
+}
+LISTINGS = [
+    (START_NS, {SPOT: {"price_increment": "0.01"}, "OLD/USDT.BINANCE": {}}),
+    (START_NS + DAY_NS, {"B/USDT.OKX": {}}),
+    (START_NS + 2 * DAY_NS, {SPOT: {"price_increment": "0.1"}, "NEW/USDT.BINANCE": {}}),
+    (START_NS + 3 * DAY_NS, {"B/USDT.OKX": {}, **CONTRACTS}),
+]
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory):
+    with ready_world(tmp_path_factory.mktemp("books")) as running:
+        store_books(running.tables, list(BOOKS.values()))
+        store_listings(running.tables, LISTINGS)
+        with running_reader(running.tables) as running.reader:
+            yield running
+
+
+@pytest.fixture(params=["direct", "reader"])
+def client(request, world, monkeypatch):
+    monkeypatch.setattr(book_flows, "_PAGE_ROWS", 60)
+    monkeypatch.setattr(book_samples, "_BATCH_LEVELS", 1_000)
+    with world.client(reader_endpoint=world.reader if request.param == "reader" else "off") as opened:
+        yield opened
+
+
+def base_amount(level, *, size=1, is_inverse=False):
+    price, amount = map(Fraction, level)
+    return rounded(amount * Fraction(size) / (price if is_inverse else 1))
+
+
+def test_several_markets_share_a_grid_with_amounts_in_the_base_asset(client):
+    samples = client.book_samples(list(UNITS), **GRID, depth=2, amounts="base")
+    for ticker, unit in UNITS.items():
+        states = list(map(BOOKS[ticker].at, TIMES))
+        rows = samples[ticker].to_arrow().to_pydict()
+        assert rows["time_ns"] == list(TIMES)
+        assert rows["mid"] == [one and (one.bids[0][0] + one.asks[0][0]) / 2 for one in states]
+        assert rows["asks[0].amount"] == [one and base_amount(one.asks[0], **unit) for one in states]
+        assert str(samples[ticker].amount_unit) == "1 B"
+        assert 0 < states.count(None) < len(states) / 2
+    assert samples.to_df()["mid"].unstack("ticker").shape == (len(TIMES), len(UNITS))
+    assert set(client.book_samples("B/*", **GRID, depth=1)) == set(UNITS)
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_books_at_given_times_come_in_the_order_of_the_times(client, seed):
+    chance = random.Random(seed)
+    book = BOOKS[SPOT]
+    times = [chance.choice(book.states).time_ns + chance.choice([-1, 0, 1, 30 * MS]) for _ in range(150)]
+    times += [times[0], START_NS - DAY_NS, START_NS + 700_000 * MS, START_NS + DAY_NS]
+    samples = client.book_samples(SPOT, at=times, unit="ns", depth=30)
+    states = list(map(book.at, times))
+    assert [one and (one.time_ns, levels_of(one)) for one in samples] == [
+        state and (time_ns, (state.bids, state.asks)) for time_ns, state in zip(times, states, strict=True)
+    ]
+    unknown = {time_ns for time_ns, state in zip(times, states, strict=True) if state is None}
+    assert {at for hole in samples.missing for at in range(hole.start_ns, hole.end_ns)} == unknown
+
+
+def test_times_may_come_from_a_frame(client):
+    times = [state.time_ns for state in BOOKS[SPOT].states[:3]]
+    index = pd.to_datetime(times, utc=True)
+    for given in (index, index.to_series(), pa.array(index), [one.isoformat() for one in index]):
+        assert client.book_samples(SPOT, at=given).to_arrow()["time_ns"].to_pylist() == times
+    assert len(client.book_samples(SPOT, at=index[0])) == 1
+    assert len(client.book_samples(SPOT, at=[], cost_value=1).to_df()) == 0
+
+
+@pytest.mark.parametrize(
+    ("ticker", "arguments", "wanted"),
+    [
+        (SPOT, {"cost_value": 1_234.5}, {"value": "1234.5"}),
+        (LINEAR, {"cost_amount": 12}, {"amount": 12}),
+        (LINEAR, {"cost_amount": "0.12", "amounts": "base"}, {"base": "0.12"}),
+        (INVERSE, {"cost_value": 1_200}, {"value": 1_200}),
+        (INVERSE, {"cost_amount": 12, "amounts": "base"}, {"base": 12}),
+    ],
+)
+def test_a_sampled_order_takes_all_known_levels_and_none_beyond(client, ticker, arguments, wanted):
+    rows = client.book_samples(ticker, **GRID, depth=1, **arguments).to_arrow().to_pydict()
+    states = list(map(BOOKS[ticker].at, TIMES))
+    for column, side in (("buy_price", "asks"), ("sell_price", "bids")):
+        expected = [one and rounded(order_price(getattr(one, side), **UNITS[ticker], **wanted)) for one in states]
+        assert rows[column] == expected
+        assert states.count(None) < expected.count(None) < len(expected)
+
+
+def test_a_book_prices_an_order_within_its_own_levels(client):
+    state = BOOKS[INVERSE].states[-1]
+    book = client.book(INVERSE, at=state.time_ns, unit="ns")
+    amount = state.bids[0][1] + state.bids[1][1] / 2
+    price = order_price(state.bids, **UNITS[INVERSE], amount=amount)
+    cost = book.cost("sell", amount=amount)
+    assert (cost.price, cost.worst_price) == (rounded(price), state.bids[1][0])
+    assert (cost.amount, cost.value, cost.slippage) == (amount, 100 * amount, rounded(1 - price / 100))
+    assert book.cost("sell", value=100 * amount) == cost
+    known = sum(amount for _, amount in state.asks)
+    assert book.cost("buy", amount=known).worst_price == state.asks[-1][0]
+    assert book.cost("buy", amount=known + Decimal("0.01")) is None
+    for depth, expected in ((2, cost), (1, None)):
+        [sample] = client.book_samples(INVERSE, at=[state.time_ns], unit="ns", depth=depth)
+        assert sample.cost("sell", amount=amount) == expected
+
+
+def test_batches_hold_the_same_rows_by_time_also_for_the_async_client(world, client):
+    arguments = GRID | {"depth": 3, "amounts": "base", "cost_value": 20}
+
+    async def read():
+        async with AsyncClient(settings=world.settings()) as other:
+            batches = [batch async for batch in await other.book_batches(list(UNITS), **arguments)]
+            past = await other.symbols(at=START_NS, unit="ns")
+            return batches, await other.book_samples(list(UNITS), **arguments), past
+
+    batches, samples, past = asyncio.run(read())
+    assert len(batches) > 1
+    expected = samples.to_arrow().sort_by("time_ns")
+    assert pa.Table.from_batches(batches) == expected
+    assert client.book_batches(list(UNITS), **arguments).to_reader().read_all() == expected
+    assert past == client.symbols(at=START_NS, unit="ns")
+
+
+def test_wrong_arguments_say_what_is_expected(client):
+    for arguments, expected in (
+        (GRID | {"at": [START_NS]}, "either at, or a range"),
+        ({"at": [START_NS]}, "has no unit"),
+        ({"at": [None]}, "expected an aware datetime"),
+        (GRID | {"amounts": "quote"}, "base"),
+        (GRID | {"cost_value": 1, "cost_amount": 1}, "got both"),
+        (GRID | {"cost_value": -1}, "cost_value: expected a number"),
+        ({"last": "1d", "depth": 60}, "book_batches"),
+    ):
+        with pytest.raises(SettingsError, match=expected):
+            client.book_samples([SPOT, LINEAR], **arguments)
+    with pytest.raises(SettingsError, match="ascending"):
+        client.book_batches(SPOT, at=[START_NS + 1, START_NS], unit="ns")
+    with pytest.raises(SettingsError, match="known contract size"):
+        client.book_samples(UNSIZED, **GRID, amounts="base")
+    book = client.book(SPOT, at=BOOKS[SPOT].states[0].time_ns, unit="ns")
+    for side, size, expected in (("bid", {"amount": 1}, "'buy' or 'sell'"), ("buy", {}, "got neither")):
+        with pytest.raises(SettingsError, match=expected):
+            book.cost(side, **size)
+
+
+def test_the_markets_of_a_past_day_include_those_delisted_since(client):
+    def listed(days, **more):
+        found = client.symbols(at=START_NS + days * DAY_NS, unit="ns", **more)
+        return [(one.ticker, one.status, one.price_increment) for one in found]
+
+    assert listed(1, exchange="binance") == [(SPOT, "ACTIVE", "0.01"), ("OLD/USDT.BINANCE", "ACTIVE", "")]
+    assert listed(2, exchange="binance") == [
+        (SPOT, "ACTIVE", "0.1"),
+        ("NEW/USDT.BINANCE", "ACTIVE", ""),
+        ("OLD/USDT.BINANCE", "DELISTED", ""),
+    ]
+    assert listed(1, ticker="NEW/USDT.BINANCE") == []
+    assert listed(3, text=":USDT") == listed(3, ticker=LINEAR) == [(LINEAR, "ACTIVE", "")]
+    assert len(listed(3, limit=2)) == 2
+
+
+def test_past_markets_say_from_when_they_are_known(client):
+    first = client.symbols(at=START_NS, unit="ns")
+    assert first.known_from_ns == {"BINANCE": START_NS, "OKX": START_NS + DAY_NS}
+    assert [notice.split(" from ")[0] for notice in first.notices] == ["the markets of OKX are known only"]
+    later = client.symbols(exchange="OKX", contracts=True, at=START_NS + DAY_NS, unit="ns")
+    assert ([one.ticker for one in later], later.known_from_ns) == (["B/USDT.OKX"], {"OKX": START_NS + 3 * DAY_NS})
+    for arguments, expected in (
+        ({"at": START_NS - 1}, "BINANCE are known only from"),
+        ({"at": START_NS + DAY_NS, "ticker": LINEAR}, "OKX swap are known only from"),
+        ({"at": START_NS, "exchange": "KRAKEN"}, "no list of KRAKEN is stored"),
+    ):
+        with pytest.raises(PeerError, match=expected):
+            client.symbols(**arguments, unit="ns")
+    for arguments, expected in (({"at": "2099-01-01"}, "a past time"), ({"at": "2024-01-01", "refresh": True}, "both")):
+        with pytest.raises(SettingsError, match=expected):
+            client.symbols(**arguments)
+
+
+def test_past_markets_are_narrowed_to_a_users_ticker_list(world):
+    found = open_tables(world.tables).markets_at(START_NS + 9 * DAY_NS, allowed=["OLD/*"])
+    assert {one.market_id for one in found} == {"OLD/USDT.BINANCE"}
