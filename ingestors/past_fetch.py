@@ -93,7 +93,7 @@ class PastFetch:
                 self._covered += plans[-1].ranges
         if failure is not None and not any(plan.ranges for plan in plans):
             raise failure
-        costs = [plan.cost for plan in plans if plan.rows] or [plan.cost for plan in plans[-1:]]
+        costs = [plan.cost for plan in plans if plan.rows or plan.ranges] or [plan.cost for plan in plans[-1:]]
         return JobResult(True, sum(plan.rows for plan in plans), message="; ".join(costs))
 
     async def _fetch(self, sources: Sequence[PastSource], task: PastTask) -> JobResult:

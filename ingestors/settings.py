@@ -194,6 +194,7 @@ class IngestorSettings(_Base):
             self.proxy_url.get_secret_value(),
             self.request_timeout_seconds,
             self.spill_path,
+            self.public_data,
         )
 
     def inherited_public_data(self) -> tuple[str, ...]:

@@ -47,6 +47,12 @@ class ExchangeConfig(Generic[SettingsT]):
     proxy_url: str = field(default="", repr=False)
     timeout_seconds: int = 15
     download_folder: Path = field(default_factory=lambda: Path(tempfile.gettempdir()))
+    public_data: Collection[str] = ()
+
+    def archive_url(self, key: str, switch: str) -> str:
+        """Return the URL of an archive if it is set, or if ``public_data`` has the switch; otherwise an empty text."""
+        is_on = key in self.own.model_fields_set or switch in self.public_data
+        return self.url(key).rstrip("/") if is_on and getattr(self.own, key) else ""
 
     def url(self, key: str) -> str:
         """Return the URL of a host by its setting. Adapters take every URL from here.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import io
+import tarfile
 import zipfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -22,7 +23,7 @@ _HEAD_BYTES = 256 * 1024
 
 
 class FileContent:
-    """A plain, gzip or zip file that can be read more than once.
+    """A plain, gzip, tar.gz or zip file that can be read more than once.
 
     Attributes:
         compression: ``gzip``, ``zip`` or empty.
@@ -35,8 +36,18 @@ class FileContent:
         with path.open("rb") as file:
             magic = file.read(4)
         self.compression = "gzip" if magic[:2] == b"\x1f\x8b" else "zip" if magic == b"PK\x03\x04" else ""
+        self._is_tar = False
+        self.head = self._read_head()
+        if self.compression == "gzip" and self.head[257:262] == b"ustar":
+            self._is_tar = True
+            try:
+                self.head = self._read_head()
+            except tarfile.TarError as error:
+                raise EOFError(str(error)) from error
+
+    def _read_head(self) -> bytes:
         with self.open() as stream:
-            self.head = stream.read(_HEAD_BYTES)
+            return stream.read(_HEAD_BYTES)
 
     @property
     def encoding(self) -> str:
@@ -59,6 +70,8 @@ class FileContent:
                 inner = stack.enter_context(gzip.GzipFile(fileobj=file))
             elif self.compression == "zip":
                 inner = stack.enter_context(_only_member(stack.enter_context(zipfile.ZipFile(file))))
+            if self._is_tar:
+                inner = stack.enter_context(_TarMember(stack.enter_context(tarfile.open(fileobj=inner, mode="r:"))))
             yield io.BufferedReader(_Counted(self, file, inner))
 
     def count(self, *, stored: int, produced: int) -> None:
@@ -82,6 +95,25 @@ class _Counted(io.RawIOBase):
         count = self._inner.readinto(memoryview(buffer)[: 4 * 2**20])
         self._produced += count
         self._content.count(stored=self._file.tell(), produced=self._produced)
+        return count
+
+
+class _TarMember(io.RawIOBase):
+    """The only file of a tar archive. Only its end shows whether there is another."""
+
+    def __init__(self, archive: tarfile.TarFile) -> None:
+        self._members = (one for one in archive if one.isfile() and PurePosixPath(one.name).name[:1] != ".")
+        first = next(self._members, None)
+        self._text: Any = io.BytesIO() if first is None else archive.extractfile(first)
+
+    def readinto(self, buffer: Any) -> int:
+        try:
+            count: int = self._text.readinto(buffer)
+            other = None if count else next(self._members, None)
+        except tarfile.TarError as error:
+            raise EOFError(str(error)) from error
+        if other is not None:
+            raise SettingsError(f"expected one file in the tar archive, found also {other.name!r}; unpack it first")
         return count
 
 

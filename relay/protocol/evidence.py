@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from relay.protocol import sources
 from relay.protocol.intervals import IntervalSet
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, union
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -143,14 +143,12 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         runs: from :func:`joined`. They must include the neighbors of the range in question, or its edges are unknown.
         spans: those that touch that range.
     """
-    known, starts, ends = IntervalSet(), dict[int, int](), dict[int, int]()
-    for span in spans:
-        if span.first is None and span.last is None:
-            known.add_span(span.start_ns, span.end_ns - 1)
-        if span.first is not None:
-            starts[span.first] = min(span.start_ns, starts.get(span.first, span.start_ns))
-        if span.last is not None:
-            ends[span.last] = max(span.end_ns, ends.get(span.last, span.end_ns))
+    whole, starts, ends = _claims(spans)
+    known = IntervalSet((one.start_ns, one.end_ns - 1) for one in whole)
+    is_local = all(run.first in LOCAL_NUMBERS for run in runs)
+    if is_local:
+        # They come from clocks, so a run that fills a hole need not have numbers between those of its neighbors.
+        runs = sorted(runs, key=lambda run: (run.first_ns, run.first))
     holes = []
     for index, run in enumerate(runs):
         # A missing neighbor may have the same timestamp as the trade at a run's edge.
@@ -167,4 +165,21 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
     for first_ns, last_ns in holes:
         if not known.absent(first_ns, last_ns):
             known.remove_span(min(first_ns, last_ns), max(first_ns, last_ns))
-    return [Range(first, last + 1) for first, last in known.spans]
+    found = [Range(first, last + 1) for first, last in known.spans]
+    # The numbers between two local runs stand for no rows, and so refute no span.
+    return union([*found, *whole]) if is_local else found
+
+
+def _claims(spans: Iterable[Span]) -> tuple[list[Range], dict[int, int], dict[int, int]]:
+    """Return the time that spans claim whole, and how far they extend runs that begin, or end, with an id."""
+    whole = []
+    starts: dict[int, int] = {}
+    ends: dict[int, int] = {}
+    for span in spans:
+        if span.first is None and span.last is None:
+            whole.append(Range(span.start_ns, span.end_ns))
+        if span.first is not None:
+            starts[span.first] = min(span.start_ns, starts.get(span.first, span.start_ns))
+        if span.last is not None:
+            ends[span.last] = max(span.end_ns, ends.get(span.last, span.end_ns))
+    return whole, starts, ends

@@ -76,7 +76,7 @@ def _message_rows(kind: Kind, record: RawRecord, fetched: PastRows) -> pa.Table:
         raise ValueError(f"expected messages of the kind {kind.name}: {error}") from error
     for message in messages:
         message.ticker = fetched.ticker
-        message.received_at = fetched.fetched_at
+        message.received_at = 0
     return kind.storage.series_table(messages, [record.partition] * len(messages), [record.offset] * len(messages))
 
 

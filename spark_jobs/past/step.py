@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -16,14 +16,16 @@ from relay.protocol.codes import ErrorCode, RejectReason
 from relay.protocol.envelope import EnvelopeError
 from relay.protocol.kinds.form import SAME_RECORD_NS, identity_of
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import KINDS, TICK
-from relay.protocol.ranges import Range
+from relay.protocol.kinds.registry import BOOK, KINDS, TICK
+from relay.protocol.ranges import Range, subtract, union
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.deleted import deletions, is_being_deleted
+from relay.tables.hole_fills import FreeNumbers
 from relay.tables.other_ids import has_other_ids
 from relay.tables.series_files import SeriesFiles, SeriesFileWriter
 from spark_jobs.past.decode import Fetched, read_fetched, receipt_of, span_rows
+from spark_jobs.past.holes import lacking_books, lacking_trades
 from spark_jobs.past.series import fit_to_stored
 from spark_jobs.runtime.records import in_log_order, quarantine_row, records_of
 
@@ -64,6 +66,15 @@ class PastResult(NamedTuple):
     quarantine: list[dict[str, Any]]
 
 
+@dataclass(slots=True)
+class _Written:
+    """What the attempts of this micro-batch have written of one series. The table does not show it yet."""
+
+    numbers: list[pa.Array] = field(default_factory=list)
+    claimed: list[Range] = field(default_factory=list)
+    free: FreeNumbers | None = None
+
+
 def past_step(state: bytes, parameters: PastParameters, records: pa.Table) -> tuple[bytes, PastResult]:
     """Write the rows that the tables lack. A shard has all records of its tickers."""
     result = PastResult({}, [], [], [])
@@ -77,7 +88,7 @@ def past_step(state: bytes, parameters: PastParameters, records: pa.Table) -> tu
         else:
             message = fetched.message
             attempts[message.kind, message.ticker, message.job_id, message.attempt].append(fetched)
-    written = defaultdict[tuple[str, str], list[pa.Array]](list)
+    written = defaultdict[tuple[str, str], _Written](_Written)
     # One attempt at a time: they may be years apart, and the table is searched between the first row and the last.
     for (kind, ticker, _, _), own in attempts.items():
         writer = parameters.writers.get(kind)
@@ -87,19 +98,17 @@ def past_step(state: bytes, parameters: PastParameters, records: pa.Table) -> tu
 
 
 def _store(
-    records: Sequence[Fetched], writer: SeriesFileWriter, written: list[pa.Array], result: PastResult
+    records: Sequence[Fetched], writer: SeriesFileWriter, written: _Written, result: PastResult
 ) -> tuple[str, str] | None:
-    """Add an attempt's files and spans to the result, or return why it is refused.
-
-    Args:
-        written: the numbers of this series that other attempts have written in this micro-batch.
-    """
+    """Add an attempt's files and spans to the result, or return why it is refused."""
     messages = [one.message for one in records]
     first = messages[0]
     rows = pa.concat_tables(one.rows for one in records)
     writer = replace(writer, highest={first.ticker: INT64_MAX}, fetched_ns=first.fetched_at)
     if is_being_deleted(writer.name, rows, writer.metadata.properties, fetched_ns=first.fetched_at):
         return _BEING_DELETED
+    if first.kind == BOOK.name or any(one.is_unnumbered for one in messages):
+        return _store_in_holes(messages, rows, writer, written, result)
     if first.kind == TICK.name:
         base = fit_to_stored(messages, writer.snapshot(TICK.storage))
         if base is None:
@@ -109,11 +118,32 @@ def _store(
         if len(rows) and has_other_ids(writer, rows):
             return _OTHER_IDS
     rows = _without_imported(rows, KINDS[first.kind], first.ticker, writer)
-    if written:
-        rows = rows.filter(pc.invert(pc.is_in(rows[writer.number], pa.concat_arrays(written))))
-    written += rows[writer.number].chunks
+    if written.numbers:
+        rows = rows.filter(pc.invert(pc.is_in(rows[writer.number], pa.concat_arrays(written.numbers))))
+    written.numbers += rows[writer.number].chunks
     result.files.setdefault(writer.name, []).append(writer.write(rows))
     result.spans.extend(span_rows(messages, deleted=_deleted_since(first, writer)))
+    return None
+
+
+def _store_in_holes(
+    messages: Sequence[PastRows], rows: pa.Table, writer: SeriesFileWriter, written: _Written, result: PastResult
+) -> tuple[str, str] | None:
+    """Do the same for rows that get their numbers here, and so cannot be told from stored ones by number."""
+    first = messages[0]
+    stored = writer.snapshot(KINDS[first.kind].storage)
+    written.free = written.free or FreeNumbers(stored, first.ticker, writer.number)
+    deleted = _deleted_since(first, writer)
+    claims = union(Range(span.start, span.end) for one in messages for span in one.spans)
+    claimed = [part for within in claims for part in subtract(within, [*written.claimed, *deleted])]
+    unproved: list[Range] = []
+    if first.kind == BOOK.name:
+        lacking, unproved = lacking_books(rows, claimed, stored, written.free)
+    elif (lacking := lacking_trades(rows, claimed, stored, written.free)) is None:
+        return _OTHER_IDS
+    written.claimed += [part for within in claimed for part in subtract(within, unproved)]
+    result.files.setdefault(writer.name, []).append(writer.write(lacking))
+    result.spans.extend(span_rows(messages, deleted=[*deleted, *unproved]))
     return None
 
 

@@ -31,6 +31,7 @@ def check_trades(message: market_pb2.PastRows) -> None:
         "prices and amounts above zero": count and min(prices.min(), amounts.min()) <= 0,
         f"at most {STORED_DECIMALS} decimals": max(message.price_decimals, message.amount_decimals) > STORED_DECIMALS,
         "a contract size above zero": message.contract_size and stored_number(message.contract_size) <= 0,
+        "an exchange's id for each trade, or none": len(message.exchange_ids) not in (0, count),
         "ids below 10^18": max(numbers) + count > _NUMBER_MAX,
     }
     if expected := [text for text, is_wrong in faults.items() if is_wrong]:
@@ -61,7 +62,8 @@ def trade_rows(record: RawRecord, message: market_pb2.PastRows) -> pa.Table:
             "quote_decimals": quote_decimals,
             "taker_buy": np.frombuffer(message.taker_buys, np.uint8) != 0,
             "backfill": same(True, pa.bool_()),
-            "received_ns": same(message.fetched_at, pa.int64()),
+            "received_ns": same(0, pa.int64()),
+            "exchange_trade_id": list(message.exchange_ids) or same(None, pa.string()),
             "sequence": same(None, pa.int64()),
             "log_partition": same(record.partition, pa.int32()),
             "log_offset": same(record.offset, pa.int64()),

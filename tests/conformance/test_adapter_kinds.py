@@ -52,7 +52,9 @@ def declared(side):
         tickers = [f"{symbol}.{exchange}" for symbol in stand_in.symbols]
         for segment, ticker in {segment_of(one): one for one in reversed(tickers)}.items():
             kinds = getattr(definition_of(exchange).of_segment(segment), side)
-            cases += [(api, ticker, kind) for kind in kinds if kind != "tick"]
+            # Trades have their own tests, and so have the books of archives.
+            others = ("tick", "book") if side == "past" else ("tick",)
+            cases += [(api, ticker, kind) for kind in kinds if kind not in others]
     return pytest.mark.parametrize(("api", "ticker", "kind"), cases)
 
 

@@ -9,7 +9,7 @@ from tests.tidy.test_tidy import name_of, product
 EXEMPT = {
     "the registry": ("relay/config/exchanges.py",),
     "file layouts": tuple(
-        f"relay/files/{name}.py" for name in ("layouts", "columns", "documents", "contracts", "books")
+        f"relay/files/{name}.py" for name in ("layouts", "columns", "documents", "contracts", "books", "book_messages")
     ),
     "Tardis's names": ("relay/protocol/venues.py",),
     "defaults": (

@@ -13,10 +13,12 @@ from ingestors.engine.feeds.values import LiveTrade
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import common_pb2, market_pb2
 
-__all__ = ["RECORD_TRADES_MAX", "TradeColumns", "TradeWalk", "columns_of"]
+__all__ = ["RECORD_TRADES_MAX", "TradeColumns", "TradeWalk", "columns_of", "unnumbered_records"]
 
 RECORD_TRADES_MAX = 32_000
 """At 25 bytes each, they fit the log's limit for a record."""
+_UNNUMBERED_TRADES_MAX = 10_000
+"""Each may bring a UUID."""
 
 
 class TradeColumns(NamedTuple):
@@ -126,16 +128,9 @@ class TradeWalk:
 
     def _record(self, trades: TradeColumns) -> market_pb2.PastRows:
         first_ns, last_ns = int(trades.times[0]), int(trades.times[-1])
-        record = market_pb2.PastRows(
-            first_number=trades.first,
-            times=_bytes(trades.times),
-            prices=_bytes(trades.prices),
-            amounts=_bytes(trades.amounts),
-            taker_buys=trades.taker_buys.astype(np.uint8).tobytes(),
-            price_decimals=trades.price_decimals,
-            amount_decimals=trades.amount_decimals,
-            block_numbers=[number for number in trades.blocks if trades.first <= number <= trades.last],
-        )
+        record = _columns_record(trades)
+        record.first_number = trades.first
+        record.block_numbers.extend(number for number in trades.blocks if trades.first <= number <= trades.last)
         if self._newest is None and self._is_unbroken:
             record.spans.add(start=self.within.start_ns, end=first_ns + 1, first_number=trades.first)
         # A missing neighbor may share the time of the first trade, and the next record that of the last.
@@ -144,6 +139,42 @@ class TradeWalk:
             record.covered.CopyFrom(common_pb2.TimeRange(start=start_ns, end=last_ns))
         self._proved_ns, self._newest = max(start_ns, last_ns), (trades.last, last_ns)
         return record
+
+
+def unnumbered_records(trades: TradeColumns, ids: Sequence[str], within: Range) -> Iterator[market_pb2.PastRows]:
+    """Yield the records of all trades of a range, which ascend in time. Each vouches for the time of its own.
+
+    Args:
+        ids: the exchange's, or none at all.
+    """
+    times = trades.times
+    start = 0
+    start_ns = within.start_ns
+    while start_ns < within.end_ns:
+        end = min(len(times), start + _UNNUMBERED_TRADES_MAX)
+        end_ns = within.end_ns
+        if end < len(times):
+            # The trades of one moment stay together.
+            end_ns = max(int(times[end]), int(times[start]) + 1)
+            end = int(times.searchsorted(end_ns))
+        record = _columns_record(trades.part(start, end))
+        record.is_unnumbered = True
+        record.exchange_ids.extend(ids[start:end])
+        record.spans.add(start=start_ns, end=end_ns)
+        yield record
+        start = end
+        start_ns = end_ns
+
+
+def _columns_record(trades: TradeColumns) -> market_pb2.PastRows:
+    return market_pb2.PastRows(
+        times=_bytes(trades.times),
+        prices=_bytes(trades.prices),
+        amounts=_bytes(trades.amounts),
+        taker_buys=trades.taker_buys.astype(np.uint8).tobytes(),
+        price_decimals=trades.price_decimals,
+        amount_decimals=trades.amount_decimals,
+    )
 
 
 def _bytes(column: NDArray[Any]) -> bytes:

@@ -9,6 +9,7 @@ from typing import ClassVar
 
 from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
 from ingestors.engine.outcomes import OutcomeKind
+from ingestors.exchanges.bybit.archive import ARCHIVED
 from ingestors.exchanges.bybit.derivatives import BybitDerivatives, BybitLiquidations
 from ingestors.exchanges.bybit.past import PAST
 from ingestors.exchanges.bybit.recent import recent_trades
@@ -44,6 +45,10 @@ class BybitSettings(CcxtSettings):
     """WebSocket URL, without the category."""
     book_channel: BookChannel = "standard"
     """200 levels every 100 ms, or with ``fast`` 50 levels every 20 ms."""
+    archive_url: str = "https://public.bybit.com"
+    """Where daily files of trades are downloaded. It is used if it is set, or if ``public_data`` switches it on."""
+    books_archive_url: str = "https://quote-saver.bycsi.com"
+    """The same for books."""
 
 
 _BOOKS = {"standard": BybitBooks, "fast": BybitFastBooks}
@@ -62,6 +67,7 @@ def _of_category(category: str) -> ExchangeDefinition[BybitSettings]:
             "book": lambda context, _host: side(_BOOKS[context.config.own.book_channel], BookSync()),
             "quote": lambda _context, _host: side(BybitQuotes, Rising),
         },
+        past=ARCHIVED,
     )
     if category == "spot":
         return spot
@@ -70,7 +76,8 @@ def _of_category(category: str) -> ExchangeDefinition[BybitSettings]:
         "derivative": lambda _context, _host: side(BybitDerivatives, Merged),
         "liquidation": lambda _context, _host: side(BybitLiquidations, Distinct),
     }
-    return replace(spot, live=live, past=PAST, busy_symbol="BTC/USDT:USDT" if category == "linear" else "BTC/USD:BTC")
+    busy_symbol = "BTC/USDT:USDT" if category == "linear" else "BTC/USD:BTC"
+    return replace(spot, live=live, past={**ARCHIVED, **PAST}, busy_symbol=busy_symbol)
 
 
 def _segment_of(ticker: Ticker) -> str:

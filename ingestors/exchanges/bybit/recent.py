@@ -1,4 +1,4 @@
-"""Bybit's newest trades by REST: 60 of a spot market, 1,000 of a contract. Older ones cannot be fetched."""
+"""Bybit's newest trades by REST: 60 of a spot market, 1,000 of a contract. Older ones are only in its archive."""
 
 from __future__ import annotations
 

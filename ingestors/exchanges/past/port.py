@@ -11,10 +11,11 @@ from google.protobuf.message import Message
 from ingestors.engine.values import Listing
 from ingestors.exchanges.port import ExchangeAdapter
 from relay.protocol.ranges import Range
+from relay.protocol.scaled import plain_text
 from relay.protocol.settling import SettlingTimes
 from relay.protocol.v1.market_pb2 import PastRows, TradeReference
 
-__all__ = ["Lack", "PastPlan", "PastSource", "PastTask", "counted", "rows_record"]
+__all__ = ["Lack", "PastPlan", "PastSource", "PastTask", "counted", "rows_record", "with_unit"]
 
 
 class _Exchange(Protocol):
@@ -63,7 +64,7 @@ class PastPlan(NamedTuple):
 
     Attributes:
         ranges: the time that it expects to cover.
-        rows, cost: how many rows that is, and the same in words with the files and requests.
+        rows, cost: how many rows that is, and the same in words with the files and requests. 0 if only files tell.
         run: emits the rows.
     """
 
@@ -85,6 +86,15 @@ def rows_record(source: str, messages: Iterable[Message], proved: Iterable[Range
     record = PastRows(source=source, messages=[message.SerializeToString() for message in messages])
     for span in proved:
         record.spans.add(start=span.start_ns, end=span.end_ns)
+    return record
+
+
+def with_unit(record: PastRows, listing: Listing) -> PastRows:
+    """Return a record of trades after noting what their amounts count."""
+    unit = listing.unit
+    if record.taker_buys and not unit.is_base:
+        record.contract_size = plain_text(unit.size)
+        record.is_inverse = unit.is_inverse
     return record
 
 

@@ -10,14 +10,13 @@ from typing import NamedTuple
 from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.history.past_trades import TradeWalk, columns_of
 from ingestors.exchanges.archives import LONG_FETCH_REQUESTS, ArchiveError, ArchiveFile
-from ingestors.exchanges.past.port import Lack, PastPlan, PastTask, counted
+from ingestors.exchanges.past.port import Lack, PastPlan, PastTask, counted, with_unit
 from ingestors.exchanges.past.trades import PastSide
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.id_series import SERIES_STEP, exchange_id, is_restart
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, subtract
-from relay.protocol.scaled import plain_text
 from relay.protocol.sources import API
 from relay.protocol.times import format_ns
 from relay.protocol.v1 import market_pb2
@@ -285,11 +284,7 @@ class TradesFetch:
         self._source = source
         record.source = source
         record.listed_at = self._listed_ns
-        unit = self._listing.unit
-        if record.taker_buys and not unit.is_base:
-            record.contract_size = plain_text(unit.size)
-            record.is_inverse = unit.is_inverse
-        await self._task.emit(record)
+        await self._task.emit(with_unit(record, self._listing))
 
 
 def _cost(exchange: str, pieces: Sequence[_Piece], advice: str) -> str:

@@ -16,7 +16,7 @@ from relay.protocol.kinds.registry import BOOK
 from relay.protocol.kinds.storage import stored_numbers
 from relay.protocol.ranges import Range
 
-__all__ = ["level_table", "update_pages"]
+__all__ = ["level_table", "snapshot_row", "update_pages"]
 
 _COLUMNS = BOOK.storage.columns
 
@@ -37,7 +37,7 @@ def update_pages(read: ReadPage, span: Range) -> Iterator[tuple[pa.Table, list[R
                 cursor.play(stretch.page, stretch.start, start)
                 has_begun = stretch.until_ns >= span.start_ns
                 if has_begun and (start > stretch.start or stretch.is_continued):
-                    tables.append(_snapshot(cursor, span.start_ns))
+                    tables.append(snapshot_row(cursor, span.start_ns))
             rows, limits = _with_limits(stretch, limits)
             tables += _updates(stretch, rows, start, stretch.index_at(span.end_ns))
         # The first snapshot may follow pages that reach beyond its time.
@@ -75,7 +75,8 @@ def _sizes(rows: pa.Table) -> Any:
     return pc.add(pc.list_value_length(rows["bid_prices"]), pc.list_value_length(rows["ask_prices"])).to_numpy()
 
 
-def _snapshot(cursor: BookCursor, time_ns: int) -> pa.Table:
+def snapshot_row(cursor: BookCursor, time_ns: int) -> pa.Table:
+    """Return the cursor's book as one row with a time."""
     row = {name: cursor.value(name) for name in _COLUMNS.names if name not in LEVEL_COLUMNS}
     row |= {"kind": "SNAPSHOT", "time": time_ns // 1000, "time_ns": time_ns, "part": 0}
     bounds, row["depth"] = cursor.limits

@@ -6,18 +6,16 @@ from collections.abc import Mapping
 from decimal import Decimal
 from functools import partial
 
+from ingestors.exchanges.bybit.stand_in.archive import books_file, trades_file
+from ingestors.exchanges.bybit.stand_in.texts import trade_id
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
+from ingestors.simulation.archive_files import ABSENT, ended_day, file_answer
 from ingestors.simulation.contract_state import interest_samples, price_candles, settlements
 from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, is_inverse, steps_of
 from ingestors.simulation.records import MarketSource, SimulatedListing
-from ingestors.simulation.trade_texts import order_id, sequence_of
+from ingestors.simulation.trade_texts import sequence_of
 
-__all__ = ["BybitRest", "trade_id"]
-
-
-def trade_id(listing: SimulatedListing, number: int) -> str:
-    """Return a UUID for a contract's trade, and for spot a number that rises in uneven steps."""
-    return order_id(number, listing, role=0) if listing.settle else str(229 * 10**16 + sequence_of(number))
+__all__ = ["BybitRest"]
 
 
 class BybitRest(PlainRest):
@@ -45,6 +43,9 @@ class BybitRest(PlainRest):
             "/v5/market/mark-price-kline": partial(self._price_candles, is_index=False),
             "/v5/market/index-price-kline": partial(self._price_candles, is_index=True),
             "/v5/market/open-interest": self._interest_samples,
+            "/orderbook/{category}/{symbol}/{file}": self._books_file,
+            "/trading/{symbol}/{file}": partial(self._trades_file, ("linear", "inverse"), ""),
+            "/spot/{symbol}/{file}": partial(self._trades_file, ("spot",), "_"),
         }
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
@@ -112,6 +113,22 @@ class BybitRest(PlainRest):
         samples = interest_samples(self._asked(call), span, now_ns=call.now_ns)
         rows = [{"openInterest": f"{2 * Decimal(amount):f}", "timestamp": str(at)} for at, amount in samples]
         return _answer(call, rows[::-1][:200])
+
+    def _books_file(self, call: RestRequest) -> RestResponse:
+        symbol = call.parts["symbol"]
+        name = f"{call.parts['category']}/{symbol}"
+        if (market := self._listed(call).get(name)) is None:
+            return ABSENT
+        day = ended_day(call.parts["file"].removesuffix(f"_{symbol}_ob200.data.zip"), call, market)
+        return file_answer(books_file(market, name, day))
+
+    def _trades_file(self, categories: tuple[str, ...], joint: str, call: RestRequest) -> RestResponse:
+        symbol = call.parts["symbol"]
+        for category in categories:
+            if (market := self._listed(call).get(f"{category}/{symbol}")) is not None:
+                day = ended_day(call.parts["file"].removeprefix(symbol + joint).removesuffix(".csv.gz"), call, market)
+                return file_answer(trades_file(market, symbol, day))
+        return ABSENT
 
     def _recent(self, call: RestRequest) -> RestResponse:
         source = self._asked(call)

@@ -8,8 +8,7 @@ from decimal import Decimal
 
 import msgspec
 
-from ingestors.exchanges.bybit.stand_in.rest import trade_id
-from ingestors.simulation.books.stream import level_texts
+from ingestors.exchanges.bybit.stand_in.texts import book_message, trade_id
 from ingestors.simulation.channel_session import ChannelSession, asked_object
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.plain_rest import MS_NS, StateTexts, TradeTexts
@@ -100,14 +99,7 @@ class BybitSession(ChannelSession):
 
     def _book(self, name: str, sent: BookStep, view: BookStep) -> bytes:  # noqa: ARG002 - the base's signature
         self._updates[name] += 1
-        return _message(self.depth, name, sent, self._updates[name])
+        return book_message(self.depth, name, sent, self._updates[name])
 
     def _quote(self, name: str, best: BookStep) -> bytes:
-        return _message(1, name, best._replace(is_snapshot=True), best.sequence)
-
-
-def _message(depth: int, name: str, step: BookStep, update: int) -> bytes:
-    (bids, asks), symbol, time_ms = level_texts(step, '%s["%s","%s"]'), name.partition("/")[2], step.time_ns // MS_NS
-    head = f'"topic":"orderbook.{depth}.{symbol}","type":"{"snapshot" if step.is_snapshot else "delta"}","ts":{time_ms}'
-    data = f'"s":"{symbol}","b":[{bids}],"a":[{asks}],"u":{update},"seq":{step.sequence}'
-    return f'{{{head},"data":{{{data}}},"cts":{time_ms}}}'.encode()
+        return book_message(1, name, best._replace(is_snapshot=True), best.sequence)

@@ -1,0 +1,1 @@
+"""Sources that read the files of an exchange's public archive."""

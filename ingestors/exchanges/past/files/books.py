@@ -1,0 +1,63 @@
+"""Emits the books of an archive's files."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from pathlib import Path
+
+from ingestors.engine.history.past_books import BookRecords
+from ingestors.exchanges.archives import ArchiveError
+from ingestors.exchanges.past.port import PastTask
+from relay.files.book_messages import UNPACKING_ERRORS, BookMessages, line_blocks
+from relay.files.content import FileContent
+from relay.protocol.books.validity import CROSSED_NS
+from relay.protocol.ranges import Range
+
+__all__ = ["BookFiles"]
+
+_LINES_AT_ONCE = 100
+"""About a millisecond, after which live ticks get their turn. A thread would hold the interpreter's lock for longer."""
+
+
+class BookFiles:
+    """A :class:`~ingestors.exchanges.past.files.source.FileReader`."""
+
+    def __init__(self, task: PastTask, _ranges: Sequence[Range]) -> None:
+        self._task = task
+
+    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:  # noqa: ARG002 - rows prove the time
+        """Follow the book from the file's start to the last wanted time. What precedes any damage is kept."""
+        listing = self._task.listing
+        records = BookRecords(str(listing.ticker), wanted)
+        try:
+            content = await asyncio.to_thread(FileContent, path)
+            book = BookMessages(content, listing.ticker, records.add, symbol=listing.exchange_id)
+        except UNPACKING_ERRORS as error:
+            raise ArchiveError(str(error)) from error
+        damage = await self._follow(content, book, records, wanted[-1].end_ns + CROSSED_NS)
+        book.end()
+        for record in records.finish():
+            await self._task.emit(record)
+        if damage:
+            raise ArchiveError(damage)
+
+    async def finish(self) -> None:
+        """Each file stands alone."""
+
+    async def _follow(self, content: FileContent, book: BookMessages, records: BookRecords, until_ns: int) -> str:
+        with content.open() as text:
+            blocks = line_blocks(text)
+            while book.time_ns < until_ns:
+                try:
+                    lines = await asyncio.to_thread(next, blocks, None)
+                except UNPACKING_ERRORS as error:
+                    return str(error) or type(error).__name__
+                if lines is None:
+                    break
+                for start in range(0, len(lines), _LINES_AT_ONCE):
+                    book.take(lines[start : start + _LINES_AT_ONCE])
+                    await asyncio.sleep(0)
+                for record in records.take():
+                    await self._task.emit(record)
+        return ""

@@ -1,0 +1,244 @@
+"""The source of past rows in an archive's files: which files to take, and what to say about those that fail."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, date, datetime
+from functools import partial
+from importlib import import_module
+from itertools import pairwise
+from pathlib import Path
+from typing import Protocol
+
+import structlog
+
+from ingestors.exchanges.archives import ArchiveError, ArchiveFile
+from ingestors.exchanges.past.files.downloads import AbsentFileError, Downloads, name_of
+from ingestors.exchanges.past.port import Lack, PastPlan, PastTask, counted
+from relay.errors import PeerError, SettingsError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.past_rows import covered_by
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, describe, intersect, subtract, union
+from relay.protocol.times import format_ns
+from relay.protocol.v1.market_pb2 import PastRows
+
+__all__ = ["DAY_NS", "HOUR_NS", "FileReader", "FileSource", "SwitchedOff", "days_of", "months_of"]
+
+_LOG = structlog.get_logger(__name__)
+HOUR_NS = 3_600 * NANOSECONDS
+DAY_NS = 24 * HOUR_NS
+_PATIENCE_NS = 7 * DAY_NS
+"""A file that is so much overdue is no longer expected."""
+_ABSENT_MAX = 45
+"""So many absent files before the oldest one that exists show that the market was not listed yet."""
+
+
+class FileReader(Protocol):
+    """Emits the wanted rows of one attempt's files. Its class is called with the task and the wanted ranges."""
+
+    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:
+        """Read a file that should hold a span.
+
+        Raises:
+            ArchiveError, SettingsError: it is damaged.
+        """
+
+    async def finish(self) -> None:
+        """Emit what only the files together prove."""
+
+
+@dataclass(frozen=True, slots=True)
+class FileSource:
+    """A :class:`~ingestors.exchanges.past.port.PastSource`.
+
+    Attributes:
+        name: ``archive:NAME``.
+        noun: what its rows are.
+        reader: ``module:class`` of its :class:`FileReader` in this package. It is loaded on a thread, because pyarrow
+            takes a third of a second and this loop carries the live ticks.
+        files: returns those that touch a range, ascending, whether they exist or not.
+        locate: returns the URL of a file, if ``files`` only names it; raises ``AbsentFileError``.
+        first_ns: the archive has nothing older.
+        delay_ns: how long after its end a file usually appears.
+        reach_ns: how far from its own time a file may still have wanted rows, or the neighbors that prove them.
+        is_newest_first: its reader takes the files in that order.
+        api_ns: how far back a later source reaches. There a file is taken only if ``worth_ns`` of it are wanted.
+    """
+
+    name: str
+    noun: str
+    reader: str
+    downloads: Downloads
+    files: Callable[[PastTask, Range], Sequence[ArchiveFile]]
+    first_ns: int
+    delay_ns: int
+    reach_ns: tuple[int, int] = (0, 0)
+    is_newest_first: bool = True
+    api_ns: int = 0
+    worth_ns: int = HOUR_NS
+    locate: Callable[[PastTask, ArchiveFile], Awaitable[str]] | None = None
+
+    async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
+        """The number of rows is not known before the files are read."""
+        enough_ns = 2**63 if self.api_ns else ranges[-1].end_ns + 32 * DAY_NS + _PATIENCE_NS
+        now_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=enough_ns))
+        before_ns, after_ns = self.reach_ns
+        start_ns = max(self.first_ns, ranges[0].start_ns - after_ns)
+        hull = Range(start_ns, min(now_ns + 1, ranges[-1].end_ns + before_ns))
+        touched = [file for file in self.files(task, hull) if self._wanted_of(file, ranges)] if hull else []
+        ended = [file for file in touched if file.span.end_ns <= now_ns]
+        worthy = [file for file in ended if self._is_worth(file, ranges, now_ns)]
+        served = union(part for file in worthy for part in intersect(file.span, ranges))
+        # Files that only hold the neighbors of wanted rows come along.
+        taken = [file for file in ended if not self.api_ns or self._wanted_of(file, served)]
+        cost = f"{self.noun} from {task.exchange.name}, in {counted(len(taken), 'archive file')}"
+        fetch = _Fetch(self, task, served if self.api_ns else ranges, now_ns)
+        return PastPlan(served, 0, cost, partial(fetch.run, taken, [one for one in touched if one not in ended]))
+
+    async def check(self, task: PastTask) -> str:
+        """Ask for the first bytes of a file that should exist, and return its name.
+
+        Raises:
+            PeerError: it is absent, is no archive, or the host has failed.
+        """
+        now_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=2**63))
+        due_ns = now_ns - self.delay_ns - DAY_NS
+        file = [one for one in self.files(task, Range(due_ns - 62 * DAY_NS, due_ns)) if one.span.end_ns <= due_ns][-1]
+        name = name_of(file.path)
+        try:
+            head = await self.downloads.head(await self.url_of(task, file))
+        except ArchiveError as error:
+            text = f"expected {name} in the archive, got {error}; its addresses may have changed"
+            raise PeerError(text, code=ErrorCode.NO_DATA) from error
+        if not head.startswith((b"PK", b"\x1f\x8b")):
+            raise PeerError(f"expected a zip or gzip file as {name}, got {head[:40]!r}", code=ErrorCode.BAD_ANSWER)
+        return name
+
+    async def url_of(self, task: PastTask, file: ArchiveFile) -> str:
+        """Return where a file is."""
+        return file.path if self.locate is None else await self.locate(task, file)
+
+    def reach_of(self, file: ArchiveFile) -> Range:
+        """Return the time for which a file may be needed."""
+        return Range(file.span.start_ns - self.reach_ns[0], file.span.end_ns + self.reach_ns[1])
+
+    def _wanted_of(self, file: ArchiveFile, ranges: Sequence[Range]) -> list[Range]:
+        return intersect(self.reach_of(file), ranges)
+
+    def _is_worth(self, file: ArchiveFile, ranges: Sequence[Range], now_ns: int) -> bool:
+        if not self.api_ns or file.span.start_ns < now_ns - self.api_ns:
+            return True
+        return sum(one.end_ns - one.start_ns for one in intersect(file.span, ranges)) >= self.worth_ns
+
+
+class _Fetch:
+    """One attempt's way through the files."""
+
+    def __init__(self, source: FileSource, task: PastTask, ranges: Sequence[Range], now_ns: int) -> None:
+        self._source = source
+        self._emit = task.emit
+        self._task = replace(task, emit=self._on_record)
+        self._missing = list(ranges)
+        self._now_ns = now_ns
+        self._faults: list[tuple[ArchiveFile, str]] = []
+
+    async def run(self, files: Sequence[ArchiveFile], unfinished: Sequence[ArchiveFile]) -> Lack | None:
+        if files:
+            await self._read_all(files)
+        return self._lack(unfinished)
+
+    async def _read_all(self, files: Sequence[ArchiveFile]) -> None:
+        source = self._source
+        module, _, name = source.reader.partition(":")
+        readers = await asyncio.to_thread(import_module, f"{__package__}.{module}")
+        reader: FileReader = getattr(readers, name)(self._task, self._missing)
+        absent: int | None = None
+        for file in reversed(files) if source.is_newest_first else files:
+            if await self._read(reader, file):
+                absent = 0
+            elif absent is not None and source.is_newest_first:
+                absent += 1
+            if absent == _ABSENT_MAX:
+                break
+        await reader.finish()
+
+    async def _read(self, reader: FileReader, file: ArchiveFile) -> bool:
+        """Return False if the archive has neither the file nor its parts."""
+        source = self._source
+        wanted = intersect(source.reach_of(file), self._missing)
+        if not wanted:
+            return True
+        name = name_of(file.path)
+        url = file.path
+        try:
+            url = await source.url_of(self._task, file)
+            download = await source.downloads.get(url)
+            await reader.read(download.path, file.span, wanted)
+        except AbsentFileError:
+            if any([await self._read(reader, part) for part in file.parts]):
+                return True
+            self._faults.append((file, f"has no file {name}"))
+            return False
+        except (ArchiveError, SettingsError) as error:
+            reason = str(error).rpartition(f"{name}: ")[2][:200]
+            source.downloads.on_damaged(url)
+            _LOG.warning("archive_file_skipped", file=name, reason=reason)
+            self._faults.append((file, f"has a damaged file {name} ({reason})"))
+        return True
+
+    async def _on_record(self, record: PastRows) -> None:
+        record.source = self._source.name
+        covered = covered_by(record)
+        self._missing = [part for within in self._missing for part in subtract(within, covered)]
+        await self._emit(record)
+
+    def _lack(self, unfinished: Sequence[ArchiveFile]) -> Lack | None:
+        source = self._source
+        archive = f"{self._task.exchange.name}'s archive"
+        faults = [(file, text) for file, text in self._faults if intersect(source.reach_of(file), self._missing)]
+        awaited = [*unfinished, *(file for file, _ in faults)]
+        due = [file.span.end_ns + source.delay_ns for file in awaited]
+        expected_ns = min((one for one in due if one > self._now_ns - _PATIENCE_NS), default=0)
+        if faults:
+            return Lack(ErrorCode.NO_DATA, f"{archive} {faults[-1][1]}", expected_ns)
+        if unfinished:
+            text = f"{archive} should have {name_of(unfinished[0].path)} at about {format_ns(expected_ns)}"
+            return Lack(ErrorCode.NO_DATA, text, expected_ns)
+        if not self._missing:
+            return None
+        if self._missing[-1].end_ns <= source.first_ns:
+            return Lack(ErrorCode.BEFORE_LISTING, f"{archive} has no {source.noun} before {format_ns(source.first_ns)}")
+        return Lack(ErrorCode.NO_DATA, f"{archive} does not prove the {source.noun} of {describe(self._missing)}")
+
+
+@dataclass(frozen=True, slots=True)
+class SwitchedOff:
+    """Stands for an archive that is the only source of a kind, and says how to switch it on."""
+
+    noun: str
+    advice: str
+
+    async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:  # noqa: ARG002 - the port's signature
+        """Raise NOT_IMPLEMENTED."""
+        text = f"{task.exchange.name} serves no past {self.noun} here; load its files with `relay import`"
+        raise PeerError(f"{text}. {self.advice}", code=ErrorCode.NOT_IMPLEMENTED)
+
+
+def days_of(within: Range, *, ahead_ns: int = 0) -> Iterator[tuple[date, Range]]:
+    """Yield the days that touch a range, in a zone that is so far ahead of UTC."""
+    first_ns = (within.start_ns + ahead_ns) // DAY_NS * DAY_NS
+    for local_ns in range(first_ns, within.end_ns + ahead_ns, DAY_NS):
+        day = datetime.fromtimestamp(local_ns // NANOSECONDS, UTC).date()
+        yield day, Range(local_ns - ahead_ns, local_ns - ahead_ns + DAY_NS)
+
+
+def months_of(within: Range, *, ahead_ns: int = 0) -> Iterator[tuple[date, Range]]:
+    """Yield the same of months, each with its first day."""
+    around = Range(within.start_ns - 31 * DAY_NS, within.end_ns + 31 * DAY_NS)
+    firsts = [(day, span.start_ns) for day, span in days_of(around, ahead_ns=ahead_ns) if day.day == 1]
+    for (day, start_ns), (_, end_ns) in pairwise(firsts):
+        if start_ns < within.end_ns and within.start_ns < end_ns:
+            yield day, Range(start_ns, end_ns)

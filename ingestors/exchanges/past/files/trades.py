@@ -1,0 +1,162 @@
+"""Emits the trades of an archive's files, which the importer's reader reads and puts in order."""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import closing
+from itertools import pairwise
+from pathlib import Path
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from numpy.typing import NDArray
+from pyarrow.fs import LocalFileSystem
+
+from ingestors.engine.history.past_trades import TradeColumns, TradeWalk, unnumbered_records
+from ingestors.engine.values import Listing
+from ingestors.exchanges.archives import ArchiveError
+from ingestors.exchanges.past.port import PastTask, with_unit
+from ingestors.exchanges.trade_parsing import Scale
+from relay.files.options import ReadOptions
+from relay.files.reader import MarketFile
+from relay.files.rows import ROW_COLUMNS, unique_trades
+from relay.files.staging import Staging
+from relay.protocol.ranges import Range, intersect
+from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS
+from relay.protocol.times import format_ns
+
+__all__ = ["NumberedTradeFiles", "UnnumberedTradeFiles"]
+
+_MILLISECOND_NS = 10**6
+_COLUMNS = ["time", "id", "price", "amount", "taker_buy", "order", "exchange_trade_id"]
+
+
+class UnnumberedTradeFiles:
+    """A :class:`~ingestors.exchanges.past.files.source.FileReader` for trades without consecutive ids.
+
+    Nothing shows a hole in such a file. It vouches for its day if it is whole, has no bad row and keeps to that day.
+    """
+
+    def __init__(self, task: PastTask, _ranges: Sequence[Range]) -> None:
+        self._task = task
+
+    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:
+        """Times are cut to the millisecond, as the exchange's socket sends them."""
+        from_ns = span.start_ns
+        async for rows in _on_thread(_in_order(path, self._task.listing, span)):
+            times = pc.multiply(pc.divide(rows["time"], _MILLISECOND_NS), _MILLISECOND_NS)
+            until_ns = times[-1].as_py() + _MILLISECOND_NS
+            await self._emit(rows.set_column(0, "time", times), intersect(Range(from_ns, until_ns), wanted))
+            from_ns = until_ns
+        await self._emit(ROW_COLUMNS["trades"].empty_table(), intersect(Range(from_ns, span.end_ns), wanted))
+
+    async def finish(self) -> None:
+        """Each file stands alone."""
+
+    async def _emit(self, rows: pa.Table, ranges: Sequence[Range]) -> None:
+        times = rows["time"].to_numpy()
+        for within in ranges:
+            start, end = times.searchsorted([within.start_ns, within.end_ns]).tolist()
+            trades, ids = await asyncio.to_thread(self._without_repeats, rows.slice(start, end - start))
+            for record in unnumbered_records(trades, ids, within):
+                await self._task.emit(with_unit(record, self._task.listing))
+
+    def _without_repeats(self, rows: pa.Table) -> tuple[TradeColumns, list[str]]:
+        ids = rows["exchange_trade_id"]
+        if ids.null_count or not len(rows):
+            return _columns(rows, self._task.listing), []
+        _, firsts = np.unique(ids.combine_chunks().dictionary_encode().indices.to_numpy(), return_index=True)
+        rows = rows.take(firsts)
+        return _columns(rows, self._task.listing), rows["exchange_trade_id"].to_pylist()
+
+
+class NumberedTradeFiles:
+    """A :class:`~ingestors.exchanges.past.files.source.FileReader` that takes the oldest file first.
+
+    Only consecutive ids prove anything, so the time after one file's last trade is proved by the next file.
+    """
+
+    def __init__(self, task: PastTask, ranges: Sequence[Range]) -> None:
+        self._task = task
+        self._walks = [TradeWalk(within, 0, INT64_MAX, quiet_until_ns=0, is_start_proved=False) for within in ranges]
+
+    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:  # noqa: ARG002 - ids prove the time
+        """A repeated trade is taken once. An id that two different trades have is left out."""
+        async for rows in _on_thread(_in_order(path, self._task.listing)):
+            for run in await asyncio.to_thread(self._runs, rows):
+                await self._take(run)
+            if not self._walks:
+                break
+
+    async def finish(self) -> None:
+        """Nothing proves the time after the last trade."""
+
+    def _runs(self, rows: pa.Table) -> list[TradeColumns]:
+        if rows["id"].null_count:
+            raise ArchiveError("expected an id for each trade")
+        rows, _ = unique_trades(rows)
+        numbers = rows["id"].to_numpy()
+        trades = _columns(rows, self._task.listing)
+        cuts = [0, *(np.flatnonzero(np.diff(numbers) != 1) + 1).tolist(), len(numbers)]
+        parts = ((start, end) for start, end in pairwise(cuts) if start < end)
+        return [trades.part(start, end)._replace(first=int(numbers[start])) for start, end in parts]
+
+    async def _take(self, run: TradeColumns) -> None:
+        for walk in self._walks:
+            records = list(walk.take(run))
+            if walk.is_done:
+                records.append(walk.finish())
+            for record in records:
+                await self._task.emit(with_unit(record, self._task.listing))
+        self._walks = [walk for walk in self._walks if not walk.is_done]
+
+
+async def _on_thread(chunks: Iterator[pa.Table]) -> AsyncIterator[pa.Table]:
+    while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
+        yield chunk
+
+
+def _in_order(path: Path, listing: Listing, span: Range | None = None) -> Iterator[pa.Table]:
+    """Yield a file's trades by time, once all are read and checked. They wait on disk. No second is split.
+
+    Raises:
+        ArchiveError, SettingsError: a row is bad, has no side, or lies outside the span.
+    """
+    options = ReadOptions(kind="tick", symbol=listing.exchange_id)
+    folder = tempfile.mkdtemp(dir=path.parent)
+    with closing(Staging(LocalFileSystem(), folder, key="time")) as staging:
+        for rows in MarketFile(path, listing.ticker, options).batches():
+            times = pc.min_max(rows["time"]).as_py()
+            if span is not None and not span.start_ns <= times["min"] <= times["max"] < span.end_ns:
+                stray_ns = times["min"] if times["min"] < span.start_ns else times["max"]
+                raise ArchiveError(f"expected trades of {span}, found one of {format_ns(stray_ns)}")
+            if rows["taker_buy"].null_count:
+                raise ArchiveError("expected a side for each trade")
+            staging.append(rows.select(_COLUMNS))
+        staging.end_file()
+        for chunk in staging.chunks():
+            for rows in chunk.read().values():
+                if len(rows):
+                    yield rows.sort_by([("time", "ascending"), ("order", "ascending")])
+
+
+def _columns(rows: pa.Table, listing: Listing) -> TradeColumns:
+    scale = Scale.of(listing)
+    prices, price_decimals = _units(rows["price"], scale.price_decimals)
+    amounts, amount_decimals = _units(rows["amount"], scale.amount_decimals)
+    times = rows["time"].to_numpy()
+    return TradeColumns(0, times, prices, amounts, rows["taker_buy"].to_numpy(), price_decimals, amount_decimals)
+
+
+def _units(numbers: pa.ChunkedArray, decimals_min: int) -> tuple[NDArray[np.int64], int]:
+    """Return scaled integers with the market's decimals, or as many more as the values need."""
+    for decimals in range(decimals_min, STORED_DECIMALS + 1):
+        try:
+            scaled = numbers.combine_chunks().cast(pa.decimal128(38, decimals))
+            return scaled.view(pa.decimal128(38, 0)).cast(pa.int64()).to_numpy(), decimals
+        except pa.ArrowInvalid:
+            continue
+    raise ArchiveError(f"expected numbers of at most {INT64_MAX} units")

@@ -1,0 +1,79 @@
+"""What the stand-ins of public archives share: the days of files, their packing, and a day of books."""
+
+from __future__ import annotations
+
+import io
+import zipfile
+from collections.abc import Iterator
+from datetime import UTC, datetime
+
+from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse
+from ingestors.simulation.plain_rest import TradeTexts, trade_texts
+from ingestors.simulation.records import BookStep, MarketSource
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range
+
+__all__ = ["ABSENT", "DAY_NS", "book_steps", "ended_day", "file_answer", "trades_of", "zipped"]
+
+DAY_NS = 86_400 * NANOSECONDS
+ABSENT = RestResponse(404, b"Not Found", content_type="text/plain")
+_MINUTE_NS = 60 * NANOSECONDS
+_DETAILED_NS = 2 * _MINUTE_NS
+"""Every step of a day would take minutes to render. Further from midnight, a message sums up five minutes."""
+_SUMMED_NS = 5 * _MINUTE_NS
+
+
+def ended_day(text: str, call: RestRequest, market: MarketSource, *, ahead_ns: int = 0) -> Range:
+    """Return the day of a file's name, in a zone that is so far ahead of UTC. Refuse one that has no file."""
+    try:
+        start_ns = int(datetime.strptime(text, "%Y-%m-%d").replace(tzinfo=UTC).timestamp()) * NANOSECONDS - ahead_ns
+    except ValueError:
+        raise RefusedCall(ABSENT) from None
+    day = Range(start_ns, start_ns + DAY_NS)
+    if not market.listing.listed_ns < day.end_ns <= call.now_ns:
+        raise RefusedCall(ABSENT)
+    return day
+
+
+def trades_of(market: MarketSource, within: Range) -> list[TradeTexts]:
+    """Return the trades of a range."""
+    trades = market.trades(market.position_at(within.start_ns), market.position_at(within.end_ns))
+    return [trade_texts(market.listing, one) for one in trades]
+
+
+def book_steps(market: MarketSource, within: Range, depth: int) -> Iterator[BookStep]:
+    """Yield the book at a range's start, and then its changes up to and including the range's end."""
+    book = market.book
+    early_ns = within.start_ns + _DETAILED_NS
+    late_ns = within.end_ns - _DETAILED_NS
+    positions = {
+        *range(book.position_at(within.start_ns), book.position_at(early_ns)),
+        *map(book.position_at, range(early_ns, late_ns, _SUMMED_NS)),
+        *range(book.position_at(late_ns), book.position_at(within.end_ns) + 1),
+    }
+    before = None
+    for position in sorted(positions):
+        state = book.state(position).best(depth)
+        if before is None or before.decimals != state.decimals:
+            yield state
+        else:
+            bids = _changes(before.bids, state.bids)
+            yield state._replace(bids=bids, asks=_changes(before.asks, state.asks), is_snapshot=False)
+        before = state
+
+
+def _changes(before: dict[int, int], after: dict[int, int]) -> dict[int, int]:
+    return dict.fromkeys(before.keys() - after.keys(), 0) | dict(after.items() - before.items())
+
+
+def zipped(name: str, content: bytes) -> bytes:
+    """Return a zip file with one member. The same content gives the same bytes."""
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as archive:
+        archive.writestr(zipfile.ZipInfo(name), content, zipfile.ZIP_DEFLATED, compresslevel=1)
+    return packed.getvalue()
+
+
+def file_answer(content: bytes) -> RestResponse:
+    """Return a file."""
+    return RestResponse(200, content, content_type="application/octet-stream")

@@ -1,0 +1,209 @@
+"""Reads the book files of Bybit's and OKX's archives, one message a line, into a book's journal.
+
+A fetch and ``relay import`` both read them here. They have no times of receipt.
+"""
+
+from __future__ import annotations
+
+import re
+import zipfile
+import zlib
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import IO
+
+import msgspec
+
+from relay.errors import SettingsError
+from relay.files.content import FileContent
+from relay.files.contracts import without_contract_word
+from relay.protocol.books.journal import BookJournal
+from relay.protocol.books.levels import PriceLevels
+from relay.protocol.books.validity import STEP_NS
+from relay.protocol.market_names import is_name_of
+from relay.protocol.tickers import Ticker
+from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
+
+__all__ = ["UNPACKING_ERRORS", "BookMessages", "is_book_file", "line_blocks"]
+
+UNPACKING_ERRORS = (OSError, EOFError, zlib.error, zipfile.BadZipFile)
+_MILLISECOND_NS = 10**6
+_BLOCK_BYTES = 2**20
+_LINE_BYTES_MAX = 16 * 2**20
+_TOPIC = re.compile(rb'\s*\{[^\n]*?"topic": ?"orderbook\.(\d{1,4})\.([^"]+)"')
+_INSTRUMENT = re.compile(rb'\s*\{(?=[^\n]*"action": ?"(?:snapshot|update)")(?![^\n]*"arg")[^\n]*?"instId": ?"([^"]+)"')
+_NO_LEVELS = msgspec.Raw(b"[]")
+
+_Update = tuple[str, bool, int, int, int | None, msgspec.Raw, msgspec.Raw]
+"""Market, whether it is a snapshot, its time and the time of sending in milliseconds, sequence, bids and asks."""
+
+
+# {"topic": "orderbook.200.BTCUSDT", "type": "delta", "ts": 1700006400105, "cts": 1700006400100,
+#  "data": {"s": "BTCUSDT", "b": [["5.1", "2"]], "a": [], "u": 7, "seq": 90}}
+class _BybitLevels(msgspec.Struct, gc=False):
+    s: str
+    u: int
+    b: msgspec.Raw = _NO_LEVELS
+    a: msgspec.Raw = _NO_LEVELS
+
+
+class _BybitLine(msgspec.Struct, gc=False):
+    type: str
+    ts: int
+    data: _BybitLevels
+    cts: int | None = None
+
+
+# {"instId": "BTC-USDT", "action": "update", "ts": "1700006400100", "asks": [["5.2", "3", "1"]], "bids": []}
+class _OkxLine(msgspec.Struct, gc=False, rename="camel"):
+    inst_id: str
+    action: str
+    ts: int
+    bids: msgspec.Raw = _NO_LEVELS
+    asks: msgspec.Raw = _NO_LEVELS
+
+
+_BYBIT_LINES = msgspec.json.Decoder(_BybitLine)
+_OKX_LINES = msgspec.json.Decoder(_OkxLine, strict=False)
+
+
+def _bybit_update(text: bytes) -> _Update:
+    line = _BYBIT_LINES.decode(text)
+    data = line.data
+    return data.s, line.type == "snapshot", line.cts or line.ts, line.ts, data.u, data.b, data.a
+
+
+def _okx_update(text: bytes) -> _Update:
+    line = _OKX_LINES.decode(text)
+    return line.inst_id, line.action == "snapshot", line.ts, line.ts, None, line.bids, line.asks
+
+
+def is_book_file(path: Path) -> bool:
+    """Return whether a file is one of these, plain or packed."""
+    try:
+        head = FileContent(path).head
+    except (*UNPACKING_ERRORS, SettingsError):
+        return False
+    return bool(_TOPIC.match(head) or _INSTRUMENT.match(head))
+
+
+def line_blocks(text: IO[bytes]) -> Iterator[list[bytes]]:
+    """Yield the lines, a megabyte at a time. An overlong one comes in pieces, which are bad lines."""
+    while block := text.read(_BLOCK_BYTES):
+        yield (block + text.readline(_LINE_BYTES_MAX)).split(b"\n")
+
+
+class BookMessages:
+    """Follows the book of one file. After a missing or bad line it is unknown until the next snapshot.
+
+    Args:
+        store: gets the serialized, numbered rows. Their ``received_at`` is the time of sending, by which the journal
+            checks the timestamps; it must not be stored.
+        symbol: the exchange's name of the market, if the caller knows it.
+
+    Attributes:
+        counts: what a report should say.
+
+    Raises:
+        SettingsError: the file is of another format or market.
+    """
+
+    def __init__(
+        self, content: FileContent, ticker: Ticker, store: Callable[[bytes], None], *, symbol: str = ""
+    ) -> None:
+        if found := _TOPIC.match(content.head):
+            exchange = "BYBIT"
+            self._parse = _bybit_update
+            self._depth = int(found[1])
+            self._symbol = found[2].decode(errors="replace")
+        elif found := _INSTRUMENT.match(content.head):
+            exchange = "OKX"
+            self._parse = _okx_update
+            is_deep = "5000lv" in content.path.name or content.head.partition(b"\n")[0].count(b"[") > 802
+            self._depth = 5_000 if is_deep else 400
+            self._symbol = found[1].decode(errors="replace")
+        else:
+            raise SettingsError(f"expected a book message in each line, found {content.head[:60]!r}")
+        is_own = self._symbol == symbol if symbol else _is_market(self._symbol, ticker)
+        if exchange != ticker.exchange or not is_own:
+            raise SettingsError(
+                f"expected books of {ticker}, found those of {self._symbol[:40]} on {exchange}; pass that market's "
+                "ticker, or its name as --symbol"
+            )
+        self.layout = f"{exchange.lower()}-books"
+        self.counts: Counter[str] = Counter()
+        self._journal = BookJournal(str(ticker), store=store)
+
+    @property
+    def time_ns(self) -> int:
+        """How far the book has been followed."""
+        return self._journal.time_ns
+
+    def take(self, lines: Iterable[bytes]) -> None:
+        """Take the next lines."""
+        for line in lines:
+            try:
+                self._take(line)
+            except ValueError:
+                if line.strip():
+                    self._lose("a bad line")
+
+    def end(self) -> None:
+        """No more lines are read."""
+        self._journal.invalidate("the file ends", self._journal.received_ns)
+
+    def _take(self, line: bytes) -> None:
+        symbol, is_snapshot, time_ms, sent_ms, sequence, bids, asks = self._parse(line)
+        time_ns = time_ms * _MILLISECOND_NS
+        sent_ns = sent_ms * _MILLISECOND_NS
+        is_dated = TIME_NS_MIN <= time_ns < TIME_NS_MAX and TIME_NS_MIN <= sent_ns < TIME_NS_MAX
+        if symbol != self._symbol or not is_dated or not 0 <= (sequence or 0) < 2**63:
+            raise ValueError("another market, or an impossible number")
+        journal = self._journal
+        levels = journal.levels
+        if is_snapshot:
+            self._replace(bytes(bids), bytes(asks), time_ns, sent_ns, sequence)
+        elif levels is None:
+            self.counts["updates without a known book, skipped"] += 1
+        elif sequence is None or sequence - 1 == journal.sequence:
+            journal.advance(time_ns, sent_ns)
+            levels.apply_json(bytes(bids), bytes(asks), self._depth)
+            journal.delta(levels, time_ns, sent_ns, sequence)
+            if journal.levels is None:
+                self.counts["books that stayed crossed for 5 s, unavailable until the next snapshot"] += 1
+        elif sequence <= (journal.sequence or 0) and time_ns <= journal.time_ns:
+            self.counts["repeated updates, skipped"] += 1
+        else:
+            self._lose("a missing update")
+
+    def _replace(self, bids: bytes, asks: bytes, time_ns: int, sent_ns: int, sequence: int | None) -> None:
+        journal = self._journal
+        before = journal.levels
+        levels = PriceLevels(0, 0) if before is None else PriceLevels(*before.decimals)
+        levels.apply_json(bids, asks, self._depth)
+        levels.take_changes()
+        if before is not None and not self._follows(before, levels, time_ns, sequence):
+            self.counts["snapshots after lost updates, with a gap before them"] += 1
+            journal.invalidate("updates are missing before a snapshot", sent_ns)
+        journal.snapshot(levels, time_ns, sent_ns, sequence, depth=self._depth)
+        self.counts["book snapshots"] += 1
+
+    def _follows(self, before: PriceLevels, snapshot: PriceLevels, time_ns: int, sequence: int | None) -> bool:
+        """Return whether nothing was lost between the last update and a snapshot, which may stand for an update."""
+        journal = self._journal
+        if sequence is not None:
+            return sequence - (journal.sequence or 0) in (0, 1)
+        return time_ns - journal.time_ns <= STEP_NS or snapshot.encode(0) == before.encode(0)
+
+    def _lose(self, cause: str) -> None:
+        if self._journal.levels is not None:
+            self.counts[f"books lost to {cause}, unavailable until the next snapshot"] += 1
+            self._journal.invalidate(f"the file has {cause}", self._journal.received_ns)
+
+
+def _is_market(symbol: str, ticker: Ticker) -> bool:
+    """OKX's names tell spot from contracts. Bybit's do not."""
+    if ticker.exchange == "OKX" and (symbol.count("-") > 1) != bool(ticker.settle):
+        return False
+    return is_name_of(without_contract_word(symbol, ticker), ticker)

@@ -1,0 +1,91 @@
+"""Stores fetched rows that have no numbers of their own, books and trades, only where the table lacks them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.books.fill import reader_of
+from relay.protocol.ranges import Range, subtract
+from relay.tables.hole_fills import FreeNumbers, book_holes, filled_books
+from relay.tables.series_snapshot import SeriesSnapshot
+
+__all__ = ["lacking_books", "lacking_trades"]
+
+_MILLISECOND_NS = 10**6
+_EDGE_NS = 10**9
+"""Two sources may give one trade times that are so far apart."""
+
+
+def lacking_books(
+    rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: FreeNumbers
+) -> tuple[pa.Table, list[Range]]:
+    """Return the rows for the holes in the claimed time, and the time that stays missing although it was claimed."""
+    if not len(rows):
+        return rows, list(claimed)
+    # A record ends with the whole book with which the next one begins.
+    _, firsts = np.unique(rows["number"].to_numpy(), return_index=True)
+    order = firsts[np.argsort(rows["time_ns"].to_numpy()[firsts], kind="stable")]
+    holes = book_holes(stored, rows["ticker"][0].as_py(), claimed)
+    runs = list(filled_books(reader_of(rows.take(order)), holes, numbers))
+    filled = [Range(run["time_ns"][0].as_py(), run["time_ns"][-1].as_py() + 1) for run in runs]
+    return pa.concat_tables([rows[:0], *runs]), [part for hole in holes for part in subtract(hole, filled)]
+
+
+def lacking_trades(
+    rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: FreeNumbers
+) -> pa.Table | None:
+    """Return the trades of the claimed time that are not stored, as one run for each range.
+
+    Returns:
+        None if a stored trade amid them equals none of them. They are then of another kind, and would double it.
+    """
+    if not len(rows):
+        return rows
+    rows = rows.sort_by("time_ns")
+    times = rows["time_ns"].to_numpy()
+    runs = []
+    for within in claimed:
+        start, end = times.searchsorted([within.start_ns, within.end_ns]).tolist()
+        if start == end:
+            continue
+        own = rows.slice(start, end - start)
+        near = stored.read(own["ticker"][0].as_py(), Range(within.start_ns - _EDGE_NS, within.end_ns + _EDGE_NS))
+        new, unmatched_ns = _without(own, near)
+        if any(within.start_ns + _EDGE_NS <= time_ns < within.end_ns - _EDGE_NS for time_ns in unmatched_ns):
+            return None
+        if len(new):
+            runs.append(numbers.numbered(new))
+    return pa.concat_tables([rows[:0], *runs])
+
+
+def _without(new: pa.Table, stored: pa.Table) -> tuple[pa.Table, list[int]]:
+    """Return the new trades that are not stored, and the times of the stored ones that are not among the new.
+
+    They are matched by the exchange's id, and otherwise one for one by millisecond, price, amount and side.
+    """
+    if not len(stored):
+        return new, []
+    new_ids = new["exchange_trade_id"]
+    stored_ids = stored["exchange_trade_id"]
+    new = new.filter(pc.invert(pc.is_in(new_ids, stored_ids.drop_null().combine_chunks())))
+    stored = stored.filter(pc.invert(pc.is_in(stored_ids, new_ids.drop_null().combine_chunks())))
+    waiting = Counter(_values(stored))
+    moments = [values[0] for values in waiting]
+    candidates = np.flatnonzero(np.isin(new["time_ns"].to_numpy() // _MILLISECOND_NS, moments))
+    is_new = np.ones(len(new), bool)
+    for index, values in zip(candidates.tolist(), _values(new.take(candidates)), strict=True):
+        if waiting[values] > 0:
+            waiting[values] -= 1
+            is_new[index] = False
+    return new.filter(is_new), [values[0] * _MILLISECOND_NS for values in +waiting]
+
+
+def _values(trades: pa.Table) -> list[tuple[Any, ...]]:
+    moments = (trades["time_ns"].to_numpy() // _MILLISECOND_NS).tolist()
+    return list(zip(moments, *(trades[name].to_pylist() for name in ("price", "amount", "taker_buy")), strict=True))

@@ -1,0 +1,144 @@
+"""Books from the files of public archives go only into missing time, and equal the exchange's."""
+
+import io
+import zipfile
+from collections import Counter
+
+import pyarrow.compute as pc
+import pytest
+
+from ingestors.simulation import archive_files
+from ingestors.simulation.faults import FaultKind, HttpFault
+from relay.protocol.books.updates import update_pages
+from relay.protocol.ranges import Range
+from relay.protocol.v1.work_pb2 import DataRequest
+from tests.support.archives import DAY, MIDNIGHT, ArchiveLake, S
+
+BYBIT = "BTC/USDT:USDT.BYBIT"
+STEP = S // 10
+AROUND = Range(MIDNIGHT - 8 * S, MIDNIGHT + 9 * S)
+EARLY = Range(MIDNIGHT + 2 * S, MIDNIGHT + 9 * S)
+
+
+@pytest.fixture
+def lake(tmp_path, monkeypatch):
+    monkeypatch.setattr(archive_files, "_DETAILED_NS", 10 * S)
+    monkeypatch.setattr(archive_files, "_SUMMED_NS", DAY // 4)
+    return ArchiveLake(tmp_path)
+
+
+def steps(span):
+    return [*range(span.start_ns, span.end_ns, STEP), span.end_ns - 1]
+
+
+def with_lines(change):
+    def changed(_name, packed):
+        with zipfile.ZipFile(io.BytesIO(packed)) as archive:
+            lines = archive.read(archive.namelist()[0]).splitlines()
+        return archive_files.zipped("books.data", b"\n".join(change(lines)))
+
+    return changed
+
+
+@pytest.mark.parametrize("ticker", [BYBIT, "ETH/USDT.BYBIT"])
+def test_books_across_midnight_equal_the_exchanges_and_name_their_source(lake, ticker):
+    cost = lake.fetch_missing(ticker, "book", AROUND, type=DataRequest.PAST_COST)
+    assert cost.message == "books from BYBIT, in 2 archive files"
+    result = lake.fetch_missing(ticker, "book", AROUND)
+    assert (result.success, result.code) == (True, "")
+    lake.check_books(ticker, steps(AROUND))
+    assert lake.proved_of(ticker, "book") == [AROUND]
+    rows = lake.rows(ticker, "book")
+    assert lake.span_sources(ticker, "book") == set(rows["fetched_from"].to_pylist()) == {"archive:bybit"}
+    assert set(rows["received_ns"].to_pylist()) == {0}
+    assert not list((lake.folder / "downloads").glob("*/*/*"))
+
+
+def test_only_holes_are_filled_and_stored_rows_stay(lake):
+    parts = [Range(MIDNIGHT + 3 * S + 17, MIDNIGHT + 4 * S), Range(MIDNIGHT + 6 * S, MIDNIGHT + 7 * S + 5)]
+    for part in parts:
+        lake.fetch_missing(BYBIT, "book", part)
+    before = lake.rows(BYBIT, "book").to_pylist()
+    # Two fetches of the same holes reach the job together, and a third afterwards.
+    lake.fetch_missing(BYBIT, "book", EARLY, stores=False)
+    lake.fetch_missing(BYBIT, "book", EARLY)
+    rows = lake.rows(BYBIT, "book")
+    lake.proved_of = lambda *_: []
+    lake.fetch_missing(BYBIT, "book", EARLY)
+    assert lake.rows(BYBIT, "book") == rows
+    assert [row for row in rows.to_pylist() if row in before] == before
+    lake.check_books(BYBIT, steps(EARLY))
+    pages = [updates for updates, _, _ in update_pages(lake.book_reader(BYBIT), EARLY)]
+    deltas = [row["time_ns"] for page in pages for row in page.to_pylist() if row["kind"] == "DELTA"]
+    assert deltas == list(range(EARLY.start_ns, EARLY.end_ns, STEP))
+
+
+def test_records_that_are_stored_one_at_a_time_lose_no_update(lake, monkeypatch):
+    monkeypatch.setattr("ingestors.engine.history.past_books._RECORD_BYTES", 1)
+    monkeypatch.setattr("relay.protocol.books.journal._CHECKPOINT_RATIO", 1)
+    lake.fetch_missing(BYBIT, "book", EARLY, stores=False)
+    for _ in range(3):
+        lake.past.turn(cut=lambda start, end: min(start + 1, end))
+    lake.past.turn()
+    rows = lake.rows(BYBIT, "book")
+    assert Counter(rows["kind"].to_pylist())["SNAPSHOT"] > 2
+    is_delta = pc.and_(pc.equal(rows["kind"], "DELTA"), pc.greater(pc.list_value_length(rows["bid_prices"]), 0))
+    assert rows.filter(is_delta)["time_ns"].to_pylist() == list(range(EARLY.start_ns, EARLY.end_ns, STEP))
+    assert lake.proved_of(BYBIT, "book") == [EARLY]
+
+
+@pytest.mark.parametrize("replacement", [[], [b'{"topic":"orderbook.200.BTCUSDT","ty']], ids=["missing", "cut"])
+def test_after_a_lost_line_the_book_stays_missing(lake, replacement):
+    lake.change = with_lines(lambda lines: [*lines[:40], *replacement, *lines[41:]])
+    result = lake.fetch_missing(BYBIT, "book", EARLY)
+    lost = Range(MIDNIGHT + S + 39 * STEP + 1, EARLY.end_ns)
+    assert lake.missing(BYBIT, "book", EARLY) == lake.unknown_book(BYBIT, EARLY) == [lost]
+    assert (result.code, result.expected_ns) == ("NO_DATA", 0)
+    assert result.message.startswith("BYBIT's archive does not prove the books of")
+
+
+def test_repeated_lines_are_taken_once(lake):
+    lake.change = with_lines(lambda lines: [*lines[:40], *lines[35:]])
+    lake.fetch_missing(BYBIT, "book", EARLY)
+    lake.check_books(BYBIT, steps(EARLY))
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda _, packed: packed[: len(packed) // 2],
+        lambda *_: b"<html>",
+        with_lines(lambda lines: [line.replace(b"BTCUSDT", b"ETHUSDT") for line in lines]),
+    ],
+    ids=["cut", "page", "other market"],
+)
+def test_a_damaged_file_stores_nothing_and_is_named(lake, change):
+    lake.change = change
+    result = lake.fetch_missing(BYBIT, "book", EARLY)
+    assert "has a damaged file 2026-03-0" in result.message
+    assert (len(lake.rows(BYBIT, "book")), lake.proved_of(BYBIT, "book")) == (0, [])
+
+
+def test_a_day_that_has_not_ended_is_expected_after_it(lake):
+    lake.now_ns = MIDNIGHT + 600 * S
+    result = lake.fetch_missing(BYBIT, "book", AROUND)
+    assert lake.proved_of(BYBIT, "book") == [Range(AROUND.start_ns, MIDNIGHT + S + 1)]
+    assert result.expected_ns == MIDNIGHT + DAY + 1_800 * S
+    assert "should have 2026-03-05_BTCUSDT_ob200.data.zip at about 2026-03-06T00:30" in result.message
+
+
+def test_a_fetch_that_the_host_interrupts_goes_on_with_the_file_that_it_lacks(lake):
+    lake.faults = [HttpFault(kind=FaultKind.HTML, exchange="bybit", path="*2026-03-04*")]
+    result = lake.fetch_missing(BYBIT, "book", AROUND)
+    assert (result.success, result.code) == (False, "EXCHANGE_ERROR")
+    assert lake.proved_of(BYBIT, "book") == [Range(MIDNIGHT + S, AROUND.end_ns)]
+    lake.faults = []
+    assert lake.fetch_missing(BYBIT, "book", AROUND).success
+    lake.check_books(BYBIT, steps(AROUND))
+
+
+def test_an_archive_that_is_off_says_how_to_switch_it_on(lake):
+    lake.switches = ()
+    result = lake.fetch_missing(BYBIT, "book", EARLY)
+    assert result.code == "NOT_IMPLEMENTED"
+    assert result.message.endswith("set RELAY_INGESTOR_PUBLIC_DATA=bybit-archive")

@@ -1,0 +1,88 @@
+"""Trades from the files of public archives are stored once, and prove only what a file proves."""
+
+import gzip
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pytest
+
+from relay.protocol.kinds.registry import TICK
+from relay.protocol.ranges import Range
+from relay.tables.bulk import BulkWriter
+from tests.support.archives import DAY, MIDNIGHT, ArchiveLake, S
+
+LINEAR, INVERSE, SPOT = "BTC/USDT:USDT.BYBIT", "BTC/USD:BTC.BYBIT", "BTC/USDT.BYBIT"
+AROUND = Range(MIDNIGHT - 3_600 * S, MIDNIGHT + 3_600 * S)
+EARLY = Range(MIDNIGHT, MIDNIGHT + 3_600 * S)
+
+
+@pytest.fixture
+def lake(tmp_path):
+    return ArchiveLake(tmp_path)
+
+
+def with_rows(change):
+    def changed(_name, packed):
+        header, *rows = gzip.decompress(packed).splitlines()
+        return gzip.compress(b"\n".join([header, *change(rows), b""]), 1)
+
+    return changed
+
+
+@pytest.mark.parametrize("ticker", [LINEAR, INVERSE, SPOT])
+def test_bybits_trades_equal_the_exchanges_and_have_no_time_of_receipt(lake, ticker):
+    result = lake.fetch_missing(ticker, "tick", AROUND)
+    assert (result.success, result.code, result.message) == (True, "", "")
+    assert lake.stored_trades(ticker) == lake.true_trades(AROUND) != []
+    assert (lake.proved_of(ticker, "tick"), lake.span_sources(ticker, "tick")) == ([AROUND], {"archive:bybit"})
+    rows = lake.rows(ticker, "tick")
+    assert set(rows["received_ns"].to_pylist()) == {0}
+    # The ids of a spot file only count its rows.
+    assert rows["exchange_trade_id"].null_count == (len(rows) if ticker == SPOT else 0)
+
+
+@pytest.mark.parametrize("ticker", [LINEAR, SPOT])
+def test_recorded_trades_are_not_doubled_and_the_holes_between_them_close(lake, tmp_path, ticker):
+    other = ArchiveLake(tmp_path / "other")
+    other.fetch_missing(ticker, "tick", EARLY)
+    true = other.rows(ticker, "tick")
+    writer = BulkWriter(lake.settings.tables())
+    for run in (true[10:30], true[31:40], true[90:91]):
+        first = run["time_ns"][0].as_py() // 1_000
+        numbered = run.set_column(1, run.schema.field(1), pa.array(range(first, first + len(run))))
+        at = run.schema.get_field_index("fetched_from")
+        view = writer.view(TICK.storage.table, ticker)
+        writer.commit(view, view.write(numbered.set_column(at, run.schema.field(at), pa.nulls(len(run), pa.string()))))
+    assert len(lake.missing(ticker, "tick", EARLY)) == 3
+    lake.fetch_missing(ticker, "tick", EARLY, stores=False)
+    lake.fetch_missing(ticker, "tick", EARLY)
+    assert lake.stored_trades(ticker) == lake.true_trades(EARLY)
+    assert lake.proved_of(ticker, "tick") == [EARLY]
+    rows = lake.rows(ticker, "tick")
+    assert (rows["fetched_from"].null_count, pc.count_distinct(rows["trade_number"]).as_py()) == (30, len(rows))
+
+
+@pytest.mark.parametrize(
+    "change", [lambda rows: rows[::-1], lambda rows: rows + rows[:50]], ids=["reversed", "doubled"]
+)
+def test_the_order_of_a_files_rows_does_not_matter(lake, change):
+    lake.change = with_rows(change)
+    lake.fetch_missing(LINEAR, "tick", EARLY)
+    assert lake.stored_trades(LINEAR) == lake.true_trades(EARLY)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda _, packed: packed[:-100],
+        with_rows(lambda rows: []),
+        with_rows(lambda rows: [*rows, rows[-1].replace(b",PlusTick", b"x,PlusTick")]),
+        with_rows(lambda rows: [*rows, b"%d,%b" % ((MIDNIGHT + DAY) // S, rows[-1].partition(b",")[2])]),
+    ],
+    ids=["cut", "empty", "bad row", "other day"],
+)
+def test_a_file_without_ids_proves_nothing_unless_it_is_flawless(lake, change):
+    lake.change = change
+    result = lake.fetch_missing(LINEAR, "tick", EARLY)
+    assert "has a damaged file BTCUSDT2026-03-05.csv.gz" in result.message
+    assert (lake.stored_trades(LINEAR), lake.proved_of(LINEAR, "tick")) == ([], [])
