@@ -14,7 +14,7 @@ from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
 from relay_client.history.fetching import fetched_records, fetched_ticks, span_of
 from relay_client.history.quoted_ticks import Markouts, checked_join, quoted_batches, quoted_ticks
-from relay_client.history.replay_reads import ReplayReads
+from relay_client.history.replay_reads import ReplayClock, ReplayReads
 from relay_client.history.requests import OnProgress
 from relay_client.history.sized_bars import TradeBars, read_trade_bars
 from relay_client.history.stored_batches import StoredBatches, read_batches
@@ -202,6 +202,11 @@ class StoredCalls:
         numbers: NumberKind = "decimal",
         timeout: float | None = None,
         fetch: bool = False,
+        unit: TimeUnit | None = None,
+        clock: ReplayClock = "exchange",
+        latency: SpanLike | None = None,
+        books: bool = False,
+        depth: int | None = None,
     ) -> TickPlayer:
         """Replay stored ticks and bars like :meth:`subscribe`, so that a live strategy runs unchanged on past data.
 
@@ -211,16 +216,31 @@ class StoredCalls:
         Args:
             topics: one or more of ``TICKER``, ``TICKER|tick``, ``TICKER|ohlc:SECONDS``; merged by the time at which
                 each item was known (a bar at its end).
-            start, end: exchange times; ``end`` defaults to now.
+            start, end, unit: exchange times as in :meth:`history`, whatever the clock; ``end`` defaults to now.
             speed: seconds of market time per second; unlimited by default.
             numbers: ``decimal``, or ``scaled`` integers with their decimals.
             timeout: seconds for each read.
             fetch: first ask the exchanges for the ticks that are missing.
+            clock: ``receipt`` plays all topics in the order in which the ingestor received them.
+            latency: with that clock, how long after their exchange time rows without a time of receipt arrive, such
+                as ``50ms``. Without it, fetched rows, bars and such imported rows are refused.
+            books, depth: ``TICKER|book`` yields each :class:`Book` as :meth:`books` does, instead of its updates.
         """
         wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=not fetch, timeout_s=timeout)))
         topics = [str(topic) for topic in wanted]
         reads = ReplayReads(
-            self._context, wanted, start=start, end=end, numbers=numbers, timeout_s=timeout, fetch=fetch
+            self._context,
+            wanted,
+            start=start,
+            end=end,
+            numbers=numbers,
+            timeout_s=timeout,
+            fetch=fetch,
+            unit=unit,
+            clock=clock,
+            latency=latency,
+            books=books,
+            depth=depth,
         )
         return open_player(
             topics,
@@ -373,6 +393,11 @@ class AsyncStoredCalls:
         numbers: NumberKind = "decimal",
         timeout: float | None = None,
         fetch: bool = False,
+        unit: TimeUnit | None = None,
+        clock: ReplayClock = "exchange",
+        latency: SpanLike | None = None,
+        books: bool = False,
+        depth: int | None = None,
     ) -> AsyncTickPlayer:
         """Play stored ticks and bars as :meth:`subscribe` would give them; see :meth:`relay_client.Client.replay`.
 
@@ -386,7 +411,18 @@ class AsyncStoredCalls:
         wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=not fetch, timeout_s=timeout)))
         topics = [str(topic) for topic in wanted]
         reads = ReplayReads(
-            self._context, wanted, start=start, end=end, numbers=numbers, timeout_s=timeout, fetch=fetch
+            self._context,
+            wanted,
+            start=start,
+            end=end,
+            numbers=numbers,
+            timeout_s=timeout,
+            fetch=fetch,
+            unit=unit,
+            clock=clock,
+            latency=latency,
+            books=books,
+            depth=depth,
         )
         return AsyncTickPlayer(
             topics,

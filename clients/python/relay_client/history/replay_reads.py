@@ -5,19 +5,25 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import cached_property
 from itertools import takewhile
-from typing import Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, Literal, TypeVar
 
+from relay.errors import SettingsError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, intersect
+from relay.protocol.time_arguments import SpanLike, checked_every
+from relay.protocol.times import TimeUnit
 from relay.protocol.topics import MarketTopic, split_feed
 from relay_client.common.arguments import check_choice, checked_kind, flag
-from relay_client.common.flow import Flow
+from relay_client.common.flow import Flow, call
 from relay_client.common.times import TimeLike, parse_range
 from relay_client.connection.context import ClientContext
-from relay_client.history.book_flows import UpdatePages, read_book_missing
+from relay_client.history.book_flows import UpdatePages, checked_depth, read_book_missing
 from relay_client.history.fetching import fetch_rows
 from relay_client.history.flows import history_query, known_history
 from relay_client.history.record_pages import RecordPages
@@ -27,17 +33,26 @@ from relay_client.values.bar import Bar
 from relay_client.values.completeness import Completeness
 from relay_client.values.feed_events import Gap
 
-__all__ = ["ReplayReads", "StoredTrack", "Track"]
+if TYPE_CHECKING:
+    from relay_client.history.arrivals import Arrivals
 
+__all__ = ["ReplayClock", "ReplayReads", "StoredTrack", "Track"]
+
+ReplayClock = Literal["exchange", "receipt"]
 T = TypeVar("T", covariant=True)  # noqa: PLC0105
 
 
 @dataclass(frozen=True, slots=True)
 class Track(Generic[T]):
-    """The items of one topic, ascending, and its holes."""
+    """The items of one topic, ascending, and its holes.
+
+    Attributes:
+        delay_ns: how much later than their own times they are played.
+    """
 
     items: Iterable[T]
     holes: tuple[Gap, ...] = ()
+    delay_ns: int = 0
 
     def __iter__(self) -> Iterator[T]:
         return iter(self.items)
@@ -49,7 +64,9 @@ class StoredTrack:
 
     Attributes:
         decimals: for scaled integers, the least decimals of price and amount.
-        unit: of the amounts of quotes, as messages name it.
+        unit: of the amounts of quotes and books, as messages name it.
+        arrivals: to play the rows as they were received; None to play them by the exchange's time.
+        book_depth: to play books of so many levels (0 for all) instead of their updates.
     """
 
     pages: RecordPages
@@ -58,6 +75,8 @@ class StoredTrack:
     holes: tuple[Gap, ...]
     decimals: tuple[int, int] | None
     unit: str = ""
+    arrivals: Arrivals | None = None
+    book_depth: int | None = None
 
 
 class ReplayReads:
@@ -73,7 +92,17 @@ class ReplayReads:
         numbers: str,
         timeout_s: float | None,
         fetch: bool = False,
+        unit: TimeUnit | None = None,
+        clock: ReplayClock = "exchange",
+        latency: SpanLike | None = None,
+        books: bool = False,
+        depth: int | None = None,
     ) -> None:
+        check_choice("clock", clock, ("exchange", "receipt"))
+        self._unit = unit
+        self._is_by_receipt = clock == "receipt"
+        self._latency_ns = _checked_latency(latency, topics, is_by_receipt=self._is_by_receipt)
+        self._book_depth = _checked_book_depth(depth, topics, books=flag("books", books))
         self._fetch = flag("fetch", fetch)
         check_choice("numbers", numbers, ("decimal", "scaled"))
         self._context, self._start, self._end, self._timeout_s = context, start, end, timeout_s
@@ -82,7 +111,7 @@ class ReplayReads:
 
     @cached_property
     def _span(self) -> Range:
-        return Range(*parse_range(start=self._start, end=self._end, last=None, unit=None, now_ns=time.time_ns()))
+        return Range(*parse_range(start=self._start, end=self._end, last=None, unit=self._unit, now_ns=time.time_ns()))
 
     def records(self, feed: str) -> Flow[StoredTrack]:
         """Open the stored records of ``TICKER|kind``, or a ticker's ticks."""
@@ -107,8 +136,21 @@ class ReplayReads:
         missing: Sequence[Range] = reports[ticker].missing_ranges
         if pages.kind is BOOK:
             missing = yield from read_book_missing(context, ticker, self._span, timeout_s=timeout_s)
-        unit = (yield from read_unit_text(context, ticker, timeout_s=timeout_s)) if pages.kind is QUOTE else ""
-        return StoredTrack(pages, ticker, self._span, _holes(ticker, name, missing), decimals, unit)
+        depth = self._book_depth if pages.kind is BOOK else None
+        has_unit = pages.kind is QUOTE or depth is not None
+        unit = (yield from read_unit_text(context, ticker, timeout_s=timeout_s)) if has_unit else ""
+        arrivals = (yield from self._arrivals(ticker, pages.kind, missing)) if self._is_by_receipt else None
+        return StoredTrack(pages, ticker, self._span, _holes(ticker, name, missing), decimals, unit, arrivals, depth)
+
+    def _arrivals(self, ticker: str, kind: Kind, missing: Sequence[Range]) -> Flow[Arrivals]:
+        """Read all times first, so that a backtest is refused at its start and not after hours."""
+        from relay.tables.receipts import RECEIPT_COLUMNS
+        from relay_client.history.arrivals import ArrivalClock
+
+        pages = RecordPages(self._context, (yield from self._context.located(timeout_s=self._timeout_s)), kind)
+        names = [name for name in RECEIPT_COLUMNS if name in kind.storage.columns.names]
+        clock = ArrivalClock(ticker, kind.name, self._latency_ns)
+        return (yield from call(lambda: clock.survey(pages.each(ticker, self._span, names), missing)))
 
     def bars(self, ticker: str, period_seconds: int) -> Flow[Track[Bar]]:
         """Fetch and read the bars that both start and close within the range."""
@@ -127,7 +169,38 @@ class ReplayReads:
         found = yield from known_history(self._context, query, timeout_s=self._timeout_s, on_progress=None)
         missing = intersect(Range(align_up_ns(span.start_ns, period_seconds), closed_ns), found.missing)
         bars = takewhile(lambda bar: int(bar.start.timestamp()) * NANOSECONDS < closed_ns, found)
-        return Track(bars, _holes(ticker, "ohlc", missing, period_seconds))
+        return Track(bars, _holes(ticker, "ohlc", missing, period_seconds), self._latency_ns or 0)
+
+
+def _checked_latency(latency: SpanLike | None, topics: Sequence[MarketTopic], *, is_by_receipt: bool) -> int | None:
+    if latency is None:
+        bars = [topic for topic in topics if topic.period_seconds is not None]
+        if is_by_receipt and bars:
+            raise SettingsError(
+                f"expected a latency for {bars[0]}, because stored bars have no time of receipt; "
+                'state how long after its end a bar arrives, such as latency="50ms"'
+            )
+        return None
+    if not is_by_receipt:
+        raise SettingsError('expected latency only with clock="receipt"; add that, or leave latency out')
+    if latency in ("0ms", "0s", timedelta(0)):
+        return 0
+    try:
+        return checked_every(latency)
+    except SettingsError:
+        raise SettingsError(
+            f"latency: expected a span such as 0ms, 50ms or 1s, got {latency!a:.80}", code=ErrorCode.INVALID_TIME
+        ) from None
+
+
+def _checked_book_depth(depth: int | None, topics: Sequence[MarketTopic], *, books: bool) -> int | None:
+    if not books:
+        if depth is not None:
+            raise SettingsError("expected depth only with books=True; add that, or leave depth out")
+        return None
+    if not any(topic.kind == BOOK.name for topic in topics):
+        raise SettingsError("expected a topic TICKER|book with books=True, got none", code=ErrorCode.INVALID_TOPIC)
+    return checked_depth(depth)
 
 
 def _holes(ticker: str, kind: str, ranges: Iterable[Range], period_seconds: int | None = None) -> tuple[Gap, ...]:

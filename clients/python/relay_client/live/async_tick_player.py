@@ -114,7 +114,7 @@ class AsyncTickPlayer:
             if (playback := await self._readable()) is None:
                 return None
             self._due = playback.take(with_events=with_events)
-        wait_s = self._pace.wait_s(item, time.monotonic_ns())
+        wait_s = self._pace.wait_s(item, self._playback, time.monotonic_ns()) if self._playback else 0.0
         self._played += 1
         if wait_s:
             with suppress(TimeoutError):

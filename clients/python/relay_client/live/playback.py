@@ -6,7 +6,7 @@ import heapq
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import fields
-from operator import length_hint
+from operator import itemgetter, length_hint
 from typing import TYPE_CHECKING, Any
 
 from relay.errors import PeerError
@@ -18,7 +18,8 @@ from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.history.replay_reads import StoredTrack, Track
 from relay_client.market_flows import warn_unknown
 from relay_client.values.bar import Bar
-from relay_client.values.feed_events import FeedEvent, FeedState, Gap, StateChanged
+from relay_client.values.book import Book
+from relay_client.values.feed_events import BookUnavailable, FeedEvent, FeedState, Gap, StateChanged
 from relay_client.values.tick import Tick
 
 if TYPE_CHECKING:
@@ -26,9 +27,9 @@ if TYPE_CHECKING:
 
     from relay_client.live.tracks import Window
 
-__all__ = ["Item", "Playback", "Source", "counters_of", "known_ns"]
+__all__ = ["Item", "Playback", "Source", "counters_of"]
 
-Item = Tick | Bar | Record
+Item = Tick | Bar | Record | Book
 Source = Iterable[Item] | StoredTrack
 _LOG = logging.getLogger(__name__)
 
@@ -51,13 +52,14 @@ class Playback:
         holes = [source.holes for source in sources if isinstance(source, Track | StoredTrack) and source.holes]
         self._unreported = {_topic_of(of_topic[0]): of_topic for of_topic in holes}
         left_out = [StateChanged(t, FeedState.DOWN, FeedState.CONNECTING, f"{e.code}: {e}") for t, e in unknown.items()]
-        events: Iterable[FeedEvent] = heapq.merge(left_out, *holes, key=known_ns)
-        readers = [(pages_of_items(events, known_ns, is_events=True), False)] + [
+        events = heapq.merge([(0, event) for event in left_out], *map(_timed_holes, sources), key=itemgetter(0))
+        readers = [(pages_of_items(events, is_events=True), False)] + [
             (pages_of_track(one), True)
             if isinstance(one, StoredTrack)
-            else (pages_of_items(one, known_ns, is_events=False), False)
+            else (pages_of_items(_timed(one), is_events=False), False)
             for one in sources
         ]
+        self._times: list[int] = []
         self._merge: Merge | None = Merge(readers)
         self._window, self._played = Window(), 0
         self._entries: list[Any] = []
@@ -98,6 +100,15 @@ class Playback:
                 return item
             self.note(item)
         return None
+
+    def taken_ns(self) -> int:
+        """Return the time at which the item that :meth:`take` has just returned is played."""
+        window = self._window
+        if not self._times and window:
+            self._times = window.times().tolist()
+        times = self._times
+        # Another thread may have closed the replay.
+        return times[min(self._taken, len(times)) - 1] if times else 0
 
     def take_batch(self, kind: Kind, span_ns: float | None) -> tuple[pa.RecordBatch | None, tuple[int, int] | None]:
         """Return a kind's rows among the window's next items, and the times of the first and last data among these.
@@ -140,6 +151,7 @@ class Playback:
 
     def _show(self, window: Window) -> None:
         self._entries.clear()
+        self._times = []
         self._window, self._entries, self._items = window, [], iter(())
 
     def _started(self) -> Iterator[Any]:
@@ -164,9 +176,27 @@ def _data_in(window: Window) -> int:
     return sum(end - start for page, start, end in window.parts if not page.is_events)
 
 
-def known_ns(item: Item | FeedEvent) -> int:
+def _timed(items: Iterable[Item]) -> Iterator[tuple[int, Item]]:
+    delay_ns = items.delay_ns if isinstance(items, Track) else 0
+    return ((_known_ns(item) + delay_ns, item) for item in items)
+
+
+def _timed_holes(source: Source) -> Iterator[tuple[int, FeedEvent]]:
+    if isinstance(source, Track):
+        yield from ((_known_ns(hole) + source.delay_ns, hole) for hole in source.holes)
+    if not isinstance(source, StoredTrack):
+        return
+    times = map(_known_ns, source.holes) if source.arrivals is None else source.arrivals.hole_times.tolist()
+    for time_ns, hole in zip(times, source.holes, strict=True):
+        yield time_ns, hole
+        if source.book_depth is not None:
+            valid_ns = hole.from_ns - 1 if hole.from_ns > source.span.start_ns else 0
+            yield time_ns, BookUnavailable(hole.ticker, "the book of this time is not stored", valid_ns)
+
+
+def _known_ns(item: Item | FeedEvent) -> int:
     """Return when an item was known: a tick at its time, a bar at its end. A hole comes where it starts."""
-    if isinstance(item, Tick | Record):
+    if isinstance(item, Tick | Record | Book):
         return item.time_ns
     if isinstance(item, Bar):
         return (int(item.start.timestamp()) + item.period_seconds) * NANOSECONDS

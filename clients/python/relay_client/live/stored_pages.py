@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
 
 from relay.protocol.kinds.kind import Kind
@@ -13,36 +14,72 @@ from relay.protocol.kinds.registry import TICK
 from relay.protocol.kinds.storage import PROVENANCE
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
+from relay.tables.receipts import RECEIPT_COLUMNS
+from relay_client.history.arrivals import ArrivalBuffer, Arrivals
 from relay_client.history.replay_reads import StoredTrack
 from relay_client.history.stored_records import records_of
 from relay_client.history.tick_page import TickPage
 from relay_client.live.batches import DECIMAL_COLUMNS, SCALED_COLUMNS, Batcher
+from relay_client.live.played_books import PlayedBooks
 from relay_client.live.tracks import Page, Part, Window
 from relay_client.values.tick import Origin
 
 __all__ = ["batch_of", "pages_of_track"]
 
 _PAGE_ROWS = 32_768
+_NextRows = Callable[[int], tuple[pa.Table, np.ndarray, int]]
+"""From the end of a page to the next one's rows, the times at which they are played, and its end."""
 
 
 def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
     """Return a reader of the track's pages."""
-    kind, span, decimals = track.pages.kind, track.span, track.decimals
-    unused = ("time", "exchange_trade_id", "is_block", *PROVENANCE) if kind is TICK else ()
-    columns = pa.schema(column for column in kind.storage.columns if column.name not in unused)
+    kind = track.pages.kind
+    decimals = track.decimals
+    next_rows = _by_exchange_time(track) if track.arrivals is None else _by_arrival(track, track.arrivals)
+    books = None if track.book_depth is None else PlayedBooks(track.ticker, track.book_depth, track.unit)
 
     def read(start_ns: int) -> Page:
         nonlocal decimals
-        within = Range(max(start_ns, span.start_ns), span.end_ns)
-        rows, end_ns = track.pages.read(track.ticker, within, _PAGE_ROWS, columns)
-        rows, end_ns = rows.combine_chunks(), end_ns if end_ns < span.end_ns else INT64_MAX
+        rows, times, end_ns = next_rows(start_ns)
+        rows = rows.combine_chunks()
+        if books is not None and len(rows):
+            return Page(times, end_ns, books.add(rows), kind, rows)
         if kind is not TICK:
-            return Page(rows["time_ns"].to_numpy(), end_ns, partial(_records, kind, rows, track.unit), kind, rows)
+            return Page(times, end_ns, partial(_records, kind, rows, track.unit), kind, rows)
         ticks = TickPage(rows, decimals)
         if decimals is not None and len(rows):
             # A ticker's scale may have to grow, but it does not flutter from page to page.
             decimals = int(ticks.scaled["price"][1].min()), int(ticks.scaled["amount"][1].min())
-        return Page(rows["time_ns"].to_numpy(), end_ns, ticks.ticks, kind, rows, ticks)
+        return Page(times, end_ns, ticks.ticks, kind, rows, ticks)
+
+    return read
+
+
+def _by_exchange_time(track: StoredTrack, needed: Sequence[str] = ()) -> _NextRows:
+    kind = track.pages.kind
+    span = track.span
+    unused = {"time", "exchange_trade_id", "is_block", *PROVENANCE} - set(needed) if kind is TICK else set()
+    columns = pa.schema(column for column in kind.storage.columns if column.name not in unused)
+
+    def read(start_ns: int) -> tuple[pa.Table, np.ndarray, int]:
+        within = Range(max(start_ns, span.start_ns), span.end_ns)
+        rows, end_ns = track.pages.read(track.ticker, within, _PAGE_ROWS, columns)
+        return rows, rows["time_ns"].to_numpy(), end_ns if end_ns < span.end_ns else INT64_MAX
+
+    return read
+
+
+def _by_arrival(track: StoredTrack, arrivals: Arrivals) -> _NextRows:
+    stored = _by_exchange_time(track, RECEIPT_COLUMNS)
+    buffer = ArrivalBuffer(arrivals, track.span.start_ns)
+    read_ns = track.span.start_ns
+
+    def read(_: int) -> tuple[pa.Table, np.ndarray, int]:
+        nonlocal read_ns
+        rows, _times, end_ns = stored(read_ns)
+        due = buffer.add(rows, end_ns)
+        read_ns = end_ns
+        return due
 
     return read
 

@@ -19,7 +19,7 @@ from relay_client.common.arguments import callback as check_callback
 from relay_client.common.arguments import checked_kind, flag, seconds
 from relay_client.live.callbacks import contained
 from relay_client.live.options import TopicsLike, topics_of
-from relay_client.live.playback import Item, Playback, Source, counters_of, known_ns
+from relay_client.live.playback import Item, Playback, Source, counters_of
 from relay_client.market_flows import noting_unknown
 from relay_client.values.bar import Bar
 from relay_client.values.feed_events import CallbackFailed, FeedEvent
@@ -95,15 +95,15 @@ class Pace:
             raise SettingsError(f"expected a speed above 0, or None for as fast as it goes, got {speed}")
         self._began: tuple[int, int] | None = None
 
-    def wait_s(self, item: Item | FeedEvent, now_ns: int) -> float:
-        """Return the seconds to wait before an item; the first item starts the clock.
+    def wait_s(self, item: Item | FeedEvent, playback: Playback, now_ns: int) -> float:
+        """Return the seconds to wait before the item that was just taken; the first item starts the clock.
 
         Args:
             now_ns: monotonic time.
         """
         if self._speed is None or isinstance(item, FeedEvent):
             return 0.0
-        return self.wait_for_s((known_ns(item),) * 2, now_ns)
+        return self.wait_for_s((playback.taken_ns(),) * 2, now_ns)
 
     def span_ns(self, wall_s: float) -> float | None:
         """Return the market time that is played in this many seconds; None at full speed."""
@@ -121,7 +121,7 @@ class Pace:
 
 
 class TickPlayer:
-    """Yields items ascending by the time at which they were known: a tick at its time, a bar at its end.
+    """Yields items ascending by the time at which they were known: a tick at its time or receipt, a bar at its end.
 
     It is read like a :class:`~relay_client.Subscription`. A range that is not stored in full is a :class:`Gap` event,
     and a logged warning unless the program reads events.
@@ -174,7 +174,7 @@ class TickPlayer:
         playback = self._playback
         while (item := playback.take(with_events=with_events)) is None and not playback.has_ended:
             playback.read()
-        if item is not None and (wait_s := self._pace.wait_s(item, time.monotonic_ns())):
+        if item is not None and (wait_s := self._pace.wait_s(item, playback, time.monotonic_ns())):
             self._closed.wait(wait_s)
         return None if self._closed.is_set() else item
 

@@ -8,6 +8,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import groupby
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -72,6 +73,10 @@ class Window:
     def __len__(self) -> int:
         return len(self.order)
 
+    def times(self) -> np.ndarray:
+        """Return, for each item in order, the time at which it is played."""
+        return np.concatenate([page.times[start:end] for page, start, end in self.parts])[self.order]
+
     def turns(self) -> np.ndarray:
         """Return, for each item in order, the index of its part."""
         return np.repeat(np.arange(len(self.parts)), [end - start for _, start, end in self.parts]).take(self.order)
@@ -83,7 +88,7 @@ class Window:
         """
         ticks = [(page.ticks, start, end) for page, start, end in self.parts if page.ticks is not None]
         if ticks and len(ticks) == len(self.parts):
-            entries = np.concatenate([page.times[start:end] for page, start, end in self.parts])[self.order].tolist()
+            entries = self.times().tolist()
             return entries, (left := iter(entries)), merged_ticks(ticks, self.order, left)
         of_parts = np.fromiter((page.items(start, end) for page, start, end in self.parts), object, len(self.parts))
         entries = of_parts[self.turns()].tolist() if self.parts else []
@@ -156,8 +161,8 @@ class Merge:
         return Window.of(parts)
 
 
-def pages_of_items(items: Iterable[Any], time_of: Callable[[Any], int], *, is_events: bool) -> Callable[[int], Page]:
-    """Return a reader of pages for ascending objects."""
+def pages_of_items(timed: Iterable[tuple[int, Any]], *, is_events: bool) -> Callable[[int], Page]:
+    """Return a reader of pages for objects with their ascending times."""
 
     def pages() -> Iterator[Page]:
         times, held = list[int](), list[Any]()
@@ -166,12 +171,12 @@ def pages_of_items(items: Iterable[Any], time_of: Callable[[Any], int], *, is_ev
             return Page(np.array(times, np.int64), end_ns, lambda a, b, of=held: iter(of[a:b]), is_events=is_events)  # type: ignore[misc]
 
         reached_ns = 0
-        for time_ns, alike in groupby(items, time_of):
+        for time_ns, alike in groupby(timed, itemgetter(0)):
             if len(held) >= _PAGE_ITEMS and time_ns > reached_ns:
                 yield page(time_ns)
                 times, held = [], []
             reached_ns = max(reached_ns, time_ns)
-            held += alike
+            held += map(itemgetter(1), alike)
             times += [reached_ns] * (len(held) - len(times))
         yield page(INT64_MAX)
 
