@@ -54,7 +54,7 @@ class Server:
 def back_up(source: Path, target: Path, *, server: Server | None = None) -> int:
     """Make the copy, or bring an earlier one up to date; return the bytes that were copied.
 
-    The copy is a data folder without an event log; the feeds fetch what was only there.
+    The copy is a data folder without an event log; recordings fetch what was only there.
 
     Raises:
         SettingsError: there is nothing to copy, or the target is taken.

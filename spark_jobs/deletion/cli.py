@@ -175,20 +175,20 @@ def finish_deletions(settings: TableSettings) -> None:
 def undo_import(
     file: Path, ticker: str | None, data: Path | None, config: Path | None, *, dry_run: bool, yes: bool, kind: str = ""
 ) -> None:
-    """Delete the rows that came from files of this name. The file is needed only to undo all tickers of a capture."""
+    """Delete the rows that came from files of this name. It is needed only to undo all of a capture or a backup."""
     from relay.files.captures import is_capture
     from relay.tables.deleted import Deletion
     from relay.tables.deletion import TableDeleter
 
-    name = file.name.encode(errors="replace").decode()
+    name = (file.resolve() if file.is_dir() else file).name.encode(errors="replace").decode()
     settings = _settings(data, config)
     deletion = Deletion(typed_ticker(ticker) if ticker else "", kind, 0, 0, TIME_NS_MAX, time.time_ns(), name)
-    tickers = []
-    if not ticker and file.is_file() and is_capture(file):
+    parts = []
+    if file.is_dir() or (not ticker and file.is_file() and is_capture(file)):
         with closing(TableDeleter(settings.tables())) as tables:
-            tickers = sorted({one.ticker for one in tables.plan(deletion)})
-    for one in tickers or [deletion.ticker]:
-        _run(settings, replace(deletion, ticker=one), dry_run=dry_run, yes=yes)
+            parts = sorted({(one.ticker, one.kind if file.is_dir() else kind) for one in tables.plan(deletion)})
+    for one_ticker, one_kind in parts or [(deletion.ticker, kind)]:
+        _run(settings, replace(deletion, ticker=one_ticker, kind=one_kind), dry_run=dry_run, yes=yes)
 
 
 def _settings(data: Path | None, config: Path | None) -> JobSettings:

@@ -16,9 +16,14 @@ from relay.access.redaction import printable
 from relay.errors import PeerError, SettingsError
 from relay.files.captures import CaptureOptions, is_capture
 from relay.files.options import ReadOptions, read_options
-from relay.protocol.tickers import parse_ticker
+from relay.protocol.kinds.registry import TICK
+from relay.protocol.recordings import BARS
+from relay.protocol.tickers import check_ticker_pattern, parse_ticker
 
 if TYPE_CHECKING:
+    from relay.tables import TableSettings
+    from spark_jobs.imports.fill.report import FillOutcome
+    from spark_jobs.imports.report import ImportOutcome
     from spark_jobs.imports.request import ImportRequest
 
 __all__ = ["command"]
@@ -32,6 +37,7 @@ _SPARK_FROM_ROWS = 1_000_000
 @click.option("--dry-run", is_flag=True, help="Check the files and show layout, range and first rows; store nothing.")
 @click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
 @click.option("--replace", is_flag=True, help="Overwrite stored rows that differ from the files.")
+@click.option("--fill", is_flag=True, help="Store only what falls into missing time. FILE may be a backup's folder.")
 @click.option("--complete", is_flag=True, help="State that no row is missing inside a file.")
 @click.option("--undo", is_flag=True, help="Delete the rows that came from files of these names.")
 @click.option("--yes", is_flag=True, help="With --undo, do not ask.")
@@ -55,6 +61,7 @@ def command(
     dry_run: bool,
     as_json: bool,
     spark: bool | None,
+    fill: bool,
     undo: bool,
     yes: bool,
     **options: Any,
@@ -63,6 +70,9 @@ def command(
 
     Reads CSV, TSV, JSON, JSON Lines, Parquet and Feather, also in gzip or zip, and .xlsx. Columns, values and name show
     what a file holds. Also reads captures of exchange traffic. Importing twice changes nothing.
+
+    With --fill, stored rows never change, and the report says where the source disagrees with them. Of a backup, it
+    takes every ticker and kind unless --ticker, which may be a pattern, or --kind says otherwise.
 
     Exit codes: 0 done, 2 a file or an option is invalid, 4 try again.
     """
@@ -74,7 +84,10 @@ def command(
     if undo:
         _undo(request, ticker, data, config, dry_run=dry_run, yes=yes)
         return
-    _check_captures(files, ticker, capture)
+    if fill and (request.replace or spark):
+        raise click.UsageError("--fill changes no stored row and runs in this process; leave --replace and --spark out")
+    if not _is_of_backups(request, is_fill=fill):
+        _check_captures(files, ticker, capture)
     if yes:
         _warn("ignored --yes, which has an effect only with --undo")
     from relay.config import load_settings
@@ -84,9 +97,9 @@ def command(
     from spark_jobs.runtime.data_folder import written_config
     from spark_jobs.runtime.settings import JobSettings
 
-    settings = (
-        None if dry_run else load_settings(JobSettings, config_file=config or written_config(data, is_batch=True))
-    )
+    settings = None
+    if fill or not dry_run:
+        settings = load_settings(JobSettings, config_file=config or written_config(data, is_batch=True))
     with ExitStack() as stack:
         stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
 
@@ -104,15 +117,47 @@ def command(
 
         try:
             tables = settings.tables() if settings else None
-            if tables is not None:
+            if tables is not None and not dry_run:
                 finish_deletions(tables)
-            parsed = None if ticker is None else parse_ticker(ticker)
-            outcome = import_files(replace(request, ticker=parsed), tables, runner_for)
+            outcome: ImportOutcome | FillOutcome
+            if tables is not None and fill:
+                outcome = _fill(request, ticker, tables, dry_run=dry_run)
+            else:
+                outcome = import_files(_with_ticker(request, ticker), tables, runner_for)
         except PeerError as error:
             raise SettingsError(str(error), code=error.code) from error
     for warning in outcome.warnings:
         _warn(warning)
     click.echo(json.dumps(outcome.as_json()) if as_json else printable("\n".join(outcome.lines())))
+
+
+def _with_ticker(request: ImportRequest, ticker: str | None) -> ImportRequest:
+    return replace(request, ticker=None if ticker is None else parse_ticker(ticker))
+
+
+def _is_of_backups(request: ImportRequest, *, is_fill: bool) -> bool:
+    are_folders = {path.is_dir() for path in request.paths}
+    if is_fill and len(are_folders) > 1:
+        raise click.UsageError("fill from backups and from files separately")
+    if not is_fill and (request.paths[0] / "lake").is_dir():
+        raise click.UsageError(f"{request.paths[0]} is a backup or a data folder; pass --fill to take rows from it")
+    return is_fill and are_folders == {True}
+
+
+def _fill(request: ImportRequest, ticker: str | None, tables: TableSettings, *, dry_run: bool) -> FillOutcome:
+    from relay.files.detection import stated_kind
+    from spark_jobs.imports.fill.job import fill_from_backups, fill_from_files
+    from spark_jobs.imports.request import flags_of
+
+    if not _is_of_backups(request, is_fill=True):
+        return fill_from_files(_with_ticker(request, ticker), tables, is_dry_run=dry_run)
+    unused = [name for name in request.given() if name != "kind"]
+    unused += [name for name, value in request.capture._asdict().items() if value is not None]
+    if unused:
+        raise SettingsError(f"expected options that apply to a backup, got {flags_of(unused)}; leave that out")
+    kind = stated_kind(request.options)
+    kind = {"bars": BARS, "trades": TICK.name}.get(kind, kind)
+    return fill_from_backups(request.paths, check_ticker_pattern(ticker or "*"), kind, tables, is_dry_run=dry_run)
 
 
 def _undo(

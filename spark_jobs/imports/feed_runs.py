@@ -138,7 +138,7 @@ def resolve_runs(
         if digest.count and not replace:
             raise SettingsError(
                 f"expected no other {what} in {describe([extent.span])}, found {digest.count} stored rows; "
-                "pass --replace to overwrite them. Nothing was stored"
+                "pass --replace to overwrite them, or --fill for only the missing time. Nothing was stored"
             )
         outcomes[extent] = REPLACING if digest.count else NEW
         counts += Counter({ADDED: wanted.count, REPLACED: digest.count})

@@ -39,7 +39,7 @@ from spark_jobs.imports.simulation import SimulatedTicker
 from spark_jobs.imports.spans import has_ids, store_kind_spans, store_spans, withdraw_spans
 from spark_jobs.imports.step import EDGE_IDS, ChunkResult, ImportParameters, InputFile
 
-__all__ = ["ImportRequest", "import_files", "run_import", "store_staged"]
+__all__ = ["ImportRequest", "cover_bars", "import_files", "run_import", "store_staged", "uninterrupted"]
 
 _TRIES = 3
 _RANGES_PER_ROW = 1_000
@@ -160,7 +160,7 @@ class _SeriesImport:
             if attempt:
                 self.discard()
                 self.write(writer)
-            with _uninterrupted():
+            with uninterrupted():
                 if self._commit_rows(writer):
                     self._vouch(writer, tables)
                     return
@@ -194,7 +194,7 @@ class _SeriesImport:
     def _vouch(self, writer: BulkWriter, tables: TableSettings) -> None:
         report = self.report
         if report.period_seconds:
-            _cover(writer, tables, report, self._parameters.now_ns)
+            cover_bars(writer, tables, report.ticker, report.period_seconds, report.covered, self._parameters.now_ns)
         elif self._kind is None:
             store_spans(writer, report.ticker, report.files, self._results, is_complete=self._request.complete)
         elif report.counts[ADDED] or report.counts[REPLACED] or self._request.complete:
@@ -290,19 +290,21 @@ def _without(ranges: Sequence[Range], others: Sequence[Range]) -> list[Range]:
     ]
 
 
-def _cover(writer: BulkWriter, tables: TableSettings, report: ImportReport, now_ns: int) -> None:
+def cover_bars(
+    writer: BulkWriter, tables: TableSettings, ticker: str, period_seconds: int, covered: Sequence[Range], now_ns: int
+) -> None:
     """Record what is newly covered. It follows the bars, because covered implies visible."""
-    if not report.covered:
+    if not covered:
         return
-    hull = Range(report.covered[0].start_ns, report.covered[-1].end_ns)
+    hull = Range(covered[0].start_ns, covered[-1].end_ns)
     with closing(open_tables(tables)) as lake:
-        fresh = _without(report.covered, lake.coverage(report.ticker, report.period_seconds, within=hull))
+        fresh = _without(covered, lake.coverage(ticker, period_seconds, within=hull))
     parts = [fresh[at : at + _RANGES_PER_ROW] for at in range(0, len(fresh), _RANGES_PER_ROW)]
     shared: dict[str, Any] = {
         "job_id": f"import-{uuid.uuid4()}",
         "status": "OK",
-        "ticker": report.ticker,
-        "period_seconds": report.period_seconds,
+        "ticker": ticker,
+        "period_seconds": period_seconds,
         "source": "IMPORT",
         "fetched_at_ns": now_ns,
         **dict.fromkeys(("attempt", "rows", "total_rows", "settling_seconds"), 0),
@@ -316,12 +318,12 @@ def _cover(writer: BulkWriter, tables: TableSettings, report: ImportReport, now_
         for index, part in enumerate(parts)
     ]
     if rows:
-        view = writer.view(COVERAGE_TABLE, report.ticker)
+        view = writer.view(COVERAGE_TABLE, ticker)
         writer.commit(view, view.write(pa.Table.from_pylist(rows, schema=COVERAGE_COLUMNS)))
 
 
 @contextmanager
-def _uninterrupted() -> Iterator[None]:
+def uninterrupted() -> Iterator[None]:
     """Rows and their evidence are two commits, which Ctrl-C must not separate."""
     numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
     handlers = {number: signal.signal(number, signal.SIG_IGN) for number in numbers}

@@ -1,0 +1,1 @@
+"""``relay import --fill``: stores what files or another installation have of the missing time."""

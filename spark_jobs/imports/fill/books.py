@@ -1,0 +1,92 @@
+"""Fills order books. Each new run begins with a whole book, so the updates of two sources never mix."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from decimal import Decimal
+
+import pyarrow as pa
+
+from relay.protocol.books.stored import BookCursor, ReadPage, sampled, stretches_of
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, subtract, union
+from relay.protocol.scaled import from_scaled
+from relay.tables.hole_fills import FreeNumbers, book_holes, filled_books
+from relay.tables.series_snapshot import SeriesSnapshot
+from spark_jobs.imports.fill.task import FillTask, common
+
+__all__ = ["BookFill"]
+
+_PAGE_ROWS = 16_384
+_PART_NS = 900 * NANOSECONDS
+"""A run is held in memory."""
+_SAMPLE_NS = 60 * NANOSECONDS
+_LEVELS_COMPARED = 10
+
+
+class BookFill:
+    """Compares the best levels once a minute.
+
+    Attributes:
+        filled: the missing time that is proved once :meth:`tables` are stored.
+    """
+
+    def __init__(self, task: FillTask) -> None:
+        self._task = task
+        self._ticker = task.offered.ticker
+        self._stored = task.view.snapshot()
+        self._read_source = _reader(task.source.snapshot(BOOK), self._ticker)
+        self.filled: list[Range] = []
+
+    def tables(self) -> Iterator[pa.Table]:
+        """Yield the rows to store."""
+        for shared in self._task.shared:
+            self._compare(shared)
+        numbers = FreeNumbers(self._stored, self._ticker, BOOK.storage.number)
+        for missing in self._wanted():
+            holes = book_holes(self._stored, self._ticker, [missing])
+            # The book is known at the first and the last row of a run, although its numbers do not prove that.
+            known = subtract(missing, holes)
+            for run in filled_books(self._read_source, _parts(holes), numbers):
+                known.append(Range(run["time_ns"][0].as_py(), run["time_ns"][-1].as_py() + 1))
+                yield run
+            self.filled += union(known)
+        self.filled = union(self.filled)
+
+    def _wanted(self) -> list[Range]:
+        """Return the missing time that the source has, with the moments at the ends of its runs."""
+        offered = union(Range(one.start_ns - 1, one.end_ns + 1) for one in self._task.offered.covered)
+        return common(self._task.missing, offered)
+
+    def _compare(self, shared: Range) -> None:
+        first_ns = min(shared.start_ns + _SAMPLE_NS, (shared.start_ns + shared.end_ns) // 2)
+        times = range(first_ns, shared.end_ns, _SAMPLE_NS)
+        readers = _reader(self._stored, self._ticker), self._read_source
+        ours, theirs = (sampled(stretches_of(read, shared), times) for read in readers)
+        differing = [time_ns for time_ns, *books in zip(times, ours, theirs, strict=True) if _differ(*books)]
+        if differing:
+            self._task.report.disagree(len(differing), differing[0], "sampled books with other best levels")
+
+
+def _reader(snapshot: SeriesSnapshot, ticker: str) -> ReadPage:
+    return lambda within, columns: snapshot.page(ticker, within, _PAGE_ROWS, columns)
+
+
+def _parts(holes: list[Range]) -> Iterator[Range]:
+    for hole in holes:
+        for start_ns in range(hole.start_ns, hole.end_ns, _PART_NS):
+            yield Range(start_ns, min(hole.end_ns, start_ns + _PART_NS))
+
+
+def _differ(ours: BookCursor | None, theirs: BookCursor | None) -> bool:
+    """Books after different updates say nothing: two connections may get them at different times."""
+    if ours is None or theirs is None or len({ours.value("sequence"), theirs.value("sequence")} - {None}) > 1:
+        return False
+    sides = (zip(_levels(ours, is_ask), _levels(theirs, is_ask), strict=False) for is_ask in (False, True))
+    return any(one != other for side in sides for one, other in side)
+
+
+def _levels(book: BookCursor, is_ask: bool) -> list[tuple[Decimal, ...]]:
+    levels = book.levels
+    return [tuple(map(from_scaled, level, levels.decimals)) for level in levels.side(is_ask, 0, _LEVELS_COMPARED)]

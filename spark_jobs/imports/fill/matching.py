@@ -1,0 +1,90 @@
+"""Finds which rows of two sources are the same. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.files.rows import any_of
+from relay.protocol.evidence import LOCAL_NUMBERS
+from relay.protocol.kinds.form import identity_of, own_columns
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import TICK
+
+__all__ = ["Matches", "has_exchange_ids", "is_local", "match_rows"]
+
+_MILLISECOND_NS = 10**6
+_TRADE_VALUES = ("price", "amount", "taker_buy")
+
+
+class Matches(NamedTuple):
+    """Masks of the source's rows, and of the stored ones.
+
+    Attributes:
+        differs: the row is stored with other values.
+    """
+
+    is_stored: Any
+    differs: Any
+    is_offered: Any
+
+
+def is_local(numbers: Any) -> Any:
+    """Return which numbers an installation has given by itself."""
+    return (numbers >= LOCAL_NUMBERS.start) & (numbers < LOCAL_NUMBERS.stop)
+
+
+def has_exchange_ids(numbers: Any) -> Any:
+    """Return which trade numbers are the exchange's consecutive ids."""
+    return (numbers >= 0) & ~is_local(numbers)
+
+
+def match_rows(kind: Kind, offered: pa.Table, stored: pa.Table) -> Matches:
+    """Match by the exchange's id where both sides have one, and otherwise one for one by time and values."""
+    values = list(_TRADE_VALUES) if kind is TICK else _value_columns(kind)
+    ours, theirs = _keys(kind, values, stored, offered)
+    at = pc.index_in(theirs, ours)
+    twins = stored.select(values).take(at)
+    differs = any_of(pc.not_equal(twins[name], offered[name]) for name in values)
+    return Matches(np.array(at.is_valid()), np.array(differs), np.array(pc.is_in(ours, theirs)))
+
+
+def _value_columns(kind: Kind) -> list[str]:
+    return [column.name for column in own_columns(kind) if not pa.types.is_nested(column.type)]
+
+
+def _keys(kind: Kind, values: Sequence[str], *sides: pa.Table) -> list[pa.Array]:
+    if (identity := identity_of(kind) if kind is not TICK else None) is not None:
+        return [pa.array(identity(rows), pa.int64()) for rows in sides]
+    number = kind.storage.number
+    if kind.no_feed or (kind is TICK and all(has_exchange_ids(rows[number].to_numpy()).all() for rows in sides)):
+        return [rows[number].combine_chunks() for rows in sides]
+    if kind is TICK and _is_in_all("exchange_trade_id", sides):
+        return [_counted(rows["exchange_trade_id"].cast(pa.string())) for rows in sides]
+    # A new connection repeats the present state with its old sequence number, so the time counts too.
+    names = ["sequence"] if kind is not TICK and _is_in_all("sequence", sides) else values
+    return [_counted(_as_text(rows, names)) for rows in sides]
+
+
+def _is_in_all(name: str, sides: Sequence[pa.Table]) -> bool:
+    return all(name in rows.column_names and not rows[name].null_count for rows in sides)
+
+
+def _as_text(rows: pa.Table, values: Sequence[str]) -> pa.ChunkedArray:
+    """A file and a socket may give one time with different precision."""
+    columns = [pc.divide(rows["time_ns"], _MILLISECOND_NS), *(rows[name] for name in values)]
+    return pc.binary_join_element_wise(*(one.cast(pa.string()).fill_null("") for one in columns), " ")
+
+
+def _counted(keys: pa.ChunkedArray) -> pa.Array:
+    """Tell equal keys apart by how many came before, because two trades can be alike."""
+    texts = keys.combine_chunks()
+    codes = texts.dictionary_encode().indices.to_numpy()
+    order = np.argsort(codes, kind="stable")
+    ranks = np.empty(len(codes), np.int64)
+    ranks[order] = np.arange(len(codes)) - codes[order].searchsorted(codes[order])
+    return pc.binary_join_element_wise(texts, pa.array(ranks).cast(pa.string()), "#")

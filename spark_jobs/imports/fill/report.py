@@ -1,0 +1,89 @@
+"""What a fill has done, as text and as JSON."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any
+
+from relay.protocol.ranges import Range, describe
+from relay.protocol.times import format_ns
+from relay.tables.deleted import series_name
+
+__all__ = ["FillOutcome", "FillReport"]
+
+_EXAMPLES_MAX = 5
+
+
+@dataclass(slots=True)
+class FillReport:
+    """What became of one series of one source.
+
+    Attributes:
+        filled: missing time that is proved now.
+        left: time that stays missing between the source's first and last row.
+        disagreements: rows, or sampled books, on which the two sides differ in time that both claim.
+        refusal: why nothing of the series was taken.
+    """
+
+    source: str
+    ticker: str
+    kind: str
+    period_seconds: int = 0
+    added: int = 0
+    filled: list[Range] = field(default_factory=list)
+    left: list[Range] = field(default_factory=list)
+    disagreements: int = 0
+    examples: list[str] = field(default_factory=list)
+    refusal: str = ""
+
+    def disagree(self, count: int, time_ns: int, what: str) -> None:
+        """Count disagreements of one sort, of which the first is at a time."""
+        self.disagreements += count
+        if len(self.examples) < _EXAMPLES_MAX:
+            self.examples.append(f"{count:,} {what}, first at {format_ns(time_ns)}")
+
+    def as_json(self) -> dict[str, Any]:
+        """Return it for programs."""
+        names = ("source", "ticker", "kind", "added", "disagreements", "examples")
+        return {name: getattr(self, name) for name in names} | {
+            "period_seconds": self.period_seconds or None,
+            "filled": _texts(self.filled),
+            "missing": _texts(self.left),
+            "refusal": self.refusal or None,
+        }
+
+    def lines(self) -> list[str]:
+        """Return it for people."""
+        head = f"{self.ticker} {series_name(self.kind, self.period_seconds)} from {self.source}"
+        lines = [f"{head}: nothing taken: {self.refusal}" if self.refusal else f"{head}: {self.added:,} rows added"]
+        if self.filled:
+            lines.append(f"  filled         {describe(self.filled)}")
+        if self.left:
+            lines.append(f"  still missing  {describe(self.left)}")
+        if self.disagreements:
+            lines.append(f"  {self.disagreements:,} disagreements; the stored rows were kept:")
+            lines += [f"    {one}" for one in self.examples]
+        return lines
+
+
+@dataclass(slots=True)
+class FillOutcome:
+    """The whole fill."""
+
+    reports: list[FillReport]
+    warnings: list[str]
+    is_dry_run: bool
+
+    def as_json(self) -> dict[str, Any]:
+        """Return it for programs."""
+        series = [one.as_json() for one in self.reports]
+        return {"dry_run": self.is_dry_run, "series": series, "warnings": self.warnings}
+
+    def lines(self) -> list[str]:
+        """Return it for people."""
+        lines = [line for one in self.reports for line in one.lines()]
+        return [*lines, "Dry run: nothing was stored."] if self.is_dry_run else lines
+
+
+def _texts(ranges: list[Range]) -> list[dict[str, str]]:
+    return [{"start": format_ns(one.start_ns), "end": format_ns(one.end_ns)} for one in ranges]

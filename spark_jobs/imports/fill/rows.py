@@ -1,0 +1,144 @@
+"""Fills trades, quotes and the other kinds whose rows each stand on their own."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+from relay.protocol.id_series import SERIES_STEP, exchange_id, series_base, series_base_between
+from relay.protocol.kinds.form import SAME_RECORD_NS
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import QUOTE, TICK
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, union
+from relay.protocol.times import format_ns
+from relay.tables.hole_fills import FreeNumbers
+from spark_jobs.imports.fill.matching import Matches, has_exchange_ids, is_local, match_rows
+from spark_jobs.imports.fill.task import FillTask, UnfitError, places_in
+
+__all__ = ["RowFill"]
+
+_PAGE_ROWS = 200_000
+_NEAR_NS = max(SAME_RECORD_NS, 60 * NANOSECONDS)
+"""Two sources may give one row times that are so far apart."""
+_DISORDER_NS = NANOSECONDS
+"""A trade with a missing id may lie so far outside the time between its neighbors."""
+_OTHER_IDS = "as of aggregated trades, another listing or a wrong --timezone"
+
+
+class RowFill:
+    """Compares the two sides a page at a time.
+
+    Attributes:
+        filled: the missing time that is proved once :meth:`tables` are stored.
+    """
+
+    def __init__(self, task: FillTask, kind: Kind) -> None:
+        self._task = task
+        self._kind = kind
+        self._ticker = task.offered.ticker
+        self._number = kind.storage.number
+        self._source = task.source.snapshot(kind)
+        self._stored = task.view.snapshot()
+        self._free = FreeNumbers(self._stored, self._ticker, self._number)
+        self._bases: dict[int, int] = {}
+        self._shared = task.shared
+        self._widened = union(Range(one.start_ns - _DISORDER_NS, one.end_ns + _DISORDER_NS) for one in task.missing)
+        self._agreed = 0
+        self.filled = task.fillable
+
+    def tables(self) -> Iterator[pa.Table]:
+        """Yield the rows to store.
+
+        Raises:
+            UnfitError: also after some rows.
+        """
+        left = self._task.within
+        columns = self._kind.storage.number_columns
+        while left:
+            ends_ns = [one.page(self._ticker, left, _PAGE_ROWS, columns)[1] for one in (self._source, self._stored)]
+            page = Range(left.start_ns, min(ends_ns))
+            left = Range(page.end_ns, left.end_ns)
+            yield self._lacking(page)
+        if self._kind is TICK and self._task.report.disagreements and not self._agreed:
+            raise UnfitError(f"expected some trades in common in the time that both claim, found none, {_OTHER_IDS}")
+
+    def _lacking(self, page: Range) -> pa.Table:
+        near = Range(max(0, page.start_ns - _NEAR_NS), page.end_ns + _NEAR_NS)
+        offered = self._source.read(self._ticker, near)
+        stored = self._stored.read(self._ticker, near)
+        is_numbered = np.zeros(len(offered), bool)
+        if self._kind is TICK and len(offered):
+            offered = self._in_stored_series(offered)
+            is_numbered = has_exchange_ids(offered[self._number].to_numpy())
+        matches = match_rows(self._kind, offered, stored)
+        times = offered["time_ns"].to_numpy()
+        is_in_page = places_in([page], times) == 0
+        holes = places_in(self._task.missing, times)
+        is_near_hole = is_numbered & (places_in(self._widened, times) >= 0) & (places_in(self._task.proved, times) >= 0)
+        is_taken = is_in_page & ~matches.is_stored & ((holes >= 0) | is_near_hole)
+        self._compare(page, times, stored["time_ns"].to_numpy(), matches, is_taken)
+        return self._numbered(offered, holes, is_taken)
+
+    def _compare(self, page: Range, times: Any, stored_times: Any, matches: Matches, is_taken: Any) -> None:
+        def is_shared(some: Any) -> Any:
+            return (places_in([page], some) == 0) & (places_in(self._shared, some) >= 0)
+
+        found = {"rows with other values": times[matches.differs & (places_in([page], times) == 0)]}
+        # Two connections need not get the same updates of a state.
+        if not (self._kind.has_state or self._kind is QUOTE):
+            found["rows that only the source has"] = times[is_shared(times) & ~matches.is_stored & ~is_taken]
+            found["rows that only the tables have"] = stored_times[is_shared(stored_times) & ~matches.is_offered]
+        for what, some in found.items():
+            if len(some):
+                self._task.report.disagree(len(some), int(some.min()), what)
+        self._agreed += int((matches.is_stored & ~matches.differs).sum())
+
+    def _numbered(self, offered: pa.Table, holes: Any, is_taken: Any) -> pa.Table:
+        """Give local numbers anew: one run for each run of the source in each hole."""
+        numbers = offered[self._number].to_numpy()
+        order = np.argsort(numbers, kind="stable")
+        is_break = (np.diff(numbers[order], prepend=0) != 1) | (np.diff(holes[order], prepend=-2) != 0)
+        is_own = is_taken & (is_local(numbers) if self._kind is TICK else numbers >= 0)
+        runs = np.cumsum(is_break)[is_own[order]]
+        parts = np.split(order[is_own[order]], np.flatnonzero(np.diff(runs)) + 1)
+        renumbered = [self._free.numbered(offered.take(part)) for part in parts if len(part)]
+        return pa.concat_tables([offered.filter(is_taken & ~is_own), *renumbered])
+
+    def _in_stored_series(self, trades: pa.Table) -> pa.Table:
+        """Each installation counts the restarts of a market's ids from its own first trade."""
+        numbers = trades[self._number].to_numpy().copy()
+        times = trades["time_ns"].to_numpy()
+        is_numbered = has_exchange_ids(numbers)
+        if not is_numbered.all() and any(self._neighbors(int(times[~is_numbered][0]))):
+            raise UnfitError("expected trades with the exchange's ids, as the stored ones have, found none")
+        bases = numbers - numbers % SERIES_STEP
+        for base in np.unique(bases[is_numbered]).tolist():
+            is_of_series = is_numbered & (bases == base)
+            if base not in self._bases:
+                self._bases[base] = self._stored_base(int(numbers[is_of_series][0]), int(times[is_of_series][0]))
+            numbers[is_of_series] += self._bases[base] - base
+        at = trades.schema.get_field_index(self._number)
+        return trades.set_column(at, trades.schema.field(at), pa.array(numbers))
+
+    def _stored_base(self, number: int, time_ns: int) -> int:
+        before, after = self._neighbors(time_ns)
+        base = series_base_between((exchange_id(number), time_ns), before, after)
+        # Only a restart that one side has seen is believed.
+        seen = [series_base(one[0]) for one in (before, after) if one is not None]
+        if base is None or (base > max(seen, default=0) and not series_base(number)):
+            found = f"{exchange_id(number)} at {format_ns(time_ns)}"
+            raise UnfitError(f"expected ids that fit between the stored ones, found {found}, {_OTHER_IDS}")
+        return max([base, *(one + SERIES_STEP for one in self._bases.values())])
+
+    def _neighbors(self, time_ns: int) -> tuple[tuple[int, int] | None, tuple[int, int] | None]:
+        """Return number and time of the stored trades with the exchange's ids that are next to a time."""
+        rows = self._stored.neighbors(self._ticker, Range(time_ns + 1, time_ns + 1))
+        rows = rows.filter(has_exchange_ids(rows[self._number].to_numpy()))
+        trades = sorted(zip(rows["time_ns"].to_pylist(), rows[self._number].to_pylist(), strict=True))
+        earlier = [(number, at_ns) for at_ns, number in trades if at_ns <= time_ns]
+        later = [(number, at_ns) for at_ns, number in trades if at_ns > time_ns]
+        return earlier[-1] if earlier else None, later[0] if later else None

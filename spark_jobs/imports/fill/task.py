@@ -1,0 +1,71 @@
+"""What the fill of one series is given, whatever its kind."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+from relay.protocol.ranges import Range, subtract
+from relay.tables.bulk import SeriesView
+from relay.tables.port import StoredSeries
+from relay.tables.reader import LakeTables
+from spark_jobs.imports.fill.report import FillReport
+
+__all__ = ["FillTask", "UnfitError", "common", "places_in", "without"]
+
+
+class UnfitError(Exception):
+    """The source's rows cannot stand beside the stored ones. The text says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class FillTask:
+    """One series of the source, and the same of the tables.
+
+    Attributes:
+        within: the time of which the source has rows or evidence.
+        proved: what the tables prove of it.
+        missing: the time that may be filled.
+    """
+
+    source: LakeTables
+    offered: StoredSeries
+    view: SeriesView
+    within: Range
+    proved: Sequence[Range]
+    missing: Sequence[Range]
+    report: FillReport
+
+    @property
+    def shared(self) -> list[Range]:
+        """The time that both sides claim."""
+        return common(self.proved, self.offered.covered)
+
+    @property
+    def fillable(self) -> list[Range]:
+        """The missing time that the source proves."""
+        return common(self.missing, self.offered.covered)
+
+
+def without(ranges: Sequence[Range], others: Iterable[Range]) -> list[Range]:
+    """Return what of ascending ranges lies in none of the others."""
+    if not ranges:
+        return []
+    whole = Range(ranges[0].start_ns, ranges[-1].end_ns)
+    return subtract(whole, [*subtract(whole, ranges), *others])
+
+
+def common(ranges: Sequence[Range], others: Iterable[Range]) -> list[Range]:
+    """Return what of ascending ranges lies in one of the others."""
+    return without(ranges, without(ranges, others))
+
+
+def places_in(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
+    """Return for each time the index of the ascending range that holds it, or -1."""
+    edges = np.array([edge for one in ranges for edge in (one.start_ns, one.end_ns)], np.int64)
+    after = edges.searchsorted(np.asarray(times), "right")
+    return np.where(after % 2 == 1, after // 2, -1)
