@@ -7,7 +7,7 @@ RUN groupadd --gid 10001 relay \
  && useradd --uid 10001 --gid relay --no-create-home --home-dir /var/lib/relay --shell /usr/sbin/nologin relay \
  && install -d -o relay -g relay /var/lib/relay /var/lib/relay/manager /var/lib/relay/history /var/lib/relay/ingestor /var/lib/relay/objects /var/lib/relay/accounts \
  && cd /var/lib/relay \
- && install -d -m 700 -o relay -g relay keys keys/parts keys/audit own own/gateway own/manager own/reader own/job own/ingestor own/web
+ && install -d -m 700 -o relay -g relay keys keys/parts keys/audit own own/gateway own/manager own/reader own/job own/ingestor own/web notify
 # A named volume takes the owner of the folder that it is first mounted over: no container ever has to be root.
 COPY docker/healthy docker/with-market-model docker/with-tick-records /usr/local/bin/
 # The official Python image ships no bytecode, and a read-only container cannot keep any: each start would compile anew.
@@ -45,7 +45,7 @@ RUN cd accelerator && MATURIN_NO_INSTALL_RUST=1 PATH=/build/tools/bin:$PATH \
     maturin build -q --release --locked --compatibility linux --out /build/wheels
 
 FROM tools AS platform-environment
-RUN python3 -m venv --without-pip /opt/relay && sh docker/install.sh /opt/relay ingestors simulation manager ccxt client web
+RUN python3 -m venv --without-pip /opt/relay && sh docker/install.sh /opt/relay ingestors simulation manager ccxt client web notify
 COPY --from=wheels /build/wheels /build/wheels
 COPY --from=accelerator /build/wheels /build/wheels
 RUN /build/tools/bin/uv pip install -q --python /opt/relay/bin/python --no-deps --compile-bytecode /build/wheels/*.whl

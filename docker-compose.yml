@@ -433,6 +433,26 @@ services:
       resources:
         limits: {cpus: "1", memory: 2G}
 
+  notify:
+    # Sends alerts to chats, mail and webhooks: docs/notifications.md
+    <<: *platform
+    profiles: [notify]
+    command: [notify]
+    environment:
+      RELAY_NOTIFY_URLS: ${NOTIFY_URLS:-}
+      RELAY_NOTIFY_STATUS_PORT: "9570"
+      # It reads no file there. All volumes are on one disk, unless the engine is told otherwise.
+      RELAY_NOTIFY_DATA_FOLDER: /var/lib/relay/notify
+      RELAY_CLIENT_HOST: gateway
+    volumes: ["notify:/var/lib/relay/notify:ro"]
+    networks: [inside, edge]
+    healthcheck:
+      <<: *healthy
+      test: [CMD, healthy, "http://127.0.0.1:9570/health"]
+    deploy:
+      resources:
+        limits: {cpus: "1", memory: 512M}
+
   ingestor:
     <<: *ingestor
     profiles: [simulated]
@@ -472,6 +492,7 @@ volumes:
   manager: {}
   history: {}
   ingestor: {}
+  notify: {}
   # Memory, not disk; for the platform's user alone, as the accelerator demands.
   memory:
     driver_opts: {type: tmpfs, device: tmpfs, o: "size=${SHARED_MEMORY_SIZE:-256m},uid=10001,gid=10001,mode=0700"}

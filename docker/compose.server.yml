@@ -37,6 +37,7 @@ services:
       - key-job:/var/lib/relay/own/job
       - key-ingestor:/var/lib/relay/own/ingestor
       - key-web:/var/lib/relay/own/web
+      - notify:/var/lib/relay/notify
     deploy:
       resources:
         limits: {memory: 256M}
@@ -94,6 +95,11 @@ services:
   web:
     <<: *keyed
     volumes: ["keys:/var/lib/relay/keys", *audit, "key-web:/var/lib/relay/keys/parts:ro"]
+
+  # It has one user's key, and no access to the table.
+  notify:
+    environment:
+      RELAY_NOTIFY_KEY: /var/lib/relay/notify/user.key
 
 volumes:
   keys:

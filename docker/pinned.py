@@ -23,8 +23,8 @@ def pinned(extras: Iterable[str], *, root: Path = _ROOT) -> list[str]:
     """Return ``name[extras]==version ; marker`` of every direct requirement of the library and its extras.
 
     Args:
-        extras: of ``market-relay``; ``client``, ``web`` and ``duckdb`` add what the SDK needs, and ``build`` what
-            makes wheels.
+        extras: of ``market-relay``; ``client``, ``web``, ``notify`` and ``duckdb`` add what the SDK needs, and
+            ``build`` what makes wheels.
         root: folder with ``pyproject.toml`` and ``requirements.lock``.
 
     Raises:
@@ -37,6 +37,7 @@ def pinned(extras: Iterable[str], *, root: Path = _ROOT) -> list[str]:
         **project["optional-dependencies"],
         "client": client["dependencies"],
         "web": client["optional-dependencies"]["web"],
+        "notify": client["optional-dependencies"]["notify"],
         "duckdb": client["optional-dependencies"]["duckdb"],
         "build": library["build-system"]["requires"],
     }

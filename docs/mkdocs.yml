@@ -24,6 +24,7 @@ nav:
       - docs/recordings.md
       - docs/triggers.md
       - docs/events.md
+      - docs/notifications.md
       - docs/exchanges.md
   - Other tools:
       - docs/web.md

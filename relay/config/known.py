@@ -24,6 +24,7 @@ APPLICATIONS = {
     "job": "spark_jobs.runtime.settings:JobSettings",
     "client": "relay_client.common.settings:ClientSettings",
     "web": "relay_client.web.settings:WebSettings",
+    "notify": "relay_client.notify.settings:NotifySettings",
 }
 """By name, so that an install without an application still knows the others (and no layer is crossed)."""
 SHARED_VARIABLES = {"RELAY_KEYS": "keys_folder", "RELAY_TRUSTED_NETWORK": "trusted_network"}

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 from typing import ClassVar, Literal, Self
 
-from pydantic import BaseModel, ConfigDict, Field, model_validator
+from pydantic import BaseModel, ConfigDict, Field, SecretStr, model_validator
 from pydantic_settings import SettingsConfigDict
 
 from relay.config import ApplicationSettings
@@ -95,6 +95,8 @@ class UpSettings(ApplicationSettings):
     maintenance: bool = Field(default=True, description="maintain the tables: compaction, snapshots, orphans")
     reader: bool = Field(default=True, description="run a reader; without one, clients open the tables themselves")
     web: bool = Field(default=True, description="serve the web page on 127.0.0.1")
+    notify_urls: SecretStr = Field(SecretStr(""), description="run `relay notify` with these URLs, separated by spaces")
+    notify_key: Path | None = Field(None, description="with keys: key file of the user whom it serves; root by default")
     log_level: str = Field("INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="lowest level that is logged")
 
     def keys_path(self) -> Path:

@@ -26,6 +26,7 @@ from relay.supervisor.kafka_server import KafkaServer
 from relay.supervisor.keys import apply_keys, log_logins, open_keys, status_token
 from relay.supervisor.managers import check_manager_count, cluster_ports
 from relay.supervisor.moved_tables import adopt_moved_tables
+from relay.supervisor.notify_part import notify_part
 from relay.supervisor.optional_ports import OPTIONAL_PORTS, with_free_ports
 from relay.supervisor.plan import archive_part, class_archive, part_settings, platform_parts
 from relay.supervisor.settings import UpSettings
@@ -117,6 +118,8 @@ class Supervisor:
         if web := web_part(settings, parts, self.config_file, self._report):
             parts.append(web)
             self.web_url = web.ready_url.removesuffix("health")
+        if notify := notify_part(settings, keys, self.config_file):
+            parts.append(notify)
         self._children = [Child(part, self._folder / "logs" / f"{part.name}.log") for part in parts]
 
     def start(self) -> None:

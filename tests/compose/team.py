@@ -10,7 +10,7 @@ from pathlib import Path
 import httpx
 import pyarrow.parquet as pq
 
-from relay_client import Client
+from relay_client import Client, Priority, UserEvents
 from tests.compose.stack import Stack
 from tests.support.processes import wait_until
 
@@ -25,7 +25,19 @@ VARIABLES = {
     "PUBLIC_HOST": "127.0.0.1",
     "EXCHANGES": ",".join(_EXCHANGES),
     "RELAY_MANAGER_RECORDINGS": json.dumps([{"ticker": _RECORDED}]),
+    "NOTIFY_URLS": "json://127.0.0.1:9571",
 }
+_WEBHOOK = """
+from http.server import BaseHTTPRequestHandler, HTTPServer
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        print(self.rfile.read(int(self.headers["Content-Length"])).decode())
+        self.send_response(200)
+        self.end_headers()
+server = HTTPServer(("127.0.0.1", 9571), Handler)
+server.timeout = 300
+server.handle_request()
+"""
 
 
 def check_team(platform: Stack, files: Path, say: Callable[[str], None]) -> None:
@@ -38,6 +50,7 @@ def check_team(platform: Stack, files: Path, say: Callable[[str], None]) -> None
     for what, step in (
         ("exchanges and recordings from variables", _check_variables),
         ("a user's limit, and the page", _check_limit_and_page),
+        ("notifications", _check_notifications),
         ("import, export, SQL and a batch job", _check_files),
         ("backup and deletion", _check_backup_and_deletion),
         ("a lost catalog", _check_lost_catalog),
@@ -73,6 +86,15 @@ def _check_limit_and_page(platform: Stack, _files: Path) -> None:
         return {one["name"] for one in answer.json()} if answer.is_success else set()
 
     assert wait_until(on_the_page, what="the token to be known") == {_RECORDED, "ETH/USDT.BINANCE"}
+
+
+def _check_notifications(platform: Stack, _files: Path) -> None:
+    _keys(platform, "add", "alice/notify", "--output", "/var/lib/relay/notify/user.key")
+    platform.compose("--profile", "notify", "up", "-d", "--wait", "--no-build", "notify")
+    with UserEvents(settings=platform.client_settings()) as events:
+        events.send("rebalanced", "all is well", priority=Priority.CRITICAL)
+        events.flush()
+    assert "all is well" in platform.run_python("notify", _WEBHOOK)
 
 
 def _check_files(platform: Stack, files: Path) -> None:

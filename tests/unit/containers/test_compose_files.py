@@ -42,6 +42,7 @@ OURS = (
     "ingestor",
     "ingestor-live",
     "web",
+    "notify",
     "reader",
 )
 PUBLISHED = {
@@ -145,10 +146,10 @@ def test_only_what_clients_need_is_published_and_only_on_loopback(name, service)
     published = [str(port) for port in service.get("ports", [])]
     assert all(port.startswith("127.0.0.1:") for port in published)
     assert {port.rpartition(":")[2] for port in published} == PUBLISHED.get(name, set())
-    assert ("edge" in service.get("networks", [])) == (name in PUBLISHED or name == "ingestor-live")
+    assert ("edge" in service.get("networks", [])) == (name in {*PUBLISHED, "ingestor-live", "notify"})
 
 
-@pytest.mark.parametrize("name", [name for name in OURS if name not in (*ONE_SHOT, *CLUSTER, "simulation")])
+@pytest.mark.parametrize("name", [name for name in OURS if name not in (*ONE_SHOT, *CLUSTER, "simulation", "notify")])
 def test_all_parts_share_one_memory_that_belongs_to_their_user_alone(name):
     service = compose()["services"][name]
     assert "memory:/run/market-relay" in service["volumes"]
@@ -168,7 +169,7 @@ def test_the_default_is_the_simulated_exchange_and_live_is_a_project_of_its_own(
     by_profile = {name: s.get("profiles") for name, s in compose()["services"].items() if s.get("profiles")}
     assert by_profile == {"simulation": ["simulated"], "ingestor": ["simulated"], "ingestor-live": ["live"]} | {
         name: ["cluster"] for name in CLUSTER
-    } | {"commands": ["commands"], "files": ["commands"]}
+    } | {"commands": ["commands"], "files": ["commands"], "notify": ["notify"]}
     assert "COMPOSE_PROFILES=simulated\n" in (ROOT / ".env").read_text()
     live = (ROOT / "docker" / "live.env").read_text()
     assert "COMPOSE_PROFILES=live\n" in live

@@ -1,0 +1,99 @@
+"""What is said to a person, as plain text: about one event, or about many at once."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from dataclasses import dataclass, field
+
+from relay_client.events.values import EventType, UserEvent
+
+__all__ = ["Digest", "Notice", "notice_of"]
+
+_TITLE_MAX = 100
+_BODY_MAX = 1_000
+_LINE_MAX = 160
+_LINES_MAX = 10
+"""With the length of a line, a summary fits the 2,000 characters of the chats with the shortest messages."""
+_MENTION = re.compile(r"(?<!\w)@(?=[\w&!])")
+_NO_WIDTH = "\N{ZERO WIDTH SPACE}"
+
+
+@dataclass(frozen=True, slots=True)
+class Notice:
+    """One message. ``is_problem`` shows as the color or icon of a warning, where a service has one."""
+
+    title: str
+    body: str
+    is_problem: bool = False
+
+    @classmethod
+    def of_text(cls, title: str, body: str, *, is_problem: bool = False) -> Notice:
+        """Return a notice whose text can forge no line and call nobody in a chat."""
+        return cls(_inert(title, _TITLE_MAX), _inert(body, _BODY_MAX), is_problem)
+
+
+@dataclass(slots=True)
+class Digest:
+    """The notices that wait for one destination, in bounded memory."""
+
+    count: int = 0
+    _first: list[Notice] = field(default_factory=list)
+    _counts: Counter[str] = field(default_factory=Counter)
+    _newest: dict[str, Notice] = field(default_factory=dict)
+
+    def add(self, notice: Notice) -> None:
+        """Add the newest."""
+        self.count += 1
+        if len(self._first) < _LINES_MAX:
+            self._first.append(notice)
+        self._counts[notice.title] += 1
+        self._newest.pop(notice.title, None)
+        self._newest[notice.title] = notice
+        if len(self._newest) > _LINES_MAX:
+            # A problem must not drown in a flood of other events.
+            oldest = min(self._newest.values(), key=lambda one: one.is_problem)
+            del self._newest[oldest.title]
+            del self._counts[oldest.title]
+
+    def message(self) -> Notice:
+        """Return the only notice, a line for each of a few, or the newest of each title."""
+        if self.count == 1:
+            return self._first[0]
+        if self.count <= _LINES_MAX:
+            lines = [f"{one.title}: {one.body}" for one in self._first]
+        else:
+            lines = [f"{title} ({self._counts[title]:,}): {one.body}" for title, one in self._newest.items()]
+        lines = [_cut(line, _LINE_MAX) for line in lines]
+        if self.count > _LINES_MAX:
+            lines.append("Each line has the newest of its kind. `relay events --since TIME` lists the stored events.")
+        is_problem = any(one.is_problem for one in self._newest.values())
+        return Notice(f"{self.count:,} notifications", "\n".join(lines), is_problem)
+
+
+def notice_of(event: UserEvent) -> Notice:
+    """Describe an event. The platform's own have sentences, and any other shows its payload."""
+    shown = event.to_dict()
+    payload = event.payload
+    fields = payload if isinstance(payload, dict) else {}
+    if event.type is EventType.ALERT_TRIGGERED and {"trigger_id", "ticker", "fired_at"} <= fields.keys():
+        price = f" at the price {fields['price']}" if fields.get("price") else ""
+        late = " It fired late, after missing trades had been fetched." if fields.get("is_late") else ""
+        body = f"Fired at {fields['fired_at']}{price} (trigger {fields['trigger_id']}).{late}"
+        return Notice.of_text(f"Alert on {fields['ticker']}", body)
+    if event.type is EventType.EVENT_ERROR and {"stalled_recording", "since", "reason"} <= fields.keys():
+        place = " ".join(str(fields[name]) for name in ("ticker", "kind") if fields.get(name))
+        body = f"Since {fields['since']}{place and ', '}{place}: {fields['reason']}. See `relay record list`."
+        return Notice.of_text(f"Recording {fields['stalled_recording']} is stalled", body, is_problem=True)
+    text = payload if isinstance(payload, str) else shown["payload"]
+    is_problem = event.type in (EventType.EVENT_ERROR, EventType.STRATEGY_ERROR, EventType.POSITION_LIQUIDATED)
+    return Notice.of_text(shown["type"], f"{shown['time']} {text}", is_problem=is_problem)
+
+
+def _inert(text: str, length_max: int) -> str:
+    printable = "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text[: length_max + 1])
+    return _cut(_MENTION.sub(f"@{_NO_WIDTH}", printable), length_max)
+
+
+def _cut(text: str, length_max: int) -> str:
+    return text if len(text) <= length_max else f"{text[: length_max - 1]}…"

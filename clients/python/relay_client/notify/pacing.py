@@ -1,0 +1,79 @@
+"""When each destination gets a message, and when an event counts as sent. No I/O."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+
+from relay.protocol.backoff import backoff_ns
+from relay_client.notify.notices import Digest, Notice
+
+__all__ = ["Pacer"]
+
+_SECOND_NS = 10**9
+_BURST = 5
+_EVERY_NS = 30 * _SECOND_NS
+_RETRY_NS = 2 * _SECOND_NS
+_RETRY_MAX_NS = 300 * _SECOND_NS
+_UNACKNOWLEDGED_MAX = 10_000
+
+
+@dataclass(slots=True)
+class _Destination:
+    waiting: Digest = field(default_factory=Digest)
+    sent: int = 0
+    failures: int = 0
+    retry_ns: int = 0
+    rested_ns: int = 0
+    """When its whole burst is allowed again."""
+
+
+class Pacer:
+    """Destinations are independent: one that fails holds up no other, and gets a summary when it works again."""
+
+    def __init__(self, destinations: int) -> None:
+        self._destinations = [_Destination() for _ in range(destinations)]
+        self._added = 0
+        self._unacknowledged: deque[tuple[int, Callable[[], None]]] = deque()
+
+    @property
+    def has_room(self) -> bool:
+        """Whether more events should be taken from the inbox."""
+        return len(self._unacknowledged) < _UNACKNOWLEDGED_MAX
+
+    @property
+    def failing(self) -> list[int]:
+        """The destinations whose last attempt failed."""
+        return [index for index, one in enumerate(self._destinations) if one.failures]
+
+    def add(self, notice: Notice, acknowledge: Callable[[], None] | None = None) -> None:
+        """Queue a notice for every destination."""
+        self._added += 1
+        if acknowledge is not None:
+            self._unacknowledged.append((self._added, acknowledge))
+        for destination in self._destinations:
+            destination.waiting.add(notice)
+
+    def due(self, now_ns: int, *, is_last: bool = False) -> Iterator[tuple[int, Notice]]:
+        """Yield each destination that gets a message now. Its outcome must be given before anything is added."""
+        for index, one in enumerate(self._destinations):
+            allowed_ns = max(one.retry_ns, one.rested_ns - (_BURST - 1) * _EVERY_NS)
+            if one.waiting.count and (is_last or now_ns >= allowed_ns):
+                yield index, one.waiting.message()
+
+    def on_sent(self, index: int, now_ns: int) -> None:
+        """A destination has taken its message."""
+        rested_ns = max(now_ns, self._destinations[index].rested_ns) + _EVERY_NS
+        self._destinations[index] = _Destination(sent=self._added, rested_ns=rested_ns)
+        # With no room left, one working destination is enough, or a dead one would silence all.
+        pick = min if self.has_room else max
+        sent = pick(one.sent for one in self._destinations)
+        while self._unacknowledged and self._unacknowledged[0][0] <= sent:
+            self._unacknowledged.popleft()[1]()
+
+    def on_failed(self, index: int, now_ns: int) -> None:
+        """A destination has not taken its message."""
+        destination = self._destinations[index]
+        destination.retry_ns = now_ns + backoff_ns(_RETRY_NS, destination.failures, max_ns=_RETRY_MAX_NS)
+        destination.failures += 1

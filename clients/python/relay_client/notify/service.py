@@ -1,0 +1,150 @@
+"""The loop of ``relay notify``: reads the inbox, looks at the relay and its disk, and sends what is due."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import structlog
+
+from relay.errors import RelayError, RetryableError
+from relay.observability import Counters
+from relay.observability.disk import disk_state
+from relay_client.client import Client
+from relay_client.events.stream import EventStream
+from relay_client.events.values import Priority, UserEvent
+from relay_client.notify.conditions import Conditions
+from relay_client.notify.destinations import Destination
+from relay_client.notify.notices import Notice, notice_of
+from relay_client.notify.pacing import Pacer
+
+__all__ = ["Notifier"]
+
+_LOG = structlog.get_logger(__name__)
+_TURN_S = 0.25
+_EVENTS_A_TURN = 1_000
+_PROBE_S = 5
+_LOOK_EVERY_NS = 5 * 10**9
+
+
+class Notifier:
+    """Runs in one thread; only :meth:`stop` and :meth:`warnings` may be called from others."""
+
+    def __init__(
+        self,
+        client: Client,
+        destinations: Sequence[Destination],
+        *,
+        address: str,
+        user: str | None,
+        data_folder: Path | None,
+    ) -> None:
+        self._client = client
+        self._destinations = destinations
+        self._user = user
+        self._data_folder = data_folder
+        self._pacer = Pacer(len(destinations))
+        self._conditions = Conditions(address)
+        self._stopping = threading.Event()
+        self._farewell: Notice | None = None
+        self._look_ns = 0
+        self.counters = Counters()
+
+    def run(self) -> None:
+        """Work until :meth:`stop`.
+
+        Raises:
+            RelayError: the relay refuses this user for good, which is sent as a last notice.
+        """
+        try:
+            while not self._stopping.is_set():
+                self._follow()
+        except RelayError as error:
+            self._farewell = Notice.of_text("Notifications have stopped", str(error), is_problem=True)
+            raise
+        finally:
+            self._say_farewell()
+
+    def stop(self, farewell: Notice | None = None) -> None:
+        """End :meth:`run`, with a last notice if the end is not wanted."""
+        self._farewell = farewell
+        self._stopping.set()
+
+    def warnings(self) -> list[str]:
+        """Return what the status page says."""
+        return [f"{self._destinations[index].name} takes no notification; see its log" for index in self._pacer.failing]
+
+    def _follow(self) -> None:
+        """A session that has been answered once outlasts every outage, so no event is taken twice."""
+        with (
+            suppress(RetryableError),
+            self._client.events(acknowledge=False, user=self._user) as events,
+        ):
+            while not self._stopping.is_set():
+                self._look()
+                self._send()
+                self._take(events)
+            # Closing the session may wait for a relay that is gone.
+            self._say_farewell()
+
+    def _say_farewell(self) -> None:
+        if self._farewell is not None:
+            self._pacer.add(self._farewell)
+            self._farewell = None
+            self._send(is_last=True)
+
+    def _take(self, events: EventStream) -> None:
+        if not self._pacer.has_room:
+            self._stopping.wait(_TURN_S)
+        for count in range(_EVENTS_A_TURN):
+            if not self._pacer.has_room or (event := events.next(timeout=0 if count else _TURN_S)) is None:
+                return
+            if event.priority is not Priority.INFORMATIONAL:
+                self.counters.add("notify.events")
+                self._pacer.add(notice_of(event), partial(_acknowledge, replace(event, data=b"")))
+
+    def _look(self) -> None:
+        if time.monotonic_ns() < self._look_ns:
+            return
+        trouble = self._trouble()
+        now_ns = time.monotonic_ns()
+        self._look_ns = now_ns + _LOOK_EVERY_NS
+        news = (self._conditions.on_relay(trouble, now_ns), self._conditions.on_disk(self._disk_warning(), now_ns))
+        for notice in filter(None, news):
+            self._pacer.add(notice)
+
+    def _trouble(self) -> str:
+        try:
+            return "" if self._client.probe(timeout=_PROBE_S).manager_available else "its manager is unavailable"
+        except RetryableError:
+            return "no answer"
+
+    def _disk_warning(self) -> str:
+        if self._data_folder is None:
+            return ""
+        try:
+            return disk_state(self._data_folder, time.time()).warning
+        except OSError as error:
+            return f"the disk of {self._data_folder} cannot be read: {error.strerror}"
+
+    def _send(self, *, is_last: bool = False) -> None:
+        for index, notice in self._pacer.due(time.monotonic_ns(), is_last=is_last):
+            destination = self._destinations[index]
+            if destination.send(notice):
+                self.counters.add("notify.sent")
+                self._pacer.on_sent(index, time.monotonic_ns())
+            else:
+                self.counters.add("notify.failed")
+                _LOG.warning("notification_failed", destination=destination.name)
+                self._pacer.on_failed(index, time.monotonic_ns())
+
+
+def _acknowledge(event: UserEvent) -> None:
+    # After its session has ended, the event stays in the inbox and is sent again.
+    with suppress(RelayError):
+        event.acknowledge()
