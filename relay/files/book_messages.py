@@ -14,18 +14,21 @@ from pathlib import Path
 from typing import IO
 
 import msgspec
+import pyarrow as pa
 
 from relay.errors import SettingsError
 from relay.files.content import FileContent
 from relay.files.contracts import without_contract_word
+from relay.files.messages import MessageRows, without_receipts
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import PriceLevels
 from relay.protocol.books.validity import STEP_NS
+from relay.protocol.kinds.registry import BOOK
 from relay.protocol.market_names import is_name_of
 from relay.protocol.tickers import Ticker
 from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
 
-__all__ = ["UNPACKING_ERRORS", "BookMessages", "is_book_file", "line_blocks"]
+__all__ = ["UNPACKING_ERRORS", "BookFile", "BookMessages", "is_book_file", "line_blocks"]
 
 UNPACKING_ERRORS = (OSError, EOFError, zlib.error, zipfile.BadZipFile)
 _MILLISECOND_NS = 10**6
@@ -200,6 +203,32 @@ class BookMessages:
         if self._journal.levels is not None:
             self.counts[f"books lost to {cause}, unavailable until the next snapshot"] += 1
             self._journal.invalidate(f"the file has {cause}", self._journal.received_ns)
+
+
+class BookFile:
+    """A whole file as rows of ``market.books``. Every method raises ``SettingsError``."""
+
+    def __init__(self, path: Path, ticker: Ticker, *, symbol: str = "") -> None:
+        self._rows = MessageRows(BOOK)
+        self.content = FileContent(path)
+        try:
+            self.book = BookMessages(self.content, ticker, self._rows.add, symbol=symbol)
+        except SettingsError as error:
+            raise SettingsError(f"{path}: {error}") from error
+
+    def tables(self) -> Iterator[pa.Table]:
+        """Yield the rows in bounded memory."""
+        try:
+            with self.content.open() as text:
+                for lines in line_blocks(text):
+                    self.book.take(lines)
+                    if self._rows.is_full:
+                        yield without_receipts(self._rows.take())
+        except UNPACKING_ERRORS as error:
+            raise SettingsError(f"{self.content.path} is damaged: {error}; download it again") from error
+        self.book.end()
+        if len(self._rows):
+            yield without_receipts(self._rows.take())
 
 
 def _is_market(symbol: str, ticker: Ticker) -> bool:

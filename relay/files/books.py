@@ -12,7 +12,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.files.messages import MessageRows
+from relay.files.messages import MessageRows, without_receipts
 from relay.files.reader import MarketFile
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, narrowed, widened
@@ -82,11 +82,7 @@ class BookReader:
 
     def _taken(self) -> pa.Table:
         rows = self._rows.take()
-        if "received" in self._file.columns:
-            return rows
-        # The journal needs a clock, and got the exchange's. The table must not call that a time of receipt.
-        at = rows.schema.get_field_index("received_ns")
-        return rows.set_column(at, rows.schema.field(at), pa.repeat(0, len(rows)))
+        return rows if "received" in self._file.columns else without_receipts(rows)
 
     def _whole_updates(self, batches: Iterable[pa.Table]) -> Iterator[pa.Table]:
         """Yield rows with the column ``clock``. Those of one moment stay together."""

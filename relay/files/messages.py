@@ -8,7 +8,7 @@ import pyarrow.compute as pc
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
 
-__all__ = ["MessageRows"]
+__all__ = ["MessageRows", "without_receipts"]
 
 _WAITING_MAX = 4_096
 _WAITING_BYTES_MAX = 2**20
@@ -50,3 +50,9 @@ class MessageRows:
         if not TIME_NS_MIN <= times["min"] <= times["max"] < TIME_NS_MAX:
             raise ValueError(f"expected times from 1985 to 2100, got {times['min']} to {times['max']} ns")
         return rows
+
+
+def without_receipts(rows: pa.Table) -> pa.Table:
+    """A journal needs a clock, and may have got the exchange's. The table must not call that a time of receipt."""
+    at = rows.schema.get_field_index("received_ns")
+    return rows.set_column(at, rows.schema.field(at), pa.repeat(0, len(rows)))

@@ -15,6 +15,7 @@ import pyarrow as pa
 
 from relay.errors import SettingsError
 from relay.files.bad_rows import BadRowsError
+from relay.files.book_messages import BookFile, is_book_file
 from relay.files.captures import CapturedTick, read_captures
 from relay.files.conversion import PARTIAL_BARS, PARTIAL_TRADES, ZERO_TRADES
 from relay.files.messages import MessageRows
@@ -24,7 +25,7 @@ from relay.files.series import SeriesOptions, SeriesReader
 from relay.files.source import NoRowsError
 from relay.files.staging import CHUNK_BYTES, Staging
 from relay.observability.progress import progress_bar
-from relay.protocol.kinds.registry import KINDS
+from relay.protocol.kinds.registry import BOOK, KINDS
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.settling import default_settling
 from relay.protocol.tickers import Ticker, parse_ticker
@@ -193,6 +194,11 @@ class Intake:
         effective: set[str] = set()
         was_read_before = True
         for path in {one.resolve(): one for one in request.paths}.values():
+            if is_book_file(path):
+                effective |= {"symbol", "kind"} if request.options.kind in ("", BOOK.name) else set()
+                was_read_before = False
+                self._stage_book_file(path, request, ticker)
+                continue
             try:
                 file = MarketFile(path, ticker, request.options, skip_bad_rows=request.skip_bad_rows)
                 effective |= options_of(file.plan, file.source.container)
@@ -213,6 +219,17 @@ class Intake:
         if self._series:
             what = " or ".join(dict.fromkeys(one.files[0].noun for one in self.series))
             self.warnings += check_options(request, effective, f"these files of {what}", was_ignored=was_read_before)
+
+    def _stage_book_file(self, path: Path, request: ImportRequest, ticker: Ticker) -> None:
+        file = BookFile(path, ticker, symbol=request.options.symbol)
+        report = FileReport(str(path), BOOK.name, "JSON lines", file.book.layout, {})
+        with progress_bar(f"reading {file_name(path)}") as show:
+            for rows in file.tables():
+                self._series_of(str(ticker), BOOK.name).add(report, rows)
+                show(file.content.fraction_read)
+        if report.rows:
+            self._series_of(str(ticker), BOOK.name).staging.end_file()
+        self.counts[str(ticker)] += file.book.counts
 
     def _stage_table(self, file: MarketFile, request: ImportRequest, ticker: Ticker) -> None:
         plan = file.plan

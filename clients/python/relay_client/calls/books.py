@@ -9,7 +9,7 @@ from decimal import Decimal
 from functools import partial
 from typing import cast, overload
 
-from relay.errors import PeerError
+from relay.errors import PeerError, SettingsError
 from relay.protocol.contracts import AmountUnit
 from relay.protocol.kinds.quote.value import Quote
 from relay.protocol.kinds.registry import QUOTE
@@ -19,7 +19,7 @@ from relay_client.common.arguments import checked_ticker, seconds
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
 from relay_client.connection.context import ClientContext
-from relay_client.history.book_flows import checked_depth, read_book, read_book_updates
+from relay_client.history.book_flows import checked_depth
 from relay_client.history.book_samples import (
     Amounts,
     BookBatches,
@@ -28,6 +28,8 @@ from relay_client.history.book_samples import (
     read_book_batches,
     read_book_samples,
 )
+from relay_client.history.fetched_books import BookFetch, fetched_book, fetched_book_updates
+from relay_client.history.requests import OnProgress
 from relay_client.history.stored_books import BookSamples, BookUpdates
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.tick_flows import read_records
@@ -81,6 +83,8 @@ class BookCalls:
         depth: int | None = None,
         unit: TimeUnit | None = None,
         timeout: float | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> Book:
         """Return the live book, or the stored one at an exchange time.
 
@@ -88,13 +92,16 @@ class BookCalls:
             at, unit: a time as in :meth:`history`. The book includes the updates of that very time.
             depth: levels of each side; all by default.
             timeout: seconds to wait for a live book, or for the tables.
+            fetch, on_progress: if the book of that time is not stored, fetch its minute from the exchange's archive.
 
         Raises:
             BookUnavailableError: no book is known for that time. It names the gap, or why none is live.
         """
         if at is not None:
             at_ns = parse_time_ns(at, unit=unit, what="at")
-            return run(read_book(self._context, ticker, at_ns, checked_depth(depth), timeout_s=timeout))
+            fetching = BookFetch(fetch, on_progress)
+            return run(fetched_book(self._context, ticker, at_ns, checked_depth(depth), fetching, timeout_s=timeout))
+        _check_not_fetched(fetch=fetch)
         timeout_s = _seconds(self._context, timeout)
         with self.books(checked_ticker(ticker), depth=depth, timeout=timeout) as books:
             if (book := books.next(timeout=timeout_s)) is not None:
@@ -118,6 +125,8 @@ class BookCalls:
         amounts: Amounts = "market",
         cost_amount: int | float | str | Decimal | None = None,
         cost_value: int | float | str | Decimal | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> BookSamples: ...
     @overload
     def book_samples(
@@ -135,6 +144,8 @@ class BookCalls:
         amounts: Amounts = "market",
         cost_amount: int | float | str | Decimal | None = None,
         cost_value: int | float | str | Decimal | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> ByTicker[BookSamples]: ...
     def book_samples(
         self,
@@ -151,6 +162,8 @@ class BookCalls:
         amounts: Amounts = "market",
         cost_amount: int | float | str | Decimal | None = None,
         cost_value: int | float | str | Decimal | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> BookSamples | ByTicker[BookSamples]:
         """Return the stored book's best levels and mid price at regular times, or at given ones.
 
@@ -162,6 +175,8 @@ class BookCalls:
             amounts: ``base`` converts the frame's amounts, and takes ``cost_amount``, in the base asset.
             cost_amount, cost_value: add to the frame ``buy_price`` and ``sell_price``, the mean prices of a market
                 order as in :meth:`Book.cost`. It takes every known level, whatever ``depth`` is.
+            fetch, on_progress: first fetch what is missing, as :meth:`fetch_records` does. With ``at``, that is the
+                time from each day's first sample to its last.
         """
         sampling = Sampling.of(
             start=start,
@@ -174,6 +189,7 @@ class BookCalls:
             amounts=amounts,
             cost_amount=cost_amount,
             cost_value=cost_value,
+            fetch=BookFetch(fetch, on_progress),
         )
         return run(read_book_samples(self._context, ticker, sampling, timeout_s=timeout))
 
@@ -192,6 +208,8 @@ class BookCalls:
         amounts: Amounts = "market",
         cost_amount: int | float | str | Decimal | None = None,
         cost_value: int | float | str | Decimal | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> BookBatches:
         """Return the rows of :meth:`book_samples` as Arrow batches, in flat memory and without a limit.
 
@@ -208,6 +226,7 @@ class BookCalls:
             amounts=amounts,
             cost_amount=cost_amount,
             cost_value=cost_value,
+            fetch=BookFetch(fetch, on_progress),
         )
         return run(read_book_batches(self._context, ticker, sampling, timeout_s=timeout))
 
@@ -220,12 +239,15 @@ class BookCalls:
         last: SpanLike | None = None,
         unit: TimeUnit | None = None,
         timeout: float | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> BookUpdates:
         """Return a range's first book and its updates.
 
-        The result is held in memory; :meth:`replay` streams the same updates.
+        The result is held in memory; :meth:`replay` streams the same updates. ``fetch`` first fetches what is missing.
         """
-        return run(read_book_updates(self._context, ticker, _span(start, end, last, unit), timeout_s=timeout))
+        span = _span(start, end, last, unit)
+        return run(fetched_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout))
 
     def quotes(
         self,
@@ -281,11 +303,16 @@ class AsyncBookCalls:
         depth: int | None = None,
         unit: TimeUnit | None = None,
         timeout: float | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> Book:
         """Return the live book, or the stored one at an exchange time; see :meth:`relay_client.Client.book`."""
         if at is not None:
             at_ns = parse_time_ns(at, unit=unit, what="at")
-            return await run_async(read_book(self._context, ticker, at_ns, checked_depth(depth), timeout_s=timeout))
+            fetching = BookFetch(fetch, on_progress)
+            flow = fetched_book(self._context, ticker, at_ns, checked_depth(depth), fetching, timeout_s=timeout)
+            return await run_async(flow)
+        _check_not_fetched(fetch=fetch)
         timeout_s, reason = _seconds(self._context, timeout), _SILENT
         async with self.books(checked_ticker(ticker), depth=depth, timeout=timeout) as books:
             with suppress(TimeoutError):
@@ -312,6 +339,8 @@ class AsyncBookCalls:
         amounts: Amounts = "market",
         cost_amount: int | float | str | Decimal | None = None,
         cost_value: int | float | str | Decimal | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> BookSamples: ...
     @overload
     async def book_samples(
@@ -329,6 +358,8 @@ class AsyncBookCalls:
         amounts: Amounts = "market",
         cost_amount: int | float | str | Decimal | None = None,
         cost_value: int | float | str | Decimal | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> ByTicker[BookSamples]: ...
     async def book_samples(
         self,
@@ -345,6 +376,8 @@ class AsyncBookCalls:
         amounts: Amounts = "market",
         cost_amount: int | float | str | Decimal | None = None,
         cost_value: int | float | str | Decimal | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> BookSamples | ByTicker[BookSamples]:
         """Return the stored book's best levels at some times; see :meth:`relay_client.Client.book_samples`."""
         sampling = Sampling.of(
@@ -358,6 +391,7 @@ class AsyncBookCalls:
             amounts=amounts,
             cost_amount=cost_amount,
             cost_value=cost_value,
+            fetch=BookFetch(fetch, on_progress),
         )
         return await run_async(read_book_samples(self._context, ticker, sampling, timeout_s=timeout))
 
@@ -376,6 +410,8 @@ class AsyncBookCalls:
         amounts: Amounts = "market",
         cost_amount: int | float | str | Decimal | None = None,
         cost_value: int | float | str | Decimal | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> BookBatches:
         """Return samples of books for ``async for``; see :meth:`relay_client.Client.book_batches`."""
         sampling = Sampling.of(
@@ -389,6 +425,7 @@ class AsyncBookCalls:
             amounts=amounts,
             cost_amount=cost_amount,
             cost_value=cost_value,
+            fetch=BookFetch(fetch, on_progress),
         )
         return await run_async(read_book_batches(self._context, ticker, sampling, timeout_s=timeout))
 
@@ -401,11 +438,13 @@ class AsyncBookCalls:
         last: SpanLike | None = None,
         unit: TimeUnit | None = None,
         timeout: float | None = None,
+        fetch: bool = False,
+        on_progress: OnProgress | None = None,
     ) -> BookUpdates:
         """Return a range's first book and its updates; see :meth:`relay_client.Client.book_updates`."""
-        return await run_async(
-            read_book_updates(self._context, ticker, _span(start, end, last, unit), timeout_s=timeout)
-        )
+        span = _span(start, end, last, unit)
+        flow = fetched_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout)
+        return await run_async(flow)
 
     async def quotes(
         self,
@@ -429,6 +468,11 @@ class AsyncBookCalls:
 
 def _span(start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None) -> Range:
     return Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
+
+
+def _check_not_fetched(*, fetch: bool) -> None:
+    if fetch:
+        raise SettingsError("expected at with fetch, got none; a live book is not fetched")
 
 
 def _seconds(context: ClientContext, timeout: float | None) -> float:

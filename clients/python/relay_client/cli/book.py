@@ -29,10 +29,19 @@ __all__ = ["command"]
 @click.option("--at", help="An exchange time, ISO 8601 with Z or an offset. [default: now]")
 @click.option("--depth", type=click.IntRange(1, LEVELS_MAX), default=10, show_default=True, help="Levels of each side.")
 @click.option("--follow", is_flag=True, help="Keep showing the live book, until Ctrl-C.")
+@click.option("--fetch", is_flag=True, help="With --at: if that book is not stored, fetch it from the archive.")
 @json_option
 @connection_options
 def command(
-    ticker: str, at: str | None, depth: int, timeout: int | None, *, follow: bool, as_json: bool, **options: Any
+    ticker: str,
+    at: str | None,
+    depth: int,
+    timeout: int | None,
+    *,
+    follow: bool,
+    fetch: bool,
+    as_json: bool,
+    **options: Any,
 ) -> None:
     """Show the order book of TICKER.
 
@@ -47,11 +56,13 @@ def command(
 
     if follow and at is not None:
         raise click.UsageError("--follow shows the live book; leave out --at")
+    if fetch and at is None:
+        raise click.UsageError("--fetch gets a past book; pass --at")
     with open_client(**options) as client:
         if follow:
             _follow(client, ticker, depth, timeout, as_json=as_json)
             return
-        book = client.book(ticker, at=at, depth=depth, timeout=timeout)
+        book = client.book(ticker, at=at, depth=depth, timeout=timeout, fetch=fetch)
         if at is None:
             note_simulation(client)
     click.echo(json.dumps(book.as_dict())) if as_json else table_console().print(_shown(book))

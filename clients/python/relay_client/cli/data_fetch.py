@@ -20,7 +20,7 @@ _EXIT_PARTIAL = 5
 
 @click.command("fetch")
 @click.argument("tickers", metavar="TICKER...", nargs=-1, required=True)
-@click.option("--kind", required=True, help="The data kind: tick, funding, openinterest, mark or index.")
+@click.option("--kind", required=True, help="The data kind: tick, book, funding, openinterest, mark or index.")
 @click.option("--start", help="ISO 8601 with Z or an offset; a date alone is midnight UTC.")
 @click.option("--end", help="[default: now]")
 @click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from array import array
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -22,6 +22,7 @@ from relay_client.common.arguments import check_choice, whole
 from relay_client.common.flow import Flow, call, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
 from relay_client.history.book_flows import SAMPLE_DEPTH_MAX, is_simulated_book, open_book_rows
+from relay_client.history.fetched_books import BookFetch, spans_around
 from relay_client.history.stored_books import BookSamples
 from relay_client.history.units import read_unit_text
 from relay_client.market_flows import check_readable, noting_unknown, warn_unknown
@@ -58,6 +59,7 @@ class Sampling:
     depth: int
     is_in_base: bool
     order: OrderSize | None
+    fetch: BookFetch
 
     @classmethod
     def of(
@@ -73,6 +75,7 @@ class Sampling:
         amounts: Amounts,
         cost_amount: object,
         cost_value: object,
+        fetch: BookFetch,
     ) -> Sampling:
         """Check them."""
         from relay.protocol.books.samples import grid_of
@@ -84,13 +87,20 @@ class Sampling:
         if at is None:
             span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
             grid = grid_of(span, checked_every(every))
-            return cls(span, grid, grid.step, depth, is_in_base, order)
+            return cls(span, grid, grid.step, depth, is_in_base, order, fetch)
         if any(one is not None for one in (start, end, last)) or every != "1s":
             raise SettingsError(
                 "expected either at, or a range with every, got both; leave one out", code=ErrorCode.INVALID_RANGE
             )
         times = _times(at, unit)
-        return cls(Range(min(times, default=0), max(times, default=-1) + 1), times, 1, depth, is_in_base, order)
+        return cls(Range(min(times, default=0), max(times, default=-1) + 1), times, 1, depth, is_in_base, order, fetch)
+
+    def fetched(self, context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[str]:
+        """Fetch what the samples lack, if that is wanted. Return why something stays missing."""
+        if not self.fetch.is_on:
+            return ""
+        spans = [self.span] if isinstance(self.times, range) else spans_around(self.times)
+        return (yield from self.fetch.run(context, ticker, spans, timeout_s))
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -149,12 +159,12 @@ def read_book_samples(
             code=ErrorCode.TOO_MANY_ROWS,
         )
     if not is_several(tickers):
-        return (yield from _samples(context, names[0], sampling, timeout_s))
+        return (yield from _fetched_samples(context, names[0], sampling, timeout_s))
     found = ByTicker[BookSamples]()
     unknown: dict[str, PeerError] = {}
     for name in names:
         with noting_unknown(name, unknown):
-            found[name] = yield from _samples(context, name, sampling, timeout_s)
+            found[name] = yield from _fetched_samples(context, name, sampling, timeout_s)
     found.unknown = _left_out(unknown, names)
     return found
 
@@ -172,6 +182,7 @@ def read_book_batches(
     unknown: dict[str, PeerError] = {}
     for name in names:
         with noting_unknown(name, unknown):
+            yield from sampling.fetched(context, name, timeout_s)
             source = yield from _source(context, name, sampling, timeout_s)
             yield from check_readable(context, source.ticker, timeout_s=timeout_s)
             sources.append(source)
@@ -235,6 +246,13 @@ def _source(context: ClientContext, ticker: str, sampling: Sampling, timeout_s: 
     unit = known_unit(ticker, text)
     order = None if sampling.order is None else PricedOrder(sampling.order, unit)
     return _Source(ticker, read, text, unit if sampling.is_in_base else None, order)
+
+
+def _fetched_samples(
+    context: ClientContext, ticker: str, sampling: Sampling, timeout_s: float | None
+) -> Flow[BookSamples]:
+    warning = yield from sampling.fetched(context, ticker, timeout_s)
+    return replace((yield from _samples(context, ticker, sampling, timeout_s)), warning=warning)
 
 
 def _samples(context: ClientContext, ticker: str, sampling: Sampling, timeout_s: float | None) -> Flow[BookSamples]:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from relay.errors import PeerError, RelayError, RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.registry import BOOK, TICK
 from relay.protocol.ranges import Range, intersect, union
 from relay.protocol.times import TimeUnit
 from relay.protocol.v1.market_pb2 import TradeReference
@@ -36,6 +36,9 @@ __all__ = ["RecordFetch", "TickFetch", "fetch_cost", "fetch_rows", "fetched_reco
 
 _REFUSALS = (ErrorCode.UNKNOWN_SYMBOL, ErrorCode.TOO_MANY_ROWS, ErrorCode.REQUEST_CONFLICT, ErrorCode.NOT_IMPLEMENTED)
 _SLOWEST_ROWS_PER_SECOND = 500
+_SLOWEST_FILE_SECONDS = 900
+"""For a day's file of an archive, whose rows are not known beforehand."""
+_DAY_NS = 86_400 * 10**9
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +47,8 @@ class TickFetch:
 
     Attributes:
         ranges: the ranges that were missing.
-        trades: how many the exchange has in them, counted in whole seconds.
+        trades: how many the exchange has in them, counted in whole seconds. Those in files that only an
+            archive has are not counted before they are fetched.
         cost: the same in words, with the archive files and API requests that it takes.
         warning: why some trades could not be fetched; otherwise empty.
     """
@@ -81,7 +85,8 @@ def fetch_cost(
     report = yield from read_completeness(
         context, ticker, kind.name, start=span.start_ns, end=span.end_ns, last=None, unit="ns", timeout_s=timeout_s
     )
-    ranges = merge_closest(report.missing_ranges, count_max=context.settings.requests_max)
+    # A book's file is read from its start, so all its holes are filled in one pass.
+    ranges = merge_closest(report.missing_ranges, count_max=1 if kind is BOOK else context.settings.requests_max)
     if not ranges:
         return RecordFetch(ticker, kind.name, (), 0, "nothing is missing")
     fields = {"type": SubmitHistoricalRequest.PAST_COST, "kind": kind.name}
@@ -93,7 +98,9 @@ def fetch_cost(
     ends = yield from _run(RequestRun(context, deadline), requests)
     count = sum(end.row_count for end in ends)
     noun = "trades" if kind is TICK else "rows"
-    text = ends[0].cost if len(ends) == 1 else f"{count:,} {noun} in {len(ends)} ranges"
+    text = f"{count:,} {noun} in {len(ends)} ranges"
+    if len(ends) == 1 or not count:
+        text = "; ".join(dict.fromkeys(end.cost for end in ends))
     return RecordFetch(ticker, kind.name, tuple(ranges), count, text)
 
 
@@ -129,16 +136,19 @@ def fetch_rows(
         fetched = union(Range(**row) for row in spans.to_pylist())
         return _length_ns([part for one in cost.ranges for part in intersect(one, fetched)])
 
-    default_s = context.settings.history_timeout_seconds + cost.rows / _SLOWEST_ROWS_PER_SECOND
-    deadline = Deadline(seconds("timeout", timeout_s, default_s) - (time.monotonic() - began))
     wanted_ns = _length_ns(cost.ranges)
+    default_s = context.settings.history_timeout_seconds + cost.rows / _SLOWEST_ROWS_PER_SECOND
+    if "archive file" in cost.cost:
+        default_s += _SLOWEST_FILE_SECONDS * (len(cost.ranges) + wanted_ns // _DAY_NS)
+    deadline = Deadline(seconds("timeout", timeout_s, default_s) - (time.monotonic() - began))
     run = RequestRun(
         context, deadline, on_progress, covered_ns=covered_ns, wanted_ns=wanted_ns, rows=cost.rows, cost=cost.cost
     )
     fields = {"type": SubmitHistoricalRequest.PAST, "kind": kind.name}
     ends = yield from _run(run, [new_request(context, cost.ticker, one, **fields) for one in cost.ranges])
     warnings = dict.fromkeys(f"{end.error_code}: {end.error_message}" for end in ends if _is_short(end))
-    return replace(cost, warning="; ".join(warnings))
+    rows = max(cost.rows, sum(end.row_count for end in ends))
+    return replace(cost, rows=rows, warning="; ".join(warnings))
 
 
 @takes_lists

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from relay.protocol.books.levels import PriceLevels
@@ -30,6 +30,7 @@ class _StoredBooks(Tabular, Generic[T]):
 
     Attributes:
         missing: the parts of ``span`` in which the book is not known.
+        warning: why a fetch has left some of them.
     """
 
     ticker: str
@@ -38,6 +39,7 @@ class _StoredBooks(Tabular, Generic[T]):
     is_simulated: bool
     _rows: pa.Table
     _unit: str = ""
+    warning: str = field(default="", kw_only=True)
 
     def __len__(self) -> int:
         return int(self._rows.num_rows)
