@@ -234,6 +234,8 @@ class Examination:
             for kind in self._exchange.sources:
                 if KINDS[kind].of_contracts:
                     await found.check(kind, checks.past(KINDS[kind], self._perpetual))
+        for name, check in checks.archives(self._perpetual):
+            await found.check(name, check())
         if ids is not None or capabilities.trades_by_time:
             await found.check("minute", checks.minute(ids.filler if ids else None))
         if capabilities.fidelity is Fidelity.LOWER:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 from typing import Any, TypeVar
 
 from ingestors.clock import Clock
@@ -13,13 +14,17 @@ from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import EXACT, FetchedBar, Listing, Trade
 from ingestors.exchanges.exchange import Exchange
+from ingestors.exchanges.past.files.source import FileSource
 from ingestors.exchanges.past.port import PastTask
+from ingestors.exchanges.past.trades import PastSide
 from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.statistics_fetch import fetch_statistics
 from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import from_scaled, plain_text
+from relay.protocol.sources import API
 from relay.protocol.times import format_ns
 from relay.protocol.v1.market_pb2 import PastRows
 
@@ -90,6 +95,29 @@ class HistoryChecks:
             return wrong(f"expected rows of {perpetual.ticker} since {format_ns(within.start_ns)}, got none")
         newest_ns = max(row.timestamp for row in rows)
         return ok(f"{len(rows)} rows of {perpetual.ticker}; the newest is of {format_ns(newest_ns)}")
+
+    def archives(self, perpetual: Listing | None) -> Iterator[tuple[str, Callable[[], Awaitable[Verdict]]]]:
+        """Yield a named check for each kind of each archive that is switched on. None downloads a file."""
+        for kind, sources in self._exchange.sources.items():
+            listing = perpetual if KINDS[kind].of_contracts else self._listing
+            if listing is None:
+                continue
+            for source in sources:
+                if isinstance(source, FileSource):
+                    yield f"{kind} archive", partial(self._files, source, listing)
+                elif isinstance(source, PastSide) and (source.archive or source.source != API):
+                    yield f"{kind} archive", partial(self._trade_archive, source)
+
+    async def _files(self, source: FileSource, listing: Listing) -> Verdict:
+        task = PastTask(self._exchange, listing, _once, _discard)
+        return ok(f"{await source.check(task, now_ns=self._now_ns)} is there")
+
+    async def _trade_archive(self, side: PastSide) -> Verdict:
+        if side.archive is not None:
+            return ok(f"{await side.archive.check(self._listing, now_ns=self._now_ns)} is there")
+        if (number := await side.trades.newest(self._listing)) is None:
+            return wrong(f"expected trades of {self._listing.ticker}, got none")
+        return ok(f"it has the trades of {self._listing.ticker} up to number {number}")
 
     async def oldest(self) -> Verdict:
         """The oldest bar, and the range before it."""
@@ -193,3 +221,7 @@ class HistoryChecks:
 
 def _once(ask: Callable[[], Awaitable[T]], /) -> Awaitable[T]:
     return ask()
+
+
+async def _discard(_record: PastRows) -> None:
+    """A check stores nothing."""

@@ -61,5 +61,8 @@ class FileArchive(Protocol):
     def bars(self, listing: Listing, within: Range, *, now_ns: int) -> ArchivedBars:
         """Return the candles for a job that fetches a range."""
 
+    async def check(self, listing: Listing, *, now_ns: int) -> str:
+        """Ask with one small request for a file that should exist; return its name, or raise ``PeerError``."""
+
     async def close(self) -> None:
         """Close connections."""

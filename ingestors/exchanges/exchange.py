@@ -103,8 +103,9 @@ class Exchange:
         await self.adapter.close()
         if self.host is not None:
             await self.host.close()
-        if self.past is not None and self.past.archive is not None:
-            await self.past.archive.close()
+        for source in self.sources.get(TICK.name, ()):
+            if isinstance(source, PastSide):
+                await source.close()
 
     def set_weight_per_minute(self, weight: int) -> None:
         """Change the host's budget."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 import zipfile
 from collections.abc import Iterator
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse
 from ingestors.simulation.plain_rest import TradeTexts, trade_texts
@@ -13,7 +13,7 @@ from ingestors.simulation.records import BookStep, MarketSource
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 
-__all__ = ["ABSENT", "DAY_NS", "book_steps", "ended_day", "file_answer", "trades_of", "zipped"]
+__all__ = ["ABSENT", "DAY_NS", "book_steps", "ended_day", "ended_month", "file_answer", "trades_of", "zipped"]
 
 DAY_NS = 86_400 * NANOSECONDS
 ABSENT = RestResponse(404, b"Not Found", content_type="text/plain")
@@ -25,14 +25,28 @@ _SUMMED_NS = 5 * _MINUTE_NS
 
 def ended_day(text: str, call: RestRequest, market: MarketSource, *, ahead_ns: int = 0) -> Range:
     """Return the day of a file's name, in a zone that is so far ahead of UTC. Refuse one that has no file."""
+    start = _parsed(text, "%Y-%m-%d")
+    return _ended(start, start + timedelta(days=1), call, market, ahead_ns)
+
+
+def ended_month(text: str, call: RestRequest, market: MarketSource, *, ahead_ns: int = 0) -> Range:
+    """Return the same of a month."""
+    start = _parsed(text, "%Y-%m")
+    return _ended(start, (start + timedelta(days=32)).replace(day=1), call, market, ahead_ns)
+
+
+def _parsed(text: str, form: str) -> datetime:
     try:
-        start_ns = int(datetime.strptime(text, "%Y-%m-%d").replace(tzinfo=UTC).timestamp()) * NANOSECONDS - ahead_ns
+        return datetime.strptime(text, form).replace(tzinfo=UTC)
     except ValueError:
         raise RefusedCall(ABSENT) from None
-    day = Range(start_ns, start_ns + DAY_NS)
-    if not market.listing.listed_ns < day.end_ns <= call.now_ns:
+
+
+def _ended(start: datetime, end: datetime, call: RestRequest, market: MarketSource, ahead_ns: int) -> Range:
+    span = Range(*(int(one.timestamp()) * NANOSECONDS - ahead_ns for one in (start, end)))
+    if not market.listing.listed_ns < span.end_ns <= call.now_ns:
         raise RefusedCall(ABSENT)
-    return day
+    return span
 
 
 def trades_of(market: MarketSource, within: Range) -> list[TradeTexts]:

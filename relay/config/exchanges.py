@@ -36,10 +36,13 @@ class PublicData(NamedTuple):
 
 _BINANCE_TERMS = "https://github.com/binance/binance-public-data/blob/master/TERMS_AND_CONDITIONS.md"
 _BYBIT_TERMS = "https://www.bybit.com/en/legal/terms-of-service/terms-of-service"
+_DERIBIT_TERMS = "https://support.deribit.com/hc/en-us/articles/25944532191645"
 PUBLIC_DATA = {
     "binance.vision": PublicData("BINANCE", "data, data-api and data-stream.binance.vision", _BINANCE_TERMS),
     "binance-archive": PublicData("BINANCE", "data.binance.vision", _BINANCE_TERMS),
     "bybit-archive": PublicData("BYBIT", "public.bybit.com and quote-saver.bycsi.com", _BYBIT_TERMS),
+    "okx-archive": PublicData("OKX", "static.okx.com", "https://www.okx.com/help/terms-of-service"),
+    "deribit-archive": PublicData("DERIBIT", "history.deribit.com", _DERIBIT_TERMS),
 }
 """By the name that switches them on in ``ingestor.public_data``."""
 RELEASED_PUBLIC_DATA = ("binance.vision",)

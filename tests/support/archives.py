@@ -1,6 +1,8 @@
 """Fetches from the stand-ins of public archives, through the log into the tables."""
 
 import asyncio
+import io
+import zipfile
 from decimal import Decimal
 
 from ingestors.exchanges.registry import segment_of
@@ -21,7 +23,12 @@ from tests.support.simulated import GENEROUS
 
 MIDNIGHT = parse_iso_ns("2026-03-05T00:00:00Z")
 NOW = MIDNIGHT + DAY + 7_200 * S
-SWITCHES = ("bybit-archive",)
+SWITCHES = ("bybit-archive", "okx-archive", "deribit-archive", "binance-archive")
+
+
+def unzipped(packed):
+    with zipfile.ZipFile(io.BytesIO(packed)) as archive:
+        return archive.read(archive.namelist()[0]).splitlines()
 
 
 class ArchiveLake(Lake):

@@ -25,7 +25,9 @@ from ingestors.exchanges.binance.rest import INTERVALS, bars_page
 from ingestors.exchanges.binance.socket import BinanceStream
 from ingestors.exchanges.network import USER_AGENT
 from ingestors.exchanges.trade_parsing import Scale, ticks_ns
+from relay.errors import PeerError
 from relay.observability import Counters
+from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.sources import archive_source
@@ -81,6 +83,16 @@ class BinanceArchive:
 
     def bars(self, listing: Listing, within: Range, *, now_ns: int) -> _Bars:
         return _Bars(self, quote(listing.native_symbol, safe=""), within, now_ns)
+
+    async def check(self, listing: Listing, *, now_ns: int) -> str:
+        end_ns = (now_ns // _DAY_NS - 1) * _DAY_NS
+        [file] = self.trade_files(listing, Range(end_ns - _DAY_NS, end_ns), now_ns=now_ns)
+        try:
+            async for _ in self._chunks(f"{self._url}/{file.path}.CHECKSUM", 1_000):
+                pass
+        except (httpx.HTTPError, ValueError) as error:
+            raise PeerError(f"expected {file.path} in the archive, got {error!r}", code=ErrorCode.NO_DATA) from error
+        return file.path.rpartition("/")[2]
 
     async def close(self) -> None:
         await self._http.aclose()

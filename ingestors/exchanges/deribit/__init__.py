@@ -11,14 +11,28 @@ from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.ccxt.funding import CcxtFunding
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
-from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide
+from ingestors.exchanges.definition import (
+    AdapterContext,
+    BookSync,
+    ConsecutiveIds,
+    ExchangeDefinition,
+    LiveSide,
+    PastSide,
+    RestSide,
+)
 from ingestors.exchanges.deribit.derivatives import DeribitDerivatives
 from ingestors.exchanges.deribit.fills import DeribitFiller
+from ingestors.exchanges.deribit.history import DeribitHistory
 from ingestors.exchanges.deribit.rest import DeribitAdapter
 from ingestors.exchanges.deribit.socket import DeribitBooks, DeribitQuotes, DeribitTrades
+from ingestors.exchanges.past.files.source import SwitchedOff
+from ingestors.exchanges.past.port import PastSource
+from relay.config.public_data import switch_advice
+from relay.protocol.sources import archive_source
 
 __all__ = ["DEFINITION", "DeribitSettings"]
 
+_SWITCH = "deribit-archive"
 _ERRORS = {
     "10028": OutcomeKind.THROTTLED,
     "11051": OutcomeKind.MAINTENANCE,
@@ -31,7 +45,10 @@ _ERRORS = {
 class DeribitSettings(CcxtSettings):
     """Deribit's hosts. Candles come through ccxt."""
 
-    simulated_paths: ClassVar[Mapping[str, str]] = {"socket_url": "/deribit-ws/ws/api/v2"}
+    simulated_paths: ClassVar[Mapping[str, str]] = {
+        "socket_url": "/deribit-ws/ws/api/v2",
+        "history_url": "/deribit/history",
+    }
     # Its documents do not say when a day begins, and it settles at 08:00 UTC. Shorter bars are right either way.
     off_grid_periods: ClassVar[frozenset[int]] = frozenset({86_400})
 
@@ -39,15 +56,27 @@ class DeribitSettings(CcxtSettings):
     """REST URL for trades."""
     socket_url: str = "wss://www.deribit.com/ws/api/v2"
     """WebSocket URL."""
+    history_url: str = "https://history.deribit.com"
+    """REST URL for past trades of contracts. It is used if it is set, or if ``public_data`` switches it on."""
 
 
 def _error_code(body: Mapping[str, Any]) -> object:
     return error.get("code") if isinstance(error := body.get("error"), dict) else None
 
 
+_DIALECT = coded_errors(_error_code, _ERRORS)
+
+
+def _open_history(context: AdapterContext[DeribitSettings], _rest: RestSide) -> list[PastSource]:
+    if not context.config.archive_url("history_url", _SWITCH):
+        return [SwitchedOff("trades", switch_advice(_SWITCH, "Its history host has them"))]
+    host = context.host("history_url", _DIALECT, DeribitAdapter.limits)
+    return [PastSide(DeribitHistory(host, clock=context.clock), source=archive_source("deribit"), host=host)]
+
+
 _SPOT = ExchangeDefinition(
     DeribitSettings,
-    rest_through_ccxt(DeribitAdapter, coded_errors(_error_code, _ERRORS)),
+    rest_through_ccxt(DeribitAdapter, _DIALECT),
     live={
         "tick": lambda context, host: LiveSide(
             "socket_url", DeribitTrades, ConsecutiveIds(DeribitFiller(host, clock=context.clock))
@@ -63,7 +92,7 @@ _CONTRACTS = replace(
         "derivative": lambda _context, _host: LiveSide("socket_url", DeribitDerivatives, Merged, "json ticker"),
     },
     # Deribit pays continuously, so its rate is that of the hour, not ccxt's of eight hours.
-    past={"funding": CcxtFunding(720, usual_hours=1, rate="interest_1h")},
+    past={"tick": _open_history, "funding": CcxtFunding(720, usual_hours=1, rate="interest_1h")},
 )
 DEFINITION = replace(
     _CONTRACTS,

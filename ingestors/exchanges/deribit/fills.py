@@ -1,4 +1,4 @@
-"""Gap fills from Deribit, by ``trade_seq``. Its main host keeps only recent trades, so it serves no past days."""
+"""Gap fills from Deribit, by ``trade_seq``. Its main host keeps only recent trades; see ``history.py``."""
 
 from __future__ import annotations
 

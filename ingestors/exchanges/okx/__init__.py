@@ -11,6 +11,7 @@ from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide
+from ingestors.exchanges.okx.archive import ARCHIVED
 from ingestors.exchanges.okx.derivatives import OkxDerivatives, OkxLiquidations
 from ingestors.exchanges.okx.fills import OkxFiller
 from ingestors.exchanges.okx.past import PAST
@@ -55,6 +56,7 @@ _SPOT = ExchangeDefinition(
         "book": lambda _context, _host: LiveSide("socket_url", OkxBooks, BookSync(), "json books"),
         "quote": lambda _context, _host: LiveSide("socket_url", OkxQuotes, Latest, "json bbo-tbt"),
     },
+    past=ARCHIVED,
 )
 _CONTRACTS = replace(
     _SPOT,
@@ -65,7 +67,7 @@ _CONTRACTS = replace(
             "socket_url", OkxLiquidations, Distinct, "json liquidation-orders"
         ),
     },
-    past=PAST,
+    past={**ARCHIVED, **PAST},
 )
 DEFINITION = replace(
     _SPOT,

@@ -10,8 +10,10 @@ from ingestors.engine.values import Listing
 from ingestors.exchanges.ccxt.funding import CcxtFunding
 from ingestors.exchanges.definition import AdapterContext, OpenSources, RestSide
 from ingestors.exchanges.numbers import as_list, as_object
+from ingestors.exchanges.okx.archive import open_funding_files
 from ingestors.exchanges.past.contract_rows import open_interest, price_candle, read_page
 from ingestors.exchanges.past.grid import GridPages
+from ingestors.exchanges.past.port import PastSource
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST
 from relay.protocol.ranges import Range
@@ -49,6 +51,10 @@ async def _candles(kind: Kind, rest: RestSide, listing: Listing, within: Range) 
     return read_page(await _rows(rest, path, query, weight=2), partial(price_candle, kind))
 
 
+def _open_funding(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
+    return [*open_funding_files(context, rest), *CcxtFunding(_PAGE_ROWS, end="after")(context, rest)]
+
+
 def _open_samples(_context: AdapterContext[Any], rest: RestSide) -> list[GridPages]:
     return [GridPages(partial(_open_interest, rest), OPEN_INTEREST.row_seconds, _PAGE_ROWS, _SAMPLES_KEPT_SECONDS)]
 
@@ -58,7 +64,7 @@ def _open_candles(kind: Kind, _context: AdapterContext[Any], rest: RestSide) -> 
 
 
 PAST: OpenSources = {
-    FUNDING.name: CcxtFunding(_PAGE_ROWS, end="after"),
+    FUNDING.name: _open_funding,
     OPEN_INTEREST.name: _open_samples,
     MARK.name: partial(_open_candles, MARK),
     INDEX.name: partial(_open_candles, INDEX),

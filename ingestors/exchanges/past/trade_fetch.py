@@ -17,7 +17,6 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.id_series import SERIES_STEP, exchange_id, is_restart
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, subtract
-from relay.protocol.sources import API
 from relay.protocol.times import format_ns
 from relay.protocol.v1 import market_pb2
 
@@ -63,7 +62,7 @@ class TradesFetch:
         self._exchange = task.exchange
         self._listing = task.listing
         self._ask = task.ask
-        self._source = API
+        self._source = past.source
         self._skipped = 0
         self._listed_ns = 0
         self._unserved = ""
@@ -273,7 +272,7 @@ class TradesFetch:
             async for page in pages:
                 self._check_same_series(piece, page)
                 for record in (record for run in columns_of(page) for record in walk.take(run)):
-                    await self._emit(record, API)
+                    await self._emit(record, self._past.source)
 
         while walk.next <= min(last, walk.last):
             until = min(last, walk.last, walk.next + _CALL_TRADES_MAX - 1)

@@ -8,9 +8,11 @@ from importlib import import_module
 from typing import NamedTuple
 
 from ingestors.exchanges.archives import FileArchive
+from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.past.port import PastPlan, PastTask
 from ingestors.exchanges.trade_paging import PastTradeSource
 from relay.protocol.ranges import Range
+from relay.protocol.sources import API
 
 __all__ = ["PastSide"]
 
@@ -20,11 +22,15 @@ class PastSide(NamedTuple):
 
     Attributes:
         advice: tells a long fetch of an archive that is switched off.
+        source: what the API's trades are stored as coming from.
+        host: the API's client, if it is not the exchange's own.
     """
 
     trades: PastTradeSource
     archive: FileArchive | None = None
     advice: str = ""
+    source: str = API
+    host: HostClient | None = None
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
         """See :class:`~ingestors.exchanges.past.port.PastSource`."""
@@ -32,3 +38,10 @@ class PastSide(NamedTuple):
         module = await asyncio.to_thread(import_module, "ingestors.exchanges.past.trade_fetch")
         plan: PastPlan = await module.TradesFetch(self, task).plan(ranges)
         return plan
+
+    async def close(self) -> None:
+        """Close the connections that are its own."""
+        if self.archive is not None:
+            await self.archive.close()
+        if self.host is not None:
+            await self.host.close()

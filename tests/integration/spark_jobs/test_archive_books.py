@@ -1,7 +1,5 @@
 """Books from the files of public archives go only into missing time, and equal the exchange's."""
 
-import io
-import zipfile
 from collections import Counter
 
 import pyarrow.compute as pc
@@ -9,10 +7,13 @@ import pytest
 
 from ingestors.simulation import archive_files
 from ingestors.simulation.faults import FaultKind, HttpFault
+from relay.errors import SettingsError
 from relay.protocol.books.updates import update_pages
 from relay.protocol.ranges import Range
+from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1.work_pb2 import DataRequest
-from tests.support.archives import DAY, MIDNIGHT, ArchiveLake, S
+from spark_jobs.imports.job import ImportRequest, run_import
+from tests.support.archives import DAY, MIDNIGHT, ArchiveLake, S, unzipped
 
 BYBIT = "BTC/USDT:USDT.BYBIT"
 STEP = S // 10
@@ -33,9 +34,7 @@ def steps(span):
 
 def with_lines(change):
     def changed(_name, packed):
-        with zipfile.ZipFile(io.BytesIO(packed)) as archive:
-            lines = archive.read(archive.namelist()[0]).splitlines()
-        return archive_files.zipped("books.data", b"\n".join(change(lines)))
+        return archive_files.zipped("books.data", b"\n".join(change(unzipped(packed))))
 
     return changed
 
@@ -78,7 +77,7 @@ def test_records_that_are_stored_one_at_a_time_lose_no_update(lake, monkeypatch)
     monkeypatch.setattr("relay.protocol.books.journal._CHECKPOINT_RATIO", 1)
     lake.fetch_missing(BYBIT, "book", EARLY, stores=False)
     for _ in range(3):
-        lake.past.turn(cut=lambda start, end: min(start + 1, end))
+        lake.past.turn(cores=1, cut=lambda start, end: min(start + 1, end))
     lake.past.turn()
     rows = lake.rows(BYBIT, "book")
     assert Counter(rows["kind"].to_pylist())["SNAPSHOT"] > 2
@@ -142,3 +141,32 @@ def test_an_archive_that_is_off_says_how_to_switch_it_on(lake):
     result = lake.fetch_missing(BYBIT, "book", EARLY)
     assert result.code == "NOT_IMPLEMENTED"
     assert result.message.endswith("set RELAY_INGESTOR_PUBLIC_DATA=bybit-archive")
+
+
+def test_okxs_books_come_through_its_index_and_end_with_the_files_last_update(lake):
+    ticker = "BTC/USDT:USDT.OKX"
+    lake.fetch_missing(ticker, "book", AROUND)
+    # Nothing shows that the book did not change between one file's last update and the next file's snapshot.
+    assert lake.missing(ticker, "book", AROUND) == [Range(MIDNIGHT - STEP + 1, MIDNIGHT)]
+    lake.check_books(ticker, list(range(AROUND.start_ns, AROUND.end_ns, 3 * STEP)))
+    assert lake.span_sources(ticker, "book") == {"archive:okx"}
+
+
+@pytest.mark.parametrize(("ticker", "other"), [(BYBIT, "ETH/USDT:USDT.BYBIT"), ("BTC/USDT:USDT.OKX", "BTC/USDT.OKX")])
+def test_an_import_reads_the_same_files(lake, tmp_path, ticker, other):
+    paths = []
+
+    def keep(name, packed):
+        paths.append(tmp_path / name)
+        paths[-1].write_bytes(packed)
+        return packed
+
+    lake.change = keep
+    lake.fetch_missing(ticker, "book", EARLY)
+    imported = ArchiveLake(tmp_path / "imported")
+    imported.market = lake.market
+    with pytest.raises(SettingsError, match=f"expected books of {other}, found those of BTC"):
+        run_import(ImportRequest(paths, parse_ticker(other)), imported.settings.tables())
+    run_import(ImportRequest(paths, parse_ticker(ticker)), imported.settings.tables())
+    imported.check_books(ticker, [*steps(EARLY), MIDNIGHT + DAY - S])
+    assert set(imported.rows(ticker, "book")["received_ns"].to_pylist()) == {0}

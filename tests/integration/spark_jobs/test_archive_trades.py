@@ -6,10 +6,13 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pytest
 
+from ingestors.simulation.archive_files import zipped
+from ingestors.simulation.faults import FaultKind, HttpFault
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
+from relay.protocol.v1.work_pb2 import DataRequest
 from relay.tables.bulk import BulkWriter
-from tests.support.archives import DAY, MIDNIGHT, ArchiveLake, S
+from tests.support.archives import DAY, MIDNIGHT, ArchiveLake, S, unzipped
 
 LINEAR, INVERSE, SPOT = "BTC/USDT:USDT.BYBIT", "BTC/USD:BTC.BYBIT", "BTC/USDT.BYBIT"
 AROUND = Range(MIDNIGHT - 3_600 * S, MIDNIGHT + 3_600 * S)
@@ -86,3 +89,50 @@ def test_a_file_without_ids_proves_nothing_unless_it_is_flawless(lake, change):
     result = lake.fetch_missing(LINEAR, "tick", EARLY)
     assert "has a damaged file BTCUSDT2026-03-05.csv.gz" in result.message
     assert (lake.stored_trades(LINEAR), lake.proved_of(LINEAR, "tick")) == ([], [])
+
+
+OLD = MIDNIGHT - 200 * DAY
+OKX_MIDNIGHT = OLD + 16 * 3_600 * S
+
+
+@pytest.mark.parametrize(
+    ("ticker", "midnight_ns"),
+    [("BTC/USDT:USDT.OKX", OKX_MIDNIGHT), ("BTC/USD:BTC.OKX", OKX_MIDNIGHT), ("BTC/USDT:USDT.BINANCE", OLD)],
+)
+def test_numbered_trades_are_proved_across_two_files_without_the_api(lake, ticker, midnight_ns):
+    """OKX's days begin at 16:00 UTC. Binance's rows are interleaved and doubled."""
+    span = Range(midnight_ns - 1_800 * S, midnight_ns + 1_800 * S)
+    exchange = ticker.rpartition(".")[2]
+    lake.faults = [HttpFault(kind=FaultKind.HTML, path=path) for path in ("*/history-trades", "/fapi/v1/aggTrades")]
+    cost = lake.fetch_missing(ticker, "tick", span, type=DataRequest.PAST_COST)
+    assert cost.message == f"trades from {exchange}, in 2 archive files"
+    result = lake.fetch_missing(ticker, "tick", span)
+    assert (result.success, result.message) == (True, "")
+    assert lake.stored_trades(ticker) == lake.true_trades(span) != []
+    assert lake.proved_of(ticker, "tick") == [span]
+    assert lake.span_sources(ticker, "tick") == {f"archive:{exchange.lower()}"}
+
+
+def test_the_api_supplies_the_ids_that_a_file_lacks(lake):
+    ticker = "BTC/USDT.OKX"
+    span = Range(OKX_MIDNIGHT + 900 * S, OKX_MIDNIGHT + 4_000 * S)
+
+    def without_a_row(_name, packed):
+        lines = unzipped(packed)
+        at = next(at for at, line in enumerate(lines) if at and int(line.split(b",")[-1]) > span.start_ns // 10**6)
+        return zipped("trades.csv", b"\n".join([*lines[: at + 9], *lines[at + 10 :], b""]))
+
+    lake.change = without_a_row
+    lake.fetch_missing(ticker, "tick", span)
+    assert lake.stored_trades(ticker) == lake.true_trades(span)
+    assert lake.rows(ticker, "tick")["fetched_from"].to_pylist().count("api") == 1
+    assert lake.proved_of(ticker, "tick") == [span]
+
+
+def test_deribits_unsorted_answers_with_strays_and_holes_give_every_trade_once(lake):
+    ticker = "BTC/USD:BTC.DERIBIT"
+    span = Range(MIDNIGHT, MIDNIGHT + 5 * 3_600 * S)
+    result = lake.fetch_missing(ticker, "tick", span)
+    assert (result.message, result.rows > 200) == ("", True)
+    assert lake.stored_trades(ticker) == lake.true_trades(span)
+    assert (lake.proved_of(ticker, "tick"), lake.span_sources(ticker, "tick")) == ([span], {"archive:deribit"})

@@ -158,22 +158,28 @@ def _write(
     from relay.protocol.venues import venue_of
     from relay_client.common.files import write_batches
     from relay_client.export.layouts import freqtrade_path, freqtrade_rows, with_kind, with_unit
-    from relay_client.export.tardis import tardis_batches
+    from relay_client.export.tardis import counting_copies, tardis_batches
 
     names_units = any(topic.ticker.settle and _has_amounts(source.schema) for topic, source in sources.items())
 
     def batches() -> Iterator[pa.RecordBatch]:
         for topic, source in sources.items():
             parts = with_kind(source, topic.kind)
+            copies: list[int] = []
             if form == "tardis":
                 parts = _update_batches(client, topic, source.span) if topic.kind == "book" else parts
                 symbol = _native_symbol(client, topic, timeout)
+                parts = counting_copies(parts, copies.append)
                 parts = tardis_batches(topic.kind, parts, exchange=venue_of(topic.ticker), symbol=symbol)
             elif names_units:
                 parts = with_unit(parts, client.amount_unit(str(topic.ticker)))
             for rows in parts:
                 counts[topic] += len(rows)
                 yield rows
+            if sum(copies):
+                noun = "updates" if topic.kind == "book" else "rows"
+                text = "have no time of receipt, so their local_timestamp repeats the exchange's time"
+                click.echo(f"{topic}: {sum(copies)} {noun} {text}", err=True)
 
     if form != "freqtrade":
         write_batches(batches(), output, "parquet" if form == "parquet" else "csv")

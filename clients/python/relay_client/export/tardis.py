@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from decimal import Decimal
 from itertools import islice
 from typing import Any
@@ -14,7 +14,7 @@ from relay.protocol.kinds.storage import STORED_NUMBER
 from relay.protocol.scaled import INT64_MAX, from_scaled
 from relay.protocol.venues import AGGREGATE_MARK, has_aggregate_ids
 
-__all__ = ["tardis_batches"]
+__all__ = ["counting_copies", "tardis_batches"]
 
 _LEVELS = pa.schema(
     {"timestamp": pa.int64(), "local_timestamp": pa.int64(), "is_snapshot": pa.bool_(), "side": pa.string()}
@@ -42,12 +42,21 @@ def tardis_batches(
         )
 
 
+def counting_copies(batches: Iterable[pa.RecordBatch], count: Callable[[int], None]) -> Iterator[pa.RecordBatch]:
+    """Pass batches on, and count the rows whose ``local_timestamp`` will be a copy of the exchange's time."""
+    for rows in batches:
+        count(_was_live(rows).false_count)
+        yield rows
+
+
+def _was_live(rows: pa.RecordBatch) -> pa.Array:
+    was_live = pc.greater(rows["received_ns"], 0)
+    return pc.and_not(was_live, rows["backfill"]) if "backfill" in rows.schema.names else was_live
+
+
 def _times(rows: pa.RecordBatch) -> dict[str, pa.Array]:
     # Imported and backfilled rows were not received when they happened, and backtests run on the local time.
-    was_live = pc.greater(rows["received_ns"], 0)
-    if "backfill" in rows.schema.names:
-        was_live = pc.and_not(was_live, rows["backfill"])
-    local = pc.if_else(was_live, rows["received_ns"], rows["time_ns"])
+    local = pc.if_else(_was_live(rows), rows["received_ns"], rows["time_ns"])
     return {"timestamp": pc.divide(rows["time_ns"], 1_000), "local_timestamp": pc.divide(local, 1_000)}
 
 

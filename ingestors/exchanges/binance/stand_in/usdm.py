@@ -13,6 +13,7 @@ from ingestors.exchanges.binance.stand_in.parameters import bounds_of, check_kno
 from ingestors.exchanges.binance.stand_in.payloads import PLACES, symbol_entry
 from ingestors.exchanges.binance.stand_in.rest import BinanceRest
 from ingestors.exchanges.binance.stand_in.socket import BinanceSession
+from ingestors.exchanges.binance.stand_in.usdm_archive import archive_answer
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
 from ingestors.simulation.books.stream import BookStream
 from ingestors.simulation.contract_state import (
@@ -62,7 +63,12 @@ class UsdmRest(BinanceRest):
             "indexPriceKlines": partial(self._price_candles, "pair"),
         }
         routes = {f"/fapi/v1/{path}": handler for path, handler in handlers.items()}
-        return routes | {"/futures/data/openInterestHist": self._interest_samples}
+        routes["/futures/data/openInterestHist"] = self._interest_samples
+        routes["/data/futures/um/{period}/{what}/{symbol}/{file:.+}"] = self._archive_file
+        return routes
+
+    def _archive_file(self, call: RestRequest) -> RestResponse:
+        return archive_answer(self._markets.get(call.parts["symbol"]), call)
 
     def _weight(self, call: RestRequest) -> int:
         return _WEIGHTS.get(call.path.rpartition("/")[2], 1)

@@ -8,13 +8,15 @@ from typing import Any
 
 from ingestors.engine.history.funding import Settlement
 from ingestors.engine.values import Listing
+from ingestors.exchanges.binance.usdm.archive import open_files
 from ingestors.exchanges.definition import AdapterContext, OpenSources, RestSide
 from ingestors.exchanges.numbers import as_list, as_object, number, whole
 from ingestors.exchanges.past.contract_rows import open_interest, price_candle, read_page
 from ingestors.exchanges.past.funding import FundingPages
 from ingestors.exchanges.past.grid import GridPages
+from ingestors.exchanges.past.port import PastSource
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST
+from relay.protocol.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST, TICK
 from relay.protocol.ranges import Range
 
 __all__ = ["PAST"]
@@ -70,19 +72,21 @@ async def _candles(kind: Kind, rest: RestSide, listing: Listing, within: Range) 
     return read_page(rows, partial(price_candle, kind))
 
 
-def _open_funding(_context: AdapterContext[Any], rest: RestSide) -> list[FundingPages]:
-    return [FundingPages(partial(_funding, rest), _PAGE_ROWS)]
+def _open_funding(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
+    return [*open_files(FUNDING, context), FundingPages(partial(_funding, rest), _PAGE_ROWS)]
 
 
-def _open_samples(_context: AdapterContext[Any], rest: RestSide) -> list[GridPages]:
-    return [GridPages(partial(_open_interest, rest), OPEN_INTEREST.row_seconds, _SAMPLE_ROWS, _SAMPLES_KEPT_SECONDS)]
+def _open_samples(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
+    api = GridPages(partial(_open_interest, rest), OPEN_INTEREST.row_seconds, _SAMPLE_ROWS, _SAMPLES_KEPT_SECONDS)
+    return [*open_files(OPEN_INTEREST, context), api]
 
 
-def _open_candles(kind: Kind, _context: AdapterContext[Any], rest: RestSide) -> list[GridPages]:
-    return [GridPages(partial(_candles, kind, rest), kind.row_seconds, _PAGE_ROWS)]
+def _open_candles(kind: Kind, context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
+    return [*open_files(kind, context), GridPages(partial(_candles, kind, rest), kind.row_seconds, _PAGE_ROWS)]
 
 
 PAST: OpenSources = {
+    TICK.name: lambda context, _rest: open_files(TICK, context),
     FUNDING.name: _open_funding,
     OPEN_INTEREST.name: _open_samples,
     MARK.name: partial(_open_candles, MARK),

@@ -15,6 +15,7 @@ from ingestors.simulation.trade_texts import sequence_of
 
 __all__ = ["DeribitRest", "trade_row"]
 
+_FLAWLESS_ROWS_MAX = 100
 _NEVER_MS = 32_503_708_800_000
 
 
@@ -52,7 +53,8 @@ class DeribitRest(PlainRest):
             "get_last_trades_by_instrument": self._last_trades,
             "get_funding_rate_history": self._funding,
         }
-        return {f"/api/v2/public/{name}": handler for name, handler in methods.items()}
+        routes = {f"/api/v2/public/{name}": handler for name, handler in methods.items()}
+        return routes | {"/history/api/v2/public/get_last_trades_by_instrument": self._history}
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
         """Return ``{"error": …}``."""
@@ -106,6 +108,20 @@ class DeribitRest(PlainRest):
             for time_ms, rate in settlements(source, span, now_ns=call.now_ns, is_hourly=True)
         ]
         return _answer(rows[-744:])
+
+    def _history(self, call: RestRequest) -> RestResponse:
+        """As at the exchange, a long answer is not sorted, has a trade from before its range, and lacks one."""
+        query = call.parameters
+        if "end_seq" not in query:
+            return self._last_trades(call)
+        source = self._market(name := query.get("instrument_name", ""), call)
+        start = source.position_of(int(query["start_seq"]))
+        end = min(source.position_of(int(query["end_seq"]) + 1), start + min(int(query.get("count", 10)), 10_000))
+        trades = self._trades(source, call, max(0, end - start), end)
+        if len(trades) > _FLAWLESS_ROWS_MAX:
+            trades = [*trades[1::2], *trades[:_FLAWLESS_ROWS_MAX:2], *trades[_FLAWLESS_ROWS_MAX + 2 :: 2]]
+            trades += self._trades(source, call, 1, start)
+        return _answer({"trades": [trade_row(name, one) for one in trades], "has_more": False})
 
     def _last_trades(self, call: RestRequest) -> RestResponse:
         query = call.parameters

@@ -6,7 +6,9 @@ from collections.abc import Mapping
 from decimal import Decimal
 from functools import partial
 
+from ingestors.exchanges.okx.stand_in.archive import FILE_NAME, content_of, indexed_names
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
+from ingestors.simulation.archive_files import ABSENT, file_answer
 from ingestors.simulation.contract_state import interest_samples, price_candles, settlements
 from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
 from ingestors.simulation.records import SimulatedListing
@@ -49,6 +51,8 @@ class OkxRest(PlainRest):
             "/api/v5/market/history-mark-price-candles": partial(self._price_candles, is_index=False),
             "/api/v5/market/history-index-candles": partial(self._price_candles, is_index=True),
             "/api/v5/rubik/stat/contracts/open-interest-history": self._interest_samples,
+            "/api/v5/public/market-data-history": self._index,
+            "/cdn/{file}": self._file,
         }
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
@@ -115,6 +119,20 @@ class OkxRest(PlainRest):
         span = max(int(query["begin"]) + 1, call.now_ns // MS_NS - 1_440 * 300_000), int(query["end"]) - 1
         samples = interest_samples(self._market(query.get("instId"), call), span, now_ns=call.now_ns)
         return _answer([[str(time_ms), amount, "1", "1000"] for time_ms, amount in samples[::-1][:100]])
+
+    def _index(self, call: RestRequest) -> RestResponse:
+        query = call.parameters
+        name = query.get("instIdList") or f"{query.get('instFamilyList')}-{query.get('instType')}"
+        market = self._listed(call).get(name)
+        names = [] if market is None else indexed_names(name, market, call)
+        files = [{"filename": one, "url": f"http://{call.headers['host']}/{self.name}/cdn/{one}"} for one in names]
+        return _answer([{"dateAggrType": query.get("dateAggrType"), "details": [{"groupDetails": files}]}])
+
+    def _file(self, call: RestRequest) -> RestResponse:
+        found = FILE_NAME.fullmatch(call.parts["file"])
+        if found is None or (market := self._listed(call).get(found[1])) is None:
+            return ABSENT
+        return file_answer(content_of(found[0], found[1], market, call))
 
     def _past_trades(self, call: RestRequest) -> RestResponse:
         query, end = call.parameters, None

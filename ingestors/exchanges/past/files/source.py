@@ -25,11 +25,13 @@ from relay.protocol.ranges import Range, describe, intersect, subtract, union
 from relay.protocol.times import format_ns
 from relay.protocol.v1.market_pb2 import PastRows
 
-__all__ = ["DAY_NS", "HOUR_NS", "FileReader", "FileSource", "SwitchedOff", "days_of", "months_of"]
+__all__ = ["DAY_NS", "HOUR_NS", "NEIGHBORS_NS", "FileReader", "FileSource", "SwitchedOff", "days_of", "months_of"]
 
 _LOG = structlog.get_logger(__name__)
 HOUR_NS = 3_600 * NANOSECONDS
 DAY_NS = 24 * HOUR_NS
+NEIGHBORS_NS = 600 * NANOSECONDS, 600 * NANOSECONDS
+"""The reach of files of numbered trades. The edge of a range is proved by the trade beyond it."""
 _PATIENCE_NS = 7 * DAY_NS
 """A file that is so much overdue is no longer expected."""
 _ABSENT_MAX = 45
@@ -98,13 +100,12 @@ class FileSource:
         fetch = _Fetch(self, task, served if self.api_ns else ranges, now_ns)
         return PastPlan(served, 0, cost, partial(fetch.run, taken, [one for one in touched if one not in ended]))
 
-    async def check(self, task: PastTask) -> str:
+    async def check(self, task: PastTask, *, now_ns: int) -> str:
         """Ask for the first bytes of a file that should exist, and return its name.
 
         Raises:
             PeerError: it is absent, is no archive, or the host has failed.
         """
-        now_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=2**63))
         due_ns = now_ns - self.delay_ns - DAY_NS
         file = [one for one in self.files(task, Range(due_ns - 62 * DAY_NS, due_ns)) if one.span.end_ns <= due_ns][-1]
         name = name_of(file.path)

@@ -20,12 +20,13 @@ from ingestors.engine.values import Listing
 from ingestors.exchanges.archives import ArchiveError
 from ingestors.exchanges.past.port import PastTask, with_unit
 from ingestors.exchanges.trade_parsing import Scale
+from relay.files.contracts import has_own_size
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
 from relay.files.rows import ROW_COLUMNS, unique_trades
 from relay.files.staging import Staging
 from relay.protocol.ranges import Range, intersect
-from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS
+from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, plain_text
 from relay.protocol.times import format_ns
 
 __all__ = ["NumberedTradeFiles", "UnnumberedTradeFiles"]
@@ -125,7 +126,11 @@ def _in_order(path: Path, listing: Listing, span: Range | None = None) -> Iterat
     Raises:
         ArchiveError, SettingsError: a row is bad, has no side, or lies outside the span.
     """
-    options = ReadOptions(kind="tick", symbol=listing.exchange_id)
+    unit = ""
+    if listing.ticker.settle and has_own_size(listing.ticker):
+        asset = listing.ticker.quote if listing.unit.is_inverse else listing.ticker.base
+        unit = plain_text(listing.unit.size) + asset
+    options = ReadOptions(kind="tick", symbol=listing.exchange_id, volume_unit=unit)
     folder = tempfile.mkdtemp(dir=path.parent)
     with closing(Staging(LocalFileSystem(), folder, key="time")) as staging:
         for rows in MarketFile(path, listing.ticker, options).batches():

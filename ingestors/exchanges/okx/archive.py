@@ -1,0 +1,143 @@
+"""OKX's public files. Their paths have changed before, so each address is taken from its index."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+from urllib.parse import urlsplit
+
+from ingestors.engine.history.funding import INTERVAL_MAX_NS
+from ingestors.exchanges.archives import ArchiveFile
+from ingestors.exchanges.definition import AdapterContext, OpenSources, RestSide
+from ingestors.exchanges.numbers import as_list, as_object
+from ingestors.exchanges.past.files.downloads import AbsentFileError, Downloads
+from ingestors.exchanges.past.files.source import (
+    DAY_NS,
+    HOUR_NS,
+    NEIGHBORS_NS,
+    FileSource,
+    SwitchedOff,
+    days_of,
+    months_of,
+)
+from ingestors.exchanges.past.port import PastSource, PastTask
+from relay.config.public_data import switch_advice
+from relay.errors import PeerError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import BOOK, TICK
+from relay.protocol.ranges import Range
+from relay.protocol.sources import archive_source
+from relay.protocol.times import parse_iso_ns
+
+__all__ = ["ARCHIVED", "open_funding_files"]
+
+_SWITCH = "okx-archive"
+_SOURCE = archive_source("okx")
+_FIRST_NS = parse_iso_ns("2021-08-01T00:00:00Z")
+_AHEAD_NS = 8 * HOUR_NS
+"""Days of trades and months of funding begin at midnight in UTC+8. Days of books are those of UTC."""
+_API_NS = 80 * DAY_NS
+"""The API keeps three months."""
+_TRADES, _FUNDING, _BOOKS = 1, 3, 4
+_MILLISECOND_NS = 10**6
+
+
+def _trade_files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
+    days = days_of(within, ahead_ns=_AHEAD_NS)
+    return [ArchiveFile(f"{task.listing.exchange_id}-trades-{day}.zip", span) for day, span in days]
+
+
+def _book_files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
+    name = f"{task.listing.exchange_id}-L2orderbook-400lv"
+    return [ArchiveFile(f"{name}-{day}.tar.gz", span) for day, span in days_of(within)]
+
+
+def _funding_files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
+    months = months_of(within, ahead_ns=_AHEAD_NS)
+    return [ArchiveFile(f"{task.listing.exchange_id}-fundingrates-{day:%Y-%m}.zip", span) for day, span in months]
+
+
+# "Get historical market data":
+# {"data": [{"details": [{"groupDetails": [{"filename": "BTC-USDT-trades-2026-03-05.zip", "url": "https://…"}]}]}]}
+async def _locate(context: AdapterContext[Any], rest: RestSide, module: int, task: PastTask, file: ArchiveFile) -> str:
+    assert rest.host is not None  # noqa: S101 - rest_through_ccxt opens one
+    listing = task.listing
+    query: dict[str, str | int] = {"module": module, "dateAggrType": "monthly" if module == _FUNDING else "daily"}
+    if listing.ticker.settle:
+        query["instType"] = "FUTURES" if listing.expires_ns else "SWAP"
+        query["instFamilyList"] = listing.exchange_id.rpartition("-")[0]
+    else:
+        query["instType"] = "SPOT"
+        query["instIdList"] = listing.exchange_id
+    # The margin makes the answer independent of the zone in which the index reads these times.
+    query["begin"] = (file.span.start_ns - DAY_NS) // _MILLISECOND_NS
+    query["end"] = file.span.end_ns // _MILLISECOND_NS
+    answer = await task.ask(partial(rest.host.get, "/api/v5/public/market-data-history", query, weight=4))
+    for group in as_list(as_object(answer.json, "an index").get("data"), "an index"):
+        for market in as_list(as_object(group, "a group").get("details"), "markets"):
+            for entry in as_list(as_object(market, "a market").get("groupDetails"), "files"):
+                if _is_same_name(str(as_object(entry, "a file").get("filename")), file.path):
+                    return _trusted(str(entry.get("url")), context)
+    raise AbsentFileError("no entry in the index")
+
+
+def _is_same_name(listed: str, wanted: str) -> bool:
+    """Files of funding are called both ``fundingrates`` and ``fundingRate``."""
+    return listed.lower().replace("rates-", "rate-") == wanted.lower().replace("rates-", "rate-")
+
+
+def _trusted(url: str, context: AdapterContext[Any]) -> str:
+    """An answer must not send the ingestor to any other host."""
+    found = urlsplit(url)
+    index = urlsplit(context.config.url("trades_url"))
+    is_okx = found.scheme == "https" and (found.hostname or "").endswith(".okx.com")
+    if found[:2] == index[:2] or (is_okx and not context.config.simulation_url):
+        return url
+    raise PeerError(f"expected a file on okx.com in OKX's index, got {url[:100]!r}", code=ErrorCode.BAD_ANSWER)
+
+
+def _source(context: AdapterContext[Any], rest: RestSide, module: int) -> partial[FileSource]:
+    downloads = Downloads(context.config, context.counters, context.transport)
+    locate = partial(_locate, context, rest, module)
+    return partial(FileSource, _SOURCE, downloads=downloads, first_ns=_FIRST_NS, locate=locate)
+
+
+def _open_trades(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
+    if _SWITCH not in context.config.public_data:
+        return []
+    source = _source(context, rest, _TRADES)(
+        "trades",
+        "trades:NumberedTradeFiles",
+        files=_trade_files,
+        delay_ns=DAY_NS,
+        reach_ns=NEIGHBORS_NS,
+        is_newest_first=False,
+        api_ns=_API_NS,
+    )
+    return [source]
+
+
+def _open_books(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
+    if _SWITCH not in context.config.public_data:
+        return [SwitchedOff("books", switch_advice(_SWITCH, "Its public archive has them as daily files"))]
+    return [_source(context, rest, _BOOKS)("books", "books:BookFiles", files=_book_files, delay_ns=HOUR_NS)]
+
+
+def open_funding_files(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
+    """Return the source of the funding that the API has dropped, if the archive is switched on."""
+    if _SWITCH not in context.config.public_data:
+        return []
+    source = _source(context, rest, _FUNDING)(
+        "settlements",
+        "rows:FundingFiles",
+        files=_funding_files,
+        delay_ns=3 * DAY_NS,
+        reach_ns=(INTERVAL_MAX_NS, INTERVAL_MAX_NS),
+        api_ns=_API_NS,
+        worth_ns=15 * DAY_NS,
+    )
+    return [source]
+
+
+ARCHIVED: OpenSources = {TICK.name: _open_trades, BOOK.name: _open_books}

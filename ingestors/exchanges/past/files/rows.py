@@ -1,0 +1,101 @@
+"""Emits the funding, open interest and price candles of an archive's files, which the importer's reader reads."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from decimal import Decimal
+from pathlib import Path
+from typing import Any, ClassVar
+
+from ingestors.engine.history.funding import Settlement, settlements_of
+from ingestors.engine.values import Listing
+from ingestors.exchanges.past.port import PastTask, rows_record
+from relay.files.options import ReadOptions
+from relay.files.reader import MarketFile
+from relay.files.series import SeriesOptions, SeriesReader
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, intersect, union
+
+__all__ = ["FundingFiles", "IndexFiles", "MarkFiles", "OpenInterestFiles"]
+
+_RECORD_ROWS_MAX = 2_000
+
+
+class _GridFiles:
+    """A :class:`~ingestors.exchanges.past.files.source.FileReader`. A row proves its own step, and nothing else."""
+
+    kind: ClassVar[Kind]
+
+    def __init__(self, task: PastTask, _ranges: Sequence[Range]) -> None:
+        self._task = task
+
+    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:  # noqa: ARG002 - rows prove the time
+        step_ns = self.kind.row_seconds * NANOSECONDS
+        messages = await asyncio.to_thread(_messages, path, self._task.listing, self.kind)
+        on_grid = (one for one in messages if not one.timestamp % step_ns)
+        kept = [one for one in on_grid if intersect(Range(one.timestamp, one.timestamp + step_ns), wanted)]
+        for start in range(0, len(kept), _RECORD_ROWS_MAX):
+            rows = kept[start : start + _RECORD_ROWS_MAX]
+            proved = union(Range(one.timestamp, one.timestamp + step_ns) for one in rows)
+            await self._task.emit(rows_record("", rows, proved))
+
+    async def finish(self) -> None:
+        """Each file stands alone."""
+
+
+class OpenInterestFiles(_GridFiles):
+    """A sample is stored at the time of its state, also where its label is earlier."""
+
+    kind = OPEN_INTEREST
+
+
+class MarkFiles(_GridFiles):
+    """Minutes of the mark price."""
+
+    kind = MARK
+
+
+class IndexFiles(_GridFiles):
+    """Minutes of the index."""
+
+    kind = INDEX
+
+
+class FundingFiles:
+    """A :class:`~ingestors.exchanges.past.files.source.FileReader`. Only its neighbors prove a settlement's time."""
+
+    def __init__(self, task: PastTask, ranges: Sequence[Range]) -> None:
+        self._task = task
+        self._ranges = ranges
+        self._listed: list[Settlement] = []
+
+    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:  # noqa: ARG002 - see finish
+        """Keep the settlements, which are few."""
+        messages = await asyncio.to_thread(_messages, path, self._task.listing, FUNDING)
+        self._listed += [Settlement(one.timestamp, Decimal(one.rate), one.is_special) for one in messages]
+
+    async def finish(self) -> None:
+        """Emit them as an API's."""
+        for within in self._ranges:
+            found, proved = settlements_of(set(self._listed), within, settled_ns=0)
+            while len(found) > _RECORD_ROWS_MAX:
+                await self._task.emit(rows_record("", found[:_RECORD_ROWS_MAX], ()))
+                del found[:_RECORD_ROWS_MAX]
+            await self._task.emit(rows_record("", found, proved))
+
+
+def _messages(path: Path, listing: Listing, kind: Kind) -> list[Any]:
+    """Return a file's rows by time, each once. Bad rows, and rows that contradict each other, are left out."""
+    options = ReadOptions(kind=kind.name, symbol=listing.exchange_id)
+    file = MarketFile(path, listing.ticker, options, skip_bad_rows=True)
+    found: dict[int, Any] = {}
+    contradicted = set()
+    for rows in SeriesReader(file, listing.ticker, SeriesOptions(skip_off_grid=True)).tables():
+        for row in rows.to_pylist():
+            message = kind.message(**kind.storage.series_fields(row))
+            if found.setdefault(row["number"], message) != message:
+                contradicted.add(row["number"])
+    return [message for number, message in found.items() if number not in contradicted]
