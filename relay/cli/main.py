@@ -11,6 +11,7 @@ import click
 
 from relay import __version__
 from relay.access.redaction import printable, redact
+from relay.cli.overview import OVERVIEW
 from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 
@@ -26,6 +27,19 @@ class _EntryPointGroup(click.Group):
     def list_commands(self, ctx: click.Context) -> list[str]:
         del ctx
         return sorted(_points())
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the installed commands. Only those of plugins are loaded for it."""
+        installed = self.list_commands(ctx)
+        sections = {title: [row for row in lines.items() if row[0] in installed] for title, lines in OVERVIEW.items()}
+        known = {name for lines in OVERVIEW.values() for name in lines}
+        plugins = {name: self.get_command(ctx, name) for name in installed if name not in known}
+        sections["Plugins"] = [(name, one.get_short_help_str(60)) for name, one in plugins.items() if one]
+        width = max(map(len, installed), default=0)
+        for title, rows in sections.items():
+            if rows:
+                with formatter.section(title):
+                    formatter.write_dl([(name.ljust(width), line) for name, line in rows])
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         del ctx

@@ -27,6 +27,7 @@ from relay_client.history.checks import AsyncBarChecks
 from relay_client.history.inventory import Inventory, read_inventory
 from relay_client.history.past_symbols import read_symbols_at
 from relay_client.live.async_subscription import AsyncSubscription
+from relay_client.live.core import Item
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
 from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
 from relay_client.recordings.api import AsyncRecordings
@@ -191,12 +192,13 @@ class AsyncClient(
         repair: bool = True,
         timeout: float | None = None,
         warmup: int | None = None,
-    ) -> AsyncSubscription:
+        of: type[Item] | None = None,
+    ) -> AsyncSubscription[Item]:
         """Subscribe to live data; see :meth:`relay_client.Client.subscribe`.
 
         ::
 
-            async for tick in client.subscribe("BTC/USDT.BINANCE"):
+            async for tick in client.subscribe("BTC/USDT.BINANCE", of=Tick):
                 print(tick.price, tick.amount)
 
         It starts, and raises its errors, when it is first iterated, awaited or entered (``async with``). A ticker
@@ -213,6 +215,7 @@ class AsyncClient(
             repair=repair,
             settings=self._context.settings,
             warmup=warmup,
+            of=of,
         )
         return AsyncSubscription(
             self._context.session, plan, self._check_tickers, timeout=timeout, context=self._context

@@ -24,6 +24,7 @@ from relay_client.events.stream import EventCalls
 from relay_client.history.checks import BarChecks
 from relay_client.history.inventory import Inventory, read_inventory
 from relay_client.history.past_symbols import read_symbols_at
+from relay_client.live.core import Item
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
 from relay_client.live.subscription import Subscription
 from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
@@ -228,7 +229,8 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         repair: bool = True,
         timeout: float | None = None,
         warmup: int | None = None,
-    ) -> Subscription:
+        of: type[Item] | None = None,
+    ) -> Subscription[Item]:
         """Subscribe to live data. With ``start`` or ``warmup``, past data comes first.
 
         Iterating yields data; losses, repairs, gaps and states come from :meth:`Subscription.events`. Each trade comes
@@ -238,6 +240,8 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
             topics: one or more of ``TICKER`` (its ticks), ``TICKER|tick``, ``TICKER|ohlc:1m``, ``TICKER|gap``,
                 ``TICKER|quote``, ``TICKER|book``, ``TICKER|depth:10:100``, ``EXCHANGE|ticker24h``. A pattern such as
                 ``*/USDT.BINANCE`` stands for the markets that trade now.
+            of: the class of all items, such as ``Tick``, ``Bar`` or ``Quote``, for editors and type checkers. A topic
+                that yields another is refused.
             start: ticks and bars since this time come first, given as for :meth:`history`.
             warmup: instead of ``start``, the bars of this many closed periods come first.
             order: ``arrival`` delivers at once, so repaired and backfilled ticks follow later ones. ``strict`` delivers
@@ -266,6 +270,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
             repair=repair,
             settings=self._context.settings,
             warmup=warmup,
+            of=of,
         )
         unknown = self._check_tickers(plan, timeout)
         return Subscription(self._context.session, plan, self._check_tickers, unknown, self._context)

@@ -14,6 +14,7 @@ from relay.protocol.ranges import Range
 from relay_client.common.arguments import checked_pattern, items
 from relay_client.common.flow import Flow
 from relay_client.common.frames import Tabular
+from relay_client.common.preview import Preview
 from relay_client.common.times import parse_range
 from relay_client.market_flows import find_symbols, noting_unknown, warn_unknown
 
@@ -45,6 +46,16 @@ class ByTicker(dict[str, T], Tabular):
         if not all(isinstance(one, Tabular) for one in self.values()):
             raise SettingsError("expected ticks or records for a table, got reports; read them one by one")
         return pa.concat_tables(cast("Tabular", one).to_arrow() for one in self.values())
+
+    def _preview(self) -> Preview:
+        caption = f"{len(self):,} tickers"
+        if not self or not all(isinstance(one, Tabular) for one in self.values()):
+            return Preview("\n".join([caption, *(f"{ticker}: {one!r}" for ticker, one in self.items())]), [])
+        if partial := [ticker for ticker, one in self.items() if getattr(one, "missing", ())]:
+            caption += f", missing time in {len(partial):,}, such as {partial[0]}"
+        if any(getattr(one, "is_simulated", False) for one in self.values()):
+            caption += ", simulated"
+        return Preview.of(caption, self.to_arrow(), self._index())
 
     def _index(self) -> list[str]:
         return ["ticker", "time"]

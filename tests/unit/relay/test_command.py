@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from importlib import import_module
+
 import click
 import pytest
+from click.testing import CliRunner
 
 from relay.cli import main as entry
+from relay.cli.overview import OVERVIEW
 from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
 
 
 def run(monkeypatch: pytest.MonkeyPatch, command: click.Command) -> int:
-    from importlib import import_module
-
     module = import_module("relay.cli.main")
     monkeypatch.setattr(module.root, "get_command", lambda ctx, name: command)
     monkeypatch.setattr("sys.argv", ["relay", "x"])
@@ -49,8 +51,6 @@ def test_a_command_that_returns_ends_with_zero(monkeypatch):
 
 
 def test_a_part_that_is_not_installed_is_told_with_what_to_install(monkeypatch, capsys):
-    from importlib import import_module
-
     broken = import_module("relay.cli.main")._broken("history", ImportError("no module"))
     assert run(monkeypatch, broken) == 2
     assert "install" in capsys.readouterr().err
@@ -85,3 +85,15 @@ def test_no_command_shows_a_traceback_for_a_data_folder_that_can_be_none(tmp_pat
     with pytest.raises(SystemExit):
         entry()
     assert "Traceback" not in capsys.readouterr().err
+
+
+def test_the_help_lists_every_command_by_reader_with_one_whole_line(monkeypatch):
+    module = import_module("relay.cli.main")
+    assert {name for lines in OVERVIEW.values() for name in lines} == set(module._points())
+    plugin = click.Command("own", help="Do a plugin's work.")
+    points = module._points() | {"own": None}
+    monkeypatch.setattr(module, "_points", lambda: points)
+    monkeypatch.setattr(module.root, "get_command", lambda ctx, name: {"own": plugin}[name])
+    shown = [" ".join(line.split()) for line in CliRunner().invoke(module.root, ["--help"]).output.splitlines()]
+    assert {f"{name} {line}" for lines in OVERVIEW.values() for name, line in lines.items()} <= set(shown)
+    assert shown[-2:] == ["Plugins:", "own Do a plugin's work."]

@@ -7,7 +7,7 @@ import time
 from contextlib import suppress
 from decimal import Decimal
 from functools import partial
-from typing import cast, overload
+from typing import overload
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.contracts import AmountUnit
@@ -56,7 +56,7 @@ class BookCalls:
 
     def books(
         self, tickers: TopicsLike, *, depth: int | None = None, conflate: bool = True, timeout: float | None = None
-    ) -> Subscription:
+    ) -> Subscription[Book]:
         """Subscribe to live order books.
 
         Iterating yields each :class:`Book` after it has changed. A book equals the exchange's; while that is in doubt
@@ -105,7 +105,7 @@ class BookCalls:
         timeout_s = _seconds(self._context, timeout)
         with self.books(checked_ticker(ticker), depth=depth, timeout=timeout) as books:
             if (book := books.next(timeout=timeout_s)) is not None:
-                return cast("Book", book)
+                return book
             reasons = [event.reason for event in books.events() if isinstance(event, BookUnavailable)]
         raise _none_live(ticker, timeout_s, reasons[-1] if reasons else _SILENT)
 
@@ -285,7 +285,7 @@ class AsyncBookCalls:
 
     def books(
         self, tickers: TopicsLike, *, depth: int | None = None, conflate: bool = True, timeout: float | None = None
-    ) -> AsyncSubscription:
+    ) -> AsyncSubscription[Book]:
         """Subscribe to live order books; see :meth:`relay_client.Client.books`."""
         plan = books_plan(
             run(expand_topics(self._context, tickers, timeout_s=timeout)),

@@ -45,7 +45,7 @@ class Feed:
         whole_from_ns: since when ``trades`` has all of them; None until the past has been fetched.
     """
 
-    def __init__(self, topic: str, subscription: Subscription) -> None:
+    def __init__(self, topic: str, subscription: Subscription[Any]) -> None:
         self.topic, self.subscription, self.used_s = topic, subscription, time.monotonic()
         self.news: deque[tuple[int, Any]] = deque(maxlen=1 if "|book" in topic else KEPT_ROWS)
         self.trades: dict[str, list[Any]] = {}

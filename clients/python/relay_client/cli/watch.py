@@ -21,6 +21,7 @@ from relay.protocol.times import format_ns
 from relay_client.cli.event_text import event_text
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
 from relay_client.cli.silence_text import SilenceNotice
+from relay_client.common.frames import Tabular
 from relay_client.values.bar import Bar
 from relay_client.values.book import Book
 from relay_client.values.tick import Tick
@@ -203,4 +204,4 @@ def _as_text(item: Any) -> str:
         values = _as_json(item)
         head = "  ".join(str(values.pop(name)) for name in ("time", "ticker", "kind"))
         return "  ".join([head, *(f"{name} {value}" for name, value in values.items())])
-    return str(item)
+    return repr(item) if isinstance(item, Tabular) else str(item)

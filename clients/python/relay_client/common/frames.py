@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Callable
 from os import PathLike
 from typing import TYPE_CHECKING, Any, Literal, get_args
 
 from relay.errors import SettingsError
 from relay_client.common.extras import extra
+from relay_client.common.preview import Preview, prices_first
 
 if TYPE_CHECKING:
     import duckdb
@@ -21,9 +23,15 @@ Numbers = Literal["exact", "decimal", "float"]
 
 
 class Tabular:
-    """A result with ``to_arrow()``. Each conversion raises ``SettingsError`` if its library is not installed."""
+    """A result with ``to_arrow()``. Each conversion raises ``SettingsError`` if its library is not installed.
+
+    ``print`` and a notebook show its first and last rows, and ``repr`` one line.
+    """
 
     __slots__ = ()
+
+    def __str__(self) -> str:
+        return self._preview().text(shutil.get_terminal_size((100, 0)).columns)
 
     def to_arrow(self) -> pa.Table:
         """Return the rows with decimal(38,18) numbers and UTC timestamps."""
@@ -49,8 +57,11 @@ class Tabular:
         return table.to_pandas(types_mapper=dtype if numbers == "exact" else None).set_index(self._index())
 
     def to_df(self) -> pd.DataFrame:
-        """Return a plain DataFrame of 64-bit floats, for analysis and plots. :meth:`to_pandas` keeps exact decimals."""
-        return self.to_pandas(numbers="float")
+        """Return a plain DataFrame of 64-bit floats, prices first. :meth:`to_pandas` keeps exact decimals."""
+        rows = self.to_arrow()
+        floats = _with_decimals(rows.select(prices_first(rows.schema)), _as_float)
+        extra("pandas")
+        return floats.to_pandas().set_index(self._index())
 
     def to_parquet(self, path: str | PathLike[str]) -> None:
         """Write the rows of :meth:`to_arrow` to a Parquet file."""
@@ -73,6 +84,18 @@ class Tabular:
         """
         module = extra("duckdb")
         return (connection or module).from_arrow(_with_decimals(self._numbered(numbers), _narrowed))
+
+    def _repr_html_(self) -> str:
+        return self._preview().html()
+
+    def _repr_pretty_(self, printer: Any, _is_cycle: bool) -> None:
+        printer.text(str(self))
+
+    def _preview(self) -> Preview:
+        return Preview.of(self._caption(), self.to_arrow(), self._index())
+
+    def _caption(self) -> str:
+        return f"{self!r} {getattr(self, 'warning', '')}".rstrip()
 
     def _index(self) -> list[str]:
         raise NotImplementedError

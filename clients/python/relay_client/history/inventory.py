@@ -42,6 +42,9 @@ class Inventory(list[StoredSeries], Tabular):
             }
         )
 
+    def _caption(self) -> str:
+        return f"{len(self):,} stored series"
+
     def _index(self) -> list[str]:
         return ["ticker", "kind", "period_seconds"]
 

@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Any, overload
 from relay.protocol.ranges import Range, describe, intersect, subtract
 from relay.protocol.scaled import plain_text
 from relay_client.common.frames import Numbers, Tabular, row_at
+from relay_client.common.preview import Preview
 from relay_client.common.times import from_ns
 from relay_client.engine.stored.plan import HistoryQuery
 from relay_client.history.outcome import Outcome, RequestStatus
 from relay_client.history.rollup import Origin, Rollup
-from relay_client.history.views import bars_html, plot_bars
+from relay_client.history.views import plot_bars
 from relay_client.values.bar import Bar
 
 if TYPE_CHECKING:
@@ -136,9 +137,9 @@ class History(Tabular):
         shaded = {"missing": self.missing, "provisional": self.provisional}
         return plot_bars(self._numbered("float"), self.query, shaded)
 
-    def _repr_html_(self) -> str:
-        rows = list(self) if len(self) <= 10 else [*self.head(5), None, *self.tail(5)]
-        return bars_html(f"{self!r} {self.warning}", rows)
+    def _caption(self) -> str:
+        provisional = f" Provisional: {describe(self.provisional)}" if self.provisional else ""
+        return Tabular._caption(self) + provisional
 
     def _index(self) -> list[str]:
         return ["start"]
@@ -170,6 +171,15 @@ class Histories(dict[str, History], Tabular):
         import pyarrow as pa
 
         return pa.concat_tables(history.to_arrow() for history in self.values())
+
+    def _preview(self) -> Preview:
+        return Tabular._preview(self) if self else Preview(self._caption(), [])
+
+    def _caption(self) -> str:
+        partial = [ticker for ticker, one in self.items() if one.missing]
+        missing = f", missing time in {len(partial):,}, such as {partial[0]}" if partial else ""
+        simulated = "simulated " * any(one.is_simulated for one in self.values())
+        return f"Histories({len(self):,} tickers: {sum(map(len, self.values())):,} {simulated}bars{missing})"
 
     def _index(self) -> list[str]:
         return ["ticker", "start"]

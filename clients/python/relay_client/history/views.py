@@ -1,9 +1,8 @@
-"""Displays bars as a notebook table or a chart."""
+"""Draws bars as a chart."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from html import escape
 from typing import TYPE_CHECKING, Any
 
 from relay.protocol.periods import format_period
@@ -11,31 +10,16 @@ from relay.protocol.ranges import Range
 from relay_client.common.extras import extra
 from relay_client.common.times import from_ns
 from relay_client.engine.stored.plan import HistoryQuery
-from relay_client.values.bar import Bar
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["bars_html", "plot_bars"]
+__all__ = ["plot_bars"]
 
 _NUMBERS = ("open", "high", "low", "close", "volume")
 _CANDLES_MAX = 500
 """More candles than this are narrower than a pixel, so the close is drawn as a line."""
 _COLORS = {"missing": "tab:red", "provisional": "tab:orange"}
-
-
-def bars_html(caption: str, bars: Iterable[Bar | None]) -> str:
-    """Return a table; None stands for rows that are left out."""
-
-    def row(cells: Iterable[str], tag: str = "td") -> str:
-        return "<tr>" + "".join(f"<{tag}>{escape(cell)}</{tag}>" for cell in cells) + "</tr>"
-
-    def cells(bar: Bar) -> list[str]:
-        numbers = ("" if (value := getattr(bar, name)) is None else f"{value:f}" for name in _NUMBERS)
-        return [f"{bar.start:%Y-%m-%d %H:%M:%S}", *numbers, "provisional" if bar.is_provisional else ""]
-
-    body = "".join(row("…" if bar is None else cells(bar)) for bar in bars)
-    return f"<p>{escape(caption)}</p><table>{row(('start (UTC)', *_NUMBERS, ''), 'th')}{body}</table>"
 
 
 def plot_bars(bars: pa.Table, query: HistoryQuery, shaded: Mapping[str, Iterable[Range]]) -> Any:

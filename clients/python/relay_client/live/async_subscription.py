@@ -7,7 +7,7 @@ import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import suppress
 from types import TracebackType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Generic, Self
 
 from relay.errors import PeerError, RelayError
 from relay_client.common.arguments import checked_kind
@@ -15,7 +15,7 @@ from relay_client.connection.buffer import ItemBuffer
 from relay_client.connection.session import Session
 from relay_client.live.callbacks import call_back_async
 from relay_client.live.cancellation import Items, Startup
-from relay_client.live.core import FeedItem, SubscriptionCore
+from relay_client.live.core import Item, SubscriptionCore
 from relay_client.live.options import Plan, TopicsLike, plan_of
 from relay_client.values.feed_events import FeedEvent
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 __all__ = ["AsyncSubscription", "take"]
 
 
-class AsyncSubscription:
+class AsyncSubscription(Generic[Item]):
     """Live data in a running loop; see :class:`relay_client.Subscription` for what it yields.
 
     It starts when it is iterated, awaited or entered. One task at a time may iterate; a slow one never blocks the
@@ -80,13 +80,13 @@ class AsyncSubscription:
         """The current encoding; see :attr:`relay_client.Subscription.encoding`."""
         return self._core.encoding
 
-    def __await__(self) -> Generator[Any, None, AsyncSubscription]:
+    def __await__(self) -> Generator[Any, None, Self]:
         return self._begin().__await__()
 
-    def __aiter__(self) -> AsyncSubscription:
+    def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> FeedItem:
+    async def __anext__(self) -> Item:
         while True:
             for item in self._chunk:
                 return item  # type: ignore[no-any-return]
@@ -95,7 +95,7 @@ class AsyncSubscription:
                 raise StopAsyncIteration
             self._chunk = iter(self._core.sort(taken))
 
-    def items(self) -> AsyncIterator[FeedItem | FeedEvent]:
+    def items(self) -> AsyncIterator[Item | FeedEvent]:
         """Yield data and events in their common order."""
         return Items(self._next_unsorted)
 
@@ -131,7 +131,7 @@ class AsyncSubscription:
         return Items(next_batch)
 
     async def on(
-        self, callback: Callable[[FeedItem], object], *, on_event: Callable[[FeedEvent], object] | None = None
+        self, callback: Callable[[Item], object], *, on_event: Callable[[FeedEvent], object] | None = None
     ) -> None:
         """Pass each item to a callback, which may be ``async``, until the end. Its errors become events."""
         core = self._core
@@ -164,7 +164,7 @@ class AsyncSubscription:
         self._finalizer()
         self._startup.cancel()
 
-    async def __aenter__(self) -> AsyncSubscription:
+    async def __aenter__(self) -> Self:
         return await self._begin()
 
     async def __aexit__(
@@ -176,7 +176,7 @@ class AsyncSubscription:
     def _must_begin(self) -> bool:
         return not self._has_started and self._finalizer.alive
 
-    async def _begin(self) -> AsyncSubscription:
+    async def _begin(self) -> Self:
         unknown = await self._check(self._core.plan, self._timeout) if self._must_begin else None
         # Another task may have begun or closed it during the check.
         if self._must_begin:
@@ -185,7 +185,7 @@ class AsyncSubscription:
             self._has_started = True
         return self
 
-    async def _next_unsorted(self) -> FeedItem | FeedEvent:
+    async def _next_unsorted(self) -> Item | FeedEvent:
         while True:
             for item in self._unsorted:
                 return item  # type: ignore[no-any-return]

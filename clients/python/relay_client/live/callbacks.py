@@ -14,7 +14,7 @@ from relay_client.values.feed_events import CallbackFailed, FeedEvent
 if TYPE_CHECKING:
     pass
 
-from relay_client.live.core import FeedItem, SubscriptionCore
+from relay_client.live.core import SubscriptionCore
 
 __all__ = ["call_back", "call_back_async", "contained", "pass_on"]
 
@@ -24,7 +24,7 @@ _LOG = logging.getLogger(__name__)
 def call_back(
     owner: object,
     core: SubscriptionCore,
-    callback: Callable[[FeedItem], object],
+    callback: Callable[[Any], object],
     on_event: Callable[[FeedEvent], object] | None,
 ) -> None:
     """Run the callbacks until the subscription ends."""
@@ -41,7 +41,7 @@ def call_back(
 def pass_on(
     owner: object,
     core: SubscriptionCore,
-    callback: Callable[[FeedItem], object],
+    callback: Callable[[Any], object],
     on_event: Callable[[FeedEvent], object] | None,
     taken: Sequence[Any],
 ) -> None:

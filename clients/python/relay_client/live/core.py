@@ -7,6 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
+from typing_extensions import TypeVar
+
 from relay.errors import PeerError, SettingsError
 from relay.protocol.kinds.kind import Record
 from relay.protocol.topics import MarketTopic
@@ -31,10 +33,11 @@ if TYPE_CHECKING:
     from relay_client.common.times import TimeLike
     from relay_client.connection.context import ClientContext
 
-__all__ = ["FeedItem", "SubscriptionCore"]
+__all__ = ["FeedItem", "Item", "SubscriptionCore"]
 
 FeedItem = Tick | Bar | Book | Record | Gap | Symbol | ExchangeStatistics
 """Data of a subscription: what its topics carry. A :class:`Gap` is data on a topic ``|gap`` and an event elsewhere."""
+Item = TypeVar("Item", default=FeedItem)
 
 _DATA = (Tick, TickRun, Bar, Book, Record, Symbol, ExchangeStatistics)
 

@@ -21,6 +21,7 @@ from relay_client.common.times import TimeLike, parse_time_ns
 from relay_client.connection.buffer import BufferPolicy
 from relay_client.engine.feeds.book_feed import BookShape
 from relay_client.engine.feeds.rules import FeedRules
+from relay_client.live.item_types import check_item_type
 
 __all__ = [
     "BUFFER_MAX",
@@ -62,6 +63,7 @@ class Plan:
     rules: FeedRules
     warmup: int = 0
     shape: BookShape | None = None
+    of: type | None = None
 
     @property
     def bare_kind(self) -> str:
@@ -106,6 +108,7 @@ def new_plan(
     repair: bool,
     settings: ClientSettings,
     warmup: int | None = None,
+    of: type | None = None,
 ) -> Plan:
     """Return the checked call.
 
@@ -135,6 +138,7 @@ def new_plan(
         policy=BufferPolicy(policy),
         is_conflating=conflate,
         rules=rules,
+        of=of,
     )
     return plan_of(topics, start=start, like=plan, warmup=warmup)
 
@@ -163,6 +167,8 @@ def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan, warmup: i
         SettingsError: a topic cannot be subscribed, or not from ``start``.
     """
     parsed = topics_of(topics, like.bare_kind)
+    if like.of is not None:
+        check_item_type(like.of, parsed)
     for topic in parsed:
         if isinstance(topic, MarketTopic) and (fault := feed_fault(str(topic.ticker), topic.kind)):
             raise SettingsError(fault, code=ErrorCode.INVALID_TOPIC)

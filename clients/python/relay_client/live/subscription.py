@@ -8,14 +8,14 @@ import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Generic, Self
 
 from relay.errors import PeerError, SettingsError
 from relay_client.common.arguments import callback as check_callback
 from relay_client.common.arguments import checked_kind, flag
 from relay_client.connection.session import Session
 from relay_client.live.callbacks import call_back, pass_on
-from relay_client.live.core import FeedItem, SubscriptionCore
+from relay_client.live.core import FeedItem, Item, SubscriptionCore
 from relay_client.live.options import Plan, TopicsLike, plan_of
 from relay_client.values.feed_events import FeedEvent
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 __all__ = ["FeedItem", "Subscription"]
 
 
-class Subscription:
+class Subscription(Generic[Item]):
     """Live data of one or more topics, from :meth:`relay_client.Client.subscribe`.
 
     Iterating yields **data only** (:class:`Tick`, :class:`Bar`), in order, and ends when the subscription or the client
@@ -97,10 +97,10 @@ class Subscription:
         """Whether it has ended and everything buffered was taken."""
         return self._core.buffer.is_exhausted
 
-    def __iter__(self) -> Subscription:
+    def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> FeedItem:
+    def __next__(self) -> Item:
         while True:
             for item in self._chunk:
                 return item  # type: ignore[no-any-return]
@@ -109,7 +109,7 @@ class Subscription:
                 raise StopIteration
             self._chunk = iter(self._core.sort(taken))
 
-    def next(self, *, timeout: float | None = None) -> FeedItem | None:
+    def next(self, *, timeout: float | None = None) -> Item | None:
         """Return the next data item, or None after ``timeout`` seconds or once the subscription is closed.
 
         Raises:
@@ -129,7 +129,7 @@ class Subscription:
             if left == 0 and not taken:
                 return None
 
-    def items(self) -> Iterator[FeedItem | FeedEvent]:
+    def items(self) -> Iterator[Item | FeedEvent]:
         """Yield data and events in their common order."""
         # Kept in the subscription, so that a loop that is left early loses nothing.
         yield from self._unsorted
@@ -143,11 +143,11 @@ class Subscription:
 
     def on(
         self,
-        callback: Callable[[FeedItem], object],
+        callback: Callable[[Item], object],
         *,
         on_event: Callable[[FeedEvent], object] | None = None,
         direct: bool = False,
-    ) -> Subscription:
+    ) -> Self:
         """Pass each item to a callback, in a separate thread.
 
         Args:
@@ -254,7 +254,7 @@ class Subscription:
         if thread is not None and thread is not threading.current_thread():
             thread.join()
 
-    def __enter__(self) -> Subscription:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from relay.errors import PeerError, SettingsError
@@ -19,11 +20,14 @@ from relay.protocol.research_arguments import checked_size
 from relay.protocol.scaled import from_scaled, plain_text
 from relay.protocol.times import format_ns
 from relay_client.common.frames import Tabular
+from relay_client.common.preview import Preview
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
 __all__ = ["Book", "BookUnavailableError", "Cost", "Side", "known_unit"]
+
+_SHOWN_LEVELS = 10
 
 
 class BookUnavailableError(PeerError):
@@ -231,6 +235,25 @@ class Book(Tabular):
     def __reduce__(self) -> tuple[object, ...]:
         rest = self.depth, self.time_ns, self.received_ns, self.sequence, self._bounds, self._unit
         return _unpickled, (self.ticker, self._levels.decimals, self._levels.encode(0), rest)
+
+    def _preview(self) -> Preview:
+        """The best levels of both sides, next to each other."""
+        import pyarrow as pa
+
+        from relay.protocol.kinds.storage import STORED_NUMBER
+
+        count = min(_SHOWN_LEVELS, max(self._known_counts()))
+        columns = {}
+        for name, side, fields in (("bid", self.bids, ("amount", "price")), ("ask", self.asks, ("price", "amount"))):
+            levels = list(islice(side, count))
+            for field in fields:
+                values = [getattr(level, field) for level in levels] + [None] * (count - len(levels))
+                columns[f"{name}_{field}"] = pa.array(values, STORED_NUMBER)
+        state = "" if self.is_complete else ", incomplete"
+        caption = (
+            f"Book({self.ticker} at {format_ns(self.time_ns)}{state}: {len(self.bids)} bids, {len(self.asks)} asks)"
+        )
+        return Preview.of(caption, pa.table(columns), list(columns))
 
     def _compared(self) -> tuple[object, ...]:
         return self.ticker, self.time_ns, self.sequence, self.is_complete, self.bids, self.asks

@@ -132,6 +132,9 @@ class SymbolList(list[Symbol], Tabular):
 
         return pa.table({field.name: [getattr(one, field.name) for one in self] for field in fields(Symbol)})
 
+    def _caption(self) -> str:
+        return "; ".join([f"{len(self):,} markets", *self.notices])
+
     def _index(self) -> list[str]:
         return ["ticker"]
 

@@ -4,6 +4,7 @@ import io
 import pickle
 from dataclasses import replace
 from decimal import Decimal
+from types import SimpleNamespace
 
 import duckdb
 import pandas as pd
@@ -20,7 +21,9 @@ from relay_client import Histories, History, RequestStatus, StoredTicks, Symbol,
 from relay_client.cli.output import write_file
 from relay_client.cli.tick_file import TickFile
 from relay_client.engine.stored.plan import HistoryQuery
+from relay_client.history.inventory import Inventory
 from relay_client.history.result import BAR_COLUMNS
+from relay_client.ticker_lists import ByTicker
 from tests.support.client_world import BTC, bar_rows, minutes
 from tests.support.lake import ticks
 
@@ -156,3 +159,39 @@ def test_symbols_have_frames():
     market = Market(market_id=BTC, base_asset="BTC", supported_periods=[60])
     assert SymbolList([Symbol.of(market)]).to_df().loc[BTC, "base"] == "BTC"
     assert SymbolList().to_df().empty
+
+
+def test_a_printed_result_is_a_table_with_its_prices_first(monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    caption, head, *rows = str(BARS).splitlines()
+    assert caption == repr(BARS)
+    assert head.split()[:4] == ["start", "open", "high", "low"]
+    assert str(PRICE) in rows[0]
+    assert (len(rows), set(rows[5].split()), max(map(len, rows)) <= 80) == (11, {"…"}, True)
+
+
+def test_several_results_and_lists_print_as_one_table():
+    trades = replace(TICKS, completeness=SimpleNamespace(missing_ranges=(SPAN,), is_lossless=False))
+    market = Symbol.of(Market(market_id=BTC, base_asset="<B\x1b[2J>"))
+    heads = {
+        "time price amount": trades,
+        "ticker time price": ByTicker({BTC: trades}),
+        "ticker start open": Histories({BTC: BARS}),
+        "ticker": SymbolList([market]),
+    }
+    for head, result in heads.items():
+        assert str(result).splitlines()[1].split()[: len(head.split())] == head.split()
+        assert "".join(f"<th>{name}</th>" for name in head.split()) in result._repr_html_()
+    assert "missing" in str(ByTicker({BTC: trades})).splitlines()[0]
+    assert "\x1b" not in str(SymbolList([market]))
+    assert "&lt;B" in SymbolList([market])._repr_html_()
+    for empty in (SymbolList(), Inventory(), ByTicker(), Histories(), replace(BARS, _bars=BARS.to_arrow()[:0])):
+        assert len(str(empty).splitlines()) == 1
+
+
+@pytest.mark.parametrize(("result", "first"), [(BARS, ["open", "high", "low", "close"]), (TICKS, ["price", "amount"])])
+def test_a_plain_frame_begins_with_prices_and_keeps_every_column(result, first):
+    frame = result.to_df()
+    assert list(frame.columns[: len(first)]) == first
+    pd.testing.assert_frame_equal(frame, result.to_pandas(numbers="float"), check_like=True)
+    assert first[0] in str(frame).splitlines()[0]

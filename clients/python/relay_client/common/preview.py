@@ -1,0 +1,99 @@
+"""The first and last rows of a result as a table of text or HTML, with the prices first."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from decimal import Decimal
+from html import escape
+from typing import TYPE_CHECKING
+
+from relay.access.redaction import printable
+from relay.protocol.scaled import plain_text
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = ["Preview", "prices_first"]
+
+_EDGE_ROWS = 5
+_COLUMNS_MAX = 12
+_CELL_MAX = 40
+_GAP = "  "
+_BOOKKEEPING = frozenset(
+    {"ticker", "period_seconds", "number", "trade_number", "sequence", "log_partition", "log_offset", "revision"}
+    | {"imported_from", "fetched_from", "exchange_trade_id", "first_trade_id", "last_trade_id", "backfill", "is_block"}
+)
+
+
+def prices_first(columns: pa.Schema) -> list[str]:
+    """Return all names: prices and amounts, then what else describes a row, then how it was stored."""
+    import pyarrow as pa
+
+    def rank(field: pa.Field) -> int:
+        if pa.types.is_decimal(field.type):
+            return 0
+        return 2 if _is_bookkeeping(field.name) else 1
+
+    return [field.name for field in sorted(columns, key=rank)]
+
+
+@dataclass(frozen=True, slots=True)
+class Preview:
+    """Cells as text. The first row has the names of the columns."""
+
+    caption: str
+    rows: Sequence[Sequence[str]]
+
+    @classmethod
+    def of(cls, caption: str, table: pa.Table, index: Sequence[str]) -> Preview:
+        """Show the index, and the first other columns that say something about the market."""
+        import pyarrow as pa
+
+        is_cut = len(table) > 2 * _EDGE_ROWS
+        edges = pa.concat_tables([table[:_EDGE_ROWS], table[-_EDGE_ROWS:]]) if is_cut else table
+        others = [name for name in prices_first(table.schema) if name not in index and not _is_bookkeeping(name)]
+        names = [*index, *(name for name in others if table[name].null_count < len(table))][:_COLUMNS_MAX]
+        rows = [list(row) for row in zip(*(_cells(edges[name]) for name in names), strict=True)]
+        if is_cut:
+            rows.insert(_EDGE_ROWS, ["…"] * len(names))
+        return cls(caption, [names, *rows] if rows else [])
+
+    def text(self, width: int) -> str:
+        """Return lines of at most about this width; the last columns are left out to fit."""
+        widths = [max(map(len, column)) for column in zip(*self.rows, strict=True)]
+        while len(widths) > 2 and sum(widths) + len(_GAP) * (len(widths) - 1) > width:
+            widths.pop()
+        lines = [_GAP.join(cell.rjust(own) for cell, own in zip(row, widths, strict=False)) for row in self.rows]
+        return "\n".join([self.caption, *lines])
+
+    def html(self) -> str:
+        """Return a table for a notebook."""
+        rows = (
+            "".join(f"<td>{escape(cell)}</td>" if place else f"<th>{escape(cell)}</th>" for cell in row)
+            for place, row in enumerate(self.rows)
+        )
+        return f"<p>{escape(self.caption)}</p><table>{''.join(f'<tr>{row}</tr>' for row in rows)}</table>"
+
+
+def _is_bookkeeping(name: str) -> bool:
+    return name in _BOOKKEEPING or name.endswith("_ns")
+
+
+def _cells(column: pa.ChunkedArray) -> list[str]:
+    """Numbers and times of one column get the same decimals, so that they line up."""
+    values = column.to_pylist()
+    present = [value for value in values if value is not None]
+    if present and isinstance(present[0], Decimal):
+        decimals = max(len(plain_text(value).partition(".")[2]) for value in present)
+        return ["" if value is None else f"{value:.{decimals}f}" for value in values]
+    if present and isinstance(present[0], datetime):
+        precision = "milliseconds" if any(value.microsecond for value in present) else "seconds"
+        return ["" if value is None else value.isoformat(" ", precision).replace("+00:00", "Z") for value in values]
+    return ["" if value is None else _short(value) for value in values]
+
+
+def _short(value: object) -> str:
+    text = f"{value:.10g}" if isinstance(value, float) else " ".join(printable(str(value)).split())
+    return text if len(text) <= _CELL_MAX else f"{text[: _CELL_MAX - 1]}…"
