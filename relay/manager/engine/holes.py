@@ -13,6 +13,8 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -27,8 +29,10 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.times import TIME_NS_MAX
 
-__all__ = ["Fetch", "Hole", "HoleState", "Outcome", "SeriesHoles"]
+__all__ = ["LISTED_MAX", "Fetch", "Hole", "HoleState", "HoleSummary", "Outcome", "SeriesHoles"]
 
+LISTED_MAX = 20
+"""Holes of each state in one reply."""
 _MINUTE_NS = 60 * NANOSECONDS
 _DAY_NS = 86_400 * NANOSECONDS
 _TAIL_NS = 15 * _MINUTE_NS
@@ -59,6 +63,14 @@ class Hole(NamedTuple):
     state: HoleState
     reason: str = ""
     expected_ns: int = 0
+
+
+class HoleSummary(NamedTuple):
+    """The holes of one state: how many, how long in all, and the newest."""
+
+    holes: int
+    length_ns: int
+    newest: Sequence[Hole]
 
 
 class Fetch(NamedTuple):
@@ -101,7 +113,7 @@ class SeriesHoles:
 
     Attributes:
         compared_ns: the time before it has been compared with the tables.
-        stride: how many days a job may take. It grows while jobs find nothing, as before a listing.
+        stride: how many times the usual range a job may take. It grows while jobs find nothing, as before a listing.
         is_served: its last job has worked, so several may run at once.
     """
 
@@ -115,7 +127,7 @@ class SeriesHoles:
         self._answers: list[_Answer] = []
         self._fetches: dict[str, Fetch] = {}
         self._pause: _Answer | None = None
-        self._sorted: list[Hole] | None = None
+        self._summaries: dict[int, Mapping[HoleState, HoleSummary]] = {}
         self._idle_until_ns = 0
 
     @property
@@ -147,10 +159,15 @@ class SeriesHoles:
             tail = found.pop()
             self.compared_ns = self._due_end(tail, received_ns=received_ns, now_ns=now_ns)
             found.append(Range(tail.start_ns, self.compared_ns))
-        earlier = intersect(Range(self.promise.within.start_ns, read.start_ns), self._missing) if self._missing else []
-        missing = union(filter(None, (*earlier, *found)))
-        if missing != self._missing:
-            self._set_missing(missing)
+        # A series may have thousands of old holes, so only those that were read are looked at.
+        kept = bisect_left(self._missing, read.start_ns, key=lambda one: one.end_ns)
+        earlier = intersect(Range(0, read.start_ns), self._missing[kept:])
+        newest = union(filter(None, (*earlier, *found)))
+        if read.start_ns == self.promise.within.start_ns:
+            kept = 0
+            newest = union(filter(None, found))
+        if newest != self._missing[kept:]:
+            self._set_missing([*self._missing[:kept], *newest])
 
     def due(self, now_ns: int) -> list[Range]:
         """Return what is to be fetched now, ascending."""
@@ -163,11 +180,15 @@ class SeriesHoles:
             self._idle_until_ns = min((one.retry_ns for one in resting), default=TIME_NS_MAX)
         return due
 
-    def holes(self) -> list[Hole]:
-        """Return the holes, ascending."""
-        if self._sorted is None:
-            self._sorted = _joined(self._sort())
-        return self._sorted
+    def summary(self, start_ns: int) -> Mapping[HoleState, HoleSummary]:
+        """Return the holes from a time on, by state. Another entry may promise the time before."""
+        if start_ns not in self._summaries:
+            found: defaultdict[HoleState, list[Hole]] = defaultdict(list)
+            for hole in _joined(self._sort()):
+                if span := Range(max(start_ns, hole.span.start_ns), hole.span.end_ns):
+                    found[hole.state].append(hole._replace(span=span))
+            self._summaries[start_ns] = {state: _summary(holes) for state, holes in found.items()}
+        return self._summaries[start_ns]
 
     def started(self, job_id: str, span: Range) -> None:
         """Take a new job."""
@@ -287,7 +308,7 @@ class SeriesHoles:
         self._changed()
 
     def _changed(self) -> None:
-        self._sorted = None
+        self._summaries.clear()
         self._idle_until_ns = 0
 
     def _sort(self) -> Iterable[Hole]:
@@ -306,6 +327,11 @@ class SeriesHoles:
             queued = []
         for span in union([*_without(self._missing, rest), *queued]):
             yield Hole(span, HoleState.FETCHING)
+
+
+def _summary(holes: Sequence[Hole]) -> HoleSummary:
+    length_ns = sum(one.span.end_ns - one.span.start_ns for one in holes)
+    return HoleSummary(len(holes), length_ns, holes[-LISTED_MAX:])
 
 
 def _joined(holes: Iterable[Hole]) -> list[Hole]:

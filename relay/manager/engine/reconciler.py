@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import heapq
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from relay.access.owners import user_id
 from relay.access.table import Caller
 from relay.manager.engine.commands import Command
 from relay.manager.engine.evidence import Evidence
-from relay.manager.engine.holes import Fetch, Hole, HoleState, Outcome, SeriesHoles
+from relay.manager.engine.holes import LISTED_MAX, Fetch, HoleState, Outcome, SeriesHoles
 from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Job, JobKind
 from relay.manager.engine.promises import Promise, Series, series_of, start_of
@@ -32,8 +32,6 @@ _JOB_ROWS_MAX = 5_000
 _DAY_SECONDS = 86_400
 _RECENT_NS = 3_600 * NANOSECONDS
 """Each comparison reads so much time. All that is promised is read as often, for what imports and deletions change."""
-_LISTED_MAX = 20
-"""Holes of each state in one reply."""
 
 
 class Reconciler:
@@ -158,30 +156,23 @@ class Reconciler:
     def holes_of(self, entry: Entry) -> RecordingHoles:
         """Return an entry's holes as clients see them: the totals, and the newest of each state."""
         report = RecordingHoles(compared_at=self._compared_ns if self._all_compared_ns else 0)
-        found: defaultdict[HoleState, list[tuple[Hole, Series]]] = defaultdict(list)
-        for hole, series in self._holes(entry):
-            found[hole.state].append((hole, series))
+        known = (self._series[series] for series in series_of(entry) if series in self._series)
+        summaries = [(holes.series, holes.summary(start_of(entry, holes.series))) for holes in known]
         for state in HoleState:
-            if not found[state]:
+            own = [(series, summary[state]) for series, summary in summaries if state in summary]
+            if not own:
                 continue
-            length_ns = sum(hole.span.end_ns - hole.span.start_ns for hole, _ in found[state])
-            report.totals.add(state=state.value, count=len(found[state]), seconds=length_ns / NANOSECONDS)
-            for hole, series in heapq.nlargest(_LISTED_MAX, found[state], key=lambda one: one[0].span.end_ns):
+            length_ns = sum(one.length_ns for _, one in own)
+            report.totals.add(
+                state=state.value, count=sum(one.holes for _, one in own), seconds=length_ns / NANOSECONDS
+            )
+            newest = ((hole, series) for series, one in own for hole in one.newest)
+            for hole, series in heapq.nlargest(LISTED_MAX, newest, key=lambda one: one[0].span.end_ns):
                 listed = report.newest.add(**series._asdict(), state=state.value, reason=hole.reason)
                 listed.start = hole.span.start_ns
                 listed.end = hole.span.end_ns
                 listed.expected_at = hole.expected_ns
         return report
-
-    def _holes(self, entry: Entry) -> Iterator[tuple[Hole, Series]]:
-        """Another entry may promise more of the same series."""
-        for series in series_of(entry):
-            start_ns = start_of(entry, series)
-            for hole in self._series[series].holes() if series in self._series else ():
-                if hole.span.start_ns >= start_ns:
-                    yield hole, series
-                elif hole.span.end_ns > start_ns:
-                    yield hole._replace(span=Range(start_ns, hole.span.end_ns)), series
 
     def _renewed(self, series: Series, promise: Promise) -> SeriesHoles:
         holes = self._series.get(series) or SeriesHoles(series, promise)
@@ -248,7 +239,8 @@ def _newest_piece(holes: SeriesHoles, due: Sequence[Range]) -> Range:
     end_ns = due[-1].end_ns
     if series.period_seconds:
         end_ns = align_up_ns(end_ns, series.period_seconds)
-        start_ns = max(align_down_ns(due[-1].start_ns, series.period_seconds), end_ns - _JOB_ROWS_MAX * row_ns)
+        earliest_ns = end_ns - holes.stride * _JOB_ROWS_MAX * row_ns
+        start_ns = max(align_down_ns(due[-1].start_ns, series.period_seconds), earliest_ns)
     else:
         if series.is_live:
             earliest_ns = align_down_ns(end_ns - 1, _DAY_SECONDS) - (holes.stride - 1) * _DAY_SECONDS * NANOSECONDS

@@ -18,6 +18,8 @@ __all__ = ["ROUNDS_MAX", "next_refetch", "provisional_of", "repair_jobs"]
 ROUNDS_MAX = 30
 """About a day. A provisional range that is given up stays uncovered, so the next request for it fetches it."""
 _BACKOFF_MAX_NS = 3_600 * NANOSECONDS
+_LATE_NS = 2 * 86_400 * NANOSECONDS
+"""No bar comes later than this."""
 _CLOCK_SLACK_NS = NANOSECONDS
 _REPAIR_INTERVAL_NS = 2 * NANOSECONDS
 _REPAIR_BARS_MAX = 1_000
@@ -42,7 +44,9 @@ def next_refetch(ended: Job, evidence: Evidence, *, now_ns: int) -> Job | None:
         return None
     left = list(evidence.provisional)
     code = ended.error_code or (evidence.last.error_code if evidence.last else "")
-    if ended.is_refetch and code not in _PERMANENT:
+    # Otherwise each piece of the years after a delisting would be asked for in every round.
+    is_absent = code == ErrorCode.NO_DATA and not ended.refresh and ended.fetch.end_ns < now_ns - _LATE_NS
+    if ended.is_refetch and code not in _PERMANENT and not is_absent:
         left = union([*left, *subtract(ended.fetch, evidence.covered)])
     if not left or ended.refetch_round >= ROUNDS_MAX:
         return None

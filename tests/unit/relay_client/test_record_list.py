@@ -21,6 +21,11 @@ def outage(monkeypatch):
         raise RetryableError("the tables cannot be reached")
 
     state = RecordingState(recording={"name": BTC, "kinds": ["tick"], "added_at": 10**18}, tickers=[BTC])
+    hole = {"ticker": BTC, "kind": "tick", "start": 10**18, "end": 10**18 + 60 * 10**9}
+    state.holes.newest.add(**hole, state="WAITING", expected_at=10**18 + 3_600 * 10**9, reason="no file\x1b yet")
+    state.holes.newest.add(**hole, state="LOST")
+    state.holes.totals.add(state="WAITING", count=1, seconds=60)
+    state.holes.totals.add(state="LOST", count=30, seconds=1_800)
     recordings = SimpleNamespace(list=lambda **_: [Recording.of(state)], completeness=completeness)
     monkeypatch.setitem(
         command.commands["list"].callback.__globals__,
@@ -39,3 +44,15 @@ def test_the_recordings_are_listed_with_an_unknown_completeness_and_the_error_fo
 def test_json_has_no_completeness():
     [row] = json.loads(CliRunner().invoke(command, ["list", "--json"]).stdout)
     assert (row["name"], row["completeness"]) == (BTC, None)
+
+
+def test_each_hole_has_its_state_and_a_waiting_one_its_time():
+    shown = CliRunner().invoke(command, ["list"], env={"COLUMNS": "200"}).stdout
+    assert "1 waiting for a source, 30 lost for good" in shown
+    assert "01:46:40 to 2001-09-09 01:47:40: waiting for a source until 2001-09-09 02:46 (no file  yet)" in shown
+    assert "and 29 lost for good" in shown
+    [row] = json.loads(CliRunner().invoke(command, ["list", "--json"]).stdout)
+    assert [(one["state"], one["expected"]) for one in row["holes"]] == [
+        ("waiting", "2001-09-09T02:46:40Z"),
+        ("lost", None),
+    ]

@@ -215,6 +215,17 @@ def test_a_refused_period_is_reported_and_not_asked_for_again_that_day():
     assert (problem.kind, problem.period_seconds, problem.reason) == ("ohlc", 60, "UNSUPPORTED_PERIOD: no")
 
 
+def test_the_years_after_a_delisting_take_few_jobs_and_leave_none_behind():
+    desk = Desk()
+    desk.listed = [BTC]
+    desk.delisted = {ETH: NOW - 3 * DAY}
+    desk.ask("ADD", ETH, periods=[60], since=NOW - 1_000 * DAY)
+    assert len(desk.fetch_all("NO_DATA")) < 30
+    assert not desk.table.jobs
+    [hole] = desk.ask("LIST").states[0].holes.newest
+    assert (hole.start, hole.end, hole.state) == (NOW - 1_000 * DAY, NOW - 3 * DAY, hole.LOST)
+
+
 def test_what_waits_is_named_and_each_stall_is_reported_once():
     desk = Desk()
     desk.ask("ADD", "*/USDT.BINANCE", notify_user="ann")
