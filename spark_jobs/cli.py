@@ -12,7 +12,7 @@ from click.core import ParameterSource
 
 __all__ = ["command"]
 
-_BATCH = ("rebuild-bars", "audit", "book-bars", "sample-books")
+_BATCH = ("rebuild-bars", "audit", "book-bars", "sample-books", "join-quotes", "trade-bars")
 _ALONE = (*_BATCH, "class-archive", "archive")
 """``archive`` is the released name of ``class-archive``."""
 _NAMES = ["history", "ticks", "bars", "triggers", "maintenance", *_ALONE]
@@ -21,7 +21,9 @@ _ONLY_FOR = {
     **dict.fromkeys(("tickers", "start", "end", "as_json"), _BATCH),
     **dict.fromkeys(("every", "depth"), ("sample-books",)),
     "period": ("rebuild-bars", "audit", "book-bars"),
-    "output": ("rebuild-bars", "book-bars", "sample-books"),
+    "output": tuple(name for name in _BATCH if name != "audit"),
+    "markouts": ("join-quotes",),
+    **dict.fromkeys(("by", "size"), ("trade-bars",)),
     "store": ("rebuild-bars",),
     "limit": ("audit",),
 }
@@ -36,14 +38,27 @@ _ONLY_FOR = {
 @click.option("--standby", is_flag=True, help="Run only while holding the manager's lease; give it to every driver.")
 @click.option("--once", is_flag=True, help="maintenance: run once and exit.")
 @click.option("--dry-run", is_flag=True, help="maintenance: print what would be done and exit.")
-@click.option("--ticker", "tickers", multiple=True, help="Batch jobs: only this ticker; may be repeated.")
+@click.option(
+    "--ticker",
+    "tickers",
+    multiple=True,
+    help="Batch jobs: only this ticker; may be repeated. join-quotes and trade-bars also take patterns.",
+)
 @click.option("--period", default="1m", show_default=True, help="Batch jobs: the period of the bars.")
-@click.option("--start", help="Batch jobs: bars that start at or after this ISO time (UTC unless it has a zone).")
-@click.option("--end", help="Batch jobs: bars that start before this time.")
+@click.option("--start", help="Batch jobs: rows or bars from this ISO time (UTC unless it has a zone).")
+@click.option("--end", help="Batch jobs: rows or bars that start before this time.")
 @click.option("--json", "as_json", is_flag=True, help="Batch jobs: print the report as JSON.")
 @click.option("--output", metavar="FOLDER", help="Batch jobs except audit: export to a new folder of Parquet files.")
 @click.option("--every", default="1s", show_default=True, help="sample-books: the interval, such as 100ms or 1m.")
 @click.option("--depth", default=10, show_default=True, type=click.IntRange(1, 1_000), help="sample-books: levels.")
+@click.option(
+    "--markout",
+    "markouts",
+    multiple=True,
+    help="join-quotes: add the mid price so long after each trade, such as 1s; may be repeated.",
+)
+@click.option("--by", type=click.Choice(["count", "amount", "value"]), help="trade-bars: what --size measures.")
+@click.option("--size", metavar="NUMBER", help="trade-bars: the size at which a bar closes.")
 @click.option("--store", is_flag=True, help="rebuild-bars: store new and changed bars; the bars job must be stopped.")
 @click.option(
     "--limit", default=100, show_default=True, type=click.IntRange(1, 100_000), help="audit: disagreements to list."
@@ -73,6 +88,8 @@ def command(
     audit         batch job: compare bars made from ticks with the exchange's candles
     book-bars     batch job: mid price, spread and depth of stored books, by period
     sample-books  batch job: the best levels of stored books at regular times
+    join-quotes   batch job: each stored trade with the quote before it, and markouts
+    trade-bars    batch job: bars by count, amount or value of the stored trades
     class-archive write the Java class archive that speeds up later starts
 
     Batch jobs use the data folder .data unless other settings are given. For spark-submit, see docs/deployment.md.

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
-from urllib.parse import quote
 
 import pyarrow as pa
-import pyarrow.parquet as pq
 
 from relay.protocol.books.bars import bar_table
 from relay.protocol.books.journal import CHECKPOINT_NS
@@ -18,15 +15,14 @@ from relay.protocol.kinds.registry import BOOK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range
 from relay.tables.bulk import SeriesView
-from relay.tables.files import file_system
+from spark_jobs.batch.shards import Counts, Output
 
-__all__ = ["BookJob", "BookShard", "run_book_job"]
+__all__ = ["BookJob", "BookShard"]
 
 _HOUR_NS = 3_600 * NANOSECONDS
 _PAGE_ROWS = 16_384
 _SAMPLED_LEVELS_MAX = 1_000_000
 _KEYS = pa.schema(map(BOOK.storage.columns.field, ("ticker", "time_ns")))
-_Result = tuple[str, dict[str, int]]
 
 
 class BookShard(NamedTuple):
@@ -42,11 +38,10 @@ class BookJob:
 
     Attributes:
         view: ``market.books`` at one version, whatever is committed while the job runs.
-        output: a new folder for Parquet files; None only counts.
     """
 
     view: SeriesView
-    output: str | None
+    output: Output
     period_seconds: int = 0
     every_ns: int = 0
     depth: int = 0
@@ -71,8 +66,8 @@ class BookJob:
                 ]
         return shards
 
-    def run(self, shard: BookShard) -> _Result:
-        """Write a shard's file, and return its ticker and counts. A second try writes the same file."""
+    def run(self, shard: BookShard) -> Counts:
+        """Write a shard's file, and return its ticker and counts."""
         snapshot, (ticker, span) = self.view.snapshot(), shard
 
         def read(within: Range, columns: pa.Schema | None) -> tuple[pa.Table, int]:
@@ -85,11 +80,7 @@ class BookJob:
         else:
             rows = sample_table(read, ticker, grid_of(span, self.every_ns), self.depth)
             counts = {"samples": len(rows), "in_gaps": rows["is_valid"].to_pylist().count(False)}
-        if self.output is not None and len(rows):
-            files, folder = file_system(self.output, self.view.properties)
-            files.create_dir(folder)
-            name = f"{folder}/{quote(ticker, safe='').replace('%', '_')}-{span.start_ns:019d}.parquet"
-            pq.write_table(rows, name, filesystem=files, compression="zstd")
+        self.output.write(ticker, span.start_ns, [rows])
         return ticker, counts
 
     def _stored(self, tickers: Sequence[str], within: Range) -> dict[str, list[Range]]:
@@ -105,19 +96,3 @@ class BookJob:
                 for one in rows.group_by("ticker").aggregate([("time_ns", "min"), ("time_ns", "max")]).to_pylist():
                     found.setdefault(one["ticker"], []).append(Range(one["time_ns_min"], one["time_ns_max"] + 1))
         return found
-
-
-def run_book_job(
-    job: BookJob,
-    shards: Sequence[BookShard],
-    run_all: Callable[[Callable[[BookShard], _Result], Sequence[BookShard]], Iterable[_Result]],
-) -> list[dict[str, object]]:
-    """Run the shards, and return the counts of each ticker. The file ``_SUCCESS`` marks a whole output."""
-    totals: dict[str, Counter[str]] = {}
-    for ticker, counts in run_all(job.run, shards):
-        totals.setdefault(ticker, Counter()).update(counts)
-    if job.output is not None:
-        files, folder = file_system(job.output, job.view.properties)
-        files.create_dir(folder)
-        files.open_output_stream(f"{folder}/_SUCCESS").close()
-    return [{"ticker": ticker, **counts} for ticker, counts in totals.items()]

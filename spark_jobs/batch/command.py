@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 from py4j.protocol import Py4JJavaError
@@ -20,21 +22,28 @@ from rich.text import Text
 from relay.errors import PeerError, RetryableError, SettingsError, StorageError
 from relay.eventlog.kafka import KafkaEventLog
 from relay.observability.console import table_console
-from relay.protocol.kinds.registry import BOOK
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.periods import align_up_ns, format_period, parse_period
 from relay.protocol.ranges import Range
-from relay.protocol.tickers import parse_ticker
+from relay.protocol.research_arguments import checked_markouts, checked_size
+from relay.protocol.tickers import check_ticker_pattern, parse_ticker
 from relay.protocol.time_arguments import checked_every
 from relay.protocol.times import TIME_NS_MAX
 from relay.tables.bulk import SeriesView, warehouse_properties
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.catalog_file import FollowedCatalog
 from relay.tables.filters import stored_time
+from relay.tables.quote_joins import QuoteJoin
+from relay.tables.reader import open_tables
 from relay.tables.schema import TICKS_TABLE
+from relay.tables.sized_bars import BarMeasure
 from spark_jobs.batch.audit import audit
-from spark_jobs.batch.books import BookJob, run_book_job
+from spark_jobs.batch.books import BookJob
 from spark_jobs.batch.rebuild import SolePublisher, rebuild_bars, sole_publisher
+from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, join_shards, traded_times
 from spark_jobs.batch.selection import BarSelection
+from spark_jobs.batch.shards import Counts, Output, totals_of
 from spark_jobs.runtime.session import open_session
 from spark_jobs.runtime.settings import JobSettings
 
@@ -42,6 +51,9 @@ __all__ = ["BatchOptions", "run_batch_job"]
 
 _STATUSES = ("new", "changed", "equal", "unfinished", "open gap", "overflow")
 _STORE_PATIENCE_S = 60
+_PARTITIONS_MAX = 10_000
+"""A year of every market has a million shards, and the driver keeps a record of each partition."""
+T = TypeVar("T")
 _Report = Mapping[str, Sequence[Mapping[str, Any]]]
 
 
@@ -57,6 +69,9 @@ class BatchOptions:
     store: bool = False
     every: str = "1s"
     depth: int = 10
+    markouts: tuple[str, ...] = ()
+    by: BarMeasure | None = None
+    size: str | None = None
     limit: int = 100
     as_json: bool = False
 
@@ -70,6 +85,8 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
     """
     if name in ("book-bars", "sample-books"):
         return _run_book_job(name, settings, options)
+    if name in ("join-quotes", "trade-bars"):
+        return _run_trade_job(name, settings, options)
     selected, output = _selected(options), _new_folder(options.output)
     with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors("opening market.ticks"):
         if open_table(catalog.current(), TICKS_TABLE) is None:
@@ -105,29 +122,89 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
 def _run_book_job(name: str, settings: JobSettings, options: BatchOptions) -> int:
     is_bars = name == "book-bars"
     tickers, period, within = _selected(options) if is_bars else _selected_times(options)
-    output, sampling = _new_folder(options.output), (0, 0) if is_bars else (checked_every(options.every), options.depth)
-    with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors("opening market.books"):
-        if (table := open_table(catalog.current(), BOOK.storage.table)) is None:
-            raise SettingsError("the catalog has no table market.books; name the platform's folder with --data")
-        view = SeriesView(BOOK.storage.table, "", 0, table.metadata, warehouse_properties(table))
-        job = BookJob(view, output, period, *sampling)
+    folder = _new_folder(options.output)
+    sampling = (0, 0) if is_bars else (checked_every(options.every), options.depth)
+    view = _pinned(settings, BOOK)
+    job = BookJob(view, Output(folder, view.properties), period, *sampling)
+    with storage_errors("reading market.books"):
         shards = job.shards(tickers, within)
-    rows: list[dict[str, object]] = []
-    if shards:
-        with _spark_errors(name), ExitStack() as opened:
-            session = open_session(settings, name=f"market-relay-{name}", is_batch=True)
-            opened.callback(session.stop)
-            spread = session.sparkContext.parallelize
-            rows = run_book_job(job, shards, lambda task, parts: spread(parts, len(parts)).map(task).collect())
-    report = {"bars" if is_bars else "samples": rows}
-    click.echo(json.dumps(report)) if options.as_json else _print(report)
-    if (missing := sorted(set(tickers) - {row["ticker"] for row in rows})) or not rows:
-        text = f"No book of {', '.join(missing) or 'any ticker'} is stored in this range; see `relay data list`."
-        click.echo(text, err=options.as_json)
-    if rows:
-        text = f"Wrote {options.output}." if output else "Nothing was written. Export with --output FOLDER."
-        click.echo(text, err=options.as_json)
+    rows = _on_executors(name, settings, job.run, shards, job.output)
+    missing = sorted(set(tickers) - {row["ticker"] for row in rows})
+    _report_files({"bars" if is_bars else "samples": rows}, options, "book", missing)
     return 0
+
+
+def _run_trade_job(name: str, settings: JobSettings, options: BatchOptions) -> int:
+    _, _, within = _selected_times(replace(options, tickers=()))
+    patterns = [_pattern(text) for text in options.tickers]
+    folder = _new_folder(options.output)
+    join = QuoteJoin(with_quote=True, markouts=checked_markouts(options.markouts))
+    sizing = _sizing(options) if name == "trade-bars" else None
+    with closing(open_tables(settings.tables())) as tables:
+        traded = traded_times(tables, patterns or ["*"], within)
+        shards = join_shards(tables, traded, join) if sizing is None else bar_shards(tables, traded, within)
+    trades = _pinned(settings, TICK)
+    output = Output(folder, trades.properties)
+    job = (
+        JoinJob(trades, _pinned(settings, QUOTE), output, join)
+        if sizing is None
+        else TradeBarsJob(trades, output, *sizing)
+    )
+    rows = _on_executors(name, settings, job.run, shards, output)
+    missing = [one for one in patterns if not any(fnmatchcase(str(row["ticker"]), one) for row in rows)]
+    _report_files({"trades" if sizing is None else "bars": rows}, options, "trade", missing)
+    return 0
+
+
+def _pattern(text: str) -> str:
+    """``*/USDT`` leaves the exchange open, as in the SDK."""
+    try:
+        pattern = check_ticker_pattern(text)
+    except PeerError as error:
+        raise SettingsError(str(error)) from error
+    return pattern if "." in pattern or pattern.endswith("*") else f"{pattern}.*"
+
+
+def _sizing(options: BatchOptions) -> tuple[BarMeasure, Decimal]:
+    if options.by is None or options.size is None:
+        raise SettingsError("expected --by and --size for trade-bars, such as --by value --size 1000000")
+    return options.by, checked_size("--size", options.size, is_whole=options.by == "count")
+
+
+def _pinned(settings: JobSettings, kind: Kind) -> SeriesView:
+    name = kind.storage.table
+    with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors(f"opening market.{name}"):
+        if (table := open_table(catalog.current(), name)) is None:
+            raise SettingsError(f"the catalog has no table market.{name}; name the platform's folder with --data")
+        return SeriesView(name, "", 0, table.metadata, warehouse_properties(table))
+
+
+def _on_executors(
+    name: str, settings: JobSettings, task: Callable[[T], Counts], shards: Sequence[T], output: Output
+) -> list[dict[str, object]]:
+    if not shards:
+        return []
+    with _spark_errors(name), ExitStack() as opened:
+        session = open_session(settings, name=f"market-relay-{name}", is_batch=True)
+        opened.callback(session.stop)
+        spread = session.sparkContext.parallelize(shards, min(len(shards), _PARTITIONS_MAX))
+        results = spread.map(task).collect()
+    output.finish()
+    return totals_of(results)
+
+
+def _report_files(report: _Report, options: BatchOptions, what: str, missing: Sequence[str]) -> None:
+    if options.as_json:
+        click.echo(json.dumps(report))
+    else:
+        _print(report)
+    has_rows = any(report.values())
+    if missing or not has_rows:
+        text = f"No {what} of {', '.join(missing) or 'any ticker'} is stored in this range; see `relay data list`."
+        click.echo(text, err=options.as_json)
+    if has_rows:
+        text = f"Wrote {options.output}." if options.output else "Nothing was written. Export with --output FOLDER."
+        click.echo(text, err=options.as_json)
 
 
 def _await_stored(store: SolePublisher, count: int, settings: JobSettings, *, is_json: bool) -> None:

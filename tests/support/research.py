@@ -1,11 +1,16 @@
 """A made-up market whose truth is known, with holes in what is stored of it."""
 
 import json
+import os
 import random
-from bisect import bisect_right
+import subprocess
+import sys
+from bisect import bisect_left, bisect_right
 from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
+from itertools import pairwise
+from pathlib import Path
 
 import pyarrow as pa
 
@@ -82,6 +87,37 @@ def store(tables, markets, *, files=5):
             for start in range(0, len(table), step):
                 written += view.write(table.slice(start, step))
         writer.commit(view, written)
+
+
+def proved_quote(market, time_ns):
+    """The true quote before a time, if it and the quote that replaced it are both stored."""
+    index = bisect_left([quote["time_ns"] for quote in market.quotes], time_ns) - 1
+    pair = market.quotes[index : index + 2] if index >= 0 else []
+    return pair[0] if len(pair) == 2 and all(one in market.stored_quotes for one in pair) else {}
+
+
+def quote_of(market, trade, offset_ns=0):
+    if market.quotes[0]["time_ns"] != market.quotes[0]["received_ns"]:
+        return proved_quote(market, trade["time_ns"] + offset_ns), "exchange"
+    return ({} if trade["backfill"] else proved_quote(market, trade["received_ns"] + offset_ns)), "receipt"
+
+
+def mid(quote):
+    return (quote["bid_price"] + quote["ask_price"]) / 2 if "bid_price" in quote else None
+
+
+def expected_bars(trades, measure, size):
+    """Return the trades of each bar, and what closed it."""
+    bars, open_bar = [], []
+    for trade, following in pairwise([*trades, None]):
+        open_bar.append(trade)
+        if sum(map(measure, open_bar)) >= size:
+            bars.append((open_bar, "size"))
+            open_bar = []
+        elif following is None or following["trade_number"] != trade["trade_number"] + 1:
+            bars.append((open_bar, "hole"))
+            open_bar = []
+    return bars
 
 
 @dataclass
@@ -204,3 +240,10 @@ def order_price(levels, *, size=1, is_inverse=False, **wanted):
 def rounded(fraction):
     """Return a fraction with 18 decimals."""
     return None if fraction is None else Decimal(f"{round(fraction * 10**18)}e-18")
+
+
+def run_example(world, *arguments):
+    """Run the example of markouts and slippage against a world's gateway, and return what it prints."""
+    ports = {f"RELAY_CLIENT_{name.upper()}_PORT": str(world.ports[name]) for name in ("request", "subscribe")}
+    script = Path(__file__).resolve().parents[2] / "examples" / "markouts_and_slippage.py"
+    return subprocess.check_output([sys.executable, script, *arguments], env=os.environ | ports, text=True)

@@ -3,7 +3,6 @@
 import asyncio
 import gzip
 import json
-from bisect import bisect_left
 from datetime import timedelta
 from decimal import Decimal
 from itertools import pairwise
@@ -20,7 +19,7 @@ from relay_client.sql import views
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.support.client_world import ready_world
 from tests.support.reader import running_reader
-from tests.support.research import MS, SPAN, made_up_market, store
+from tests.support.research import MS, SPAN, expected_bars, made_up_market, mid, quote_of, store
 
 MARKETS = [made_up_market(f"M{seed}/USDT.BINANCE", seed, has_quote_times=seed < 3) for seed in range(5)]
 FIRST = MARKETS[0].ticker
@@ -48,23 +47,6 @@ def client(request, world, monkeypatch):
     monkeypatch.setattr(stored_batches, "PAGE_ROWS", 40)
     with world.client(reader_endpoint=world.reader if request.param == "reader" else "off") as opened:
         yield opened
-
-
-def proved_quote(market, time_ns):
-    """The true quote before a time, if it and the quote that replaced it are both stored."""
-    index = bisect_left([quote["time_ns"] for quote in market.quotes], time_ns) - 1
-    pair = market.quotes[index : index + 2] if index >= 0 else []
-    return pair[0] if len(pair) == 2 and all(one in market.stored_quotes for one in pair) else {}
-
-
-def quote_of(market, trade, offset_ns=0):
-    if market.quotes[0]["time_ns"] != market.quotes[0]["received_ns"]:
-        return proved_quote(market, trade["time_ns"] + offset_ns), "exchange"
-    return ({} if trade["backfill"] else proved_quote(market, trade["received_ns"] + offset_ns)), "receipt"
-
-
-def mid(quote):
-    return (quote["bid_price"] + quote["ask_price"]) / 2 if "bid_price" in quote else None
 
 
 @each_market
@@ -98,20 +80,6 @@ def test_a_range_that_starts_between_two_quotes_finds_the_earlier_one(client):
         time_ns = whole["time_ns"][index].as_py()
         part = client.ticks(FIRST, start=time_ns, end=time_ns + 1, unit="ns", with_quote=True).to_arrow()
         assert whole.slice(index, 1).to_pylist()[0] in part.to_pylist()
-
-
-def expected_bars(trades, measure, size):
-    """Return the trades of each bar, and what closed it."""
-    bars, open_bar = [], []
-    for trade, following in pairwise([*trades, None]):
-        open_bar.append(trade)
-        if sum(map(measure, open_bar)) >= size:
-            bars.append((open_bar, "size"))
-            open_bar = []
-        elif following is None or following["trade_number"] != trade["trade_number"] + 1:
-            bars.append((open_bar, "hole"))
-            open_bar = []
-    return bars
 
 
 @pytest.mark.parametrize(

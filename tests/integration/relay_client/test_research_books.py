@@ -4,6 +4,7 @@ import asyncio
 import random
 from decimal import Decimal
 from fractions import Fraction
+from statistics import mean
 
 import pandas as pd
 import pyarrow as pa
@@ -16,11 +17,25 @@ from relay_client.history import book_flows, book_samples
 from tests.support.books import levels_of
 from tests.support.client_world import ready_world
 from tests.support.reader import running_reader
-from tests.support.research import MS, START_NS, made_up_book, order_price, rounded, store_books, store_listings
+from tests.support.research import (
+    MS,
+    START_NS,
+    made_up_book,
+    made_up_market,
+    mid,
+    order_price,
+    quote_of,
+    rounded,
+    run_example,
+    store,
+    store_books,
+    store_listings,
+)
 
 SPOT, LINEAR, INVERSE, UNSIZED = "B/USDT.BINANCE", "B/USDT:USDT.OKX", "B/USD:B.OKX", "C/USDT:USDT.OKX"
 UNITS = {SPOT: {}, LINEAR: {"size": "0.01"}, INVERSE: {"size": 100, "is_inverse": True}}
 BOOKS = {ticker: made_up_book(ticker, seed) for seed, ticker in enumerate([*UNITS, UNSIZED])}
+TRADED = made_up_market(SPOT, 0)
 GRID = {"start": START_NS - 1_000 * MS, "end": START_NS + 14_000 * MS, "unit": "ns", "every": "100ms"}
 TIMES = range(GRID["start"], GRID["end"], 100 * MS)
 DAY_NS = 86_400 * 10**9
@@ -40,6 +55,7 @@ LISTINGS = [
 def world(tmp_path_factory):
     with ready_world(tmp_path_factory.mktemp("books")) as running:
         store_books(running.tables, list(BOOKS.values()))
+        store(running.tables, [TRADED])
         store_listings(running.tables, LISTINGS)
         with running_reader(running.tables) as running.reader:
             yield running
@@ -169,6 +185,22 @@ def test_wrong_arguments_say_what_is_expected(client):
     for side, size, expected in (("bid", {"amount": 1}, "'buy' or 'sell'"), ("buy", {}, "got neither")):
         with pytest.raises(SettingsError, match=expected):
             book.cost(side, **size)
+
+
+def test_the_example_goes_from_a_recording_to_markouts_and_slippage(world, tmp_path):
+    picture = tmp_path / "plots.png"
+    arguments = ("--last", "3h", "--end", "2023-11-15T02:00Z", "--values", "500", "--output", picture)
+    printed = run_example(world, SPOT, *arguments)
+    moves = []
+    for trade in TRADED.stored_trades:
+        before, after = (mid(quote_of(TRADED, trade, offset_ns)[0]) for offset_ns in (0, 1_000 * MS))
+        if before and after:
+            moves.append((after / before - 1) * (10_000 if trade["taker_buy"] else -10_000))
+    assert f"markout after 1s: {mean(moves):.2f} bp, of {len(moves)} of {len(TRADED.stored_trades)} trades" in printed
+    states = filter(None, map(BOOKS[SPOT].at, range(START_NS, START_NS + 1_300_000 * MS, 1_000 * MS)))
+    costs = [float(price - 100) * 100 for state in states if (price := order_price(state.asks, value=500))]
+    assert f"slippage of 500: {mean(costs):.2f} bp, in {len(costs)} of 10800 seconds" in printed
+    assert picture.read_bytes().startswith(b"\x89PNG")
 
 
 def test_the_markets_of_a_past_day_include_those_delisted_since(client):

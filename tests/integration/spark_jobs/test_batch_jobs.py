@@ -11,6 +11,7 @@ from decimal import Decimal
 from pathlib import Path
 from unittest.mock import Mock
 
+import pyarrow.compute as pc
 import pyarrow.parquet as pq
 import pytest
 import tomlkit
@@ -29,6 +30,7 @@ from spark_jobs.cli import command
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.checkpoints import lock_checkpoints
 from tests.support.batches import BASE_NS, BTC, MINUTE_NS, batch, record
+from tests.support.research import START_NS, expected_bars, made_up_market, mid, quote_of, store
 from tests.support.sharded_feeds import FeedLog
 from tests.support.spark import session_on
 from tests.support.stream_jobs import DrivenJob
@@ -162,6 +164,37 @@ def test_the_audit_gives_each_bar_its_verdict(lake: Lake, monkeypatch, capsys):
     assert f"|{BTC}|{day['day']}|4 " in capsys.readouterr().out
 
 
+def test_executors_join_quotes_and_make_bars_as_the_sdk_does(lake: Lake, tmp_path: Path):
+    markets = [made_up_market(f"M{seed}/USDT.BINANCE", seed, has_quote_times=seed < 1) for seed in range(2)]
+    store(lake.settings.tables(), [*markets, made_up_market("LEFT/OUT.BINANCE", 2)])
+    selection = ("--ticker", "M*/USDT", "--ticker", BTC, "--start", "2023-11-14T23:59:45Z", "--json", "--output")
+    start_ns = START_NS + 5 * S
+    joined = lake.run("join-quotes", "--markout", "1s", "--markout", "-1m", *selection, str(tmp_path / "joined"))
+    made = lake.run("trade-bars", "--by", "amount", "--size", "20.5", *selection, str(tmp_path / "bars"))
+    assert f"No trade of {BTC} is stored" in joined.stderr
+    assert len(list((tmp_path / "joined").glob("*.parquet"))) == 2 * len(markets)
+    assert (tmp_path / "bars" / "_SUCCESS").exists()
+
+    assert sum(one["without_quote"] for one in json.loads(joined.stdout)["trades"]) > 0
+    counts = zip(markets, json.loads(joined.stdout)["trades"], json.loads(made.stdout)["bars"], strict=True)
+    for market, trade_counts, bar_counts in counts:
+        trades = [trade for trade in market.stored_trades if trade["time_ns"] >= start_ns]
+        own = pc.field("ticker") == market.ticker
+        rows = pq.read_table(tmp_path / "joined", filters=own).sort_by("trade_number").to_pydict()
+        assert rows["ask_amount"] == [quote_of(market, trade)[0].get("ask_amount") for trade in trades]
+        for name, offset_ns in (("mid_1s", S), ("mid_-1m", -60 * S)):
+            assert rows[name] == [mid(quote_of(market, trade, offset_ns)[0]) for trade in trades]
+        without = rows["quote_clock"].count(None)
+        assert trade_counts == {"ticker": market.ticker, "trades": len(trades), "without_quote": without}
+
+        expected = expected_bars(trades, lambda trade: trade["amount"], Decimal("20.5"))
+        bars = pq.read_table(tmp_path / "bars", filters=own).to_pylist()
+        assert [(bar["last_trade_id"], bar["volume"], bar["closed_by"]) for bar in bars] == [
+            (some[-1]["trade_number"], sum(trade["amount"] for trade in some), reason) for some, reason in expected
+        ]
+        assert bar_counts["ended_by_hole"] == [reason for _, reason in expected].count("hole") > 0
+
+
 def test_a_failure_in_spark_is_reported_in_one_line(lake: Lake):
     lake.trade(BASE_NS, 1, 1)
     lake.commit()
@@ -186,3 +219,18 @@ def test_a_failure_in_spark_is_reported_in_one_line(lake: Lake):
 def test_wrong_options_are_refused_with_the_reason(lake: Lake, arguments, reason):
     with pytest.raises(SettingsError, match=reason):
         lake.run("rebuild-bars", *arguments)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "reason"),
+    [
+        (["join-quotes", "--markout", "soon"], "100ms, 1s"),
+        (["join-quotes", "--ticker", "b*'"], "expected a pattern"),
+        (["join-quotes"], "no table market.ticks"),
+        (["trade-bars", "--by", "value"], "expected --by and --size"),
+        (["trade-bars", "--by", "count", "--size", "1.5"], "--size: expected a whole number"),
+    ],
+)
+def test_wrong_options_of_the_jobs_on_trades_are_refused_with_the_reason(lake: Lake, arguments, reason):
+    with pytest.raises(SettingsError, match=reason):
+        lake.run(*arguments)

@@ -1,0 +1,146 @@
+"""``relay job join-quotes`` and ``trade-bars``: the SDK's functions, on executors that read the files themselves."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.evidence import Span, joined, proved, runs_of, spans_of
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import GAP, QUOTE, TICK
+from relay.protocol.ranges import Range, intersect, subtract
+from relay.tables.bulk import SeriesView
+from relay.tables.feed_reads import FeedReads
+from relay.tables.quote_joins import QuoteJoin, QuoteLookup
+from relay.tables.rows_before import Times
+from relay.tables.series_snapshot import SeriesSnapshot
+from relay.tables.sized_bars import BarMeasure, sized_bars
+from relay.tables.trade_sums import TRADE_COLUMNS
+from spark_jobs.batch.shards import Counts, Output
+
+__all__ = ["JoinJob", "TradeBarsJob", "TradeShard", "bar_shards", "join_shards", "traded_times"]
+
+_DAY_NS = 86_400 * 10**9
+_PAGE_ROWS = 250_000
+
+
+class TradeShard(NamedTuple):
+    """One task.
+
+    Attributes:
+        spans: what is vouched for of the series whose holes matter. They are read before the tables' versions are
+            pinned, so that none speaks of rows that the task does not see.
+    """
+
+    ticker: str
+    span: Range
+    spans: Sequence[Span]
+
+
+@dataclass(frozen=True, slots=True)
+class JoinJob:
+    """Adds quotes and markouts to trades. The views are at one version, whatever is committed while the job runs."""
+
+    trades: SeriesView
+    quotes: SeriesView
+    output: Output
+    join: QuoteJoin
+
+    def run(self, shard: TradeShard) -> Counts:
+        """Write a shard's file, and return its ticker and counts."""
+        counts = Counter[str]()
+        self.output.write(shard.ticker, shard.span.start_ns, self._joined(shard, counts))
+        return shard.ticker, counts
+
+    def _joined(self, shard: TradeShard, counts: Counter[str]) -> Iterator[pa.Table]:
+        snapshot = self.quotes.snapshot()
+
+        def before(within: Range, times: Times, names: Sequence[str]) -> tuple[pa.Table, int]:
+            return snapshot.before(shard.ticker, within, times, _PAGE_ROWS, _columns(QUOTE, names))
+
+        quotes = None
+        for trades in _pages(self.trades.snapshot(), shard, TICK.storage.columns):
+            if quotes is None:
+                quotes = QuoteLookup(before, _proved(snapshot, QUOTE, shard, self.join.quote_span(shard.span)))
+            rows = self.join.apply(trades, quotes)
+            counts.update(trades=len(rows), without_quote=rows["quote_clock"].null_count)
+            yield rows.cast(pa.schema([*TICK.storage.columns, *self.join.columns]))
+
+
+@dataclass(frozen=True, slots=True)
+class TradeBarsJob:
+    """Makes bars by count, amount or value."""
+
+    trades: SeriesView
+    output: Output
+    by: BarMeasure
+    size: Decimal
+
+    def run(self, shard: TradeShard) -> Counts:
+        """Write a ticker's file, and return the ticker and its counts."""
+        counts = Counter[str]()
+        self.output.write(shard.ticker, shard.span.start_ns, self._bars(shard, counts))
+        return shard.ticker, counts
+
+    def _bars(self, shard: TradeShard, counts: Counter[str]) -> Iterator[pa.Table]:
+        snapshot = self.trades.snapshot()
+        missing = subtract(shard.span, _proved(snapshot, TICK, shard, shard.span))
+        trades = _pages(snapshot, shard, _columns(TICK, TRADE_COLUMNS))
+        for bars in sized_bars(shard.ticker, trades, by=self.by, size=self.size, missing=missing):
+            at_holes = pc.sum(pc.equal(bars["closed_by"], "hole")).as_py()
+            counts.update(bars=len(bars), ended_by_hole=at_holes, incomplete=pc.sum(bars["incomplete"]).as_py())
+            yield bars
+
+
+def traded_times(tables: FeedReads, patterns: Iterable[str], within: Range) -> dict[str, Range]:
+    """Return, for the tickers that match, the part of a range from their first stored trade to their last."""
+    stored = (one for pattern in patterns for one in tables.inventory(pattern, kind=TICK.name))
+    return {one.ticker: part for one in stored for part in intersect(within, [one.span])}
+
+
+def join_shards(tables: FeedReads, traded: dict[str, Range], join: QuoteJoin) -> list[TradeShard]:
+    """Return a task for each ticker and day."""
+    shards = []
+    for ticker, span in sorted(traded.items()):
+        spans = _spans(tables, QUOTE, ticker, join.quote_span(span))
+        for day_ns in range(span.start_ns // _DAY_NS * _DAY_NS, span.end_ns, _DAY_NS):
+            [day] = intersect(span, [Range(day_ns, day_ns + _DAY_NS)])
+            near = join.quote_span(day)
+            touching = [one for one in spans if one.start_ns <= near.end_ns and one.end_ns >= near.start_ns]
+            shards.append(TradeShard(ticker, day, touching))
+    return shards
+
+
+def bar_shards(tables: FeedReads, tickers: Iterable[str], within: Range) -> list[TradeShard]:
+    """Return one task for each ticker, because a bar begins where the one before has ended."""
+    return [TradeShard(ticker, within, _spans(tables, TICK, ticker, within)) for ticker in sorted(tickers)]
+
+
+def _spans(tables: FeedReads, kind: Kind, ticker: str, within: Range) -> list[Span]:
+    spans = tables.read_spans(kind, ticker, within=within)
+    return spans_of(spans, tables.read_gaps(ticker) if kind is TICK else GAP.storage.columns.empty_table())
+
+
+def _proved(snapshot: SeriesSnapshot, kind: Kind, shard: TradeShard, within: Range) -> list[Range]:
+    runs, _ = snapshot.runs(shard.ticker, within)
+    neighbors = runs_of(snapshot.neighbors(shard.ticker, within), kind.storage.number)
+    return intersect(within, proved(joined([*runs, *neighbors]), shard.spans))
+
+
+def _pages(snapshot: SeriesSnapshot, shard: TradeShard, columns: pa.Schema) -> Iterator[pa.Table]:
+    left = shard.span
+    while left:
+        rows, end_ns = snapshot.page(shard.ticker, left, _PAGE_ROWS, columns)
+        left = Range(end_ns, left.end_ns)
+        if len(rows):
+            yield rows
+
+
+def _columns(kind: Kind, names: Sequence[str]) -> pa.Schema:
+    return pa.schema(map(kind.storage.columns.field, names))

@@ -1,0 +1,57 @@
+"""What the batch jobs share that read a series on executors and write one Parquet file for each task."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from contextlib import ExitStack
+from dataclasses import dataclass
+from urllib.parse import quote
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from relay.tables.files import file_system
+
+__all__ = ["Counts", "Output", "totals_of"]
+
+Counts = tuple[str, dict[str, int]]
+"""A task's ticker, and what it has counted."""
+
+
+@dataclass(frozen=True, slots=True)
+class Output:
+    """A new folder for Parquet files, or None to write nothing, and the properties of its store."""
+
+    folder: str | None
+    properties: dict[str, str]
+
+    def write(self, ticker: str, start_ns: int, tables: Iterable[pa.Table]) -> None:
+        """Write a task's rows as they come; no file if there are none. A second try writes the same file."""
+        with ExitStack() as opened:
+            writer = None
+            for rows in tables:
+                if self.folder is None or not len(rows):
+                    continue
+                if writer is None:
+                    files, folder = file_system(self.folder, self.properties)
+                    files.create_dir(folder)
+                    name = f"{folder}/{quote(ticker, safe='').replace('%', '_')}-{start_ns:019d}.parquet"
+                    writer = pq.ParquetWriter(name, rows.schema, filesystem=files, compression="zstd")
+                    opened.enter_context(writer)
+                writer.write_table(rows)
+
+    def finish(self) -> None:
+        """Write the file ``_SUCCESS``, which marks a whole output."""
+        if self.folder is not None:
+            files, folder = file_system(self.folder, self.properties)
+            files.create_dir(folder)
+            files.open_output_stream(f"{folder}/_SUCCESS").close()
+
+
+def totals_of(results: Iterable[Counts]) -> list[dict[str, object]]:
+    """Return the summed counts of each ticker that has any."""
+    totals: dict[str, Counter[str]] = {}
+    for ticker, counts in results:
+        totals.setdefault(ticker, Counter()).update(counts)
+    return [{"ticker": ticker, **counts} for ticker, counts in totals.items() if counts]
