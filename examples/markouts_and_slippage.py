@@ -44,9 +44,8 @@ def plot(ticker: str, moves: pd.DataFrame, costs: pd.DataFrame) -> Figure:
     figure = Figure(figsize=(12, 4.5), layout="constrained")
     figure.suptitle(ticker)
     left, right = figure.subplots(1, 2, width_ratios=[2, 3])
-    bars = left.bar(MARKOUTS, moves.mean())
-    left.bar_label(bars, [f"{count:,} trades" for count in moves.count()], fontsize=8)
-    left.set(title="Mean markout of takers", xlabel="time after the trade", ylabel="basis points")
+    left.bar([f"{name}\n{count:,}" for name, count in moves.count().items()], moves.mean())
+    left.set(title="Mean markout of takers", xlabel="time after the trade, and trades counted", ylabel="basis points")
     for name in costs:
         right.plot(costs.index, costs[name], label=name, linewidth=0.8)
     right.xaxis.set_major_formatter(ConciseDateFormatter(right.xaxis.get_major_locator()))

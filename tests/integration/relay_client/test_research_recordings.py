@@ -27,6 +27,8 @@ pytestmark = [pytest.mark.soak, pytest.mark.timeout(600)]
 SPOT = "BTC/USDT.BINANCE"
 PERPETUAL = "BTC/USDT:USDT.BINANCE"
 FILES = {SPOT: "binance-spot-btcusdt-2024.gz", PERPETUAL: "binance-usdm-btcusdt-2024.gz"}
+ALTS = "binance-usdm-alts-2021.gz"
+"""Has trades of perpetuals too. The capture of BTC has theirs in a stream that is not imported."""
 START_NS = 1_723_161_260 * 10**9
 END_NS = START_NS + 330 * 10**9
 SPAN = {"start": START_NS, "end": END_NS, "unit": "ns"}
@@ -42,15 +44,20 @@ class Capture:
     updates: list[dict] = field(default_factory=list)
 
     @classmethod
-    def of(cls, path):
+    def of(cls, path, symbol="btcusdt"):
         capture = cls()
-        streams = {"trade": capture.trades, "bookTicker": capture.quotes, "depth": capture.updates}
+        streams = {
+            "trade": capture.trades,
+            "aggTrade": capture.trades,
+            "bookTicker": capture.quotes,
+            "depth": capture.updates,
+        }
         with gzip.open(path, "rt") as lines:
             for line in lines:
                 head, _, text = line.partition(": ")
                 if "/depth?" in head:
                     capture.snapshot = json.loads(text)
-                elif text.startswith('{"stream"'):
+                elif text.startswith(f'{{"stream":"{symbol}@') and "@kline" not in text:
                     frame = json.loads(text)
                     data = frame["data"] | {"received_ns": int(Decimal(head) * 10**9)}
                     data["time_ns"] = data.get("T", data.get("E", 0)) * MS or data["received_ns"]
@@ -78,11 +85,6 @@ def within(frames):
     return [one for one in frames if START_NS <= one["time_ns"] < END_NS]
 
 
-def traded(capture):
-    """The perpetual's stream has placeholders with the price 0 between its trades."""
-    return [one for one in within(capture.trades) if Decimal(one["p"])]
-
-
 @pytest.fixture(scope="module")
 def captures(recorded_data):
     return {ticker: Capture.of(recorded_data / "books" / name) for ticker, name in FILES.items()}
@@ -91,7 +93,7 @@ def captures(recorded_data):
 @pytest.fixture(scope="module")
 def world(tmp_path_factory, recorded_data):
     with ready_world(tmp_path_factory.mktemp("recordings")) as running:
-        for name in FILES.values():
+        for name in (*FILES.values(), ALTS):
             run_import(ImportRequest([recorded_data / "books" / name], None), running.tables)
         yield running
 
@@ -116,7 +118,7 @@ def test_the_basis_and_the_cost_of_an_order_on_one_grid(client, captures):
 
 @pytest.mark.parametrize("ticker", FILES)
 def test_the_book_before_a_trade_prices_its_amount(client, captures, ticker):
-    trades = sorted(traded(captures[ticker])[:3_000:40], key=lambda trade: trade["time_ns"])
+    trades = sorted(within(captures[SPOT].trades)[:3_000:40], key=lambda trade: trade["time_ns"])
     times = [trade["time_ns"] - 1 for trade in trades]
     samples = client.book_samples(ticker, at=times, unit="ns", depth=50)
     for trade, book, (bids, asks) in zip(trades, samples, captures[ticker].books(times), strict=True):
@@ -124,20 +126,27 @@ def test_the_book_before_a_trade_prices_its_amount(client, captures, ticker):
         assert book.cost("buy", amount=trade["q"]).price == rounded(order_price(asks, amount=trade["q"]))
 
 
-@pytest.mark.parametrize(("ticker", "clock"), [(SPOT, "received_ns"), (PERPETUAL, "time_ns")])
-def test_markouts_are_the_mid_prices_of_the_captured_quotes(client, captures, ticker, clock):
-    quotes = captures[ticker].quotes
-    times = [quote[clock] for quote in quotes]
-    expected = {}
-    for trade in traded(captures[ticker]):
-        quote = quotes[bisect_left(times, trade[clock] + 1_000 * MS) - 1]
-        expected[trade["t"]] = (Decimal(quote["b"]) + Decimal(quote["a"])) / 2
-    rows = client.ticks(ticker, **SPAN, markouts="1s").to_arrow().to_pydict()
-    assert dict(zip(rows["trade_number"], rows["mid_1s"], strict=True)) == expected
+def mids_after(capture, trades, clock):
+    """Return the mid price strictly before one second after each trade; None outside the captured quotes."""
+    times = [quote[clock] for quote in capture.quotes]
+    mids = [None, *((Decimal(quote["b"]) + Decimal(quote["a"])) / 2 for quote in capture.quotes[:-1]), None]
+    return [mids[bisect_left(times, trade[clock] + 1_000 * MS)] for trade in trades]
+
+
+def test_markouts_of_a_spot_market_are_taken_on_the_time_of_receipt(client, captures):
+    rows = client.ticks(SPOT, **SPAN, markouts="1s").to_arrow()
+    assert rows["mid_1s"].to_pylist() == mids_after(captures[SPOT], within(captures[SPOT].trades), "received_ns")
+
+
+def test_markouts_of_a_perpetual_are_taken_on_the_time_of_the_exchange(client, recorded_data):
+    capture = Capture.of(recorded_data / "books" / ALTS, "sushiusdt")
+    rows = client.ticks("SUSHI/USDT:USDT.BINANCE", start="2021-07-22", end="2021-07-24", markouts="1s").to_arrow()
+    assert rows["mid_1s"].to_pylist() == mids_after(capture, capture.trades, "time_ns")
+    assert rows["mid_1s"].null_count < len(rows) / 2
 
 
 def test_bars_by_value_are_those_of_the_captured_trades(client, captures):
-    trades = [trade | {"trade_number": trade["t"]} for trade in traded(captures[SPOT])]
+    trades = [trade | {"trade_number": trade["t"]} for trade in within(captures[SPOT].trades)]
     expected = expected_bars(trades, lambda trade: Decimal(trade["p"]) * Decimal(trade["q"]), 250_000)
     bars = client.trade_bars(SPOT, by="value", size=250_000, **SPAN).to_arrow().to_pylist()
     assert [(bar["last_trade_id"], bar["volume"]) for bar in bars] == [
@@ -150,9 +159,10 @@ def test_a_replay_by_receipt_has_the_order_of_the_captured_lines(client, capture
     items = list(client.replay(topics, **SPAN, clock="receipt", books=True, depth=5))
     received = [one.received_ns for one in items if not (isinstance(one, Book) and one.time_ns == START_NS)]
     assert received == sorted(received)
+    trades = [(one.received_ns, int(one.trade_id)) for one in items if isinstance(one, Tick)]
+    assert trades == [(one["received_ns"], one["t"]) for one in within(captures[SPOT].trades)]
     for ticker, capture in captures.items():
         own = [one for one in items if one.ticker == ticker]
-        assert [int(one.trade_id) for one in own if isinstance(one, Tick)] == [one["t"] for one in traded(capture)]
         quotes = [(one.received_ns, one.sequence) for one in own if isinstance(one, Quote)]
         assert quotes == [(one["received_ns"], one["u"]) for one in within(capture.quotes)]
         by_time = groupby((one for one in own if isinstance(one, Book)), lambda book: book.time_ns)
@@ -171,12 +181,9 @@ def test_the_tasks_of_the_batch_jobs_write_what_the_sdk_returns(world, client, t
         JoinJob(trades, quotes, Output(f"file://{tmp_path}/joined", {}), join).run(shard)
     for shard in bar_shards(tables, tickers, span):
         TradeBarsJob(trades, Output(f"file://{tmp_path}/bars", {}), "count", Decimal(100)).run(shard)
-    for ticker in FILES:
-        own = [("ticker", "=", ticker)]
-        joined = client.ticks(ticker, **SPAN, with_quote=True, markouts="1m").to_arrow()
-        assert pq.read_table(tmp_path / "joined", filters=own).to_pylist() == joined.to_pylist()
-        bars = client.trade_bars(ticker, by="count", size=100, **SPAN).to_arrow()
-        assert pq.read_table(tmp_path / "bars", filters=own) == bars
+    joined = client.ticks(SPOT, **SPAN, with_quote=True, markouts="1m").to_arrow()
+    assert pq.read_table(tmp_path / "joined").to_pylist() == joined.to_pylist()
+    assert pq.read_table(tmp_path / "bars") == client.trade_bars(SPOT, by="count", size=100, **SPAN).to_arrow()
 
 
 def test_the_example_plots_a_real_recording(world, tmp_path):
