@@ -8,13 +8,14 @@ import pyarrow as pa
 import pytest
 
 from relay.errors import SettingsError
-from relay_client import AsyncClient, Book, BookUnavailable, Gap, Tick
+from relay.protocol.ranges import Range
+from relay_client import AsyncClient, Bar, Book, BookUnavailable, Gap, Tick
 from relay_client.history import book_flows, record_pages
 from relay_client.live import stored_pages, tick_player
 from tests.support.books import levels_of
-from tests.support.client_world import ready_world
+from tests.support.client_world import BTC, MINUTE_NS, ready_world
 from tests.support.reader import running_reader
-from tests.support.research import MS, SPAN, made_up_book, made_up_market, store, store_books
+from tests.support.research import MS, SPAN, START_NS, made_up_book, made_up_market, store, store_books
 
 LATENCY_NS = 40 * MS
 
@@ -82,6 +83,18 @@ def test_rows_without_a_time_of_receipt_are_refused_at_once_or_take_the_latency(
     replay = client.replay([MIXED.ticker, FAR.ticker], **SPAN, clock="receipt", latency="40ms")
     rows = pa.Table.from_batches(replay.batches(max_rows=7)).select(["ticker", "trade_id"]).to_pylist()
     assert rows == [{"ticker": one["ticker"], "trade_id": str(one["trade_number"])} for one in expected]
+
+
+def test_a_bar_comes_the_latency_after_its_end(world):
+    end_ns = START_NS - 40_000 * MS
+    minute = Range(end_ns - MINUTE_NS, end_ns)
+    world.manager.store(minute)
+    span = {"start": minute.start_ns, "end": end_ns + MINUTE_NS - 1, "unit": "ns"}
+    with world.client() as client:
+        played = list(client.replay([f"{BTC}|ohlc:1m", f"{FAR.ticker}|book"], **span, clock="receipt", latency="45s"))
+    [place] = [index for index, item in enumerate(played) if isinstance(item, Bar)]
+    due_ns = end_ns + 45_000 * MS
+    assert 0 < place == sum(state.received_ns < due_ns for state in BOOKS[1].states) < len(played) - 1
 
 
 def strategy(feed):

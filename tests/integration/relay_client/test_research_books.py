@@ -10,7 +10,10 @@ import pandas as pd
 import pyarrow as pa
 import pytest
 
+from relay.access.table import Caller, User
 from relay.errors import PeerError, SettingsError
+from relay.protocol.v1.read_pb2 import ReadRequest
+from relay.reader.policy import ReadPolicy
 from relay.tables.reader import open_tables
 from relay_client import AsyncClient
 from relay_client.history import book_flows, book_samples
@@ -238,5 +241,7 @@ def test_past_markets_say_from_when_they_are_known(client):
 
 
 def test_past_markets_are_narrowed_to_a_users_ticker_list(world):
-    found = open_tables(world.tables).markets_at(START_NS + 9 * DAY_NS, allowed=["OLD/*"])
+    request = ReadRequest(kind="MARKETS_AT", start=START_NS, allowed=["*"])
+    ReadPolicy().check(Caller("ann", User(mark="a" * 15, roles=["read"], tickers=["OLD/*"])), request, 0)
+    found = open_tables(world.tables).markets_at(request.start, allowed=request.allowed)
     assert {one.market_id for one in found} == {"OLD/USDT.BINANCE"}

@@ -61,7 +61,7 @@ class ArrivalClock:
                 f"{format_ns(int(times[is_received.argmin()]))} was fetched, or imported without one; "
                 'state how long such rows would have taken to arrive, such as latency="50ms", or use clock="exchange"'
             )
-        return np.where(is_received, received, times + (self.latency_ns or 0))
+        return np.asarray(np.where(is_received, received, times + (self.latency_ns or 0)), np.int64)
 
     def survey(self, pages: Iterable[pa.Table], holes: Sequence[Range]) -> Arrivals:
         """Go through the times of a range's rows, which come ascending in pages that are not empty."""

@@ -75,7 +75,8 @@ class Window:
 
     def times(self) -> np.ndarray:
         """Return, for each item in order, the time at which it is played."""
-        return np.concatenate([page.times[start:end] for page, start, end in self.parts])[self.order]
+        times: np.ndarray = np.concatenate([page.times[start:end] for page, start, end in self.parts])
+        return times.take(self.order)
 
     def turns(self) -> np.ndarray:
         """Return, for each item in order, the index of its part."""
