@@ -40,7 +40,7 @@ RANGE = {"start": START, "end": END}
 def small_pages(monkeypatch):
     monkeypatch.setattr(data_files, "_GROUP_ROWS", 40)
     monkeypatch.setattr(data_files, "_OWN_GROUP_ROWS", 30)
-    monkeypatch.setattr("relay.tables.row_groups._CONSTANT_ROWS_MIN", 30)
+    monkeypatch.setattr("relay.tables.row_groups._LARGE_ROWS_MIN", 30)
     monkeypatch.setattr(stored_batches, "PAGE_ROWS", 90)
     monkeypatch.setattr(stored_pages, "_PAGE_ROWS", 40)
     monkeypatch.setattr(tracks, "_WINDOW_ROWS", 100)
