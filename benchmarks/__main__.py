@@ -18,6 +18,7 @@ NAMES = (
     "stored",
     "research",
     "collector",
+    "archives",
     "aged",
     "object_store",
     "import_files",

@@ -1,4 +1,4 @@
-"""A Binance with an archive, which answers after 100 ms: ``python -m benchmarks.archive_exchange FOLDER PORT``."""
+"""Binance and Bybit with archives, answering after 100 ms: ``python -m benchmarks.archive_exchange FOLDER PORT``."""
 
 from __future__ import annotations
 
@@ -21,6 +21,16 @@ START_MS, DAY_MS, TRADES_A_DAY = 1_672_531_200_000, 86_400_000, 1_000_000
 """The year 2023."""
 _DELAY_S = 0.1
 _MINUTE_MS = 60_000
+_CONTRACT = {
+    "symbol": "BTCUSDT",
+    "status": "Trading",
+    "contractType": "LinearPerpetual",
+    "baseCoin": "BTC",
+    "quoteCoin": "USDT",
+    "settleCoin": "USDT",
+    "priceFilter": {"tickSize": "0.1"},
+    "lotSizeFilter": {"qtyStep": "0.001"},
+}
 
 
 def _candle(start_ms: int) -> list[object]:
@@ -94,9 +104,15 @@ async def _answer(request: web.Request) -> web.StreamResponse:
             {"filterType": "LOT_SIZE", "stepSize": "0.00001"},
         ]
         market = {"symbol": "BTCUSDT", "baseAsset": "BTC", "quoteAsset": "USDT", "status": "TRADING"}
-        return web.json_response({"symbols": [market | {"filters": filters, "isSpotTradingAllowed": True}]})
+        markets = [market | {"filters": filters, "isSpotTradingAllowed": True}]
+        limit = {"rateLimitType": "REQUEST_WEIGHT", "interval": "MINUTE", "intervalNum": 1, "limit": 6_000}
+        return web.json_response({"symbols": markets, "rateLimits": [limit]})
+    if name == "instruments-info":
+        is_listed = query["category"] == "linear" and "status" not in query
+        return web.json_response({"retCode": 0, "result": {"list": [_CONTRACT] if is_listed else []}})
     if name == "time":
-        return web.json_response({"serverTime": time.time_ns() // 10**6})
+        now_ms = time.time_ns() // 10**6
+        return web.json_response({"serverTime": now_ms, "retCode": 0, "time": now_ms})
     return web.FileResponse(Path(sys.argv[1], name))
 
 

@@ -17,7 +17,6 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from benchmarks.collector_fetches import measure_fetches
 from benchmarks.report import Report
 from benchmarks.trades import DAY_NS, START_NS, announced, invented
 from relay.observability import Counters
@@ -44,12 +43,10 @@ def run(*, quick: bool) -> Report:
     report = Report(
         "collector",
         str(__doc__).splitlines()[0],
-        layout="the archive's writer, maintenance and the SDK in one process; a gateway names the tables. "
-        "Fetches go through `relay up` with Kafka, from a stand-in that answers after 100 ms",
+        layout="the archive's writer, maintenance and the SDK in one process; a gateway names the tables",
         durability="every file is synced before its commit",
     )
     _months_of_commits(report, quick=quick)
-    measure_fetches(report, quick=quick)
     return report
 
 

@@ -26,6 +26,7 @@ nav:
       - docs/events.md
       - docs/notifications.md
       - docs/exchanges.md
+      - docs/public-archives.md
   - Other tools:
       - docs/web.md
       - docs/files.md

@@ -78,7 +78,8 @@ def _support(name: str, segment: str, part: ExchangeDefinition[Any]) -> list[str
     kinds = ["no" if kind not in served else "recorded" if kind in recorded else "stand-in" for kind in _SHOWN_KINDS]
     has_past = part.open_past is not None or part.past_side(context, host) is not None
     book = _FACTS["books"].get(label) or _FACTS["books"].get(name, "")
-    return [label, *kinds, repair, "yes" if has_past else "no", book]
+    past = "yes" if has_past else "from its archive" if "tick" in part.past else "no"
+    return [label, *kinds, repair, past, book]
 
 
 def _type_name(kind: pa.DataType) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import closing
 from functools import partial
 from typing import TypeVar
 
@@ -24,15 +25,17 @@ from ingestors.engine.history.commands import (
     Finish,
     Wait,
 )
+from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import statistics_records
 from ingestors.engine.markets.listings import market_record
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.retry import GiveUp, Park, RetryPolicy
 from ingestors.engine.slots.job_state import JobResult
-from ingestors.engine.values import BARS, Listing
+from ingestors.engine.values import BARS, BarsPage, Listing
 from ingestors.exchanges.archives import LONG_FETCH_REQUESTS, ArchivedBars
 from ingestors.exchanges.exchange import Exchange
 from ingestors.log_writer import AttemptLog, Progress
+from ingestors.pages_ahead import PagesAhead
 from ingestors.past_fetch import PastFetch
 from ingestors.running_bar import RunningBar
 from ingestors.segments import ask_segments
@@ -54,6 +57,9 @@ _LOG = structlog.get_logger(__name__)
 T = TypeVar("T")
 _Type = work_pb2.DataRequest
 _RUNNING_SHARED_NS = 1_000_000_000
+_PAGES_AHEAD_MAX = 8
+_BURST_WEIGHT_A_PAGE = 100
+"""Guessed pages take only a small part of a budget, so that gap fills never queue behind them."""
 _TOPICS = {
     _Type.SYMBOLS: SYMBOL_TOPIC,
     _Type.STATISTICS: TICKER_STATS_TOPIC,
@@ -225,7 +231,9 @@ class JobRunner:
         if archive and listing and not params.refresh and not params.HasField("limit"):
             files = archive.bars(listing, Range(params.start_time, params.end_time), now_ns=self._clock.wall_ns())
         advice = _archive_advice(exchange, params)
-        result = await self._drive(exchange, listing, engine, deque(commands), attempt, files, advice)
+        pages = _pages_ahead(exchange, listing, request, now_ns=self._clock.wall_ns())
+        with closing(pages):
+            result = await self._drive(exchange, listing, engine, deque(commands), attempt, files, pages, advice)
         self._report(request, engine, result)
         return result
 
@@ -237,6 +245,7 @@ class JobRunner:
         commands: deque[Command],
         attempt: AttemptLog,
         files: ArchivedBars | None,
+        pages: PagesAhead,
         advice: str,
     ) -> JobResult:
         archived: list[Range] = []
@@ -256,7 +265,7 @@ class JobRunner:
                 # No request is awaited between these pages, and this loop carries the live ticks.
                 await asyncio.sleep(0)
             else:
-                commands.extend(await self._answer(exchange, listing, engine, command, attempt))
+                commands.extend(await self._answer(exchange, listing, engine, command, attempt, pages))
                 attempt.notify(engine.notice(self._clock.wall_ns()) or advice)
 
     async def _answer(
@@ -266,6 +275,7 @@ class JobRunner:
         engine: HistoryEngine,
         command: FetchClock | FetchBars | FetchTrades | FindListing,
         attempt: AttemptLog,
+        pages: PagesAhead,
     ) -> list[Command]:
         """Ask the exchange what the engine wants to know; a failure becomes the attempt's end."""
         assert listing is not None  # noqa: S101 - the engine asks only after it was started with one
@@ -277,7 +287,7 @@ class JobRunner:
                 return engine.on_clock(server_ns, self._clock.wall_ns())
             if isinstance(command, FetchBars):
                 bars_wanted = command.wanted
-                bars = await self._call(lambda: adapter.fetch_bars_page(known, bars_wanted))
+                bars = await self._call(lambda: pages.page(bars_wanted))
                 return engine.on_bars(bars, bars_wanted, self._clock.wall_ns())
             if isinstance(command, FetchTrades):
                 trades_wanted = command.wanted
@@ -371,6 +381,20 @@ def _name_sources(batch: market_pb2.OHLCBatch, exchange: Exchange, archived: Seq
     if archived and exchange.past and exchange.past.archive:
         batch.archive = exchange.past.archive.source
         batch.archived.extend(to_wire(archived))
+
+
+def _pages_ahead(
+    exchange: Exchange, listing: Listing | None, request: work_pb2.DataRequest, *, now_ns: int
+) -> PagesAhead:
+    async def fetch(wanted: BarsWanted) -> BarsPage:
+        assert listing is not None  # noqa: S101 - the engine asks only after it was started with one
+        return await exchange.adapter.fetch_bars_page(listing, wanted)
+
+    params = request.historical
+    pages_max = 0
+    if exchange.gate is not None and not params.HasField("limit"):
+        pages_max = min(_PAGES_AHEAD_MAX, exchange.gate.budget.limits.burst_weight // _BURST_WEIGHT_A_PAGE)
+    return PagesAhead(fetch, pages_max=pages_max, end_ns=min(params.end_time, now_ns))
 
 
 def _archive_advice(exchange: Exchange, params: work_pb2.HistoricalParams) -> str:

@@ -160,7 +160,8 @@ class IngestorSettings(_Base):
     def _check_public_data(cls, names: tuple[str, ...]) -> tuple[str, ...]:
         for name in names:
             if name not in PUBLIC_DATA:
-                raise ValueError(f"expected {' or '.join(PUBLIC_DATA)}, got {name!r}{nearest(name, list(PUBLIC_DATA))}")
+                known = list(PUBLIC_DATA)
+                raise ValueError(f"expected one of {', '.join(known)}, got {name!r}{nearest(name, known)}")
         return names
 
     @model_validator(mode="before")

@@ -20,17 +20,20 @@ from click.testing import CliRunner
 
 from ingestors.clock import system_clock
 from ingestors.doctor import examination, run
-from ingestors.doctor.history import judge_clock
+from ingestors.doctor.findings import Findings
+from ingestors.doctor.history import HistoryChecks, judge_clock
 from ingestors.exchanges.binance import fills
 from ingestors.exchanges.binance import socket as binance_socket
 from ingestors.exchanges.binance.stand_in.sbe import SIMULATED_KEY
 from ingestors.settings import IngestorSettings
+from ingestors.simulation import archive_files
 from ingestors.simulation.captures import is_capture, load_captures
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind
 from relay.cli.doctor import command
 from relay.errors import SettingsError
+from tests.support.ingestors import bench
 from tests.support.live import SECOND_NS, lift_budget
 from tests.support.simulated import GENEROUS
 from tests.support.stand_in import in_loop, stand_in
@@ -65,6 +68,41 @@ async def examine(url, *names, settings=None, **more):
     given = IngestorSettings(simulation_url=url, **settings or {})
     more = {"listen_ns": SECOND_NS // 2, "deadline_seconds": 300} | more
     return {(one.exchange, one.name): one for one in await run.examine(given, names, **more)}
+
+
+@pytest.mark.parametrize(
+    ("ticker", "switch", "kinds"),
+    [
+        ("BTC/USDT.BYBIT", "bybit-archive", ["tick", "book"]),
+        ("BTC/USDT:USDT.OKX", "okx-archive", ["tick", "book", "funding"]),
+        ("BTC/USD:BTC.DERIBIT", "deribit-archive", ["tick"]),
+        ("BTC/USDT:USDT.BINANCE", "binance-archive", ["tick", "funding", "openinterest", "mark", "index"]),
+    ],
+)
+@in_loop
+async def test_each_archive_that_is_switched_on_is_checked(ticker, switch, kinds, monkeypatch):
+    monkeypatch.setattr(archive_files, "_DETAILED_NS", SECOND_NS)
+    monkeypatch.setattr(archive_files, "_SUMMED_NS", archive_files.DAY_NS)
+
+    async def states(*switches):
+        used = bench(ticker.rpartition(".")[2], simulation_url=server.url, public_data=switches)
+        exchange = used.exchange.of(ticker)
+        found = Findings("", deadline=asyncio.get_running_loop().time() + 300)
+        try:
+            listing = await exchange.markets.find(ticker)
+            checks = HistoryChecks(exchange, listing, now_ns=time.time_ns(), clock=system_clock())
+            for name, check in checks.archives(listing):
+                await found.check(name, check())
+        finally:
+            await used.exchange.close()
+        return {one.name: one.state for one in found.all()}
+
+    async with SimulatedExchange(limits=GENEROUS) as server:
+        assert await states() == {}
+        assert await states(switch) == {f"{kind} archive": "ok" for kind in kinds}
+        for path in ("*.zip", "*.gz", "/history/*"):
+            server.faults.add(HttpFault(kind=FaultKind.HTML, status=404, path=path))
+        assert await states(switch) == {f"{kind} archive": "wrong" for kind in kinds}
 
 
 def not_ok(found):

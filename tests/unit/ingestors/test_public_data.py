@@ -37,7 +37,7 @@ def test_only_named_hosts_and_explicit_urls_are_used(given, hosts):
 
 
 def test_an_unknown_name_is_refused_with_the_known_ones():
-    with pytest.raises(ValidationError, match=r"expected binance\.vision or binance-archive, got 'binance'"):
+    with pytest.raises(ValidationError, match=r"expected one of binance\.vision, binance-archive, .*, got 'binance'"):
         IngestorSettings(public_data=["binance"])
 
 

@@ -220,7 +220,7 @@ class StoredCalls:
             speed: seconds of market time per second; unlimited by default.
             numbers: ``decimal``, or ``scaled`` integers with their decimals.
             timeout: seconds for each read.
-            fetch: first ask the exchanges for the ticks that are missing.
+            fetch: first ask the exchanges for the ticks and books that are missing.
             clock: ``receipt`` plays all topics in the order in which the ingestor received them.
             latency: with that clock, how long after their exchange time rows without a time of receipt arrive, such
                 as ``50ms``. Without it, fetched rows, bars and such imported rows are refused.

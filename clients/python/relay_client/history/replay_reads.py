@@ -119,7 +119,7 @@ class ReplayReads:
         if name not in self._opened:
             # The evidence of all tickers is read at once, and before any row.
             kind, tickers = checked_kind(name), [str(one.ticker) for one in self._topics if one.kind == name]
-            if self._fetch and kind is TICK:
+            if self._fetch and kind in (TICK, BOOK):
                 for one in tickers:
                     yield from fetch_rows(context, one, kind, self._span, timeout_s=timeout_s)
             reports = yield from read_reports(context, kind, tickers, self._span, timeout_s=timeout_s)

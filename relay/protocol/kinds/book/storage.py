@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import accumulate, chain, pairwise
+from itertools import accumulate, pairwise
+from operator import attrgetter
 from typing import Any
 
 import numpy as np
@@ -41,8 +42,13 @@ def _to_columns(messages: Sequence[BookUpdate]) -> dict[str, Any]:
     columns |= {"kind": [_KINDS.get(one.kind) for one in messages], "reason": [one.reason or None for one in messages]}
     if None in columns["kind"] or max(columns["price_decimals"] + columns["amount_decimals"]) > STORED_DECIMALS:
         raise ValueError(f"expected a known kind of update with at most {STORED_DECIMALS} decimals")
+    # Merging joins the lists, so that no level becomes a Python object.
+    merged = BookUpdate()
+    for one in messages:
+        merged.MergeFrom(one)
     for side in ("bid", "ask"):
-        (offsets, steps), (others, amounts) = (_lists(messages, f"{side}_{name}") for name in ("prices", "amounts"))
+        offsets, steps = _lists(messages, merged, f"{side}_prices")
+        others, amounts = _lists(messages, merged, f"{side}_amounts")
         # The sums may wrap around, but their differences within a row do not.
         sums = np.concatenate(([0], np.cumsum(steps)))
         prices = sums[1:] - np.repeat(sums[offsets[:-1]], np.diff(offsets))
@@ -53,13 +59,12 @@ def _to_columns(messages: Sequence[BookUpdate]) -> dict[str, Any]:
     return columns
 
 
-def _lists(messages: Sequence[BookUpdate], name: str) -> tuple[Any, Any]:
-    lists = [getattr(one, name)[:] for one in messages]
-    offsets = np.cumsum([0, *map(len, lists)])
-    try:
-        return offsets, np.fromiter(chain.from_iterable(lists), np.int64, offsets[-1])
-    except OverflowError as error:
-        raise ValueError(f"expected amounts of at most {INT64_MAX} units") from error
+def _lists(messages: Sequence[BookUpdate], merged: BookUpdate, name: str) -> tuple[Any, Any]:
+    lengths = np.fromiter(map(len, map(attrgetter(name), messages)), np.int64, len(messages))
+    values = np.asarray(getattr(merged, name))
+    if len(values) and values.max() > INT64_MAX:
+        raise ValueError(f"expected amounts of at most {INT64_MAX} units")
+    return np.append(0, np.cumsum(lengths)), values.astype(np.int64)
 
 
 def _to_row(message: BookUpdate) -> dict[str, Any]:
