@@ -105,8 +105,8 @@ async def _answer(request: web.Request) -> web.StreamResponse:
         ]
         market = {"symbol": "BTCUSDT", "baseAsset": "BTC", "quoteAsset": "USDT", "status": "TRADING"}
         markets = [market | {"filters": filters, "isSpotTradingAllowed": True}]
-        limit = {"rateLimitType": "REQUEST_WEIGHT", "interval": "MINUTE", "intervalNum": 1, "limit": 6_000}
-        return web.json_response({"symbols": markets, "rateLimits": [limit]})
+        weight = {"rateLimitType": "REQUEST_WEIGHT", "interval": "MINUTE", "intervalNum": 1, "limit": 6_000}
+        return web.json_response({"symbols": markets, "rateLimits": [weight]})
     if name == "instruments-info":
         is_listed = query["category"] == "linear" and "status" not in query
         return web.json_response({"retCode": 0, "result": {"list": [_CONTRACT] if is_listed else []}})

@@ -149,6 +149,9 @@ class BookSource(Protocol):
 class MarketSource(Protocol):
     """One market's trades, addressed by position from its first trade, and its candles."""
 
+    def __hash__(self) -> int:
+        """By identity, so that what is rendered from it can be cached."""
+
     @property
     def listing(self) -> SimulatedListing:
         """The market's facts."""
