@@ -221,8 +221,10 @@ def _is_unrevealed(world, market, trade):
 
 
 def _may_be_mute(world, feed, time_ns):
-    """Polls of a quiet market are up to ten minutes apart."""
-    patience = 11 * MINUTE if world.markets[split_feed(feed)[0]].pause > 5 * SECOND else 2 * MINUTE
+    """Polls of a quiet market are up to ten minutes apart, and a market that was delisted has looked quiet to one."""
+    market = world.markets[split_feed(feed)[0]]
+    was_delisted = len(market.served) < len(market.trades)
+    patience = 11 * MINUTE if market.pause > 5 * SECOND or was_delisted else 2 * MINUTE
     return any(0 <= time_ns - muted_ns < patience for muted_ns in world.faults.muted.get(feed, ()))
 
 
