@@ -146,7 +146,7 @@ def fetch_rows(
     )
     fields = {"type": SubmitHistoricalRequest.PAST, "kind": kind.name}
     ends = yield from _run(run, [new_request(context, cost.ticker, one, **fields) for one in cost.ranges])
-    warnings = dict.fromkeys(f"{end.error_code}: {end.error_message}" for end in ends if _is_short(end))
+    warnings = dict.fromkeys(f"{end.error_code}: {end.error_message}" for end in ends if _is_short(end, kind))
     rows = max(cost.rows, sum(end.row_count for end in ends))
     return replace(cost, rows=rows, warning="; ".join(warnings))
 
@@ -226,9 +226,9 @@ def _run(run: RequestRun, requests: Sequence[SubmitHistoricalRequest]) -> Flow[l
     return ends
 
 
-def _is_short(end: HistoryReadyNotification) -> bool:
-    """The last moments of a quiet market cannot be proved yet, so they cause no warning."""
-    is_tail = len(end.missing) == 1 and end.missing[0].start > end.completed_at - 600 * 10**9
+def _is_short(end: HistoryReadyNotification, kind: Kind) -> bool:
+    """The last moments of a quiet market cannot be proved yet, so they cause no warning. A book's await a file."""
+    is_tail = kind is not BOOK and len(end.missing) == 1 and end.missing[0].start > end.completed_at - 600 * 10**9
     return bool(end.error_code and end.missing) and not (is_tail and end.error_code == ErrorCode.NO_DATA)
 
 
