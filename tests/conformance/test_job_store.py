@@ -26,6 +26,7 @@ from relay.manager.engine.commands import (
     SaveRecording,
     SaveTrigger,
 )
+from relay.manager.engine.evidence import Evidence
 from relay.manager.engine.model import (
     Assignment,
     HistoryRequest,
@@ -40,6 +41,7 @@ from relay.manager.ports import JobStore
 from relay.manager.store_sqlite import SCHEMA_VERSION, SqliteJobStore
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import trigger_pb2
+from relay.protocol.v1.market_pb2 import OHLC
 from relay.protocol.v1.recording_pb2 import Recording
 from relay.protocol.v1.user_event_pb2 import InboxQuery
 from tests.support.accelerator import accelerator
@@ -362,3 +364,12 @@ def test_a_table_of_version_4_gains_an_inbox_and_keeps_its_jobs(tmp_path: Path) 
     with closing(SqliteJobStore(path)) as migrated:
         migrated.commit([AddEvent(1, "a", "x", b"")])
         assert (migrated.load().jobs, migrated.inbox.head_ns()) == ((JOB,), 1)
+
+
+def test_the_evidence_of_an_ended_job_is_not_replicated():
+    accelerator()
+    from relay.manager.cluster.codec import decode_batch, encode_batch
+
+    [command] = encode_batch([replace(end(), evidence=Evidence("j", 1, (), bar=OHLC()))])
+    assert b"evidence" not in command
+    assert decode_batch(command[2:]) == [end()]

@@ -25,7 +25,9 @@ class Prune:
     ended_before_ns: int
 
 
-_CONFIG = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64", extra="forbid")
+_CONFIG = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64", extra="forbid", arbitrary_types_allowed=True)
+_NOT_STORED = {"__all__": {"evidence"}}
+"""What only the leader needs of an ended job. It holds messages that have no JSON form."""
 # Each change is wrapped in a list, because pydantic takes no configuration for a bare dataclass.
 _ADAPTERS: dict[bytes, TypeAdapter[Any]] = {
     kind.__name__.encode(): TypeAdapter(list[kind], config=_CONFIG)  # type: ignore[valid-type]
@@ -36,7 +38,7 @@ _ADAPTERS: dict[bytes, TypeAdapter[Any]] = {
 def encode_batch(changes: Sequence[Change | Prune]) -> list[bytes]:
     """Return the commands of a batch: version, flags, and a part of its lines."""
     named = ((type(change).__name__.encode(), change) for change in changes)
-    text = b"\n".join(name + b" " + _ADAPTERS[name].dump_json([change]) for name, change in named)
+    text = b"\n".join(name + b" " + _ADAPTERS[name].dump_json([change], exclude=_NOT_STORED) for name, change in named)
     starts = range(0, max(1, len(text)), _PART_BYTES)
     return [
         bytes((VERSION, FIRST * (at == 0) | LAST * (at == starts[-1]))) + text[at : at + _PART_BYTES] for at in starts
