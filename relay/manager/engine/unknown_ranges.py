@@ -42,8 +42,9 @@ class UnknownRanges:
         known = self._series.pop((job.ticker, job.period_seconds), [])
         settled = Range(0, last.fetched_at_ns - last.settling_seconds * NANOSECONDS)
         if job.limit and last.total_rows:
-            # The attempt may have stopped at its limit, and then says nothing of the time after its rows.
-            settled = Range(0, min(settled.end_ns, max((span.end_ns for span in evidence.covered), default=0)))
+            # The attempt may have stopped at its limit, and then says nothing of the time after its rows. Later
+            # coverage may be that of earlier fetches, so only the first stretch counts.
+            settled = Range(0, min(settled.end_ns, min((span.end_ns for span in evidence.covered), default=0)))
         found = []
         for span in intersect(settled, missing_of(job, evidence, job.fetch)) if last.error_code in _CODES else ():
             before_ns = max((one.wait_ns for one in known if intersect(span, [one.span])), default=0)
