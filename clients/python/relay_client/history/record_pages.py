@@ -70,11 +70,15 @@ class RecordPages:
         if not span:
             return
         page, end_ns = read_from(span.start_ns)
-        with ThreadPoolExecutor(1, "relay-pages") as ahead:
+        ahead = ThreadPoolExecutor(1, "relay-pages")
+        try:
             while end_ns < span.end_ns:
                 coming = ahead.submit(read_from, end_ns)
                 if len(page):
                     yield page
                 page, end_ns = coming.result()
+        finally:
+            # The garbage collector may close an abandoned generator in any thread, also in the pool's own.
+            ahead.shutdown(wait=False)
         if len(page):
             yield page
