@@ -18,7 +18,7 @@ from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST
 from relay.protocol.ranges import Range
 
-__all__ = ["PAST"]
+__all__ = ["API_FUNDING", "PAST"]
 
 _MILLISECOND_NS = 10**6
 _PAGE_ROWS = 100
@@ -51,8 +51,11 @@ async def _candles(kind: Kind, rest: RestSide, listing: Listing, within: Range) 
     return read_page(await _rows(rest, path, query, weight=2), partial(price_candle, kind))
 
 
+API_FUNDING = CcxtFunding(_PAGE_ROWS, end="after")
+
+
 def _open_funding(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
-    return [*open_funding_files(context, rest), *CcxtFunding(_PAGE_ROWS, end="after")(context, rest)]
+    return [*open_funding_files(context, rest), *API_FUNDING(context, rest)]
 
 
 def _open_samples(_context: AdapterContext[Any], rest: RestSide) -> list[GridPages]:

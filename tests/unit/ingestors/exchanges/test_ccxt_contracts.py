@@ -13,6 +13,7 @@ from ingestors.exchanges.bybit.rest import BybitAdapter
 from ingestors.exchanges.ccxt.rest import open_ccxt
 from ingestors.exchanges.deribit.rest import DeribitAdapter
 from ingestors.exchanges.hyperliquid.rest import HyperliquidAdapter
+from ingestors.exchanges.okx.past import API_FUNDING
 from ingestors.exchanges.okx.rest import OkxAdapter
 from ingestors.exchanges.registry import definition_of, segment_of
 from relay.protocol.contracts import AmountUnit, matches_market
@@ -192,6 +193,8 @@ def test_funding_history_has_the_rate_that_was_paid_and_is_asked_for_with_both_b
         try:
             within = Range(MS * 10**6, (MS + 9_000_000) * 10**6)
             funding = definition_of(answer.__name__.upper()).of_segment(segment_of(ticker)).past["funding"]
+            # OKX's opener puts its archive before this source.
+            funding = API_FUNDING if answer is okx else funding
             return await funding.page(adapter, (await adapter.markets())[ticker], within)
         finally:
             await adapter.close()

@@ -10,7 +10,8 @@ from relay.config.exchanges import registered_exchanges
 
 pro = pytest.importorskip("ccxt.pro")
 CCXT_IDS = {"COINBASE": ("coinbase", "coinbaseexchange")}
-UNKNOWN_TO_CCXT = {"stream-sbe.binance.com"}
+ARCHIVES = {"public.bybit.com", "quote-saver.bycsi.com", "history.deribit.com"}
+UNKNOWN_TO_CCXT = {"stream-sbe.binance.com", *ARCHIVES}
 
 
 def address(url):
