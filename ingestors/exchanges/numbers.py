@@ -21,6 +21,7 @@ __all__ = [
     "increment",
     "number",
     "optional_number",
+    "plain_numbers",
     "read_bars",
     "read_trades",
     "seconds_ns",
@@ -29,6 +30,7 @@ __all__ = [
 
 _NANOSECONDS = Decimal(10**9)
 _WHOLE = re.compile(r"-?[0-9]{1,30}", re.ASCII)
+_PLAIN_COLUMN = re.compile(r"(?:[0-9]{1,30}+(?:\.[0-9]{1,30}+)?+,)*+", re.ASCII)
 
 
 def decode_json(text: str | bytes, *, object_hook: Callable[[Any], Any] | None = None) -> object:
@@ -61,6 +63,18 @@ def number(value: object) -> Decimal:
 def optional_number(value: object) -> Decimal | None:
     """Return the number, or None when the exchange sent none."""
     return None if value is None or value == "" else number(value)
+
+
+def plain_numbers(texts: Sequence[str]) -> list[Decimal]:
+    """Return what :func:`number` would for a whole column of texts such as ``12.50``, at a fraction of its cost.
+
+    Raises:
+        ValueError, TypeError: a value has another form, and the column must be read value by value.
+    """
+    joined = ",".join([*texts, ""])
+    if joined.count(",") != len(texts) or _PLAIN_COLUMN.fullmatch(joined) is None:
+        raise ValueError("expected numbers without sign or exponent")
+    return list(map(Decimal, texts))
 
 
 def increment(value: object) -> Decimal | None:

@@ -9,6 +9,7 @@ could not be proven in so many rounds::
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from ingestors.engine.history.absence import (
@@ -256,13 +257,13 @@ class BarsReader:
         stretch.answered.add(question)
         reach = Range(self._from_ns(placed, wanted), self._reach_ns(placed, wanted))
         length_ns = wanted.period_seconds * NANOSECONDS
-        empties = subtract(reach, [Range(b, b + length_ns) for b in buckets])
+        empties = subtract(reach, _bucket_ranges(buckets, length_ns))
         self._absence.deny(empties)
         if wanted.period_seconds != self._period_seconds:
             self._absence.note_longer(wanted.period_seconds, empties)
 
     def _gaps(self, stretch: _Stretch, empty: list[Range]) -> list[Range]:
-        known = [Range(b, b + self._period_ns) for b in (*stretch.bars, *stretch.bad)]
+        known = _bucket_ranges({*stretch.bars, *stretch.bad}, self._period_ns)
         return subtract(stretch.span, [*known, *empty, self._trailing_edge(known)])
 
     def _trailing_edge(self, known: list[Range]) -> Range:
@@ -349,7 +350,7 @@ class BarsReader:
 
     def _count_proven_gaps(self, covered: list[Range], stretch: _Stretch) -> None:
         least_ns = self._period_ns * (1 if self._capabilities.sends_empty_buckets else _GAP_BUCKETS_MIN)
-        known = [Range(b, b + self._period_ns) for b in stretch.bars]
+        known = _bucket_ranges(stretch.bars, self._period_ns)
         known.append(self._trailing_edge(known))
         proven = [gap for part in covered for gap in subtract(part, known)]
         self._counts.gaps += sum(gap.end_ns - gap.start_ns >= least_ns for gap in proven)
@@ -359,3 +360,10 @@ class BarsReader:
         self._counts.rounded += placed.rounded if is_main else 0
         self._counts.doubled += placed.doubled
         self._counts.outside += placed.before + placed.after if is_main else 0
+
+
+def _bucket_ranges(starts_ns: Collection[int], period_ns: int) -> list[Range]:
+    """Return the time of distinct buckets: one range if none between them is absent, as in nearly every page."""
+    if starts_ns and max(starts_ns) - min(starts_ns) == (len(starts_ns) - 1) * period_ns:
+        return [Range(min(starts_ns), max(starts_ns) + period_ns)]
+    return [Range(start_ns, start_ns + period_ns) for start_ns in starts_ns]

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
+from ingestors.engine.history.columns import PRICES, column, fewest_decimals, scaled_column, written_decimals
 from ingestors.engine.history.values import Settled
 from ingestors.engine.values import FetchedBar
 from relay.protocol.codes import ErrorCode
@@ -189,10 +190,13 @@ class BatchWriter:
             fetched_at=now_ns,
             is_bracketed=True,
             settling_seconds=self._settling_seconds,
-            rows=[bar_message(bar, job.ticker, job.period_seconds, price_decimals) for bar in part.bars],
             covered=to_wire(part.covered),
             market=self._scaled_market(part.bars, price_decimals),
         )
+        prices = [scaled_column(column(part.bars, name), price_decimals) for name in PRICES]
+        add = batch.rows.add
+        for bar, units in zip(part.bars, zip(*prices, strict=True), strict=True):
+            _row(add, bar, job.ticker, job.period_seconds, price_decimals, units)
         if part.problems:
             batch.status = market_pb2.OHLCBatch.PARTIAL
             batch.error_code = ErrorCode.BAD_ANSWER
@@ -205,8 +209,8 @@ class BatchWriter:
         market = market_pb2.Market()
         market.CopyFrom(self._market)
         if bars:
-            amounts = decimals_needed(bar.volume for bar in bars)
-            quotes = decimals_needed(bar.quote_volume for bar in bars if bar.quote_volume is not None)
+            amounts = fewest_decimals(column(bars, "volume"))
+            quotes = fewest_decimals(column(bars, "quote_volume"))
             market.tick_denom = 10**price_decimals
             market.base_denom = 10 ** max(amounts, denominator_decimals(market.base_denom or 1))
             market.quote_denom = 10 ** max(quotes, denominator_decimals(market.quote_denom or 1))
@@ -239,23 +243,37 @@ def bar_message(
 ) -> market_pb2.OHLC:
     """Return a bar as a final one on the wire, by default with the fewest decimals that its prices need."""
     price_decimals = _price_decimals([bar]) if price_decimals is None else price_decimals
-    row = market_pb2.OHLC(
-        ticker=ticker,
-        timestamp=bar.start_ns,
-        period_seconds=period_seconds,
-        open=to_scaled(bar.open, price_decimals),
-        high=to_scaled(bar.high, price_decimals),
-        low=to_scaled(bar.low, price_decimals),
-        close=to_scaled(bar.close, price_decimals),
-        volume=plain_text(bar.volume),
-        trades=bar.trades,
-        is_final=True,
-        source=market_pb2.OHLC.Source.Name(bar.source),
-        price_decimals=price_decimals,
-        incomplete=bar.incomplete,
-        first_trade_id=bar.first_trade_id,
-        last_trade_id=bar.last_trade_id,
-    )
+    units = [to_scaled(getattr(bar, name), price_decimals) for name in PRICES]
+    return _row(market_pb2.OHLC, bar, ticker, period_seconds, price_decimals, units)
+
+
+def _row(
+    make: Callable[[], market_pb2.OHLC],
+    bar: FetchedBar,
+    ticker: str,
+    period_seconds: int,
+    price_decimals: int,
+    units: Sequence[int],
+) -> market_pb2.OHLC:
+    """Setting only the fields that have a value costs half of what keyword arguments do."""
+    row = make()
+    row.ticker = ticker
+    row.timestamp = bar.start_ns
+    row.period_seconds = period_seconds
+    row.open, row.high, row.low, row.close = units
+    row.price_decimals = price_decimals
+    row.volume = plain_text(bar.volume)
+    row.is_final = True
+    if bar.source:
+        row.source = market_pb2.OHLC.Source.ValueType(bar.source)
+    if bar.incomplete:
+        row.incomplete = True
+    if bar.trades is not None:
+        row.trades = bar.trades
+    if bar.first_trade_id is not None:
+        row.first_trade_id = bar.first_trade_id
+    if bar.last_trade_id is not None:
+        row.last_trade_id = bar.last_trade_id
     if bar.quote_volume is not None:
         row.quote_volume = plain_text(bar.quote_volume)
     if bar.buy_volume is not None:
@@ -275,18 +293,23 @@ def first_bars(settled: Settled, count: int, *, period_seconds: int) -> Settled:
 
 
 def _price_decimals(bars: Sequence[FetchedBar]) -> int:
-    return decimals_needed(price for bar in bars for price in (bar.open, bar.high, bar.low, bar.close))
+    return max(fewest_decimals(column(bars, name)) for name in PRICES)
 
 
 def _groups_of_one_scale(bars: Sequence[FetchedBar], rows_max: int) -> list[list[FetchedBar]]:
+    written = max(written_decimals(column(bars, name)) for name in PRICES)
+    if (int(max(column(bars, "high"), default=0)) + 1) * 10**written <= INT64_MAX:
+        return [list(bars[start : start + rows_max]) for start in range(0, len(bars), rows_max)]
     groups: list[list[FetchedBar]] = []
     decimals, highest = 0, 0
     for bar in bars:
-        need = max(decimals, _price_decimals((bar,)))
+        own = decimals_needed((bar.open, bar.high, bar.low, bar.close))
+        need = max(decimals, own)
         top = max(highest, _whole(bar))
         if not groups or len(groups[-1]) >= rows_max or top * 10**need > INT64_MAX:
             groups.append([])
-            need, top = _price_decimals((bar,)), _whole(bar)
+            need = own
+            top = _whole(bar)
         groups[-1].append(bar)
         decimals, highest = need, top
     return groups

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from decimal import Context, Decimal
+from operator import le
 from typing import Any
 
+from ingestors.engine.history.columns import PRICES, VOLUMES, column, written_decimals
 from ingestors.engine.values import BarsPage, FetchedBar
 from relay.errors import PeerError
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range
-from relay.protocol.scaled import STORED_DECIMALS, decimals_needed, to_scaled
+from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, decimals_needed, to_scaled
 from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
 
 __all__ = ["PlacedRows", "bar_problem", "is_sane_time", "place_rows", "zone_offset_ns"]
@@ -58,6 +61,11 @@ def place_rows(page: BarsPage, window: Range, period_seconds: int) -> PlacedRows
     Of two rows in one bucket the one on the grid wins; of equals the one sent last.
     """
     placed = PlacedRows(raw=len(page.rows) + len(page.bad))
+    starts_ns = [row.start_ns for row in page.rows]
+    if starts_ns and not page.bad and _are_placed(starts_ns, window, period_seconds) and _are_sound(page.rows):
+        placed.bars = dict(zip(starts_ns, page.rows, strict=True))
+        placed.seen = starts_ns
+        return placed
     on_grid: set[int] = set()
     for sent in page.rows:
         bucket_ns = _bucket(placed, sent.start_ns, window, period_seconds, reason="time out of range")
@@ -120,6 +128,35 @@ def bar_problem(bar: FetchedBar) -> str | None:
     if any(volume < 0 for volume in volumes):
         return f"volume {min(volumes)} is negative"
     return _scale_problem(prices) or _stored_problem(volumes)
+
+
+def _are_placed(starts_ns: Sequence[int], window: Range, period_seconds: int) -> bool:
+    """Return whether each time is the start of a bucket of its own in the window."""
+    first_ns = min(starts_ns)
+    last_ns = max(starts_ns)
+    period_ns = period_seconds * NANOSECONDS
+    return (
+        max(window.start_ns, TIME_NS_MIN) <= first_ns
+        and last_ns <= min(window.end_ns - 1, TIME_NS_MAX)
+        and {start_ns % period_ns for start_ns in starts_ns} == {align_down_ns(first_ns, period_seconds) % period_ns}
+        and len(set(starts_ns)) == len(starts_ns)
+    )
+
+
+def _are_sound(bars: Sequence[FetchedBar]) -> bool:
+    """Return True only if :func:`bar_problem` would find nothing in any bar, at a fifth of its cost."""
+    opens, highs, lows, closes = (column(bars, name) for name in PRICES)
+    volumes = [volume for name in VOLUMES for volume in column(bars, name)]
+    decimals = written_decimals([*opens, *highs, *lows, *closes])
+    ordered = (lows, opens), (lows, closes), (opens, highs), (closes, highs)
+    return (
+        min(lows) > 0
+        and all(all(map(le, lower, higher)) for lower, higher in ordered)
+        and max(decimals, written_decimals(volumes)) <= STORED_DECIMALS
+        and (int(max(highs)) + 1) * 10**decimals <= INT64_MAX
+        and min(volumes) >= 0
+        and max(volumes) < 10**_STORED_INTEGER_DIGITS
+    )
 
 
 def _rounded(bar: FetchedBar) -> FetchedBar:

@@ -23,6 +23,7 @@ from ingestors.exchanges.numbers import (
     increment,
     number,
     optional_number,
+    plain_numbers,
     read_bars,
     read_trades,
     whole,
@@ -216,7 +217,26 @@ def _time_ns(value: object) -> int:
 
 def bars_page(rows: Sequence[Any]) -> BarsPage:
     """Read klines, which the API and the archive send with the same columns."""
-    return read_bars(rows, _bar, start_ns=lambda row: _time_ns(row[0]))
+    try:
+        return BarsPage(_plain_bars(rows))
+    except (PeerError, LookupError, TypeError, ValueError):
+        return read_bars(rows, _bar, start_ns=lambda row: _time_ns(row[0]))
+
+
+def _plain_bars(rows: Sequence[Any]) -> tuple[FetchedBar, ...]:
+    """Read a page by column, which fails on any unusual value."""
+    if set(map(type, rows)) != {list}:
+        raise TypeError("expected arrays")
+    columns = list(zip(*rows, strict=True))
+    times = list(map(whole, columns[0]))
+    [unit] = {magnitude_unit(min(times)), magnitude_unit(max(times))}
+    starts_ns = [time * _UNIT_NS[unit] for time in times]
+    prices = [plain_numbers(texts) for texts in columns[1:5]]
+    volumes = plain_numbers(columns[5])
+    quotes = plain_numbers(columns[7])
+    bought = plain_numbers(columns[9])
+    sold = map(EXACT.subtract, volumes, bought)
+    return tuple(map(FetchedBar, starts_ns, *prices, volumes, quotes, bought, sold, map(whole, columns[8])))
 
 
 def _bar(row: list[Any]) -> FetchedBar:
