@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from typing import cast
 
 from ingestors.engine.history.columns import PRICES, column, fewest_decimals, scaled_column, written_decimals
 from ingestors.engine.history.values import Settled
@@ -265,7 +266,7 @@ def _row(
     row.volume = plain_text(bar.volume)
     row.is_final = True
     if bar.source:
-        row.source = market_pb2.OHLC.Source.ValueType(bar.source)
+        row.source = cast("market_pb2.OHLC.Source", int(bar.source))
     if bar.incomplete:
         row.incomplete = True
     if bar.trades is not None:
