@@ -41,7 +41,7 @@ _encode = json.JSONEncoder(
 _SINCE_FORMAT_4 = ("trade_number", "trade_ns")
 """Left out of the jobs that an older manager of the cluster knows, so that it can still read them."""
 _SINCE_FORMAT_6 = ("data_kind", "released_type")
-_LATER_OF_LIVE_JOBS = ("kind", "resume_until_ns")
+_LATER_OF_LIVE_JOBS = ("kind", "resume_until_ns", "shadow_attempt")
 _NEVER_STORED = ("partial_code", "expected_ns")
 
 

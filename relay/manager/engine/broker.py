@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from relay.manager.engine.fair_queue import FairQueue
 from relay.manager.engine.model import Assignment, Route
 from relay.manager.engine.slots import Slot, SlotBoard, SlotKey, SlotState
+from relay.protocol.v1 import work_pb2
 
 __all__ = ["Attempt", "Broker", "BrokerLimits", "Lease", "OfferResult"]
 
@@ -134,13 +135,13 @@ class Broker:
         lease = self._leases.get(job_id)
         return self._lapse(lease, now_ns=now_ns) if lease is not None else None
 
-    def offered(self, offer: Assignment, route: Route, *, now_ns: int) -> OfferResult:
+    def offered(self, offer: Assignment, route: Route, *, now_ns: int, takes_over: bool = False) -> OfferResult:
         """A WorkerReady arrived."""
         if self._is_refused(offer):
             return OfferResult(accepted=False)
         lost = self._supersede(offer) if offer.ingestor_epoch != self._epochs.get(offer.ingestor_id) else ()
         slot = self._slots.get((offer.ingestor_id, offer.slot_id))
-        fresh = Slot(offer, route, SlotState.FREE, now_ns, now_ns)
+        fresh = Slot(offer, route, SlotState.FREE, now_ns, now_ns, takes_over=takes_over)
         if slot is None:
             self._slots.put(fresh)
             return OfferResult(lost=lost)
@@ -263,8 +264,8 @@ class Broker:
 
     def drop_free(self, ingestor_id: str) -> None:
         """Forget the free slots of an ingestor that shuts down."""
-        for slot in [s for s in self._slots if s.assignment.ingestor_id == ingestor_id]:
-            if slot.state is SlotState.FREE:
+        for slot in self._slots.free():
+            if slot.assignment.ingestor_id == ingestor_id:
                 self._slots.drop(slot.key)
 
     def expire(self, now_ns: int) -> list[Lease]:
@@ -287,6 +288,24 @@ class Broker:
                     break
                 made.append((self._lease(entry.job_id, entry.attempt, slot, now_ns=now_ns), slot.assignment))
         return made
+
+    def lease_elsewhere(
+        self, name: str, attempt: int, exchange: str, ingestor_id: str, *, now_ns: int
+    ) -> tuple[Lease, Assignment] | None:
+        """Lease a live slot for a shadow attempt, past the queue, on any ingestor but this one."""
+
+        def fits(slot: Slot) -> bool:
+            return slot.takes_over and slot.assignment.ingestor_id != ingestor_id
+
+        slot = self._slots.find_free(exchange, work_pb2.WorkerReady.REALTIME, now_ns=now_ns, fits=fits)
+        return None if slot is None else (self._lease(name, attempt, slot, now_ns=now_ns), slot.assignment)
+
+    def rename(self, name: str, job_id: str) -> Lease:
+        """Make a running lease that of a job which has none."""
+        lease = self._leases[job_id] = replace(self._leases.pop(name), job_id=job_id)
+        if (slot := self._slots.get(lease.slot_key)) is not None:
+            self._slots.put(replace(slot, job_id=job_id))
+        return lease
 
     def restore(self, job_id: str, attempt: int, assignment: Assignment, *, now_ns: int) -> None:
         """After a restart: trust a stored attempt for one lease, until its worker speaks."""

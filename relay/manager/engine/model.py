@@ -241,6 +241,7 @@ class RealtimeJob:
         resume_after: highest trade id up to which everything is in the log or given up; empty before the first.
         resume_after_ns: exchange time of that trade, or of one before it; 0 where it is not known.
         resume_until_ns: no trade up to that id is later; 0 where it is not known.
+        shadow_attempt: of the newest shadow, while that is above ``attempt``; else 0.
         failures: attempts in a row that ended without having worked.
         not_before_ns: the next attempt starts no earlier.
     """
@@ -261,6 +262,12 @@ class RealtimeJob:
     error_message: str = ""
     kind: str = TICK.name
     resume_until_ns: int = 0
+    shadow_attempt: int = 0
+
+    @property
+    def next_attempt(self) -> int:
+        """A number that no attempt has had."""
+        return max(self.attempt, self.shadow_attempt) + 1
 
     @property
     def feed(self) -> str:

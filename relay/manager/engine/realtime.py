@@ -200,18 +200,23 @@ class RealtimeTable:
 
     def assigned(self, lease: Lease, slot: Assignment, *, lease_ms: int, now_ns: int) -> list[Command]:
         """A slot was found: the attempt is stored, then sent."""
-        job = replace(
-            self._jobs[lease.job_id],
-            state=_State.RUNNING,
-            attempt=lease.attempt,
-            assignment=slot,
-            changed_ns=now_ns,
-        )
-        self._watchdog.started(job.job_id, now_ns)
-        return [self._save(job), self.data_request(job, slot, lease, lease_ms=lease_ms)]
+        saved = self._run(lease.job_id, lease.attempt, slot, now_ns=now_ns)
+        return [saved, self.data_request(saved.job, slot, lease, lease_ms=lease_ms)]
 
-    def data_request(self, job: RealtimeJob, slot: Assignment, lease: Lease, *, lease_ms: int) -> SendWork:
-        """Return the message that starts an attempt."""
+    def issued(self, job_id: str, attempt: int) -> SaveRealtime:
+        """A shadow gets this attempt number, which must not be used again after a restart."""
+        return self._save(replace(self._jobs[job_id], shadow_attempt=attempt))
+
+    def succeeded(self, job_id: str, attempt: int, slot: Assignment, *, now_ns: int) -> SaveRealtime:
+        """A shadow becomes the job's attempt. The last report stands for it, so the feed shows no problem."""
+        if (report := self._reports.get(job_id)) is not None:
+            report.attempt = attempt
+        return self._run(job_id, attempt, slot, now_ns=now_ns)
+
+    def data_request(
+        self, job: RealtimeJob, slot: Assignment, lease: Lease, *, lease_ms: int, is_shadow: bool = False
+    ) -> SendWork:
+        """Return the message that starts an attempt. A shadow learns later where to resume."""
         message = work_pb2.DataRequest(
             request_id=job.job_id,
             type=work_pb2.DataRequest.REALTIME_TICKS,
@@ -226,12 +231,16 @@ class RealtimeTable:
         if job.kind != TICK.name:
             message.type = work_pb2.DataRequest.REALTIME_RECORDS
             message.realtime.CopyFrom(work_pb2.RealtimeParams(kind=job.kind))
-        elif job.resume_after:
+        elif job.resume_after and not is_shadow:
             message.realtime.resume_after_trade_id = job.resume_after
             message.realtime.resume_after_time = job.resume_after_ns
             message.realtime.resume_until_time = job.resume_until_ns
-        epoch, left_ns = self._broker.predecessor_of(lease)
-        message.realtime.predecessor_epoch, message.realtime.predecessor_lease_ms = epoch, -(-left_ns // 10**6)
+        if is_shadow:
+            message.realtime.is_shadow = True
+        else:
+            epoch, left_ns = self._broker.predecessor_of(lease)
+            message.realtime.predecessor_epoch = epoch
+            message.realtime.predecessor_lease_ms = -(-left_ns // 10**6)
         return SendWork(lease.route, message, job.job_id, lease.attempt)
 
     def on_heartbeat(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
@@ -294,6 +303,13 @@ class RealtimeTable:
         if not why or has_worked or now_ns - job.changed_ns >= _BRIEF_NS:
             return self._ended(job, now_ns=now_ns)
         return self._failed(job, code=ErrorCode.LEASE_LOST, text=why, now_ns=now_ns, is_first_at_once=True)
+
+    def _run(self, job_id: str, attempt: int, slot: Assignment, *, now_ns: int) -> SaveRealtime:
+        self._watchdog.started(job_id, now_ns)
+        job = self._jobs[job_id]
+        return self._save(
+            replace(job, state=_State.RUNNING, attempt=attempt, shadow_attempt=0, assignment=slot, changed_ns=now_ns)
+        )
 
     def _restart(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
         """End an attempt that has passed its deadline. One that does not end when it is told to loses its lease."""
@@ -375,7 +391,7 @@ class RealtimeTable:
     def _enqueue(self, job: RealtimeJob, *, now_ns: int) -> None:
         self._broker.enqueue(
             job.job_id,
-            attempt=job.attempt + 1,
+            attempt=job.next_attempt,
             exchange=job.exchange,
             slot_type=work_pb2.WorkerReady.REALTIME,
             client_id="",

@@ -22,7 +22,7 @@ not: the worker itself has said that this offer is used up, so a late repeat of 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from enum import Enum
 
@@ -66,6 +66,7 @@ class Slot:
         dispatched_ns: when the offer was consumed, or its DataRequest sent again.
         job_id, attempt: who consumed the offer, while BUSY.
         resends: how often its DataRequest was sent again.
+        takes_over: it can run a shadow attempt.
     """
 
     assignment: Assignment
@@ -78,6 +79,7 @@ class Slot:
     attempt: int = 0
     parked_until_ns: int = 0
     resends: int = 0
+    takes_over: bool = False
 
     @property
     def key(self) -> SlotKey:
@@ -156,11 +158,17 @@ class SlotBoard:
         if slot is not None:
             self.put(replace(slot, parked_until_ns=until_ns))
 
-    def find_free(self, exchange: str, slot_type: int, *, now_ns: int) -> Slot | None:
+    def free(self) -> list[Slot]:
+        """Return the slots that are on offer."""
+        return [slot for slots in self._free.values() for slot in slots.values()]
+
+    def find_free(
+        self, exchange: str, slot_type: int, *, now_ns: int, fits: Callable[[Slot], bool] = lambda _: True
+    ) -> Slot | None:
         """Return the slot to use: its exact type before ANY, then the longest free."""
         for wanted in (slot_type, work_pb2.WorkerReady.ANY):
             free = self._free.get((exchange, wanted), {}).values()
-            if found := [slot for slot in free if not self.is_parked(slot, now_ns=now_ns)]:
+            if found := [slot for slot in free if fits(slot) and not self.is_parked(slot, now_ns=now_ns)]:
                 return min(found, key=lambda slot: (slot.since_ns, slot.key))
         return None
 

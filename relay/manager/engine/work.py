@@ -11,6 +11,7 @@ from relay.errors import AccessError
 from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, RememberExchange, SendWork
 from relay.manager.engine.evidence import can_pass
+from relay.manager.engine.handovers import Handovers
 from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Assignment, Job, JobKind, JobState, Route
 from relay.manager.engine.quotas import Quotas
@@ -64,6 +65,7 @@ class WorkEngine:
         self._broker = broker
         self._table = table
         self._realtime = realtime
+        self._handovers = Handovers(broker, realtime, lease_ms=lease_ms)
         self._epoch = epoch
         self._lease_ms = lease_ms
         self._exchanges = exchanges
@@ -74,7 +76,8 @@ class WorkEngine:
             return [*self._offered(message, route, now_ns=now_ns), self.ping(route, now_ns=now_ns)]
         if isinstance(message, work_pb2.WorkHeartbeat):
             commands = self._on_heartbeat(message, route, now_ns=now_ns)
-            is_renewed = self._broker.lease_of(message.job_id, message.attempt) is not None
+            name = self._handovers.lease_name(message.job_id, message.attempt)
+            is_renewed = self._broker.lease_of(name, message.attempt) is not None
             return [*commands, self.ping(route, message if is_renewed else None, now_ns=now_ns)]
         if isinstance(message, work_pb2.WorkComplete):
             return self._completed(message, now_ns=now_ns)
@@ -84,7 +87,10 @@ class WorkEngine:
 
     def unreachable(self, job_id: str, attempt: int, *, now_ns: int) -> list[Command]:
         """A DataRequest could not be sent: the attempt never was, another slot takes the job."""
-        lease = self._broker.unreachable(job_id, attempt, now_ns=now_ns)
+        name = self._handovers.lease_name(job_id, attempt)
+        lease = self._broker.unreachable(name, attempt, now_ns=now_ns)
+        if self._handovers.is_shadow(name):
+            return self._handovers.shadow_ended(name, now_ns=now_ns)
         if lease is not None and self._realtime.owns(job_id):
             return self._realtime.lost(job_id, now_ns=now_ns)
         job = self._table.jobs.get(job_id)
@@ -119,11 +125,11 @@ class WorkEngine:
                 assignment=slot,
             )
             commands += [self._table.save(job), self._data_request(job, slot, lease)]
-        return commands
+        return commands + self._handovers.assign(now_ns)
 
     def _offered(self, message: work_pb2.WorkerReady, route: Route, *, now_ns: int) -> list[Command]:
         offer = offer_of(message)
-        result = self._broker.offered(offer, route, now_ns=now_ns)
+        result = self._broker.offered(offer, route, now_ns=now_ns, takes_over=message.takes_over)
         commands: list[Command] = []
         if result.accepted and offer.exchange not in self._exchanges:
             self._exchanges.add(offer.exchange)
@@ -136,6 +142,8 @@ class WorkEngine:
 
     def _sent_again(self, lease: Lease) -> list[Command]:
         """The DataRequest of an attempt never arrived."""
+        if self._handovers.is_shadow(lease.job_id):
+            return self._handovers.sent_again(lease)
         live = self._realtime.jobs.get(lease.job_id)
         if live is not None and live.assignment is not None:
             return [self._realtime.data_request(live, live.assignment, lease, lease_ms=self._lease_ms)]
@@ -145,8 +153,12 @@ class WorkEngine:
         return [self._data_request(job, job.assignment, lease)]
 
     def _on_heartbeat(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
+        if message.is_shadow:
+            return self._handovers.on_shadow(message, route, now_ns=now_ns)
         if self._realtime.owns(message.job_id):
-            return self._realtime.on_heartbeat(message, route, now_ns=now_ns)
+            self._handovers.on_taken_over(message)
+            commands = self._realtime.on_heartbeat(message, route, now_ns=now_ns)
+            return commands + self._handovers.on_leaving(message, now_ns=now_ns) if message.is_leaving else commands
         job = self._table.jobs.get(message.job_id)
         if job is not None and self._broker.on_heartbeat(message.job_id, message.attempt, route, now_ns=now_ns):
             self._table.notices[job.job_id] = message.notice[:500]
@@ -164,6 +176,10 @@ class WorkEngine:
         return [SendWork(route, _cancel(message.job_id))]
 
     def _completed(self, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
+        name = self._handovers.lease_name(message.job_id, message.attempt)
+        if self._handovers.is_shadow(name):
+            self._broker.complete(name, message.attempt, now_ns=now_ns)
+            return self._handovers.shadow_ended(name, now_ns=now_ns)
         if self._realtime.owns(message.job_id):
             return self._realtime.completed(message, now_ns=now_ns)
         lease = self._broker.complete(message.job_id, message.attempt, now_ns=now_ns)
@@ -188,12 +204,19 @@ class WorkEngine:
         return self._quotas.charge_trades(job, request_ids, max(0, rows - job.progress_rows), now_ns=now_ns)
 
     def _rejected(self, message: work_pb2.WorkReject, *, now_ns: int) -> list[Command]:
-        lease = self._broker.reject(message.job_id, message.attempt, now_ns=now_ns)
+        name = self._handovers.lease_name(message.job_id, message.attempt)
+        lease = self._broker.reject(name, message.attempt, now_ns=now_ns)
         live, job = self._realtime.jobs.get(message.job_id), self._table.jobs.get(message.job_id)
         found = live or job
         if lease is None or found is None:
             return []
         self._park(message, lease, found.exchange, now_ns=now_ns)
+        if self._handovers.is_shadow(name):
+            return self._handovers.shadow_ended(name, now_ns=now_ns)
+        if message.HasField("cut") and (
+            promoted := self._handovers.on_cut(name, message.attempt, message.cut, now_ns=now_ns)
+        ):
+            return promoted
         code = _Reject.Reason.Name(message.reason) if message.reason in _Reject.Reason.values() else ""
         if live is not None:
             is_failure = message.reason != _Reject.SHUTTING_DOWN
@@ -222,6 +245,8 @@ class WorkEngine:
         self._broker.park(lease.slot_key, exchange, until_ns=until_ns, now_ns=now_ns, is_ban=is_ban)
 
     def _lost(self, job_id: str, why: str, *, now_ns: int) -> list[Command]:
+        if self._handovers.is_shadow(job_id):
+            return self._handovers.shadow_ended(job_id, now_ns=now_ns)
         if self._realtime.owns(job_id):
             return self._realtime.lost(job_id, why, now_ns=now_ns)
         job = self._table.jobs.get(job_id)
@@ -248,7 +273,9 @@ class WorkEngine:
 
     def ping(self, route: Route, renewed: work_pb2.WorkHeartbeat | None = None, *, now_ns: int) -> SendWork:
         """Tell an ingestor the epoch; a new one makes it repeat its offers and heartbeats."""
-        ping = work_pb2.BrokerPing(broker_epoch=self._epoch, sent_at=now_ns, term=self._term, names_leases=True)
+        ping = work_pb2.BrokerPing(
+            broker_epoch=self._epoch, sent_at=now_ns, term=self._term, names_leases=True, hands_over=True
+        )
         if renewed is not None:
             lease = work_pb2.RenewedLease(job_id=renewed.job_id, attempt=renewed.attempt, sent_at=renewed.sent_at)
             ping.renewed.CopyFrom(lease)
