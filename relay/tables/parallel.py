@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from functools import cache
 from typing import TypeVar
 
+import pyarrow as pa
 from pyiceberg.io import FileIO
-from pyiceberg.utils.concurrent import ExecutorFactory
 
 from relay.tables.files import is_local
 from relay.tables.object_store import ObjectStoreIO
@@ -42,7 +42,7 @@ def in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str
 def read_each(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
     """Return the same for work that decodes Parquet, which several cores can share on a local disk too."""
     if len(items) > 1 and is_local(location):
-        return list(ExecutorFactory.get_or_create().map(function, items))
+        return list(_decoders(os.getpid()).map(function, items))
     return in_parallel(function, items, location=location)
 
 
@@ -50,6 +50,12 @@ def prefetch(io: FileIO, locations: Sequence[str]) -> None:
     """Open files of an object store at once, for a reader that opens few at a time. The store keeps small ones."""
     if len(locations) > 1 and isinstance(io, ObjectStoreIO):
         in_parallel(lambda one: io.new_input(one).open().close(), locations[:_PREFETCHED_MAX], location=locations[0])
+
+
+@cache
+def _decoders(_process: int) -> ThreadPoolExecutor:
+    """One thread more than cores fills the waits for the interpreter. Others would only crowd the processor's cache."""
+    return ThreadPoolExecutor(pa.cpu_count() + 1, "decode")
 
 
 @cache

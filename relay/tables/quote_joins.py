@@ -6,7 +6,9 @@ The SDK and the Spark jobs share this; each brings its own way to read pages.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import cache, partial
 
 import numpy as np
 import numpy.typing as npt
@@ -29,6 +31,8 @@ QUOTE_REACH_NS = 86_400 * 10**9
 _FIRST_LOOK_BACK_NS = 10**9
 _JUMP_NS = 300 * 10**9
 """Between times that lie further apart, looking back from the later one reads less than reading on."""
+_PART_ROWS = 1_000_000
+"""Of the trades that are joined at once. The row group of quotes at the edge of two parts is read by both."""
 _NO_TIMES = np.empty(0, np.int64)
 _TIMES = ("time_ns", "received_ns")
 _EXCHANGE, _RECEIPT = "exchange", "receipt"
@@ -146,6 +150,14 @@ class QuoteJoin:
 
     def apply(self, trades: pa.Table, quotes: QuoteLookup) -> pa.Table:
         """Return the trades with the added columns. ``quote_clock`` is null where all others are."""
+        if len(trades) <= _PART_ROWS:
+            return self._joined(trades, quotes)
+        parts = [trades.slice(start, _PART_ROWS) for start in range(0, len(trades), _PART_ROWS)]
+        # While one part's quotes are checked, which takes one core, those of the next are decoded.
+        with ThreadPoolExecutor(2, "join") as pool:
+            return pa.concat_tables(pool.map(partial(self._joined, quotes=quotes), parts))
+
+    def _joined(self, trades: pa.Table, quotes: QuoteLookup) -> pa.Table:
         added: dict[str, pa.ChunkedArray] = {}
         clocks = []
         if self.with_quote:
@@ -156,7 +168,7 @@ class QuoteJoin:
             found, clock = _on_shared_clock(trades, quotes, offset_ns, ("bid_price", "ask_price"))
             added[name] = mid_prices(found["bid_price"], found["ask_price"])
             clocks.append(clock)
-        added["quote_clock"] = pc.coalesce(*clocks)
+        added["quote_clock"] = pc.coalesce(*clocks) if len(clocks) > 1 else clocks[0]
         for field in self.columns:
             trades = trades.append_column(field, added[field.name])
         return trades
@@ -176,13 +188,13 @@ def mid_prices(bids: pa.ChunkedArray, asks: pa.ChunkedArray) -> pa.ChunkedArray:
 
 def _on_shared_clock(
     trades: pa.Table, quotes: QuoteLookup, offset_ns: int, names: Sequence[str]
-) -> tuple[pa.Table, pa.Array]:
+) -> tuple[pa.Table, pa.Array | pa.ChunkedArray]:
     """Return each trade's quote, and the clock that both have. A quote without the exchange's time has its receipt."""
     times = trades["time_ns"].to_numpy()
-    found = quotes.before(times + offset_ns, names)
+    found = quotes.before(times + offset_ns if offset_ns else times, names)
     by_exchange = _flags(pc.not_equal(*(found[name] for name in _TIMES)))
     if by_exchange.all():
-        return found, pa.repeat(_EXCHANGE, len(trades))
+        return found, _all_by_exchange(len(trades))
     asked = np.flatnonzero(~by_exchange & has_receipt(trades))
     again = quotes.before(trades["received_ns"].to_numpy()[asked] + offset_ns, names)
     is_shared = _flags(pc.equal(*(again[name] for name in _TIMES)))
@@ -193,6 +205,17 @@ def _on_shared_clock(
     is_null = rows < 0
     clocks = pa.array([_RECEIPT, _EXCHANGE]).take(pa.array(by_exchange.astype(np.int8), mask=is_null))
     return pa.concat_tables([found, again]).take(pa.array(rows, mask=is_null)), clocks
+
+
+def _all_by_exchange(count: int) -> pa.ChunkedArray:
+    """The chunks share their memory."""
+    chunk = _exchange_chunk()
+    return pa.chunked_array([chunk] * (count // len(chunk)) + [chunk.slice(0, count % len(chunk))])
+
+
+@cache
+def _exchange_chunk() -> pa.Array:
+    return pa.repeat(_EXCHANGE, 2**17)
 
 
 def _flags(column: pa.ChunkedArray) -> npt.NDArray[np.bool_]:

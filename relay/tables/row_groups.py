@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -13,6 +13,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from cachetools import LRUCache, cached
 from pyiceberg.io import FileIO
+from pyiceberg.io.pyarrow import PyArrowFileIO
 
 from relay.protocol.evidence import Run
 from relay.protocol.kinds.storage import STORED_NUMBER
@@ -31,7 +32,7 @@ _LARGE_ROWS_MIN = 2_048
 """Below this, pyarrow decodes a column in less time than it takes to ask its statistics."""
 _SHARED_ROWS = 40_960
 """The largest row group that the platform writes."""
-_CONSTANT_TYPES = (pa.string(), pa.int32(), pa.int64(), pa.bool_())
+_CONSTANT_TYPES = frozenset(kind.id for kind in (pa.string(), pa.int32(), pa.int64(), pa.bool_()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,47 +64,65 @@ class RowGroup:
 
     def read(self, io: FileIO, columns: pa.Schema, choose: Choose | None = None) -> pa.Table:
         """Return all rows, or those that are chosen by their ``time_ns``. Columns of one value are not decoded."""
-        found = {field.name: self._constant(field) for field in columns}
-        pages = self._number_pages(name for name, values in found.items() if values is None)
-        with io.new_input(self.path).open() as source:
-            file = pq.ParquetFile(source, metadata=self.footer, pre_buffer=not is_local(self.path))
-            names = [name for name, values in found.items() if values is None and name not in pages]
+        found, pages = self._plan(columns)
+        is_here = is_local(self.path)
+        with pa.OSFile(_local_path(self.path)) if is_here else io.new_input(self.path).open() as source:
+            file = pq.ParquetFile(source, metadata=self.footer, pre_buffer=not is_here)
+            names = [name for name in columns.names if name not in found and name not in pages]
             found |= zip(names, file.read_row_group(self.index, names, use_threads=False).columns, strict=True)
             rows = None if choose is None else choose(found["time_ns"].to_numpy())
-            found = {name: _taken(values, rows) for name, values in found.items() if name not in pages}
+            found = {name: _taken(values, rows) for name, values in found.items()}
             for name, chunk in pages.items():
                 found[name] = read_decimal_page(source, chunk, rows)
                 if found[name] is None:
                     found[name] = _taken(file.read_row_group(self.index, [name], use_threads=False)[0], rows)
-        arrays = [found[f.name] if found[f.name].type == f.type else found[f.name].cast(f.type) for f in columns]
-        return pa.Table.from_arrays(arrays, schema=columns)
+        # This casts the arrays of other types.
+        return pa.Table.from_arrays([found[name] for name in columns.names], schema=columns)
 
-    def _number_pages(self, names: Iterable[str]) -> dict[str, pq.ColumnChunkMetaData]:
-        """In an object store, pyarrow's one request for all columns saves more."""
-        if self.footer is None or self.numbers is None or self.rows < _LARGE_ROWS_MIN or not is_local(self.path):
-            return {}
+    def _plan(self, columns: pa.Schema) -> tuple[dict[str, pa.Array], dict[str, pq.ColumnChunkMetaData]]:
+        """Return the columns of one value, and the chunks of numbers that may be single pages."""
+        places = self.places or {}
+        constants = {one.name: _repeated(None, one.type, self.rows) for one in columns if one.name not in places}
+        pages: dict[str, pq.ColumnChunkMetaData] = {}
+        if self.footer is None or self.rows < _LARGE_ROWS_MIN:
+            return constants, pages
+        # In an object store, pyarrow's one request for all columns saves more.
+        numbers = (self.numbers or {}) if is_local(self.path) else {}
         group = self.footer.row_group(self.index)
-        chunks = {name: group.column(self.numbers[name]) for name in names if name in self.numbers}
-        return {name: chunk for name, chunk in chunks.items() if may_be_one_page(chunk)}
+        for name in columns.names:
+            if (place := places.get(name)) is None:
+                continue
+            chunk = group.column(place)
+            if name in numbers and may_be_one_page(chunk):
+                pages[name] = chunk
+            elif (constant := _constant(chunk.statistics, columns.field(name).type, self.rows)) is not None:
+                constants[name] = constant
+        return constants, pages
 
-    def _constant(self, field: pa.Field) -> pa.Array:
-        if self.places is None or self.footer is None or field.name not in self.places:
-            return _repeated(None, field.type, self.rows)
-        if self.rows < _LARGE_ROWS_MIN or (place := self.places[field.name]) is None:
-            return None
-        statistics = self.footer.row_group(self.index).column(place).statistics
-        if statistics is None or not statistics.has_null_count:
-            return None
-        if statistics.null_count == self.rows:
-            return _repeated(None, field.type, self.rows)
-        is_plain = field.type in _CONSTANT_TYPES and statistics.has_min_max and not statistics.null_count
-        if is_plain and statistics.min_raw == statistics.max_raw:
-            return _repeated(statistics.min, field.type, self.rows)
+
+@lru_cache(64)
+def _local_path(location: str) -> str:
+    """PyIceberg would parse the location again for each row group."""
+    return PyArrowFileIO.parse_location(location)[2]
+
+
+def _constant(statistics: pq.Statistics | None, kind: pa.DataType, rows: int) -> pa.Array | None:
+    if statistics is None or not statistics.has_null_count:
         return None
+    if statistics.null_count == rows:
+        return _repeated(None, kind, rows)
+    is_plain = statistics.has_min_max and not statistics.null_count and kind.id in _CONSTANT_TYPES
+    if is_plain and statistics.min_raw == statistics.max_raw:
+        return _repeated(statistics.min, kind, rows)
+    return None
 
 
 def _taken(values: pa.Array, rows: Indices | None) -> pa.Array:
-    return values if rows is None else values.take(rows)
+    if rows is None:
+        return values
+    if values.type == pa.int64() and not values.null_count:
+        return pa.array(values.to_numpy().take(rows))
+    return values.take(rows)
 
 
 def _repeated(value: object, kind: pa.DataType, count: int) -> pa.Array:

@@ -15,6 +15,8 @@ __all__ = ["Times", "lone_groups", "page_before", "places_before", "times_until"
 
 Times = npt.NDArray[np.int64]
 _GROUPS_MAX = 64
+_MERGE_RATIO = 6
+"""With more rows than this for each time, binary searches are faster than a merge."""
 
 
 def times_until(times: Times, end_ns: int) -> Times:
@@ -23,8 +25,13 @@ def times_until(times: Times, end_ns: int) -> Times:
 
 
 def places_before(row_times: Times, *, times: Times, start_ns: int = 0) -> Times:
-    """Return the index of the last row before each time, without the first times that have none from a start on."""
-    places = row_times.searchsorted(times) - 1
+    """Return the index of the last row before each ascending time, without those that have none from a start on."""
+    if _MERGE_RATIO * len(times) < len(row_times):
+        places = row_times.searchsorted(times) - 1
+    else:
+        # NumPy's stable sort merges two ascending runs in one pass. Each time comes before the rows that equal it.
+        merged = np.concatenate([times, row_times]).argsort(kind="stable")
+        places = np.flatnonzero(merged < len(times)) - np.arange(1, len(times) + 1)
     return places[places.searchsorted(row_times.searchsorted(start_ns)) :]
 
 

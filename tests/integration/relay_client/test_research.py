@@ -11,6 +11,7 @@ import pyarrow as pa
 import pytest
 
 from relay.errors import AccessError, SettingsError
+from relay.tables import quote_joins
 from relay.tables.catalog import open_catalog, open_table
 from relay.tables.files import plain_path
 from relay_client import AsyncClient
@@ -45,6 +46,7 @@ def world(tmp_path_factory):
 def client(request, world, monkeypatch):
     monkeypatch.setattr(record_pages, "PAGE_ROWS", 40)
     monkeypatch.setattr(stored_batches, "PAGE_ROWS", 40)
+    monkeypatch.setattr(quote_joins, "_PART_ROWS", 150)
     with world.client(reader_endpoint=world.reader if request.param == "reader" else "off") as opened:
         yield opened
 
