@@ -18,7 +18,7 @@ import pyarrow as pa
 
 from relay.protocol.kinds.storage import STORED_NUMBER, STORED_TIME
 from relay.protocol.ranges import Range
-from relay.tables.decimal_columns import as_floats, as_scaled
+from relay.tables.decimal_columns import as_scaled
 from relay.tables.trade_sums import joined_sums, stored_bars, trade_sums, trade_values
 
 __all__ = ["SIZED_BAR_COLUMNS", "BarMeasure", "sized_bars"]
@@ -171,10 +171,17 @@ def _ends(totals: _Totals, cuts: Sequence[int], size: Decimal, needed: Decimal) 
 
 
 def _sums(trades: pa.Table, firsts: _Ints) -> pa.Table:
-    amounts = as_floats(trades["amount"]).to_numpy()
-    weighted = np.add.reduceat(as_floats(trades["price"]).to_numpy() * amounts, firsts)
+    amounts = _rough(trades["amount"].chunk(0))
+    weighted = np.add.reduceat(_rough(trades["price"].chunk(0)) * amounts, firsts) / 10**STORED_NUMBER.scale
     sums = trade_sums(trades, firsts).append_column("weighted", pa.array(weighted))
     return sums.append_column("weight", pa.array(np.add.reduceat(amounts, firsts)))
+
+
+def _rough(numbers: pa.Array) -> npt.NDArray[np.float64]:
+    """Return the unscaled integers of decimals. The last bit may be wrong, as it is after any sum of floats."""
+    words = np.frombuffer(numbers.buffers()[1], np.int64, 2 * len(numbers), 16 * numbers.offset)
+    low = words[0::2]
+    return np.asarray((words[1::2] + (low < 0)) * 2.0**64 + low)
 
 
 def _with_first_part(open_bar: pa.Table, sums: pa.Table) -> pa.Table:

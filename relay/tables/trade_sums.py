@@ -44,19 +44,21 @@ def trade_sums(trades: pa.Table, firsts: _Indices) -> pa.Table:
         firsts: the index of each run's first trade, ascending from 0.
     """
     lasts = np.append(firsts[1:], len(trades)) - 1
+    times = _array(trades["time_ns"])
+    numbers = _array(trades["trade_number"])
     price = _array(trades["price"])
     amounts = _words(_array(trades["amount"]))
     sides = _array(trades["taker_buy"])
-    is_buy = _mask(sides.fill_null(fill_value=False))
+    is_buy = _mask(sides.fill_null(fill_value=False) if sides.null_count else sides)
     volume = _word_sums(amounts, firsts)
-    bought = _word_sums(amounts * is_buy, firsts)
-    unsided = _word_sums(amounts * _mask(sides.is_null()), firsts) if sides.null_count else np.zeros_like(volume)
+    bought = _word_sums(amounts, firsts, is_buy)
+    unsided = _word_sums(amounts, firsts, _mask(sides.is_null())) if sides.null_count else np.zeros_like(volume)
     return pa.table(
         {
-            "first_ns": trades["time_ns"].take(firsts),
-            "last_ns": trades["time_ns"].take(lasts),
-            "first_number": trades["trade_number"].take(firsts),
-            "last_number": trades["trade_number"].take(lasts),
+            "first_ns": times.take(firsts),
+            "last_ns": times.take(lasts),
+            "first_number": numbers.take(firsts),
+            "last_number": numbers.take(lasts),
             "open": price.take(firsts),
             "high": _extreme(price, firsts, np.maximum),
             "low": _extreme(price, firsts, np.minimum),
@@ -136,7 +138,7 @@ def _array(column: pa.Array | pa.ChunkedArray) -> pa.Array:
 
 
 def _mask(flags: pa.Array) -> npt.NDArray[np.bool_]:
-    return np.asarray(flags.to_numpy(zero_copy_only=False))[:, np.newaxis]
+    return np.asarray(flags.to_numpy(zero_copy_only=False))
 
 
 def _words(numbers: pa.Array) -> npt.NDArray[np.uint32]:
@@ -146,13 +148,19 @@ def _words(numbers: pa.Array) -> npt.NDArray[np.uint32]:
     return words.reshape(-1, width)[numbers.offset :]
 
 
-def _word_sums(words: npt.NDArray[np.uint32], firsts: _Indices) -> npt.NDArray[np.int64]:
+def _word_sums(
+    words: npt.NDArray[np.uint32], firsts: _Indices, is_counted: npt.NDArray[np.bool_] | None = None
+) -> npt.NDArray[np.int64]:
     """Add up each word by itself, without carries. 64 bits hold that for 2^31 rows. The highest word has the sign."""
     sums = np.empty((len(firsts), words.shape[1]), np.int64)
-    for index in range(words.shape[1]):
-        is_highest = index == words.shape[1] - 1
-        column = words[:, index].view(np.int32) if is_highest else words[:, index]
-        sums[:, index] = np.add.reduceat(column, firsts, dtype=np.int64)
+    pairs = words.view(np.int64)
+    for index in range(pairs.shape[1]):
+        pair = pairs[:, index] if is_counted is None else pairs[:, index] * is_counted
+        is_highest = index == pairs.shape[1] - 1
+        upper = np.add.reduceat((pair if is_highest else pair.view(np.uint64)) >> _WORD_BITS, firsts).view(np.int64)
+        # The sum of the pairs wraps around, but what is left of it without the upper words is exact.
+        sums[:, 2 * index] = np.add.reduceat(pair, firsts) - (upper << _WORD_BITS)
+        sums[:, 2 * index + 1] = upper
     return sums
 
 

@@ -63,12 +63,16 @@ def whole_buckets(ranges: Iterable[Range], period_seconds: int) -> list[Range]:
 
 
 def _starts_ns(times: npt.NDArray[np.int64], period_seconds: int) -> npt.NDArray[np.int64]:
-    return times - (times - origin_seconds(period_seconds) * NANOSECONDS) % (period_seconds * NANOSECONDS)
+    origin_ns = origin_seconds(period_seconds) * NANOSECONDS
+    period_ns = period_seconds * NANOSECONDS
+    # NumPy divides by a constant several times as fast as it takes the remainder.
+    return (times - origin_ns) // period_ns * period_ns + origin_ns
 
 
 def _of_page(trades: pa.Table, period_seconds: int) -> pa.Table:
     from relay.tables.trade_sums import run_starts, trade_sums
 
+    trades = trades.combine_chunks()
     return trade_sums(trades, run_starts(_starts_ns(trades["time_ns"].to_numpy(), period_seconds)))
 
 
